@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, de};
 
 /// Begins the message about a value that has the right type and cannot be parsed. The key's name
-/// belongs behind it.
+/// must follow it.
 pub const UNPARSED: &str = "job file: ";
 
 /// A text, a number or a boolean.

@@ -145,7 +145,7 @@ pub fn usual_url(typed: &str) -> Cow<'_, str> {
     })
 }
 
-/// Decodes the path of a file URL: `%20` is a space. A `%` that begins no such code stays.
+/// Decodes the path of a file URL: `%20` is a space. A `%` is kept unless two hex digits follow.
 fn decoded(path: &str) -> PathBuf {
     let bytes = path.as_bytes();
     let code = |at: usize| {

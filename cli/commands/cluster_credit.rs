@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::quantity::{ByteSize, TimeSpan};
 use crate::table::{Sheet, number, state, text};
 
-/// What the worker and the client with one name gave and used.
+/// The credit of one name: what its worker gave, and what its client used.
 #[derive(Debug, Default)]
 struct Balance {
     name: String,
@@ -25,7 +25,7 @@ struct Balance {
 }
 
 impl Balance {
-    /// Says whether the worker is there; `None` if the name has no worker.
+    /// Returns the worker's state; `None` if the name has no worker.
     fn worker_state(&self) -> Option<&'static str> {
         self.worker.as_ref().map(|worker| {
             if worker.shut_out {

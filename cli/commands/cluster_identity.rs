@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::form;
 use crate::table::{Sheet, text};
 
-/// Digits of a key that people see. That is enough to tell the keys of a member apart.
+/// Number of digits of a key that are shown. That is enough to tell the keys of a member apart.
 const KEY_DIGITS_SHOWN: usize = 16;
 
 /// Lists the members that the cluster knows, with a row for each of their keys.
@@ -192,8 +192,8 @@ async fn judge_key(
     app.print_change(&form, &short(key), became)
 }
 
-/// Returns the key of a member that begins with what was typed. A whole key need not be in the
-/// list, because its identity may never have been used.
+/// Returns the member's key that has the typed prefix. A complete key is accepted without a lookup,
+/// because the cluster does not list a key that was never used.
 async fn find_key(client: &LeaderClient, who: &Principal, typed: &str) -> Result<Digest, Failure> {
     if let Ok(key) = typed.parse() {
         return Ok(key);

@@ -23,7 +23,7 @@ pub fn run(app: &App, command: GenCommand) -> Result<(), Failure> {
     }
 }
 
-/// Writes a number of bytes that follow from a seed.
+/// Writes sample data. Takes the size in bytes, the seed and the output.
 type Generator = fn(u64, u64, &mut dyn Write) -> io::Result<()>;
 
 fn write(app: &App, args: &GenArgs, generator: Generator) -> Result<(), Failure> {

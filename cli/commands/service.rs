@@ -22,7 +22,7 @@ use crate::{Invocation, Parsed, config, environment};
 
 const UNIT: &str = include_str!("../../deploy/systemd/vivat-worker.service");
 const NAME: &str = "vivat-worker.service";
-/// The extension of the file, beside the unit, that contains the worker's join token. Only the
+/// The extension of the file with the worker's join token. The file is next to the unit. Only the
 /// service manager and its user can read it, while everybody on the machine can read the unit.
 const TOKEN_FILE: &str = "join";
 /// Where the unit's own user keeps its state.
@@ -63,7 +63,7 @@ fn install(app: &App, args: &InstallArgs) -> Result<(), Failure> {
     if unit.contains("\nDynamicUser=yes\n") {
         check_for_everybody(&program()?)?;
     }
-    // Where the service manager is out of reach, nothing must be left of the service.
+    // Check first that systemd answers, so that no files are left behind if it does not.
     systemctl(scope, &["show", "--property=Version"]).map_err(|failure| {
         match (failure.hint.is_empty(), scope.user) {
             (false, _) => failure,

@@ -117,7 +117,7 @@ pub async fn submit_draft(
     sent.map(|(submitted, _)| submitted)
 }
 
-/// How long the names of inputs are kept that are stored separately.
+/// How long to keep the dataset of input names, if the names are stored separately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum NamesStay {
     UntilItEnds,
@@ -144,7 +144,7 @@ async fn submit_with_names(
     let names = Names::put(client, &key, spec).await?;
     let submitted = client.submit_typed_job(&key, &names.spec, typed).await;
     if submitted.is_err() || stay == NamesStay::UntilItEnds {
-        // Either the job has them now, or there is no job.
+        // The dataset is deleted once no job reads it. If the submission failed, that is at once.
         leave(client, &names.dataset).await;
     } else {
         input_names::remove_old(client).await;

@@ -19,7 +19,7 @@ use crate::form::data::{block, copy_of, dataset as dataset_json, missing_copies,
 use crate::quantity::ByteSize;
 use crate::worker_names::{self, WorkerNames};
 
-/// Datasets on one page. Most jobs write one, and there may be 100,000.
+/// Maximum number of datasets on one page. Most jobs write a dataset, so there may be 100,000.
 const DATASETS_MAX: usize = 1_000;
 const COLUMNS: [&str; 8] = [
     "Name",
@@ -35,10 +35,10 @@ const COPY_COLUMNS: [&str; 5] = ["Block", "Dataset", "Size", "From", "To"];
 /// Blocks on the page of a dataset.
 const BLOCKS_MAX: u32 = 500;
 
-/// Makes the page with all datasets, in parts.
+/// Makes the paginated list of all datasets.
 pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
     let datasets = match address.wants_json() {
-        // Programs get what is true now.
+        // Requests for JSON bypass the cache, so that scripts get the current list.
         true => Arc::new(site.client().list_datasets().await?),
         false => site.datasets().await?,
     };

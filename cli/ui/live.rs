@@ -127,7 +127,7 @@ struct Calls {
     /// Gives up the page that is being made, and begins another at once.
     anew: Notify,
     /// Makes the page again without a pause, but not before the current one is ready. If each new
-    /// viewer began it anew, a slow page with many viewers would never be ready.
+    /// viewer restarted it, a slow page with many viewers would never be ready.
     soon: Notify,
 }
 

@@ -19,7 +19,7 @@ use crate::failure::Failure;
 
 /// How long a page waits for a leader. After that it says that there is none.
 const BUDGET: Duration = Duration::from_millis(1_500);
-/// How often the leader is asked whether it is there, while somebody looks at a page.
+/// How often to check that the leader answers, while a page has a viewer.
 const PULSE: Duration = Duration::from_millis(250);
 /// How long it may take to answer that.
 const PULSE_DEADLINE: Duration = Duration::from_millis(600);

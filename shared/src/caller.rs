@@ -1,8 +1,8 @@
 //! Who makes a request, and who owns what.
 //!
-//! Names are unique among masters, among workers and among clients, so sort and name together
-//! identify somebody: a [`Principal`]. What a client creates belongs to its name, whatever its
-//! access level.
+//! There are three kinds of identity ([`Sort`]): masters, workers and clients. A name is unique
+//! within its kind, so kind and name together identify a [`Principal`]. What a client creates
+//! belongs to its name, whatever its access level.
 
 use std::fmt;
 use std::str::FromStr;

@@ -2,7 +2,7 @@
 //!
 //! A dataset's files are stored one after another, and their bytes are cut into blocks at the ends
 //! of records. Small files share a block, a large file has many. A long list of files is stored in
-//! blocks of its own, behind the data.
+//! blocks of its own, after the data.
 
 use serde::{Deserialize, Serialize};
 

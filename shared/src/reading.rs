@@ -99,7 +99,7 @@ pub struct Reading {
     pub skips_bad: bool,
 }
 
-/// An ASCII character that is used as a delimiter, quote, escape or comment sign.
+/// An ASCII character that is used as a delimiter, quote, escape or comment marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sign(u8);
 

@@ -306,7 +306,7 @@ pub enum WorkerState {
 }
 
 impl WorkerState {
-    /// Returns true if the worker is there, even if it gets no new attempts.
+    /// Returns true if the worker is connected, even if it gets no new attempts.
     #[must_use]
     pub fn is_connected(self) -> bool {
         match self {

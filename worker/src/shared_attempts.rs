@@ -3,9 +3,9 @@
 //!
 //! One lock protects the set. It is held while a decision is made and never across a wait. A change
 //! wakes only the threads and tasks that it concerns: slots are threads and wait on condition
-//! variables, loops are tasks and wait on notifications. Waking everybody would be too slow:
-//! attempts that take no time come by the thousands a second, and waking a thread costs as much as
-//! one of them.
+//! variables, loops are tasks and wait on notifications. Waking everybody would be too slow: a
+//! worker may run thousands of tiny attempts a second, and waking a thread costs as much as one
+//! such attempt.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
@@ -160,7 +160,8 @@ impl SharedAttempts {
         }
     }
 
-    /// Waits for the next attempt, for a slot that is a task. Returns `None` when the worker ends.
+    /// Like [`Self::next`], for a slot that runs as an async task instead of a thread. Returns
+    /// `None` when the worker ends.
     pub(crate) async fn taken(&self, kind: SlotKind) -> Option<Taken> {
         loop {
             let changed = self.changed.notified();
@@ -187,8 +188,7 @@ impl SharedAttempts {
         Some(Some(taken))
     }
 
-    /// Waits until there is room for clearly more work than `asked`, which the waiting pull asks
-    /// for.
+    /// Waits until the worker has room for clearly more work than the waiting pull has `asked` for.
     pub(crate) async fn outgrown(&self, asked: Room) {
         loop {
             let outgrown = self.outgrown.notified();

@@ -10,7 +10,7 @@
 //! | 1 | 0.2.0 | a member's keys are listed, and can be revoked one by one |
 //! | 1 | 0.2.0 | a drained worker stops and isn't lost; workers and names are removed |
 //! | 1 | 0.2.0 | datasets and jobs can be shared |
-//! | 1 | 0.2.0 | a map waits for the block behind its split too |
+//! | 1 | 0.2.0 | a map waits for the block after its split too |
 //! | 1 | 0.2.0 | blocks of datasets that are newer than a restored backup can be removed |
 //! | 1 | 0.2.0 | workers show tickets to one another |
 //! | 1 | 0.2.0 | the number of revocations is limited |

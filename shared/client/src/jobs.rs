@@ -342,7 +342,7 @@ impl LeaderClient {
     }
 
     /// Like [`LeaderClient::list_logs`], but leaves out the first `known` attempts. Attempts that
-    /// end later come behind them, so whoever asks again needs only these.
+    /// end later come after them, so a caller that asks again needs only the new ones.
     ///
     /// # Errors
     ///

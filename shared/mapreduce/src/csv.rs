@@ -1,7 +1,7 @@
 //! CSV: finds the ends of records and takes out their fields.
 //!
 //! Commas separate fields; line ends (`\n`, `\r\n` or `\r`) separate records. Empty lines are
-//! skipped, and so are lines that hold only commas and blanks. A field that begins with a quote
+//! skipped, and so are lines that hold only commas and whitespace. A field that begins with a quote
 //! ends at the next quote that isn't doubled, and may contain commas and line ends. A doubled quote
 //! inside it stands for one quote. A quote anywhere else is an ordinary character. The `csv` crate
 //! reads in the same way, and its core unquotes the fields here. There is one difference: text

@@ -151,7 +151,7 @@ pub(crate) fn may_be_blank(first: u8) -> bool {
     matches!(first, b',' | b' ' | b'\t')
 }
 
-/// Returns the position after all leading lines that hold only commas and blanks, or `None` if
+/// Returns the position after all leading lines that hold only commas and whitespace, or `None` if
 /// there is nothing else.
 #[cold]
 pub(crate) fn behind_blank_lines(bytes: &[u8]) -> Option<usize> {

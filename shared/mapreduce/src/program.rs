@@ -83,11 +83,10 @@ pub trait Program: Send + Sync + 'static {
         None
     }
 
-    /// Returns the names of columns that would change how the program reads a table with these
-    /// columns, if they came behind them, in any capitals. There are none if it has its columns
-    /// whatever comes. Then a plan need not read all JSON lines of a file to find the others.
-    /// Returns `None` if any column may matter, as by default. Other programs also set
-    /// [`Self::NAMES_ITS_COLUMNS`].
+    /// Returns the names of further columns that would change how the program reads a table with
+    /// this header. Case is ignored. The list is empty if no further column can change that. Then a
+    /// plan need not read all JSON lines of a file to find the others. Returns `None` if any column
+    /// may matter, as by default. Other programs also set [`Self::NAMES_ITS_COLUMNS`].
     fn names_that_matter(&self, header: &CsvHeader) -> Option<Vec<String>> {
         let _ = header;
         None

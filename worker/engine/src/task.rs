@@ -71,7 +71,7 @@ pub trait Executable: Send + Sync {
         false
     }
 
-    /// Returns the names of columns that would make a difference to the step if they came behind
+    /// Returns the names of columns that would make a difference to the step if they came after
     /// those of `file`, as [`Program::names_that_matter`](vivat_mapreduce::Program) does.
     fn names_that_matter(&self, file: &CsvHeader) -> Option<Vec<String>> {
         let _ = file;

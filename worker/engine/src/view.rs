@@ -20,7 +20,7 @@ pub trait TableView: fmt::Debug + Send + Sync {
     /// Returns an error if the file lacks a column that the view needs.
     fn header(&self, file: &CsvHeader) -> Result<CsvHeader, ProgramError>;
 
-    /// Returns the names of columns that would make a difference to the view if they came behind
+    /// Returns the names of columns that would make a difference to the view if they came after
     /// those of `file`, as [`Program::names_that_matter`] does.
     fn names_that_matter(&self, file: &CsvHeader) -> Option<Vec<String>> {
         let _ = file;

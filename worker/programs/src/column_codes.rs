@@ -1,5 +1,5 @@
-//! Finds the distinct texts of columns and numbers them, for a program whose code books are not
-//! declared.
+//! Builds code books: finds the distinct texts of columns and numbers them. This step runs before a
+//! program if the user has not declared its code books.
 //!
 //! Each map collects the set of texts that it reads, the reduce numbers the union, and the close
 //! broadcasts the code book.
@@ -44,9 +44,9 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
     )
 };
 
-/// The most texts of all columns in one code book.
+/// Maximum number of texts in a code book, over all columns.
 const CODES_MAX: usize = 1_000_000;
-/// The most bytes of all these texts.
+/// Maximum total size of these texts.
 const CODES_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Returns the step and, before it, one that finds the texts of these columns.
@@ -57,7 +57,8 @@ pub(crate) fn with_codes(step: StepSpec, columns: &[&str]) -> Vec<StepSpec> {
     let mut parameters = step.parameters.clone();
     let mut kept = vec![WHERE.name, MISSING.name, MULTILINE.name, TABLE_OF_STEP];
     if parameters.get(WHERE.name).is_some_and(|it| !it.is_empty()) {
-        // The condition may use these columns. Workers of 0.1.0 know neither parameter.
+        // `where` may use derived columns. Without it, `derive` is left out, because workers of
+        // 0.1.0 know neither parameter.
         kept.push(DERIVE.name);
     }
     parameters.retain(|name, _| kept.contains(&name.as_str()));

@@ -1,7 +1,7 @@
 //! Orders and shortens the tables that tell what a program has learned: coefficients, centroids and
 //! predictions.
 //!
-//! `order-by` and `limit` become a `sort` behind the program. Its columns are known before the job
+//! `order-by` and `limit` become a `sort` after the program. Its columns are known before the job
 //! runs, so a mistake is reported before anything is learned.
 
 use vivat_mapreduce::CsvHeader;

@@ -289,7 +289,7 @@ fn oracle(
     if !is_table(parameters) {
         return check(parameters, inputs, &[], out);
     }
-    // Rows that are written anew are told by their places in the files.
+    // Rewritten rows are identified by their offsets in the original files.
     let places = inputs.iter().map(|input| {
         let rows = Table::read(&input.path)?.rows;
         Ok(rows.iter().map(|row| row.offset).collect())

@@ -1,7 +1,7 @@
-//! Sends a block to the next worker of a pipeline, which passes it on to those behind it.
+//! Sends a block to the next worker of a pipeline, which passes it on to those after it.
 //!
 //! If a worker hangs, only the worker directly before it should give up. So the time that a worker
-//! waits grows with the number of workers behind it, and the direct neighbour of the hanging one
+//! waits grows with the number of workers after it, and the direct neighbour of the hanging one
 //! times out first.
 
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(super) type Answered = (Vec<WorkerId>, Vec<FailedHop>);
 /// The connection to the next worker.
 #[derive(Debug)]
 pub(super) struct Hop {
-    /// The next worker and those behind it.
+    /// The next worker and those after it.
     hops: Vec<Holder>,
     sink: Sink<Result<v1::WriteBlockResponse, Status>>,
     /// Why sending was given up.
@@ -76,7 +76,7 @@ impl Hop {
         }
     }
 
-    /// Returns what the next worker says about itself and those behind it.
+    /// Returns what the next worker says about itself and those after it.
     pub(super) async fn end(self, finish_max: Duration) -> Answered {
         let timeout = finish_max + ANSWER_PER_HOP * self.depth();
         let Self {
@@ -129,7 +129,7 @@ async fn send(
     }
 }
 
-/// Reports all these workers as failed: those behind the first can be reached only through it.
+/// Reports all these workers as failed: those after the first can be reached only through it.
 fn nobody(hops: &[Holder], problem: &str) -> Answered {
     let mut failed = Vec::with_capacity(hops.len());
     let mut before: Option<WorkerId> = None;

@@ -197,7 +197,7 @@ async fn stream(
                 detail: format!("{detail}, at byte {position}, {TRIES_MAX} times"),
             });
         }
-        // If the object is shorter now, requesting a range behind its end looks like a temporary
+        // If the object is shorter now, requesting a range past its end looks like a temporary
         // error.
         if let Ok((found, _)) = object.object.look().await
             && let Err(Open::Changed(problem)) = object.checked(&found)

@@ -1,8 +1,8 @@
 //! The handle of the store: lists, opens, pins and deletes blocks.
 //!
 //! The names in a shard change only under the shard's lock, which is also held while its directory
-//! is synced. So a finished block cannot be half deleted. And if a sync fails, no other thread can
-//! take the next sync of that directory for a success.
+//! is synced. So a finished block cannot be half deleted. And after a failed sync, no other thread
+//! can sync that directory again and wrongly conclude that it is durable.
 
 pub(crate) mod reader;
 pub(crate) mod writer;
@@ -94,7 +94,7 @@ pub(crate) struct Inner {
     pub(crate) damaged: Sender<DamagedBlock>,
     pub(crate) stopped: AtomicBool,
     pub(crate) next_number: AtomicU64,
-    /// False if the store ends with the process.
+    /// False if the store is temporary: it ends with the process, so nothing is synced.
     pub(crate) syncs: bool,
     pub(crate) _lock: File,
 }

@@ -1,6 +1,6 @@
-//! S2 and S3 for rounds: their numbers only rise, a closed round never runs again, and its line in
-//! the history never changes. S6 for what they hand on: it is in the directory and complete, and
-//! its job is among its readers.
+//! Checks the invariants of rounds. Round numbers only rise, a closed round never runs again, and
+//! its line in the history never changes (S2, S3). A dataset that a round passes on is complete, is
+//! in the directory, and lists its job as a reader (S6).
 
 use super::{Violation, ensure};
 use crate::state::{Active, Job, Phase, State, StoredBroadcast};

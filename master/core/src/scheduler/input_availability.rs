@@ -69,7 +69,7 @@ pub(super) fn input_rows<'a>(
     let split = plan.splits.get(map as usize)?;
     let (dataset, mut range) = plan.dataset_range(map)?;
     if state.level() < Level::WHOLE_INPUT {
-        // Masters of 0.1.0 leave out the block behind the split.
+        // Masters of 0.1.0 leave out the block after the split.
         range.end = range.start.saturating_add(split.bytes.max(1));
     }
     let blocks = &state.directory().get(dataset)?.blocks;

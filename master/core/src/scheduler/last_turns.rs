@@ -11,7 +11,7 @@ use crate::command::Grant;
 use crate::state::State;
 
 /// When each owner with jobs last got a task, by a count of grants. Only the leader knows this, and
-/// the next one begins anew.
+/// a new leader starts from scratch.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LastTurns {
     of: BTreeMap<Option<Name>, u64>,

@@ -9,7 +9,7 @@
 //!                                                             a commit can go on)
 //! ```
 //!
-//! Retrying a job that failed or was cancelled starts the round again that did not end.
+//! A retry of a failed or cancelled job restarts the unfinished round.
 //!
 //! If a step has no close, the job goes from work directly to the next step or to the commit. If a
 //! block of the round's output is lost, a close goes back to work. Only the current round has task
@@ -102,16 +102,16 @@ pub struct Active {
     pub replaces: Option<OutputIdentity>,
     /// Granted attempts.
     pub running: u32,
-    /// The first attempts of the current round that ended without a result.
+    /// Attempts of the current round that ended without a result. Only the earliest are kept.
     pub(crate) mishaps: Vec<Span>,
-    /// The cluster's age when a map was last granted to a worker that has its block, or when the
-    /// maps began.
+    /// The cluster's age at the last grant of a map to a worker that has the map's block. Before
+    /// such a grant, the age when the maps began.
     pub local_age_ms: u64,
     /// The job's counters when the current round began.
     pub before: SumsBefore,
-    /// Attempts are numbered after this number. It is above 0 after a retry.
+    /// Attempt numbers start above this value. It is greater than 0 after a retry.
     pub numbers_from: u16,
-    /// A commit attempt from before a retry whose result is unknown.
+    /// A commit attempt with an unknown result, left from before a retry.
     pub unsettled: Option<AttemptId>,
 }
 
@@ -450,8 +450,8 @@ impl Job {
         Some(self.begun_age_ms.saturating_add(timeout_ms))
     }
 
-    /// Returns the milliseconds of the cluster's age since its submission, or the highest `u32` (49
-    /// days) if there are more.
+    /// Returns the milliseconds from the job's submission to the cluster's age `age_ms`. Saturates
+    /// at `u32::MAX` (49 days).
     #[must_use]
     pub fn since_submission_ms(&self, age_ms: u64) -> u32 {
         u32::try_from(age_ms.saturating_sub(self.submitted_age_ms)).unwrap_or(u32::MAX)

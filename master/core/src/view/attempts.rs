@@ -16,7 +16,8 @@ pub enum Step {
     More,
     /// Everything was read.
     Done,
-    /// The round has ended since the last step. Forget what was read: the next step begins anew.
+    /// The round has ended since the last step. Forget what was read: the next step starts from
+    /// scratch.
     Again,
 }
 

@@ -1,11 +1,11 @@
 //! The header of CSV files, the places where they are cut into splits, and their line numbers.
 //!
 //! A CSV split follows the rule for lines: it begins after the first line end at or after its first
-//! byte, and ends with the first line end at or after its end. So the plan cuts *at* the last byte
-//! of a line end that ends a record, and readers need not know whether they begin within quotes.
+//! byte, and ends with the first line end at or after its end. So the plan puts each cut *on* the
+//! last byte of a record's line end. Readers then need not know whether they begin within quotes.
 //! Every map task reads the header of a local file again from its start: headers are small, and a
-//! split stays three numbers. For a file whose start is on another machine, the plan includes the
-//! header.
+//! split then needs only its file, offset and length. For a file whose start is on another machine,
+//! the plan includes the header.
 
 use vivat_mapreduce::{CsvHeader, CsvScanner, CsvSlice};
 use vivat_shared::attempt::InputFile;
@@ -224,9 +224,9 @@ pub fn csv_cuts(
     Ok(cuts)
 }
 
-/// Returns the places where a CSV file is cut into splits that begin near `places`. Records must
-/// begin at those, as they do at the starts of blocks. Each cut is at the end of the first record
-/// after one of them, so nearly all bytes of a split are in one block. `stopped` works as in
+/// Returns the places where a CSV file is cut into splits that begin near `places`. Each of
+/// `places` must be the start of a record, as the start of a block is. The cut is at the end of
+/// that record, so nearly all bytes of a split are in one block. `stopped` works as in
 /// [`csv_cuts`].
 ///
 /// # Errors

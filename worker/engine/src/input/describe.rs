@@ -55,7 +55,7 @@ impl ResultKind {
                 break;
             }
         }
-        // Jobs write tables with commas. Other results may have a tab in each line, behind the key.
+        // Jobs write tables with commas. Other results may have a tab in each line, after the key.
         let found = table::delimiter_of(&front, &Reading::default(), false);
         let is_table = recognize::format_of(&front).is_none() && matches!(found, Ok(Some(b',')));
         Ok(if is_table { Self::Table } else { Self::Lines })

@@ -31,7 +31,7 @@ pub struct ColumnSearch<'t> {
     pub threads: usize,
     /// How much a thread reads at a time.
     pub part_bytes: u64,
-    /// Returns the names of columns that would make a difference to the program behind these, as
+    /// Returns the names of further columns that would make a difference to the program, as
     /// [`Executable::names_that_matter`](crate::Executable::names_that_matter) does.
     pub names_that_matter: &'t dyn Fn(&CsvHeader) -> Option<Vec<String>>,
     /// Returns true if the search must end early.

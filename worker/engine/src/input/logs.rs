@@ -370,7 +370,7 @@ mod tests {
             "2026-11-21 16:48:21,5 WARN disk full\n  at line 3\n\n2026-11-21 16:48:22,0 - x\n";
         let rows = "time,level,text\r2026-11-21T16:48:21.5+00:00,WARN,disk full\n\n\n\
             2026-11-21T16:48:22+00:00,,x\n";
-        // The first blank of a time belongs to it.
+        // The first space in a time belongs to it.
         let pattern = r"^(?<time>\S+ \S+) (?<level>\S+) (?<text>.*)";
         let first = log.find("  at").unwrap() as u64;
         assert_eq!(table(log, Some(pattern)), (rows.to_owned(), (1, first)));

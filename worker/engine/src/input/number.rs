@@ -4,7 +4,7 @@
 /// sign.
 const BETWEEN: [&str; 4] = [" ", "'", "\u{A0}", "\u{202F}"];
 
-/// Signs that may stand around a number, and blanks between them and the number. They are kept.
+/// Symbols that may surround a number, and spaces between them and the number. They are kept.
 const AROUND: [char; 7] = ['$', '€', '£', '¥', '%', ' ', '\u{A0}'];
 
 /// Returns the number with a decimal point and without digit groups: with a decimal comma,

@@ -2,7 +2,7 @@
 //!
 //! The condition of a question is a list of parts that must all hold. It is tested from its
 //! beginning as far as each part uses a single column. A row is left out only if the whole
-//! condition would leave it out, too: a part behind one that is an error is never tested.
+//! condition would leave it out, too: after a part gives an error, the later parts are not tested.
 
 use std::fmt;
 

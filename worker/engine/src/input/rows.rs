@@ -95,7 +95,7 @@ pub(super) fn write_row<'r>(cells: impl Iterator<Item = &'r [u8]>, out: &mut Vec
 }
 
 /// Ends a row that begins at `start`. If all its fields are empty, the first one gets quotes,
-/// because a line without content is no record.
+/// because a line without content is not a record.
 pub(super) fn end_row(start: usize, out: &mut Vec<u8>) {
     if out[start..].iter().all(|byte| *byte == b',') {
         out.splice(start..start, *b"\"\"");
@@ -110,7 +110,7 @@ pub(super) fn write_cell(cell: &[u8], out: &mut Vec<u8>) {
     }
     let is_plain = memchr3(b',', b'"', b'\n', cell).is_none()
         && !cell.contains(&b'\r')
-        // A line of nothing but blanks is no record either.
+        // A line of only whitespace is not a record either.
         && !cell.first().is_some_and(u8::is_ascii_whitespace);
     if is_plain {
         out.extend_from_slice(cell);

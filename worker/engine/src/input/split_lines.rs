@@ -10,8 +10,8 @@ use super::reader::{InputError, InputReader};
 const PROBE_BYTES: usize = 16 * 1024;
 
 /// A reader of the lines that belong to a split. The rule is that of all splits of lines: a split
-/// begins behind the first line end at or after its first byte, unless it begins the file, and ends
-/// behind the first line end at or after its end.
+/// begins after the first line end at or after its first byte, unless it begins the file, and ends
+/// after the first line end at or after its end.
 #[derive(Debug)]
 pub(super) struct SplitLines {
     reader: Box<dyn InputReader>,
@@ -39,7 +39,7 @@ impl SplitLines {
     }
 }
 
-/// Returns the offset behind the first line end at or after `at`.
+/// Returns the offset after the first line end at or after `at`.
 fn behind_line(reader: &mut dyn InputReader, mut at: u64) -> Result<u64, InputError> {
     let length = reader.length().unwrap_or(u64::MAX);
     let mut buffer = vec![0; PROBE_BYTES];

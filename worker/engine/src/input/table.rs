@@ -33,7 +33,7 @@ pub(super) struct Dialect {
     quote: u8,
     escape: Option<u8>,
     comment: Option<u8>,
-    /// The decimal sign, if numbers may have to be rewritten.
+    /// The decimal separator, if numbers may have to be rewritten.
     decimal: Option<char>,
     /// A space follows every delimiter, to make the file easier to read.
     is_spaced: bool,

@@ -5,7 +5,7 @@
 //! of the first file in their order, then new ones. Columns that a file lacks are empty there.
 //!
 //! Only a plan knows all files, so it reads their headers and adds the columns of the table to each
-//! file that differs. Maps write the rows of these files anew. All others are read as they are.
+//! file that differs. Maps rewrite the rows of these files. All others are read as they are.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;

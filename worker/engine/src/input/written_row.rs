@@ -26,7 +26,7 @@ pub fn fields<'f>(texts: impl IntoIterator<Item = &'f [u8]>, line: &mut Vec<u8>)
 }
 
 /// Puts the first field in quotes if all fields of a row are blank. Readers of tables leave out
-/// lines that hold only commas and blanks.
+/// lines that hold only commas and whitespace.
 pub fn keep_blank(row: &mut Vec<u8>) {
     if row.iter().all(|byte| b", \t".contains(byte)) {
         let end = memchr(b',', row).unwrap_or(row.len());

@@ -24,7 +24,7 @@ impl Columns {
         })
     }
 
-    /// Returns whether a line has as many columns.
+    /// Returns true if a line has one field for each column.
     #[must_use]
     pub fn fit(&self, line: &[u8]) -> bool {
         columns_of(line).count() == self.names.len()
@@ -69,13 +69,13 @@ impl Columns {
     }
 }
 
-/// Splits a line into columns. IIS separates them by a blank, others by a tab.
+/// Splits a line into columns. IIS separates them by a space, others by a tab.
 fn columns_of(line: &[u8]) -> impl Iterator<Item = &[u8]> {
     line.split(|byte| matches!(byte, b' ' | b'\t'))
 }
 
-/// Restores the blanks in a user agent. IIS writes a plus for each blank. A plus directly after a
-/// blank was a real plus, as in `(+http://...)`.
+/// Restores the spaces in a user agent. IIS writes a plus for each space. A plus directly after a
+/// space was a real plus, as in `(+http://...)`.
 fn with_blanks(agent: Vec<u8>) -> Vec<u8> {
     let mut before = 0;
     let mut with_blanks = Vec::with_capacity(agent.len());

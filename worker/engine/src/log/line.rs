@@ -113,7 +113,7 @@ impl<'l> LogLine<'l> {
 }
 
 /// Returns the address in a request `METHOD ADDRESS PROTOCOL`, or `-` if there is none. The address
-/// may contain blanks, and the protocol may be missing.
+/// may contain spaces, and the protocol may be missing.
 #[inline]
 pub(super) fn url_of(request: &[u8]) -> &[u8] {
     let Some(method_end) = memchr(b' ', request).filter(|end| *end > 0) else {

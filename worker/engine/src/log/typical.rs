@@ -42,7 +42,7 @@ pub fn typical_url(text: &[u8], bytes: usize) -> Option<Range<usize>> {
     (size_end <= line_bytes && ends_so).then(|| start + url.start..start + url.end)
 }
 
-/// Returns where the address is in a request `METHOD ADDRESS HTTP/1.1"`, and where the text behind
+/// Returns where the address is in a request `METHOD ADDRESS HTTP/1.1"`, and where the text after
 /// the quote begins.
 #[inline]
 fn request_url(request: &[u8]) -> Option<(Range<usize>, usize)> {
@@ -53,7 +53,7 @@ fn request_url(request: &[u8]) -> Option<(Range<usize>, usize)> {
     }
     let end = quotes.trailing_zeros() as usize;
     let before = (1_u64 << end) - 1;
-    // The blanks must be the two around the address. A backslash may escape a quote.
+    // The spaces must be the two around the address. A backslash may escape a quote.
     let blanks = window.equal(b' ') & before;
     let behind_first = blanks & blanks.wrapping_sub(1);
     let behind_second = behind_first & behind_first.wrapping_sub(1);

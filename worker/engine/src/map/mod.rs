@@ -113,10 +113,10 @@ pub(crate) fn run<P: Program>(
 
 /// What is known about a file before it is read.
 struct KnownFile {
-    /// A copy of the file that has its own columns alone, if the plan's entry differs.
+    /// The file's entry with only its own columns. `None` if the plan's entry can be used as it is.
     file: Option<InputFile>,
     header: Option<CsvHeader>,
-    /// The columns of its table, if the program must see others than those of the file.
+    /// The columns of the whole table. `None` if the program can use the file's own columns.
     table: Option<CsvHeader>,
 }
 
@@ -141,8 +141,8 @@ fn known_of(task: &MapTask<'_>, reading: &Reading) -> Result<Option<KnownFile>, 
         }
         InputFormat::Text | InputFormat::WholeFile | InputFormat::Fixed(_) => None,
     };
-    // A program that names its columns finds them wherever they are. Rows are written anew only if
-    // the file lacks one.
+    // A program that names its columns finds them wherever they are. Rows are rewritten only if the
+    // file lacks a column that the program needs.
     let is_needed = |table: &CsvHeader| {
         let own = header.as_ref().filter(|_| reading.mentions.is_some());
         own.is_none_or(|own| lacks(own, table, |name| reading.needs(name)))
@@ -183,8 +183,8 @@ struct Known<'k> {
     columns: &'k Columns<'k>,
     /// How the user says the input must be read.
     reading: &'k Reading,
-    /// Says for each column of the file whether it is among `columns`, if the rows reach the
-    /// program as fields.
+    /// For each column of the file, whether it is among `columns`. `None` unless the program gets
+    /// its rows already split into fields.
     is_seen: Option<&'k [bool]>,
 }
 
@@ -248,8 +248,8 @@ fn context<'t>(
     }
 }
 
-/// For a table, adds the line to an error about a record. A program's error becomes one about the
-/// input.
+/// Adds the line number to an error about a record of a table. If the program raised the error, it
+/// becomes an input error.
 fn in_csv(task: &MapTask<'_>, reading: &Reading, error: EngineError) -> EngineError {
     // The reader of a later split does not know the lines before it.
     let is_later_json = reading.table == TableFormat::JsonLines && task.range.offset > 0;
@@ -361,8 +361,7 @@ fn pass<P: Program, G: Gather<P>, M: Mapper<P::Key, P::Value>>(
                 None => mapper.map_block(&chunk, gather),
                 Some(watch) => watch.map(mapper, &chunk, gather),
             };
-            // After a failed emit the program may return an error of its own, so check for that
-            // first.
+            // Check for a failed emit first, because it may have caused the program's own error.
             gather
                 .check()
                 .map_err(|error| error.of(display, Some(chunk.offset)))?;

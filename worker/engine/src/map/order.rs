@@ -1,16 +1,15 @@
 //! Sorts the records of a sort buffer.
 //!
-//! What is sorted are integers of sixteen bytes, one for each record. Each holds the partition, the
-//! first eight bytes of the key, the key's length up to nine, and the record's offset in the
-//! buffer. Comparing integers needs no branch and no access to the keys, which are spread over
-//! memory. Keys are read only if these eight bytes are equal, and then the next eight bytes after
-//! their common beginning are compared.
+//! The sort works on one 16-byte integer for each record. Each holds the partition, the first eight
+//! bytes of the key, the key's length up to nine, and the record's offset in the buffer. Comparing
+//! integers needs no branch and no access to the keys, which are spread over memory. The sort reads
+//! keys only if these eight bytes are equal. It then skips their common prefix and compares the
+//! next eight bytes.
 //!
 //! Measured against a sort that compares partition, prefix and then whole keys, with 32 MiB of
 //! records on one thread: 0.7 of its time for random keys, 0.4 for words, and 0.6 for a whole map
-//! over URLs with a common beginning. A first pass by the keys' first sixteen bits saved another
-//! tenth for random keys. But it needs memory for a second index, which is better used for longer
-//! runs.
+//! over URLs with a common prefix. A first pass by the keys' first sixteen bits saved another tenth
+//! for random keys. But it needs memory for a second index, which is better used for longer runs.
 
 use crate::merge::key_prefix;
 
@@ -20,11 +19,11 @@ pub(super) struct Item(u128);
 
 /// How many bytes of a key an item holds.
 const FRONT_BYTES: usize = 8;
-/// The length that stands for all longer keys.
+/// The length that an item stores for any key longer than [`FRONT_BYTES`].
 const LONGER: u128 = FRONT_BYTES as u128 + 1;
 /// Groups of up to this many records are sorted by comparing their keys.
 const FEW: usize = 12;
-/// How many times the next eight bytes are compared before the rest of the keys is.
+/// Maximum number of passes over eight more bytes. After that, the sort compares whole keys.
 const LEVELS_MAX: u32 = 16;
 
 const AT_BITS: u32 = 32;
@@ -142,8 +141,8 @@ fn common_bytes(a: &[u8], b: &[u8]) -> usize {
 mod tests {
     use super::*;
 
-    /// Returns keys with common beginnings of every length, keys that end within those, and keys
-    /// with zeros where shorter ones are padded.
+    /// Returns keys with common prefixes of every length, keys that end within those, and keys with
+    /// zeros where shorter ones are padded.
     fn keys() -> Vec<Vec<u8>> {
         let mut keys = vec![Vec::new(), vec![0], vec![0; 8], vec![0; 9], vec![255; 40]];
         for length in 0..40_u8 {
@@ -184,8 +183,7 @@ mod tests {
     #[test]
     fn keys_that_differ_past_every_level_are_compared_whole() {
         let front = FRONT_BYTES * (LEVELS_MAX as usize + 3);
-        // Each key differs from the next one only eight bytes later, so they have no common
-        // beginning.
+        // Each key differs from the next one only eight bytes later, so they have no common prefix.
         let keys: Vec<Vec<u8>> = (0..front)
             .map(|at| [vec![b'a'; at], vec![b'b'; front - at]].concat())
             .collect();

@@ -211,7 +211,7 @@ pub(super) fn advice(settings: &Settings, role: Role, directory: &Path) -> Optio
     of_files.or_else(|| of_shell(settings.words(role)))
 }
 
-/// Explains that no shell reads a command, if it has signs for one.
+/// Returns a hint if a command has shell operators, because no shell runs it.
 fn of_shell(words: &[String]) -> Option<String> {
     const SIGNS: [&str; 7] = ["|", "||", "&&", ">", ">>", "<", ";"];
     let sign = words.iter().find(|word| SIGNS.contains(&word.as_str()))?;

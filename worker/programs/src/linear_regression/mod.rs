@@ -197,8 +197,8 @@ fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError>
     ))
 }
 
-/// Returns the steps of a regression: the fit, before it a step that finds the categories, if
-/// needed, and behind it one that orders the coefficients, if asked.
+/// Returns the steps of a regression: one that finds the categories (if needed), the fit, and one
+/// that orders the coefficients (if asked for).
 ///
 /// # Errors
 ///

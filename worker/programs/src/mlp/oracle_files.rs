@@ -6,7 +6,7 @@ use std::path::Path;
 
 pub(super) type Matrix = Vec<Vec<f64>>;
 
-/// Writes a file of tensors: the length of the header, the header as JSON padded with blanks, then
+/// Writes a file of tensors: the length of the header, the header as JSON padded with spaces, then
 /// the numbers.
 pub(super) fn write_tensors(
     facts: &BTreeMap<&'static str, String>,
@@ -43,7 +43,7 @@ pub(super) fn write_tensors(
     Ok(())
 }
 
-/// Returns the header of such a file, and the bytes behind it.
+/// Returns the header of such a file, and the bytes after it.
 pub(super) fn read_header(path: &Path) -> io::Result<(serde_json::Value, Vec<u8>)> {
     let mut bytes = std::fs::read(path)?;
     let broken = || io::Error::other(format!("{} is no model", path.display()));

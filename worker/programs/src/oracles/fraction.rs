@@ -143,9 +143,9 @@ impl Fraction {
         }
     }
 
-    /// Formats a quotient, which may have infinitely many digits. Formats all of them if there are
-    /// few, else the nearest double. If that double has no decimal places left, rounds to a fixed
-    /// number of them.
+    /// Formats a quotient, which may have infinitely many digits. It is exact if it has at most
+    /// [`PLACES`] decimal places. Otherwise it becomes the nearest double. From 2^53 on a double
+    /// has no decimal places, so such a quotient is rounded to [`PLACES`] places instead.
     pub(crate) fn quotient_shown(&self) -> String {
         if self.in_units(PLACES as usize).is_some() {
             return self.shown();

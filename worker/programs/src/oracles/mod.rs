@@ -38,7 +38,7 @@ pub(crate) fn lines(text: &[u8]) -> Vec<Vec<u8>> {
 }
 
 /// Returns a row of a table with its line end. If all fields are blank, the first one is in quotes,
-/// because a line of blanks and commas would be no record.
+/// because a line of whitespace and commas is not a record.
 pub(crate) fn row_of<F: AsRef<[u8]>>(fields: &[F]) -> io::Result<Vec<u8>> {
     let mut writer = csv::Writer::from_writer(Vec::new());
     writer.write_record(fields).map_err(io::Error::other)?;

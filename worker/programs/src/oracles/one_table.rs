@@ -1,4 +1,4 @@
-//! Makes one table of files with different columns, for oracles: writes each file anew with the
+//! Makes one table of files with different columns, for oracles: rewrites each file with the
 //! columns of all.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -98,7 +98,7 @@ pub(crate) fn split<'t>(text: &'t str, signs: &[char]) -> Vec<&'t str> {
     parts
 }
 
-/// Returns the places of blanks outside quotes, braces and brackets.
+/// Returns the offsets of whitespace outside quotes, braces and brackets.
 pub(crate) fn blanks(text: &str) -> impl Iterator<Item = usize> {
     let blanks = outside(text)
         .into_iter()

@@ -11,7 +11,7 @@ const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 /// A CSV file.
 #[derive(Debug)]
 pub(crate) struct Table {
-    /// The names of the columns, without blanks around them.
+    /// The names of the columns, without whitespace around them.
     pub(crate) names: Vec<Vec<u8>>,
     /// The records, without headers that are repeated among them.
     pub(crate) rows: Vec<Row>,
@@ -44,7 +44,7 @@ impl Table {
                 [b'\r', b'\n', ..] => 2,
                 _ => 1,
             };
-            // A line that holds only commas and blanks is not a record.
+            // A line that holds only commas and whitespace is not a record.
             if text.iter().any(|byte| !b", \t".contains(byte)) {
                 rows.push(Row {
                     offset: start,

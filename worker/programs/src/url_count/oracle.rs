@@ -171,7 +171,7 @@ fn extended(line: &[u8], names: &[Vec<u8>]) -> Option<Line> {
     let (path, query) = (column("cs-uri-stem"), column("cs-uri-query"));
     let mut agent = String::from_utf8_lossy(&column("cs(User-Agent)")).into_owned();
     if !line.contains(&b'\t') {
-        // The second of two pluses is a real plus, all others are blanks.
+        // The second of two pluses is a real plus, all others are spaces.
         agent = agent
             .replace("++", " \0")
             .replace('+', " ")

@@ -42,8 +42,8 @@ const READS_MAX: usize = 16;
 /// considers this worker dead.
 const READ_TURN_WAIT: Duration = Duration::from_secs(2);
 /// Number of blocks written at once in each class. The classes are: the last worker of a pipeline,
-/// a worker with one behind it, and a worker with more behind it. A write waits only for writes of
-/// a lower class on other workers, so workers cannot deadlock by waiting for each other.
+/// a worker with one after it, and a worker with more after it. A write waits only for writes of a
+/// lower class on other workers, so workers cannot deadlock by waiting for each other.
 const WRITES_MAX: usize = 8;
 const WRITE_SORTS: usize = 3;
 /// Shorter than the time that the worker before this one waits.

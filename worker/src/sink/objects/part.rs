@@ -11,8 +11,8 @@ use crate::remote::{RemoteError, RemoteObject, Waiting, patiently, soon};
 
 /// Size of the first pieces: above the 5 MiB that stores require.
 const PIECE_BYTES: usize = 8 * 1024 * 1024;
-/// Number of pieces of one size. Later pieces are twice as large, up to a limit, because a store
-/// accepts at most 10,000.
+/// The piece size doubles after this many pieces, up to a limit, because a store accepts at most
+/// 10,000 pieces.
 const PIECES_OF_A_SIZE: usize = 1_000;
 const PIECE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Number of pieces that are being sent at once.
