@@ -277,7 +277,7 @@ fn report(failure: &Failure, json: bool, painted: bool) -> ExitCode {
 /// wrong usage.
 fn explain(error: &clap::Error, arguments: &[OsString]) -> Parsed {
     if !error.use_stderr() {
-        // A pipe that was closed early is no failure.
+        // A pipe that was closed early is not a failure.
         let _unread = error.print();
         return Parsed::Text(ExitCode::SUCCESS);
     }

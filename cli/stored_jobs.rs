@@ -33,7 +33,7 @@ const TICK: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(10);
 /// How long one dataset may take.
 const DEADLINE: Duration = Duration::from_secs(300);
-/// Most jobs in one dataset. So many do not wait for others.
+/// Maximum number of jobs in one dataset. A full batch is stored without waiting.
 const JOBS_MAX: usize = 1_000;
 /// A dataset that has more bytes gets no further job, so that it fits one block.
 const BYTES_MAX: usize = 32 << 20;

@@ -139,7 +139,7 @@ pub async fn told(app: &App, mut failure: Failure) -> Failure {
 }
 
 /// Returns the position of a worker that somebody named by its id, by the number of its id or by
-/// its name. What looks like an id is never taken for a name, because the worker with that id may
+/// its name. What looks like an id is never treated as a name, because the worker with that id may
 /// be gone and another one have that name. Of two workers with one name the one that is not lost is
 /// meant, or else the newer one.
 pub fn find(nodes: &[NodeView], typed: &str) -> Option<usize> {

@@ -77,7 +77,7 @@ pub struct DevArgs {
     pub no_restart: bool,
 }
 
-/// Checks how the names of datasets begin. A date and a time follow.
+/// Checks that a prefix makes a valid dataset name once a date and a time are appended.
 fn dataset_prefix(text: &str) -> Result<String, String> {
     let whole = match text {
         "" => String::new(),

@@ -57,7 +57,7 @@ pub async fn master(_app: &App, args: MasterArgs) -> Result<(), Failure> {
     let mut master = started.map_err(refused)?;
     // This is the only place that sets it.
     let _first = oversight.set(master.oversight());
-    // What runs beside the master ends when this is dropped.
+    // Dropping this set stops the background tasks.
     let mut beside = JoinSet::new();
     if let Some(store) = store {
         let client = stored_jobs::client(&master.addresses().client, authority)?;
@@ -80,7 +80,7 @@ pub async fn master(_app: &App, args: MasterArgs) -> Result<(), Failure> {
 }
 
 /// Opens the socket in the master's directory as soon as this process has locked the directory. The
-/// master may then wait long for its peers, and must say so.
+/// master may then wait a long time for its peers, and the socket must report that meanwhile.
 async fn open_socket(
     dir: PathBuf,
     taken: Arc<Notify>,

@@ -69,8 +69,8 @@ async fn remove(app: &App, client: &LeaderClient, typed: &str, force: bool) -> R
     };
     tell_namesake(app, &nodes, node, typed);
     let (worker, called) = (node.worker.worker_id, label_of(node));
-    // Without a name it is no member. Members are listed first, so that an error changes nothing,
-    // and so that hints with commands for admins reach nobody else.
+    // Without a name it is not a member. Members are listed first, so that an error changes
+    // nothing, and so that hints with commands for admins reach nobody else.
     let members = match node.name.as_str() {
         "" => Vec::new(),
         _ => client.list_members().await?,

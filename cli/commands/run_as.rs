@@ -35,7 +35,7 @@ impl Written {
     ///
     /// # Errors
     ///
-    /// Exit 2 if the result is no table, or does not go to a file of this machine; 4 if the file
+    /// Exit 2 if the result is not a table, or does not go to a file of this machine; 4 if the file
     /// exists.
     pub fn take(draft: &mut Draft, format: Option<ResultFormat>) -> Result<Option<Self>, Failure> {
         let Some(format) = format else {
@@ -114,7 +114,7 @@ impl Written {
     }
 }
 
-/// Refuses results that are no table with a header.
+/// Refuses results that are not tables with a header.
 fn check_table(draft: &Draft) -> Result<(), Failure> {
     match no_table(&draft.steps, draft.format) {
         None => Ok(()),

@@ -17,7 +17,7 @@ use crate::args::job::ResultFormat;
 use crate::failure::{Failure, exit};
 use crate::signals::Interrupt;
 
-/// Why a result is no table with a header.
+/// Why a result is not a table with a header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NoTable {
     /// This program writes lines.
@@ -128,7 +128,8 @@ pub async fn write_to(
 ///
 /// # Errors
 ///
-/// If the parts are no table or cannot be read, the file cannot be written, or Ctrl-C was pressed.
+/// If the parts are not a table or cannot be read, the file cannot be written, or Ctrl-C was
+/// pressed.
 async fn write(
     parts: Vec<PathBuf>,
     format: ResultFormat,
@@ -197,7 +198,7 @@ mod tests {
             ("sort", ("limit", "3"), InputFormat::Csv, None),
             ("linear-predict", ("keep", "a"), InputFormat::Csv, None),
             ("linear-regression", ("target", "a"), InputFormat::Csv, None),
-            // Centroids have a header, whatever the rows are in.
+            // Centroids have a header, whatever the format of the input.
             ("k-means", ("k", "3"), InputFormat::Text, None),
             ("sort", ("limit", "3"), InputFormat::Text, lines("sort")),
             (

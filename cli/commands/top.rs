@@ -21,7 +21,7 @@ use crate::quantity::TimeSpan;
 use crate::signals::Interrupt;
 use crate::worker_names;
 
-/// Most workers that are listed. Those that run something come first.
+/// Maximum number of workers that are listed. Those that run something come first.
 const WORKERS_MAX: usize = 16;
 /// How long to wait for a leader before the screen says that there is none.
 const BUDGET: Duration = Duration::from_millis(500);

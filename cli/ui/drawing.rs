@@ -16,9 +16,9 @@ use crate::chart::{self, Drawing, Scale, WIDTH, axis, begin, change_of_leader, l
 use crate::failure::Failure;
 use crate::timeline::all_runs;
 
-/// Most attempts with a bar each.
+/// Maximum number of attempts that are drawn as bars.
 const BARS_MAX: u32 = 1_200;
-/// Most workers with a curve each: those that ran something longest come first.
+/// Maximum number of workers that get a curve. Those with the longest attempts come first.
 const WORKERS_MAX: usize = 50;
 const TOP: u32 = 70;
 const CURVE: u32 = 18;

@@ -70,7 +70,7 @@ pub fn problem(failure: &Failure) -> Page {
         title: "Problem".to_owned(),
         command: String::new(),
         body,
-        // A job may appear, and a leader may be elected.
+        // Keep refreshing, because the missing job or leader may still appear.
         is_live: true,
         json: Box::new(|| Value::Null),
     }

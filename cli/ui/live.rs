@@ -354,7 +354,7 @@ mod tests {
         let made = next(&one).await;
         assert!(made.text.contains("there is no such page"), "{}", made.text);
 
-        // The same content again is no news.
+        // Unchanged content is not sent again.
         let mut changes = one.made.clone();
         changes.mark_unchanged();
         one.calls.anew.notify_one();

@@ -20,7 +20,7 @@ pub struct Part {
     pub shown: Range<usize>,
     /// Entries of the whole list.
     pub all: usize,
-    /// Most entries of a part.
+    /// Maximum number of entries in a part.
     pub step: usize,
     pub what: &'static str,
 }

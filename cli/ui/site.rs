@@ -36,14 +36,14 @@ const FAILURE_FOR: Duration = Duration::from_millis(100);
 const SHARED_FOR_ENTRY: Duration = Duration::from_millis(1);
 /// For how long the known logs of a job are used. Only later ones are asked for meanwhile.
 const LOGS_FOR: Duration = Duration::from_secs(60);
-/// Most jobs whose logs are remembered. Those of one job have up to some 200 KB.
+/// Maximum number of jobs whose logs are remembered. Those of one job have up to some 200 KB.
 const LOGS_MAX: usize = 32;
 /// A summary is used for this many times the duration of its request, because the summary of a
 /// large job is expensive.
 const SUMMARY_REST: u32 = 50;
 /// No summary is used for longer.
 const SUMMARY_FOR_MAX: Duration = Duration::from_secs(60);
-/// Most jobs whose summaries are remembered.
+/// Maximum number of jobs whose summaries are remembered.
 const SUMMARIES_MAX: usize = 64;
 
 /// A job, and whether it had ended.

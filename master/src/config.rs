@@ -75,8 +75,8 @@ pub struct MasterConfig {
     pub authority: Option<Arc<Authority>>,
     /// How long the certificates that it issues are valid.
     pub certificate_life: Duration,
-    /// How long ago a worker must have been lost before somebody who knows the party's password can
-    /// join under its name with another key. `None` if nobody ever can.
+    /// After a worker has been lost for this long, anyone with the party's password may join under
+    /// its name with another key. `None` never allows that.
     pub replace_lost_after: Option<Duration>,
     /// A disk to use instead of the directory. [`crate::disk::Memory`] syncs nothing and is only
     /// for clusters that end with their process.

@@ -26,10 +26,11 @@ pub struct InputFile {
     /// Where its bytes are, and their version at planning time.
     pub origin: InputOrigin,
     /// The header line of a CSV file, without its line end; at most
-    /// [`crate::limits::CSV_HEADER_BYTES_MAX`]. Set only if the file is cut into several splits and
-    /// is in a dataset or at a URL, where the reader of a later split doesn't see the beginning of
-    /// the file, or if the file belongs to a table with other columns: then those come first, in
-    /// the engine's own form. Empty otherwise.
+    /// [`crate::limits::CSV_HEADER_BYTES_MAX`]. The plan sets it if a split cannot find the columns
+    /// itself. That is so for a file that is cut and is in a dataset, at a URL or not CSV, for JSON
+    /// files that form one table, and for a later part without a header. It is also set if the file
+    /// belongs to a table with other columns. Then those come first, in the engine's own form.
+    /// Empty otherwise.
     pub header: Vec<u8>,
 }
 
@@ -123,7 +124,7 @@ pub enum Work {
         /// The datasets that the job's inputs name, in the order of the inputs.
         datasets: Vec<DatasetId>,
         /// The dataset of an earlier step, if the step reads that instead of the job's inputs. Its
-        /// records are lines.
+        /// records are lines, unless the step's parameters say that it is a table.
         previous: Option<DatasetId>,
         /// Whether a split may cover several files: all workers can read such splits.
         may_combine: bool,
@@ -158,7 +159,7 @@ pub enum Work {
     },
     /// End a round: read the output of its reduces and decide what the next round reads.
     Close {
-        /// The output blocks of every partition, both in order; at most
+        /// The output blocks, by partition and then by position; at most
         /// [`crate::limits::CLOSE_BLOCKS_MAX`] in total.
         parts: Vec<Vec<LocatedBlock>>,
         /// Size and checksum of every partition's output, in the same order.
@@ -169,17 +170,17 @@ pub enum Work {
         rounds_max: u32,
         /// The broadcast that the round read.
         broadcast: Broadcast,
-        /// Where to store a new broadcast that is too large to be inline. Its blocks have the ids
-        /// [`crate::dataset::output_block`] of this dataset, this attempt, and the partition number
-        /// after the last one (`parts.len()`).
+        /// Where to store a new broadcast that is too large to be inline.
+        /// [`crate::dataset::output_block`] makes the ids of its blocks from this dataset and this
+        /// attempt, with `parts.len()` as the partition.
         output: DatasetId,
     },
     /// Make the output visible.
     Commit {
         /// The accepted attempt and output of every partition, in order.
         parts: Vec<CommittedPart>,
-        /// The blocks of every partition, both in order, to be copied to the output. Only steps
-        /// whose rounds close have them, because such rounds write datasets. If empty, the accepted
+        /// The blocks to copy to the output, by partition and then by position. Only steps whose
+        /// rounds close have them, because such rounds write datasets. If empty, the accepted
         /// attempts have written their parts to the output's location already.
         blocks: Vec<Vec<LocatedBlock>>,
         /// The existing output that the plan found, to be replaced because of `overwrite`.

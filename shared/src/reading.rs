@@ -55,8 +55,8 @@ impl TableFormat {
         found.map_or("csv", |(name, _)| name)
     }
 
-    /// Returns how large the splits of a file are if those of text have this size. Parquet is
-    /// packed, and its tasks would otherwise have several times the work of others.
+    /// Returns the split size for this format, given the split size for text. Parquet gets smaller
+    /// splits, because it is compressed and its tasks would otherwise have several times the work.
     #[must_use]
     pub fn split_bytes(self, of_text: u64) -> u64 {
         match self {
@@ -180,7 +180,7 @@ impl Reading {
         let Some(mentions) = &self.mentions else {
             return true;
         };
-        // Names with other characters may be written in another way.
+        // A name with other characters may be escaped in the parameters, so it is always needed.
         let is_plain = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '.');
         !column.chars().all(is_plain) || mentions.contains(&column.to_lowercase())
     }

@@ -20,9 +20,8 @@ pub(crate) fn memory_bytes() -> u64 {
     own.map_or(all, |own: u64| own.min(all))
 }
 
-/// Lowers the priority of a slot's thread. User code gets the cores that heartbeats, transfers of
-/// segments, and a master on the same machine leave free. On Linux each thread has its own
-/// priority.
+/// Lowers the priority of a slot's thread. Heartbeats, transfers of segments and a master on the
+/// same machine then get the CPU before user code does. On Linux each thread has its own priority.
 pub(crate) fn yield_to_others() {
     if let Err(error) = rustix::process::setpriority_process(None, TASK_NICENESS) {
         tracing::debug!(error = %error, "cannot lower the priority of a slot");

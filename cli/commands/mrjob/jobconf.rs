@@ -1,6 +1,6 @@
-//! Translates Hadoop's properties for a step. Only those that decide what a reducer gets need it.
-//! They are refused if they name a class or a separator that does not exist here. All properties
-//! are in the environment of the tasks.
+//! Translates Hadoop's properties for a step. Only properties that decide what a reducer gets are
+//! translated. They are refused if they name a class or a separator that does not exist here. All
+//! properties are in the environment of the tasks.
 
 use std::collections::BTreeMap;
 

@@ -51,11 +51,11 @@ impl Level {
     pub const REMOVED_WORKERS: Self = Self(1);
     /// Datasets and jobs can be shared. A dataset can be removed while only jobs of others read it.
     pub const SHARING: Self = Self(1);
-    /// A map's input includes the block in which its last record may end. A job that fails for
-    /// want of its input names the workers that have it.
+    /// A map's input includes the block in which its last record may end. If a job fails because it
+    /// cannot reach its input, the failure names the workers that have it.
     pub const WHOLE_INPUT: Self = Self(1);
-    /// Datasets that were made after the backup from which the cluster was restored can be given
-    /// up, so that workers delete their blocks.
+    /// After a restore from a backup, datasets that are newer than the backup can be given up.
+    /// Workers then delete their blocks.
     pub const FORGOTTEN_DATASETS: Self = Self(1);
     /// Every master issues tickets to workers.
     pub const WORKER_TICKETS: Self = Self(1);

@@ -19,7 +19,7 @@ use crate::raft::Handle;
 
 /// Long-term rate limit of one client: one call every 2 ms, or 500 a second.
 const CALL_INTERVAL: Duration = Duration::from_millis(2);
-/// Most calls that a client may make at once after a pause.
+/// Maximum number of calls that a client may make at once after a pause.
 const CALLS_AT_ONCE_MAX: u32 = 2_000;
 
 /// Checks every call to the services for clients and workers.

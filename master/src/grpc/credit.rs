@@ -12,7 +12,7 @@ use super::Services;
 use super::data::page;
 use super::enrolment::principal;
 
-/// Most members in one page.
+/// Maximum number of members in one page.
 const CREDITS_LISTED_MAX: usize = 1_000;
 
 impl Services {

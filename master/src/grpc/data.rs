@@ -30,9 +30,9 @@ use super::tickets::pipeline;
 use super::{Services, opened};
 use crate::leader::data::{BlockReport, OPEN_IDLE, PlaceRequest};
 
-/// Most pipelines in one answer.
+/// Maximum number of pipelines in one answer.
 const PIPELINES_MAX: usize = 64;
-/// Most datasets in one page.
+/// Maximum number of datasets in one page.
 const DATASETS_LISTED_MAX: usize = 1_000;
 /// How much of a message a page may fill.
 const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;

@@ -27,7 +27,7 @@ use crate::leader::LeaderError;
 /// Client certificates last long because people may be away for weeks. A client that is shut out is
 /// still refused at once.
 const CLIENT_LIFE: Duration = Duration::from_secs(90 * 24 * 3_600);
-/// Most members in one page.
+/// Maximum number of members in one page.
 const MEMBERS_LISTED_MAX: usize = 1_000;
 
 #[tonic::async_trait]

@@ -18,19 +18,20 @@ use super::rate_limiter::RateLimiter;
 /// Long-term rate limit for callers without an identity: one call every 20 ms for each address, or
 /// 50 a second.
 const CALL_INTERVAL: Duration = Duration::from_millis(20);
-/// Most such calls at once. A whole rack of machines may join from behind one address.
+/// Maximum number of such calls in a burst. A whole rack of machines may join from behind one
+/// address.
 const CALLS_AT_ONCE_MAX: u32 = 500;
 /// Long-term limit of password tries from one address: one every 6 s.
 const TRY_INTERVAL: Duration = Duration::from_secs(6);
-/// Most tries at once from one address.
+/// Maximum number of tries in a burst from one address.
 const TRIES_AT_ONCE_MAX: u32 = 5;
 /// Long-term limit of tries from all addresses together: one a second, or 86,400 a day.
 const ALL_INTERVAL: Duration = Duration::from_secs(1);
-/// Most tries at once from all addresses together.
+/// Maximum number of tries in a burst from all addresses together.
 const ALL_AT_ONCE_MAX: u32 = 60;
 /// Deadline for the second half of an exchange.
 const EXCHANGE_DEADLINE: Duration = Duration::from_secs(10);
-/// Most exchanges in progress. A new one replaces the oldest.
+/// Maximum number of exchanges in progress. A new one replaces the oldest.
 const EXCHANGES_MAX: usize = 256;
 
 #[derive(Debug)]

@@ -26,15 +26,15 @@ use crate::leader::{JobUpdate, SummaryKey, UnstoredJobs};
 
 /// Jobs in an answer if the caller sets no limit.
 const JOBS_DEFAULT: usize = 1_000;
-/// Most jobs in one answer. Log entries are not applied while the jobs are read.
+/// Maximum number of jobs in one answer. Log entries are not applied while the jobs are read.
 const JOBS_MAX: usize = 10_000;
-/// Most attempts in one page of a timeline, at some 50 bytes each.
+/// Maximum number of attempts in one page of a timeline, at some 50 bytes each.
 const SPANS_MAX: usize = 10_000;
-/// Most attempts in one page of a list of logs, at some kilobytes each.
+/// Maximum number of attempts in one page of a list of logs, at some kilobytes each.
 const LOGS_MAX: usize = 256;
-/// Most parts into which a summary divides the time of a job.
+/// Maximum number of parts into which a summary divides the time of a job.
 const COLUMNS_MAX: u32 = 1_000;
-/// Most attempts that a summary names.
+/// Maximum number of attempts that a summary names.
 const SLOWEST_MAX: u32 = 100;
 /// How much of a message a list of jobs may fill. The remaining jobs are left out.
 const JOBS_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;

@@ -19,8 +19,8 @@ use crate::raft::Handle;
 
 /// Pause between two proposals.
 const PROPOSE_EVERY: Duration = Duration::from_secs(1);
-/// Most uses in one proposal, which must fit a log entry. Further ones are forgotten, and recorded
-/// at a later call.
+/// Maximum number of uses in one proposal, which must fit a log entry. Further ones are forgotten,
+/// and recorded at a later call.
 const USES_MAX: usize = 500;
 
 type Uses = BTreeSet<(Principal, Digest)>;

@@ -51,10 +51,10 @@ use crate::leader::{Gate, Leader, LeaderError};
 use crate::metrics::Metrics;
 use crate::raft::Handle;
 
-/// Most requests of one connection that are served at once. More wait in its flow control. A worker
-/// has one pull, one report and its streams.
+/// Maximum number of requests of one connection that are served at once. More wait in its flow
+/// control. A worker has one pull, one report and its streams.
 const REQUESTS_PER_CONNECTION_MAX: usize = 1_024;
-/// Most HTTP/2 streams of one connection, including waiting ones.
+/// Maximum number of HTTP/2 streams of one connection, including waiting ones.
 const STREAMS_PER_CONNECTION_MAX: u32 = 4_096;
 /// Largest message from callers without an identity, who send a signing request and a secret.
 const ENROLMENT_BYTES_MAX: usize = 64 * 1024;

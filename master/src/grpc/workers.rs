@@ -25,8 +25,8 @@ use super::{Services, opened};
 use crate::leader::data::DiskFigures;
 use crate::leader::{Delivery, Progress, PullRequest, SegmentsUpdate};
 
-/// Most held segments in one command. With 4,096 partitions each, the commands are then spread over
-/// several log entries by their size.
+/// Maximum number of held segments in one command. With 4,096 partitions each, the commands are
+/// then spread over several log entries by their size.
 const HELD_PER_COMMAND: usize = 8;
 
 /// What the answers to all heartbeats have in common.

@@ -27,7 +27,7 @@ use crate::leader::Gate;
 use crate::metrics::{Metrics, Snapshot};
 use crate::raft::{Handle, Role};
 
-/// Most committed entries that a ready replica may still have to apply.
+/// Maximum number of committed entries that a ready replica may still have to apply.
 const BEHIND_ENTRIES_MAX: u64 = 1_000;
 /// The text format that Prometheus asks for.
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

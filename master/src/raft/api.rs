@@ -47,7 +47,7 @@ pub enum ProposeError {
     TooLarge {
         /// The encoded size.
         bytes: usize,
-        /// The most bytes that an entry may have.
+        /// Maximum number of bytes that an entry may have.
         bytes_max: usize,
     },
     /// The proposal was accepted, but then the deadline passed or leadership was lost. It may be

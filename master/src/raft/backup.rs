@@ -37,7 +37,7 @@ use crate::storage::{LogStore, MetaKey, StorageError, StoredSnapshot, snapshot_f
 /// How many terms a restored cluster skips: far more than there can have been elections since the
 /// backup.
 const TERMS_SKIPPED: u64 = 1_000_000;
-/// Most entries that are read from a log at once.
+/// Maximum number of entries that are read from a log at once.
 const READ_ENTRIES: u64 = 1_024;
 
 /// A backup and what it covers.

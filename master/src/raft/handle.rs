@@ -33,7 +33,7 @@ use super::settings::{RaftLimits, Timing};
 use super::types::{Payload, TypeConfig, committed_leader};
 use crate::identity::Identity;
 
-/// Most reads that wait for confirmation at once. Each costs a round of heartbeats.
+/// Maximum number of reads that wait for confirmation at once. Each costs a round of heartbeats.
 pub(super) const READS_IN_FLIGHT_MAX: u32 = 256;
 
 /// A handle to Raft. See the module.

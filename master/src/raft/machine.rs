@@ -31,11 +31,12 @@ use super::types::{
 };
 use crate::storage::{SnapshotStore, StoredSnapshot};
 
-/// Most entries that are applied while the lock is held.
+/// Maximum number of entries that are applied while the lock is held.
 const BATCH_ENTRIES_MAX: usize = 64;
 /// How many entries a slow subscriber may lag behind. After that it must rebuild from the state.
 const EVENT_BACKLOG: usize = 4_096;
-/// Most hash points kept for comparison. Replicas can compare if they are no further apart.
+/// Maximum number of hash points kept for comparison. Replicas can compare if they are no further
+/// apart.
 const HASH_POINTS_MAX: usize = 64;
 
 /// What the state machine and the handles share.

@@ -8,8 +8,8 @@ use openraft::{Config, SnapshotPolicy};
 /// A snapshot fails if its transfer makes no progress for three quarters of this time. openraft's
 /// default of 200 ms is too short for a busy disk.
 const INSTALL_SNAPSHOT_TIMEOUT_MS: u64 = 30_000;
-/// Most entries in one append call. With at most 64 KiB each they arrive within one heartbeat
-/// interval.
+/// Maximum number of entries in one append call. With at most 64 KiB each they arrive within one
+/// heartbeat interval.
 const PAYLOAD_ENTRIES_MAX: u64 = 16;
 /// A new learner that lags by more entries than this has not caught up.
 pub(super) const LEARNER_LAG_ENTRIES: u64 = 1_000;
@@ -71,12 +71,14 @@ impl Timing {
 /// The limits of Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaftLimits {
-    /// Most proposals that are accepted and not yet applied.
+    /// Maximum number of proposals that are accepted and not yet applied.
     pub in_flight_max: u32,
-    /// Most entries between two snapshots. The state is small, and the log should stay short.
+    /// Maximum number of entries between two snapshots. The state is small, and the log should stay
+    /// short.
     pub snapshot_interval_entries: u64,
-    /// A snapshot is taken earlier if a restart would apply this many bytes of proposals again, and
-    /// a quarter of the last snapshot's size. A master applies that much in a fraction of a second.
+    /// A snapshot is taken earlier if a restart would replay too many bytes of proposals. The
+    /// threshold is this value or a quarter of the last snapshot's size, whichever is larger. A
+    /// master applies that much in a fraction of a second.
     pub replay_bytes_min: u64,
     /// Applied entries that stay in the log after a snapshot, for followers that were away for a
     /// moment.

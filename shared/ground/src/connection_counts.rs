@@ -9,12 +9,12 @@ use vivat_shared::identity::Identity;
 
 use crate::peer::{Peer, Standing};
 
-/// The most connections of one identity at a listener. A worker needs a few, a program with many
-/// clients hundreds.
+/// Maximum number of connections of one identity at a listener. A worker needs a few, a program
+/// with many clients hundreds.
 const KNOWN_MAX: usize = 1_024;
-/// The most connections without a certificate from one address.
+/// Maximum number of connections without a certificate from one address.
 const STRANGERS_FROM_ONE_MAX: usize = 64;
-/// The most connections without a certificate from all addresses.
+/// Maximum number of connections without a certificate from all addresses.
 const STRANGERS_MAX: usize = 1_024;
 
 /// A group of connections that are counted together.

@@ -18,8 +18,8 @@ use crate::error::ProgramError;
 pub struct CloseContext<'t> {
     /// The round, from 0.
     pub round: u32,
-    /// The most rounds that the step may have, at least 1. In the last one the step ends even if
-    /// the program asks for another.
+    /// Maximum number of rounds that the step may have, at least 1. In the last one the step ends
+    /// even if the program asks for another.
     pub rounds_max: u32,
     /// Partitions of the round, at least 1.
     pub partitions: u32,

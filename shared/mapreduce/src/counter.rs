@@ -19,7 +19,7 @@ pub enum CounterError {
     TooMany {
         /// The name asked for.
         name: String,
-        /// The most counters that a task may have.
+        /// Maximum number of counters that a task may have.
         counters_max: usize,
     },
     /// The name is empty or too long.

@@ -45,7 +45,7 @@ pub(crate) struct MergeError {
 /// it, so the tree seldom looks at the runs.
 #[derive(Debug, Clone, Copy, Default)]
 struct Player {
-    /// The highest prefix if the run is at its end.
+    /// The first eight bytes of the key, or `u64::MAX` if the run is exhausted.
     prefix: u64,
     run: usize,
 }
@@ -181,8 +181,8 @@ impl<R: Read> Merge<R> {
         }
     }
 
-    /// Compares whole keys. A run at its end comes after one whose key begins with the highest
-    /// prefix.
+    /// Compares whole keys. An exhausted run always comes last, even if the other key's prefix is
+    /// `u64::MAX` too.
     fn precedes_with_equal_prefix(&self, a: usize, b: usize) -> bool {
         if !(self.live[a] && self.live[b]) {
             return self.live[a] || (!self.live[b] && a < b);

@@ -72,7 +72,7 @@ pub enum RegisterError {
     },
 }
 
-/// Adds programs to the catalogue of this process. Clients and workers need them alike.
+/// Adds programs to the catalogue of this process. Both clients and workers must register them.
 ///
 /// # Errors
 ///

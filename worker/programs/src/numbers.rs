@@ -7,7 +7,7 @@ use vivat_mapreduce::{MapContext, ProgramError, Record};
 pub(crate) const LARGEST: f64 = 1e100;
 /// What to do if the first line of a file has names.
 const OF_HEADER: &str = "; if the line is a header, add --format csv";
-/// The most characters of a field that a message quotes.
+/// Maximum number of characters of a field that a message quotes.
 const SHOWN_CHARS_MAX: usize = 40;
 
 /// Appends the numbers of a line and returns how many there were.

@@ -124,7 +124,7 @@ impl ParameterKind {
     }
 }
 
-/// The most characters of a refused value that a message quotes.
+/// Maximum number of characters of a refused value that a message quotes.
 const SHOWN_CHARS_MAX: usize = 80;
 
 /// The error about a parameter that a program refuses.

@@ -70,7 +70,7 @@ impl RemoteObject {
         }
     }
 
-    /// Returns the size and version, and whether a part of the object can be read alone.
+    /// Returns the size and version, and whether the server supports range requests.
     pub(crate) async fn look(&self) -> Result<(Found, bool), RemoteError> {
         match self.scheme {
             Scheme::S3 | Scheme::Google | Scheme::Azure => {

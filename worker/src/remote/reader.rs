@@ -225,7 +225,7 @@ async fn tell_piece(
 ) -> Result<(), InputError> {
     let share = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
     let share = room.clone().acquire_many_owned(share).await;
-    // The semaphore is never closed, so this is no error.
+    // The semaphore is never closed, so this error cannot occur.
     let share = share.map_err(|_closed| InputError::Stopped)?;
     tell.send(Ok((bytes, share)))
         .map_err(|_gone| InputError::Stopped)

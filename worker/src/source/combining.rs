@@ -15,7 +15,7 @@ const FILES_MIN: usize = 1_000;
 const TASKS_MIN: usize = 500;
 /// Files that share mappers are divided among at least this many tasks for each slot.
 const TASKS_PER_SLOT_MIN: usize = 2;
-/// The most files of one task. It bounds the size of an assignment.
+/// Maximum number of files of one task. It bounds the size of an assignment.
 const FILES_PER_SPLIT_MAX: usize = 100;
 
 /// What several small files may share.

@@ -452,8 +452,8 @@ fn fail(
     }
 }
 
-/// Returns true if a map failed to read blocks of a dataset that some worker has or may return
-/// with. It takes a while until a dead worker is declared lost.
+/// Returns true if a map could not reach its blocks, but a worker has them or may return with them.
+/// It takes a while until a dead worker is declared lost.
 fn may_be_read(state: &State, task: TaskId, cause: &FailureCause) -> bool {
     let is_about_input = matches!(cause, FailureCause::InputUnreachable { .. });
     is_about_input
@@ -509,14 +509,14 @@ fn give_up(
 }
 
 /// Takes back an attempt that the worker returned before it began. It doesn't count as started, as
-/// a failure or as a loss. Otherwise a drain or an idle worker could fail jobs. Only the attempt
-/// numbers limit this: a task without numbers left could never be granted again, so its job fails.
+/// a failure or as a loss. Otherwise a drain or an idle worker could fail jobs. But each grant uses
+/// up an attempt number. A task with no numbers left can never be granted again, so its job fails.
 fn take_back(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch) {
     let idle = give_up(context, attempt, worker, None);
     let AttemptId { task, number } = attempt;
     if let Some(job) = context.state.job_mut(attempt.job()) {
         let table = job.active().and_then(|active| active.table(task));
-        // If a backup is still running, the rerun continues.
+        // The rerun still counts while a backup attempt of the task is running.
         let rerun = idle && table.is_some_and(|table| table.was_completed(task.index));
         job.counts.started -= 1;
         let reruns = &mut job.counts.reruns_of_completed;

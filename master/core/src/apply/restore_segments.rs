@@ -1,5 +1,6 @@
-//! `RestoreSegments`: completes map tasks again whose segments a restarted worker still has. This
-//! only works for tasks that were lost with the worker and have not been granted since.
+//! `RestoreSegments`: marks map tasks as completed again if a restarted worker still has their
+//! segments. This only works for tasks that were lost with the worker and have not been granted
+//! since.
 
 use vivat_shared::ids::{TaskKind, WorkerEpoch};
 

@@ -19,13 +19,14 @@
 //! - *Where*: on a free slot of another worker on which the task has not failed. Slow workers are
 //!   only used if there are no others, not even busy ones. A worker is slow if it runs a straggler
 //!   or if its score is below half of the median. If no other worker could run the task at all, its
-//!   own worker gets the backup: a command that waits for a lost answer would hold up its job. But
-//!   two commands on one machine may get in each other's way, so this must not fail the job.
+//!   own worker gets the backup, because a command that hangs would otherwise hold up its job. Two
+//!   commands on one machine may get in each other's way, so this is only done if one more failure
+//!   of the task would not fail the job.
 //!
 //! LATE only starts backups for tasks that are slower than a quarter of their kind. We compare with
 //! the median instead, because that is also the time that a backup will need. A new leader doesn't
-//! count time before its own term, so it waits as long as for an attempt that was granted when its
-//! term began.
+//! count time before its own term: it treats older attempts as if they were granted when the term
+//! began.
 
 use std::collections::{BTreeMap, BTreeSet};
 

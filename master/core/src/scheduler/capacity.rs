@@ -22,9 +22,9 @@ pub(super) struct TaskRequest<'a> {
     /// Workers that it should not go to if there is another one.
     pub(super) avoided: Vec<WorkerId>,
     pub(super) preferred: Option<WorkerId>,
-    /// The most tasks of this kind that one pull may get; `None` for control tasks.
+    /// Maximum number of tasks of this kind that one pull may get; `None` for control tasks.
     pub(super) share: Option<u32>,
-    /// The most tasks of this kind that a worker may hold for each of its slots.
+    /// Maximum number of tasks of this kind that a worker may hold for each of its slots.
     pub(super) per_slot: u32,
     /// Whether it is a reduce whose maps are not done.
     pub(super) early: bool,

@@ -33,10 +33,11 @@ struct Progress {
     next_map: u32,
     passed_over: PassedOver,
     next_reduce: u32,
-    /// The most maps and reduces of the round that one pull may get.
+    /// Maximum number of maps and reduces of the round that one pull may get.
     maps_share: u32,
     reduces_share: u32,
-    /// The most maps and reduces of the round that a worker may hold for each of its slots.
+    /// Maximum number of maps and reduces of the round that a worker may hold for each of its
+    /// slots.
     maps_per_slot: u32,
     reduces_per_slot: u32,
 }

@@ -36,7 +36,7 @@ pub struct Token {
 }
 
 impl Token {
-    /// Returns why nobody can join with it at an age of the cluster; `None` if it is valid.
+    /// Returns why the token is unusable when the cluster's age is `age_ms`; `None` if it is valid.
     #[must_use]
     pub fn is_over(&self, age_ms: u64) -> Option<JoinRefusal> {
         if self.revoked {
@@ -67,8 +67,9 @@ impl Token {
 /// A user, worker or master that joined or changed something.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its role. If it joined, certificates with more rights are outdated and refused. If it didn't
-    /// join, this is the role that it had when it last changed something; `None` if it never did.
+    /// The role that the member joined with. Its certificates with more rights are outdated and
+    /// refused. For a member that never joined, this is its role at its last change, or `None` if
+    /// it has changed nothing.
     pub role: Option<Role>,
     /// SHA-256 of its public key; `None` if it never joined.
     pub key: Option<Digest>,
@@ -78,8 +79,8 @@ pub struct Member {
     pub since_ms: u64,
     /// Whether its calls are refused.
     pub shut_out: bool,
-    /// The keys that it joined with or used, as far as they are remembered. Newer than format 8 of
-    /// a snapshot, which this struct derives; see [`crate::snapshot`].
+    /// The keys that it joined with or used, as far as they are remembered. The derived encoding is
+    /// snapshot format 8. This field is newer, so it is stored separately; see [`crate::snapshot`].
     #[serde(skip)]
     pub keys: Vec<MemberKey>,
     /// What it gave or used. Newer than format 8, like `keys`.

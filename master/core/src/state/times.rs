@@ -1,8 +1,8 @@
 //! When the attempts of a table's tasks began and ended.
 //!
-//! Times are in milliseconds of the cluster's age since the job's submission. An attempt begins
-//! with the log entry that grants it and ends with the one that records its outcome. So the time
-//! that it waited for a slot on its worker counts too, and all replicas agree.
+//! Times are in milliseconds since the job's submission, measured by the cluster's age. An attempt
+//! begins with the log entry that grants it and ends with the one that records its outcome. So the
+//! time that it waited for a slot on its worker counts too, and all replicas agree.
 
 use std::collections::BTreeMap;
 

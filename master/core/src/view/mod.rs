@@ -39,8 +39,8 @@ pub fn job(state: &State, job: JobId, liveness: &LivenessView) -> Option<JobView
     })
 }
 
-/// Returns what a list shows of a job. The histories of a thousand jobs would be too much for one
-/// answer.
+/// Returns what a list shows of a job. It leaves out the history, because a thousand histories
+/// would make the answer too large.
 fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
     let progress = match &job.stage {
         Stage::Active(active) => active_progress(active),

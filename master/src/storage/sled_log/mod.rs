@@ -30,7 +30,7 @@ pub mod progress;
 mod recover;
 mod writer;
 
-/// Most writes that may wait. Raft's own limits are far lower.
+/// Maximum number of writes that may wait. Raft's own limits are far lower.
 const REQUESTS_MAX: usize = 8_192;
 
 /// An error of sled.

@@ -3,8 +3,8 @@
 //! sled mistakes a damaged byte for the end of its log: it opens without an error, and everything
 //! later is gone, acknowledged or not. So every write stores its number in the database, together
 //! with what the database must contain after it. A small file beside the database, the guard,
-//! stores a number that was reached. If the database is behind its guard, or contains less than its
-//! own newest note says, it is damaged.
+//! stores a number that was reached. The database is damaged if its newest number is below the
+//! guard's, or if it lacks what that write recorded.
 //!
 //! The guard is written before a vote is acknowledged, because a forgotten vote can elect two
 //! leaders. For log entries it may lag by up to `GUARD_EVERY`, because another fsync for each

@@ -25,14 +25,14 @@ use super::progress::{Guard, Progress};
 use super::recover::{Recovered, refused};
 use super::{Shared, chunks, meta};
 
-/// Most requests that share one fsync.
+/// Maximum number of requests that share one fsync.
 const GROUP_REQUESTS_MAX: usize = 512;
-/// Most bytes that share one fsync, approximately.
+/// Maximum number of bytes that share one fsync, approximately.
 const GROUP_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Most keys that are removed in one batch.
+/// Maximum number of keys that are removed in one batch.
 const REMOVE_KEYS_MAX: usize = 4_096;
-/// Most bytes written or removed between two syncs. sled writes up to four times as much, because
-/// it rewrites a page after some changes, and a segment has 512 KiB.
+/// Maximum number of bytes written or removed between two syncs. sled writes up to four times as
+/// much, because it rewrites a page after some changes, and a segment has 512 KiB.
 const UNSYNCED_BYTES_MAX: usize = 128 * 1024;
 /// Tests raise this limit to show what is lost without it.
 const UNSYNCED_BYTES_SET_BY_TESTS: &str = "VIVAT_LOG_UNSYNCED_BYTES";

@@ -1,7 +1,8 @@
 //! Reads what running attempts have written to standard error so far.
 //!
-//! A log is stored when its attempt ends. Until then only the attempt's worker has it, and serves
-//! its end like a block. The caller needs the same ticket as for the stored logs of the job.
+//! A log is stored when its attempt ends. Until then only the attempt's worker has it. The worker
+//! serves the log's tail as if it were a block. The caller needs the same ticket as for the stored
+//! logs of the job.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Requests about tokens and members, with domain types; and joining itself.
+//! Joins a cluster, and manages its tokens and members. Callers see only domain types.
 
 mod join;
 mod renew;
@@ -89,7 +89,8 @@ pub struct KeyView {
     pub key: Digest,
     /// When the member joined with it or was first seen using it, in milliseconds since 1970.
     pub since_ms: u64,
-    /// When it was last used, up to an hour too early; `None` if it wasn't used since.
+    /// When it was last used. The recorded time may lag by up to an hour. `None` if it wasn't used
+    /// after `since_ms`.
     pub used_ms: Option<u64>,
     /// Whether requests with it are refused.
     pub revoked: bool,
@@ -178,8 +179,8 @@ impl LeaderClient {
         Ok(())
     }
 
-    /// Lets everybody join who knows the password from which the key was derived. If `invited`
-    /// isn't empty, only these names may join.
+    /// Allows joining by password. `key` is derived from that password. If `invited` isn't empty,
+    /// only these names may join.
     ///
     /// # Errors
     ///

@@ -43,7 +43,7 @@ pub fn csv_header(
 
 /// First byte of a header that the plan adds to a file without one. Such a file is a later part of
 /// a table, and only the first part has the header. Older workers cannot parse this header, so they
-/// fail the task instead of taking it for the file's own.
+/// fail the task instead of mistaking it for the file's own.
 const OF_ANOTHER_FILE: u8 = b'"';
 /// Replaces quotes in such a header.
 const QUOTE: u8 = 1;

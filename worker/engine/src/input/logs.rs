@@ -20,7 +20,7 @@ use crate::log::{
 const NAMES: &[u8] = b"#Fields:";
 const READ_BYTES: usize = 1024 * 1024;
 
-/// Lines that are no log lines: how many, and where the first one begins.
+/// Lines that are not log lines: how many, and where the first one begins.
 #[derive(Debug, Default)]
 pub(super) struct OtherLines {
     count: AtomicU64,

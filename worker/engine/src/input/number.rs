@@ -1,7 +1,7 @@
 //! Numbers with a decimal comma, or with separators between groups of digits.
 
-/// Separators between groups of three digits, beside the comma or point that is not the decimal
-/// sign.
+/// Separators between groups of three digits, besides the comma or point that is not the decimal
+/// separator.
 const BETWEEN: [&str; 4] = [" ", "'", "\u{A0}", "\u{202F}"];
 
 /// Symbols that may surround a number, and spaces between them and the number. They are kept.

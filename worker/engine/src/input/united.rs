@@ -23,9 +23,10 @@ use crate::error::{EngineError, InputProblem};
 /// Begins a header that has the columns of the table before those of the file. Workers that do not
 /// know it read a quote that is never closed, and fail the task instead of misreading the file.
 const MARK: &[u8] = b"\"\"\"";
-/// Stands between the two.
+/// Separates the table's columns from the file's own header.
 const BETWEEN: u8 = 2;
-/// Replace quotes in the first and in the second part, which may have replaced some itself.
+/// The bytes that replace quotes in the table's columns and in the file's header. They differ,
+/// because the file's header may already use the first one.
 const QUOTES: [u8; 2] = [1, 3];
 /// How much of a list of columns a message quotes.
 const SHOWN_BYTES_MAX: usize = 300;
@@ -52,18 +53,19 @@ struct Table {
     forms: HashSet<Form>,
 }
 
-/// Returns a name as it is compared. Programs find columns whatever their capitals, too.
+/// Returns a name as it is compared. Programs also ignore case when they look for columns.
 fn key(name: &[u8]) -> String {
     String::from_utf8_lossy(name).to_lowercase()
 }
 
 impl UnitedTables {
-    /// Returns whether the files of tables in this format may have different columns here.
+    /// Returns true if this module unites the columns of files in this format.
     #[must_use]
     pub fn unite(format: TableFormat) -> bool {
         match format {
             TableFormat::Csv | TableFormat::Parquet => true,
-            // A plan finds those of all JSON lines together, and logs always have the same.
+            // The plan finds one set of columns for all JSON files. Logs always have the same
+            // columns.
             TableFormat::JsonLines | TableFormat::Log => false,
         }
     }
@@ -188,8 +190,8 @@ impl Table {
     }
 }
 
-/// Returns whether a name looks like a number or a date. A year may be the name of a column, but a
-/// file with such names in place of others probably has no header.
+/// Returns whether a name looks like a number or a date. A column may be named after a year. But if
+/// such names replace known columns, the file probably has no header.
 fn is_value(name: &[u8]) -> bool {
     let is_of_value = |byte: &u8| byte.is_ascii_digit() || b" .,:/+-%TZ".contains(byte);
     name.iter().any(u8::is_ascii_digit) && name.iter().all(is_of_value)
@@ -211,14 +213,14 @@ fn replaced(text: &[u8], sign: u8, by: u8) -> impl Iterator<Item = u8> {
     text.iter().map(byte)
 }
 
-/// Returns the columns of the table that a file belongs to, if the plan says that it has others.
+/// Returns the columns of a file's table, or `None` if the file is read as it is.
 #[must_use]
 pub fn columns_of_table(file: &InputFile) -> Option<CsvHeader> {
     own_and_table(file).map(|(_, table)| table)
 }
 
-/// Returns the file as it was planned for itself, and the columns of its table. Returns `None` if
-/// the file is read as it is.
+/// Splits a planned header: returns the file with only its own header, and the columns of its
+/// table. Returns `None` if the file is read as it is.
 pub(crate) fn own_and_table(file: &InputFile) -> Option<(InputFile, CsvHeader)> {
     let parts = file.header.strip_prefix(MARK)?;
     let (table, own) = parts.split_at(memchr(BETWEEN, parts)?);

@@ -19,8 +19,8 @@ pub struct Times {
 }
 
 impl Times {
-    /// Returns the converted time, or the text as it is if it is no time. A time without a zone is
-    /// taken as UTC.
+    /// Returns the converted time, or the text as it is if it is not a time. A time without a zone
+    /// is taken as UTC.
     pub fn convert(&mut self, text: &[u8]) -> &[u8] {
         if self.last != text {
             self.last = text.to_vec();
@@ -53,14 +53,14 @@ fn parsed(text: &str) -> Option<Timestamp> {
 }
 
 fn common(text: &str) -> Option<Timestamp> {
-    // Checked first, because most texts that come here are no times.
+    // Checked first, because most texts that come here are not times.
     let is_common = text.len() == 26 && text.as_bytes()[2] == b'/';
     let time = is_common.then(|| BrokenDownTime::parse(COMMON, text).ok());
     time.flatten()?.to_timestamp().ok()
 }
 
 /// Reads the seconds, milliseconds, microseconds or nanoseconds since 1970. A number with fewer
-/// digits is no time: logs are younger than 1973.
+/// digits is not a time, because no log is from before 1973.
 fn since_1970(text: &str) -> Option<Timestamp> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());

@@ -34,7 +34,7 @@ pub enum TableOutput {
 ///
 /// # Errors
 ///
-/// The parts cannot be read or are no table, or the output cannot be written.
+/// The parts cannot be read or are not a table, or the output cannot be written.
 pub fn write_table(
     parts: &[PathBuf],
     format: TableOutput,

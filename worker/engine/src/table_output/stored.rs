@@ -15,7 +15,7 @@ const FRACTION_MAX: usize = 9;
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Found {
     kind: Option<ValueKind>,
-    /// The most digits before and after the point.
+    /// Maximum number of digits before and after the point.
     whole: usize,
     fraction: usize,
     /// Whether some times name a zone, and whether some do not.

@@ -3,7 +3,7 @@
 use memchr::memchr;
 use vivat_mapreduce::ProgramError;
 
-/// Longest line that a command may print. A longer one is taken for a bug in the command.
+/// Longest line that a command may print. A longer one is treated as a bug in the command.
 pub(super) const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Why reading lines stopped.

@@ -18,8 +18,9 @@ pub(super) const PATH_DEFAULT: &str = "/usr/local/bin:/usr/bin:/bin";
 pub(super) const ENVIRONMENT: &str = "env.";
 /// Lets a mapper read several small files as if they were one.
 pub(super) const COMBINE_FILES: &str = "combine-files";
-/// Says that the mapper reads frames, see [`Files::Framed`]. It is a variable of the job, because
-/// workers of earlier releases refuse unknown parameters. They give it one file without frames.
+/// Says that the mapper reads frames, see [`Files::Framed`]. It is an environment variable, because
+/// workers of earlier releases refuse unknown parameters. Such workers give the mapper one file
+/// without frames.
 const FRAMES_WANTED: &str = "env.VIVAT_READS_FRAMES";
 
 /// What a command is for.
@@ -100,7 +101,7 @@ pub(super) struct Settings {
     pub limits: Limits,
     /// True if commands ask for a network.
     pub network: bool,
-    /// Limits of the WebAssembly module, if the commands are one.
+    /// Limits of the WebAssembly module. `None` for ordinary commands.
     pub guest: Option<Guest>,
 }
 

@@ -8,7 +8,7 @@ use vivat_shared::attempt::counters::{grouped, taken_off};
 
 const COUNTER: &[u8] = b"reporter:counter:";
 const STATUS: &[u8] = b"reporter:status:";
-/// A longer part of a line without an end is taken for text.
+/// A longer part of a line without an end is treated as text.
 const PARTIAL_BYTES_MAX: usize = 64 * 1024;
 /// How much of the last line appears in error messages.
 const LAST_BYTES_MAX: usize = 512;

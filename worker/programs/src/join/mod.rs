@@ -111,7 +111,7 @@ const fn field(name: &'static str, help: &'static str) -> ParameterSpec {
     }
 }
 
-/// The most bytes of right lines that are held for one key.
+/// Maximum number of bytes of right lines that are held for one key.
 const HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError> {

@@ -89,7 +89,7 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
     )
 };
 
-/// The most columns of a fit, including those of categories.
+/// Maximum number of columns of a fit, including those of categories.
 const FEATURES_MAX: usize = 1_000;
 /// Name of the counter for rows with a missing value.
 const LEFT_OUT: &str = "linear-regression.left-out";
@@ -220,10 +220,10 @@ fn expand(
     columns.dedup();
     let written = Written {
         columns: model::COLUMNS.map(str::to_owned).into(),
-        // Without its intercept, the result cannot be taken for a model.
+        // Without its intercept, the result cannot be mistaken for a model.
         rows: "kind in ('number', 'category')",
         example: "abs(value) desc",
-        // Coefficients are no values of the input.
+        // Coefficients are not values of the input.
         missing: None,
     };
     ordered(with_codes(step, &columns), parameters, 1, &written)

@@ -84,7 +84,8 @@ fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError>
     Ok(Box::new(Runner::new(program).seeing(view)))
 }
 
-/// Returns the prediction and, if asked, the steps that order its result.
+/// Returns the step that predicts. Steps that order its result follow, if the user asks for an
+/// order.
 fn expand(
     step: &StepSpec,
     parameters: &Parameters,

@@ -14,7 +14,7 @@ use crate::table::exact::{Exact, centred, two_sum};
 /// A column counts as dependent on the columns before it if they explain all but this fraction of
 /// its variance.
 const TOLERANCE: f64 = 1e-12;
-/// The most corrections of a solution.
+/// Maximum number of corrections to a solution.
 const CORRECTIONS_MAX: usize = 60;
 /// The solution is final when a correction is at most this fraction of it.
 const SETTLED: f64 = f64::EPSILON * f64::EPSILON;

@@ -120,7 +120,7 @@ pub(crate) fn built(program: impl Program, parameters: &Parameters) -> Built {
 ///
 /// # Errors
 ///
-/// Returns the errors of `take`, and one if the file is no table or lacks a column.
+/// Returns the errors of `take`, and one if the file is not a table or lacks a column.
 pub(crate) fn each_row(
     view: &dyn TableView,
     bytes: &[u8],

@@ -10,7 +10,7 @@ use vivat_mapreduce::{MapContext, ProgramError};
 
 use crate::table::names::list;
 
-/// The most bytes of a list of columns that a message quotes.
+/// Maximum number of bytes of a list of columns that a message quotes.
 const SHOWN_BYTES_MAX: usize = 300;
 
 /// The columns that a program sees of a file.

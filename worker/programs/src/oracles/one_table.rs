@@ -25,7 +25,7 @@ struct Whole {
 
 impl Whole {
     /// Adds the columns of a file. Returns false if it cannot belong to the table: no column is in
-    /// both, several have the same name, or its first line is no header.
+    /// both, several have the same name, or its first line is not a header.
     fn takes(&mut self, names: &Names) -> bool {
         if self.names.is_empty() {
             self.width = names.len();

@@ -18,8 +18,8 @@ const TEXTS: &str = "script style title textarea xmp iframe noembed noframes nos
 const ATTRIBUTE: &str = r#"\s+[^\s=>/"']+(?:\s*=\s*(?:"[^"]*"|'[^']*'|[^\s>"']+))?"#;
 const HREF: &str = r#"\s+href\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s>"']+))[^>]*>"#;
 
-/// Matches text without links: comments and elements of text, up to the page's end if they are not
-/// closed.
+/// Matches the parts of a page that cannot have links: comments and the elements in [`TEXTS`]. An
+/// unclosed one extends to the end of the page.
 fn no_markup() -> Result<Regex, regex::Error> {
     let text = |name| format!(r"<{name}(?:{ATTRIBUTE})*\s*>.*?(?:</{name}[\s/>]|\z)");
     let texts: Vec<String> = TEXTS.split(' ').map(text).collect();

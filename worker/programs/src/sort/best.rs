@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BinaryHeap};
 
-/// The most bytes of records that a map task holds. Above that limit it sends what it has, and
-/// starts again with none.
+/// Maximum number of bytes of records that a map task holds. Above that limit it sends what it has,
+/// and starts again with none.
 const HELD_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A record. Of two with equal keys, the earlier one comes first.

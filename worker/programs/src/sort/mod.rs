@@ -245,7 +245,7 @@ pub(crate) fn of_format(step: &StepSpec, format: InputFormat) -> StepSpec {
 
 struct Sort<const UNIQUE: bool> {
     rule: KeyRule,
-    /// The most records of the result, or of each group; 0 for all.
+    /// Maximum number of records of the result, or of each group; 0 for all.
     limit: usize,
 }
 
@@ -447,7 +447,7 @@ impl Mapper<Vec<u8>, Vec<u8>> for Split<'_> {
 
 struct Write<'t> {
     rule: &'t KeyRule,
-    /// The most records, or 0 for all.
+    /// Maximum number of records, or 0 for all.
     limit: usize,
     /// The group of the last record.
     group: Vec<u8>,

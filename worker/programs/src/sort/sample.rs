@@ -63,7 +63,7 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
 
 /// One byte is drawn from each cell of this size.
 pub(super) const CELL_BYTES: u64 = 64;
-/// The most bytes of a key that are kept in the sample. Cut points do not need more.
+/// Maximum number of bytes of a key that are kept in the sample. Cut points do not need more.
 pub(super) const KEY_BYTES_KEPT: usize = 1024;
 /// Number of sampled keys for each part. With this many, the parts differ by a few per cent.
 const KEYS_PER_PART: usize = 128;

@@ -194,7 +194,7 @@ impl Values<'_> {
     /// Makes an error that says what is wrong with a field, and where it is.
     #[cold]
     pub(crate) fn refused(&self, text: &[u8], column: &[u8], what: &str) -> ProgramError {
-        /// The most bytes of a field that a message quotes.
+        /// Maximum number of bytes of a field that a message quotes.
         const SHOWN_BYTES_MAX: usize = 80;
         let column = String::from_utf8_lossy(column);
         let text = String::from_utf8_lossy(&text[..text.len().min(SHOWN_BYTES_MAX)]);

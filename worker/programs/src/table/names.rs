@@ -37,7 +37,7 @@ pub(crate) fn quoted_length(text: &str) -> Option<usize> {
 }
 
 /// Returns the length of the text in single quotes that an expression begins with. Two quotes stand
-/// for one. An apostrophe within a word is no quote.
+/// for one. An apostrophe within a word is not a quote.
 pub(crate) fn text_length(text: &str) -> Option<usize> {
     let mut rest = text.strip_prefix('\'')?;
     loop {
@@ -106,7 +106,7 @@ pub(crate) fn blanks(text: &str) -> impl Iterator<Item = usize> {
     blanks.map(|(at, _)| at)
 }
 
-/// Splits a text at the first `=` that is no part of a comparison such as `==` or `<=`.
+/// Splits a text at the first `=` that is not part of a comparison such as `==` or `<=`.
 pub(crate) fn split_equation(text: &str) -> Option<(&str, &str)> {
     let is_alone = |at: usize| {
         !text[..at].ends_with(['=', '<', '>', '!']) && !text[at + 1..].starts_with(['=', '~'])

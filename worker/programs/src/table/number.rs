@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::write::shown;
 
-/// The most digits of a number.
+/// Maximum number of digits of a number.
 const DIGITS_MAX: u32 = 38;
 /// The digits of a text up to this length fit an `i64`, or an `i128`.
 const SHORT_BYTES_MAX: usize = 18;

@@ -53,7 +53,7 @@ impl ObjectOutput {
         self.strike("manifest-put")?;
         self.mark_success().await?;
         self.strike("success-put")?;
-        // The output is complete, so objects that cannot be deleted are no failure.
+        // The output is complete, so it is not a failure if objects cannot be deleted.
         let replaced = manifest.replaced().map(str::to_owned);
         for tag in std::iter::once(self.tag()).chain(replaced) {
             if let Err(error) = self.delete_all_but(&tag, Some(&manifest)).await {

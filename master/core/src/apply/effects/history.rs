@@ -10,7 +10,7 @@ use crate::limits::{MISHAPS_MAX, TIMELINE_ROWS_MAX};
 use crate::state::State;
 use crate::state::timeline::{Span, ended_spans};
 
-/// The most rows of one round.
+/// Maximum number of rows of one round.
 const ROWS_MAX: usize = TIMELINE_ROWS_MAX as usize;
 
 /// Records an attempt that ended without a result. Must be called while it is still granted.

@@ -2,7 +2,7 @@
 //!
 //! The list has calls that no mapper needs and that attacks use. Calls that are newer than this
 //! list fail as if the kernel did not have them, and libraries then use another way. This also
-//! blocks the second set of numbers that some kernels have for the same calls.
+//! blocks the alternative, higher numbers that some kernels have for the same calls (x32).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,7 +25,7 @@ const REFUSED: &[c_long] = &[
     libc::SYS_add_key,
     libc::SYS_request_key,
     libc::SYS_keyctl,
-    // Objects that outlive their processes, and count for no limit.
+    // Objects that outlive their processes, and are not counted against any limit.
     libc::SYS_shmget,
     libc::SYS_msgget,
     libc::SYS_semget,
@@ -82,7 +82,8 @@ const REFUSED: &[c_long] = &[
 ];
 
 /// These fail as if the kernel did not have them, because libraries then use another call. A filter
-/// cannot read the flags of `clone3`, and memory from `memfd_create` counts for no limit.
+/// cannot read the flags of `clone3`, and memory from `memfd_create` is not counted against any
+/// limit.
 const ABSENT: &[c_long] = &[SYS_clone3, SYS_memfd_create];
 
 /// The first call that was not reviewed for this list. All from here on are blocked.

@@ -17,7 +17,7 @@ use rustix::thread::{
     CapabilitySet, capabilities, set_thread_groups, set_thread_res_gid, set_thread_res_uid,
 };
 
-/// Start of the range: above the ids for containers, below those that tools take for negative.
+/// Start of the range: above the ids for containers, below those that some tools read as negative.
 const FIRST: u32 = 1_900_000_000;
 /// Start of the range if there are only 16-bit ids, as in some containers.
 const FIRST_OF_FEW: u32 = 50_000;
@@ -64,7 +64,7 @@ impl Lease {
         self.user
     }
 
-    /// Returns what reserves the id, as long as any process has a copy of it.
+    /// Returns the socket. The id stays reserved while any process has the socket open.
     pub fn socket(&self) -> &OwnedFd {
         &self.socket
     }
