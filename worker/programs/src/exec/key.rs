@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | a reducer | the key's fields | the rest of the line |
 //! | a reducer and sorted values | key and value, with the key's end marked | empty |
-//! | a reducer, and sorts or partitions by parts of the key | partition, those parts, key | the line |
+//! | a reducer, and `sort-by` or `partition-by` | partition, those parts, key | the line |
 //! | no reducer | partition, split, index of the line in the split | the line |
 
 use std::borrow::Cow;
