@@ -31,9 +31,9 @@ impl Runner {
 
     async fn run_here(&self, taken: Taken, cell: usize) {
         let mut chunks = Vec::new();
-        let seat = self.seat(&taken, cell, Arc::default());
+        let slot = self.slot(&taken, cell, Arc::default());
         let mut ended = panics::caught(|| {
-            self.work(&taken, &seat, &mut |number, chunk, seal| {
+            self.work(&taken, &slot, &mut |number, chunk, seal| {
                 chunks.push((number, chunk, seal.cloned()));
                 Ok(())
             })
@@ -47,6 +47,6 @@ impl Runner {
                 }
             }
         }
-        self.end(taken, &seat, ended);
+        self.end(taken, &slot, ended);
     }
 }

@@ -58,12 +58,12 @@ impl KeptForSlot {
 impl Runner {
     /// Returns the slot's directory for the temporary files of a map. It is made for the first of
     /// the maps of a job that follow one another.
-    pub(super) fn scratch_of_map(&self, grant: &Grant, seat: &SlotContext) -> io::Result<PathBuf> {
+    pub(super) fn scratch_of_map(&self, grant: &Grant, slot: &SlotContext) -> io::Result<PathBuf> {
         let job = Some(grant.attempt.job());
-        if seat.kept.replace_job(job) == job {
-            return Ok(self.dir.slot_scratch_path(seat.cell));
+        if slot.kept.replace_job(job) == job {
+            return Ok(self.dir.slot_scratch_path(slot.cell));
         }
-        self.dir.slot_scratch(seat.cell)
+        self.dir.slot_scratch(slot.cell)
     }
 }
 

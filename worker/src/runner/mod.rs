@@ -258,16 +258,16 @@ impl Runner {
 
     fn run_one(&self, taken: Taken, cell: usize, kept: Arc<kept::KeptForSlot>) {
         tracing::debug!(attempt = %taken.grant.attempt, "attempt started");
-        let seat = self.seat(&taken, cell, kept);
+        let slot = self.slot(&taken, cell, kept);
         let ended = panics::caught(|| {
-            self.work(&taken, &seat, &mut |number, chunk, seal| {
+            self.work(&taken, &slot, &mut |number, chunk, seal| {
                 self.append(&taken.grant, number, chunk, seal)
             })
         });
-        self.end(taken, &seat, ended);
+        self.end(taken, &slot, ended);
     }
 
-    fn seat(&self, taken: &Taken, cell: usize, kept: Arc<kept::KeptForSlot>) -> SlotContext {
+    fn slot(&self, taken: &Taken, cell: usize, kept: Arc<kept::KeptForSlot>) -> SlotContext {
         let directory = self.dir.slot_scratch_path(cell);
         SlotContext {
             cell,
@@ -283,17 +283,17 @@ impl Runner {
     }
 
     /// Turns the end of the work into an outcome and records it.
-    fn end(&self, taken: Taken, seat: &SlotContext, ended: Ended) {
+    fn end(&self, taken: Taken, slot: &SlotContext, ended: Ended) {
         let grant = taken.grant.clone();
-        self.die_if_asked(seat.cell);
+        self.die_if_asked(slot.cell);
         let mut outcome = match ended {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(Fault::Stopped)) => Outcome::Killed,
             Ok(Err(Fault::Cause(cause))) => failed(&grant, cause, String::new()),
             Ok(Err(Fault::BadSegment { map })) => return self.fetch_again(taken, map),
-            Err(panic) => self.panicked(&grant, panic, seat.cell),
+            Err(panic) => self.panicked(&grant, panic, slot.cell),
         };
-        self.keep_log(&grant, &seat.log, &mut outcome);
+        self.keep_log(&grant, &slot.log, &mut outcome);
         match &outcome {
             Outcome::Failed(failure) => tracing::warn!(
                 attempt = %grant.attempt,
@@ -304,7 +304,7 @@ impl Runner {
         }
         let produced = outcome.is_result();
         if !produced {
-            seat.kept.clear();
+            slot.kept.clear();
         }
         let wanted = self.attempts.change(|held| held.finish(&taken, outcome));
         if !wanted || !produced {
@@ -338,7 +338,7 @@ impl Runner {
     fn work(
         &self,
         taken: &Taken,
-        seat: &SlotContext,
+        slot: &SlotContext,
         send: &mut SendChunk<'_>,
     ) -> Result<Outcome, Fault> {
         let grant = &taken.grant;
@@ -375,10 +375,10 @@ impl Runner {
                     blocks,
                     blocks_start: *blocks_start,
                 };
-                self.map(grant, &slice, seat)
+                self.map(grant, &slice, slot)
             }
             Work::Reduce { output, .. } => {
-                self.reduce(grant, taken.fetched.as_ref(), *output, seat)
+                self.reduce(grant, taken.fetched.as_ref(), *output, slot)
             }
             Work::Close {
                 parts,
@@ -403,7 +403,7 @@ impl Runner {
                 blocks,
                 replaces,
             } => self.commit(grant, OutputParts { parts, blocks }, replaces.as_ref()),
-            Work::Notify { notify, event } => self.notify(grant, notify, event, seat),
+            Work::Notify { notify, event } => self.notify(grant, notify, event, slot),
         }
     }
 

@@ -57,7 +57,7 @@ impl Runner {
         grant: &Grant,
         notify: &Notify,
         event: &JobEvent,
-        seat: &SlotContext,
+        slot: &SlotContext,
     ) -> Result<Outcome, Fault> {
         let message = Message {
             event_id: event.id.to_string(),
@@ -74,7 +74,7 @@ impl Runner {
             Notify::Command { argv } => {
                 // A worker that runs no commands for jobs runs none for notifications either.
                 self.rules.program(exec::NAME)?;
-                let scratch = self.dir.slot_scratch(seat.cell);
+                let scratch = self.dir.slot_scratch(slot.cell);
                 let notice = exec::Notice {
                     words: argv,
                     variables: &message.variables(),
@@ -84,7 +84,7 @@ impl Runner {
                 let told = notice.tell(Attempt {
                     scratch: &scratch.map_err(self.storage("a command's directory"))?,
                     stop: &grant.cancel,
-                    host: &seat.log,
+                    host: &slot.log,
                 });
                 told.map_err(|source| fault_of(grant, EngineError::Program { source }))?;
             }

@@ -49,12 +49,12 @@ impl Runner {
         grant: &Arc<Grant>,
         fetched: Option<&Fetched>,
         url: &str,
-        seat: &SlotContext,
+        slot: &SlotContext,
     ) -> Result<Reduced, Fault> {
         let output = self.objects(grant, url)?;
         let mut part = output.part(grant.attempt)?;
         let failed = |cause| unless_stopped(grant, cause);
-        let report = match self.reduce_into(&mut part, grant, fetched, seat)? {
+        let report = match self.reduce_into(&mut part, grant, fetched, slot)? {
             Err(EngineError::Output { source }) => return Err(failed(output.write_cause(&source))),
             report => report.map_err(|error| fault_of(grant, error))?,
         };

@@ -167,7 +167,7 @@ impl Runner {
         &self,
         grant: &Arc<Grant>,
         slice: &Slice<'_>,
-        seat: &SlotContext,
+        slot: &SlotContext,
     ) -> Result<Outcome, Fault> {
         let served = Arc::new(Served::default());
         let dataset = DatasetOpener {
@@ -183,18 +183,18 @@ impl Runner {
             waiting: self.waiting(grant),
         };
         let input: &dyn InputOpener = match slice.file.origin {
-            InputOrigin::FileSystem { .. } => &seat.kept.file,
+            InputOrigin::FileSystem { .. } => &slot.kept.file,
             InputOrigin::Remote { .. } => &remote,
             InputOrigin::Dataset { .. } => &dataset,
         };
         let attempt = grant.attempt;
-        let program = self.program_of_map(grant, &seat.kept)?;
+        let program = self.program_of_map(grant, &slot.kept)?;
         let segment_path = self
             .dir
             .new_segment_path(attempt)
             .map_err(self.storage("a segment"))?;
         let scratch = self
-            .scratch_of_map(grant, seat)
+            .scratch_of_map(grant, slot)
             .map_err(self.storage("a spill"))?;
         let times = Times::start(self.dir.threads());
         let report = program.executable.map(&mut MapTask {
@@ -214,7 +214,7 @@ impl Runner {
             parameters: &program.parameters,
             broadcast: &slice.given.broadcast,
             side_files: &slice.given.side_files,
-            host: &seat.log,
+            host: &slot.log,
             progress: &grant.progress,
             cancel: &grant.cancel,
         });
@@ -243,16 +243,16 @@ impl Runner {
         grant: &Arc<Grant>,
         fetched: Option<&Fetched>,
         output: Option<DatasetId>,
-        seat: &SlotContext,
+        slot: &SlotContext,
     ) -> Result<Outcome, Fault> {
         let times = Times::start(self.dir.threads());
         let (output, blocks, mut sums) = match (output, &grant.spec.output) {
-            (Some(output), _) => self.reduce_to_dataset(grant, fetched, output, seat)?,
+            (Some(output), _) => self.reduce_to_dataset(grant, fetched, output, slot)?,
             (None, OutputLocation::Objects { url }) => {
-                self.reduce_to_objects(grant, fetched, url, seat)?
+                self.reduce_to_objects(grant, fetched, url, slot)?
             }
             (None, OutputLocation::Directory { .. } | OutputLocation::Dataset { .. }) => {
-                self.reduce_to_file(grant, fetched, seat)?
+                self.reduce_to_file(grant, fetched, slot)?
             }
         };
         let attempt = grant.attempt;
@@ -278,14 +278,14 @@ impl Runner {
         &self,
         grant: &Arc<Grant>,
         fetched: Option<&Fetched>,
-        seat: &SlotContext,
+        slot: &SlotContext,
     ) -> Result<Reduced, Fault> {
         let paths = self.output(grant)?;
         paths.create_staging()?;
         let file = paths.attempt_file(grant.attempt);
         let part = Part::create(&file, &paths, self.dir.threads());
         let mut part = part.map_err(|e| paths.cause(&e))?;
-        let report = match self.reduce_into(&mut part, grant, fetched, seat)? {
+        let report = match self.reduce_into(&mut part, grant, fetched, slot)? {
             Err(EngineError::Output { source }) => return Err(paths.cause(&source).into()),
             report => report.map_err(|error| fault_of(grant, error))?,
         };
@@ -301,7 +301,7 @@ impl Runner {
         grant: &Arc<Grant>,
         fetched: Option<&Fetched>,
         output: DatasetId,
-        seat: &SlotContext,
+        slot: &SlotContext,
     ) -> Result<Reduced, Fault> {
         let failed = |error: &io::Error| {
             if grant.cancel.is_cancelled() {
@@ -319,7 +319,7 @@ impl Runner {
             attempt: grant.attempt.number,
             worker: grant.worker.worker,
         });
-        let report = match self.reduce_into(&mut part, grant, fetched, seat)? {
+        let report = match self.reduce_into(&mut part, grant, fetched, slot)? {
             Err(EngineError::Output { source }) => return Err(failed(&source)),
             report => report.map_err(|error| fault_of(grant, error))?,
         };
@@ -333,7 +333,7 @@ impl Runner {
         output: &mut dyn Write,
         grant: &Arc<Grant>,
         fetched: Option<&Fetched>,
-        seat: &SlotContext,
+        slot: &SlotContext,
     ) -> Result<Result<ReduceReport, EngineError>, Fault> {
         let attempt = grant.attempt;
         let program = self.program(grant)?;
@@ -348,7 +348,7 @@ impl Runner {
         let sources = fetched.map(Fetched::sources).unwrap_or_default();
         let scratch = self
             .dir
-            .slot_scratch(seat.cell)
+            .slot_scratch(slot.cell)
             .map_err(self.storage("a merge"))?;
         Ok(program.executable.reduce(&mut ReduceTask {
             partition: attempt.task.index,
@@ -361,7 +361,7 @@ impl Runner {
             parameters: &program.parameters,
             broadcast: &given.broadcast,
             side_files: &given.side_files,
-            host: &seat.log,
+            host: &slot.log,
             progress: &grant.progress,
             cancel: &grant.cancel,
         }))
