@@ -7,12 +7,12 @@ use std::process::Command;
 /// How long freed pages are kept, in milliseconds; read once, before `main`.
 const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
 
-/// Starts this process again with an allocator that returns freed memory at once, so that a worker
-/// keeps to its `--memory`. Usually freed memory is kept for a second, and what a worker fetches
-/// and frees in that time may take as much again. A variable that is already set stays as it is.
+/// Re-executes this process with an allocator that releases freed memory at once, so that a worker
+/// stays within its `--memory`. By default, freed memory is kept for a second, which can double
+/// what a busy worker uses.
 ///
-/// Returns only if the variable is set already, or if the binary cannot be started again. Then the
-/// worker runs with the usual setting.
+/// Returns only if [`PURGE_DELAY`] is already set, or if `exec` fails. The worker then keeps its
+/// current setting.
 pub fn give_back_at_once(arguments: &[OsString]) {
     if std::env::var_os(PURGE_DELAY).is_some() {
         return;

@@ -20,7 +20,7 @@ const EMBEDDED: &str = "embedded";
 pub struct App {
     /// How data is printed.
     pub print: Print,
-    /// Whether a job file is asked for, which only `job show` prints.
+    /// Whether `-o toml` was given. Only `job show` supports it.
     pub prints_toml: bool,
     /// Only data and errors.
     pub quiet: bool,
@@ -119,7 +119,7 @@ impl App {
         self.data(&format!("{text}\n"))
     }
 
-    /// Prints what became of something: as JSON, as its name alone, or as a line of text.
+    /// Prints the result of a change: as JSON, as the object's name alone, or as a line of text.
     ///
     /// # Errors
     ///
@@ -170,8 +170,8 @@ fn painted(choice: ColorChoice, stream: &impl IsTerminal) -> bool {
 }
 
 /// Returns the context that names the cluster, if one does. The command line overrides the
-/// environment, and that overrides the file. On each of these levels, a list of masters overrides a
-/// context.
+/// environment, which overrides the config file. Within each of the three, a list of masters
+/// overrides a context.
 fn choose_context<'a>(
     global: &GlobalArgs,
     given: &FlagSources<'_>,

@@ -25,7 +25,7 @@ const GAP: u32 = 8;
 const MARKS: u32 = 10;
 /// The difference in hue between one step and the next.
 const STEP_HUE: u32 = 30;
-/// Letters of a worker's name that fit beside its lanes.
+/// Maximum length of a worker's name beside its lanes.
 const NAME_LETTERS_MAX: usize = 20;
 
 /// What is drawn.
@@ -39,7 +39,7 @@ pub struct Drawing<'a> {
     pub leaders: &'a [LeaderChange],
     /// When the job ended, or now. Attempts that have not ended are drawn until then.
     pub end_ms: u32,
-    /// Names of workers; the others are shown by their ids.
+    /// Names of workers. A worker without one is shown by its id.
     pub names: &'a BTreeMap<WorkerId, String>,
     /// True for a separate file. A drawing that is part of a page takes the page's colours.
     pub alone: bool,
@@ -228,7 +228,7 @@ fn look(end: Option<AttemptEnd>) -> &'static str {
     }
 }
 
-/// Returns a colour. Its hue tells the kind of task and the step; every second round is lighter.
+/// Returns a colour. Its hue encodes the kind of task and the step; every second round is lighter.
 fn colour(step: u16, round: u32, kind: TaskKind) -> String {
     let hue = match kind {
         TaskKind::Plan => 0,
@@ -328,7 +328,7 @@ fn between_marks_ms(end_ms: u32) -> u32 {
     nice(end_ms.div_ceil(MARKS))
 }
 
-/// Returns the next number that is 1, 2 or 5 followed by zeros.
+/// Rounds up to 1, 2 or 5 times a power of ten.
 fn nice(number: u32) -> u32 {
     let mut power = 1_u32;
     loop {

@@ -1,4 +1,4 @@
-//! Requests the status of the cluster, and explains in words why it does not work.
+//! Requests the status of the cluster, and explains its problems in words.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use vivat_shared::job_query::JobQuery;
 
 use crate::failure::Failure;
 
-/// How long the status waits for what only the leader knows.
+/// How long to wait for the leader's list of unstored jobs.
 const ASKED_FOR_MAX: Duration = Duration::from_secs(1);
 
 /// Returns the cluster as any master sees it.
@@ -17,8 +17,8 @@ pub async fn look(client: &LeaderClient) -> Result<ClusterView, Failure> {
     Ok(view)
 }
 
-/// Returns the ended jobs that could not be stored. Only a leader knows them, and it tells only
-/// admins.
+/// Returns the ended jobs that could not be stored. Only the leader knows them, and only admins may
+/// see them.
 pub async fn unstored(client: &LeaderClient, view: &ClusterView) -> Option<UnstoredJobs> {
     view.leader_seat?;
     let newest = JobQuery {
@@ -32,7 +32,7 @@ pub async fn unstored(client: &LeaderClient, view: &ClusterView) -> Option<Unsto
 /// Says which ended jobs could not be stored, and why.
 pub fn not_stored(jobs: &UnstoredJobs) -> String {
     format!(
-        "{} ended jobs could not be stored yet, {} to {}: {}. They stay in the list until they are",
+        "{} ended jobs could not be stored yet, {} to {}: {}. They stay in the list for now",
         jobs.count, jobs.oldest, jobs.newest, jobs.problem
     )
 }
@@ -47,8 +47,8 @@ fn no_master(error: ClientError) -> Failure {
             .message
             .replacen("no leader answered", "no master answered", 1);
         if is_trusted {
-            let hint = "check --cluster and that the masters run. Those of a new cluster answer \
-                        when all of them have started";
+            let hint = "check --cluster and that the masters run. A new cluster answers only \
+                        after all its masters have started";
             failure.hint = hint.to_owned();
         }
     }
@@ -72,7 +72,7 @@ pub fn why_no_leader(view: &ClusterView) -> Option<String> {
              nothing new begins or ends"
         )
     } else {
-        "the masters elect one; running tasks continue".to_owned()
+        "an election is under way; running tasks continue".to_owned()
     })
 }
 

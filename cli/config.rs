@@ -149,8 +149,8 @@ pub fn settable(arg: &Arg) -> bool {
     takes_value && arg.get_long().is_some() && !special
 }
 
-/// Returns a flag's name in the file. That is its long name, except for `--context`, whose name the
-/// tables `[context.NAME]` use.
+/// Returns a flag's name in the file. That is its long name, except that `--context` is
+/// `current-context`, because the `[context.NAME]` tables already use `context`.
 pub fn key_of(arg: &Arg) -> Option<&str> {
     match arg.get_long() {
         Some("context") => Some("current-context"),

@@ -1,8 +1,8 @@
 //! A socket in a process's directory, on which the process answers health checks.
 //!
 //! It is for containers and service managers, which have no shell, no certificate and no address to
-//! ask at. Whoever may write to the process's directory may ask. It is not an interface to the
-//! cluster.
+//! call. Any user with write access to the directory can connect. The socket is not an interface to
+//! the cluster.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -34,8 +34,8 @@ pub enum Question {
     StepDown,
 }
 
-/// The answer, a sentence: `Ok` for yes, `Err` for no. More lines may follow, with problems
-/// elsewhere.
+/// The answer, a sentence: `Ok` for yes, `Err` for no. More lines may follow, with warnings about
+/// other processes.
 pub type Answer = Result<String, String>;
 
 impl Question {
@@ -64,19 +64,19 @@ pub struct ControlSocket {
 impl Drop for ControlSocket {
     fn drop(&mut self) {
         self.task.abort();
-        // If the file stays, a client finds that nobody listens.
+        // A leftover file is harmless: connections to it are refused.
         let _gone = fs::remove_file(&self.path);
     }
 }
 
-/// Opens the socket of the process that has this directory. A process can work without it, so a
-/// failure is only logged.
+/// Opens the socket in this process's directory. A process can work without it, so a failure is
+/// only logged.
 pub fn open(
     dir: &Path,
     answer: impl Fn(Question) -> BoxFuture<'static, Answer> + Send + Sync + 'static,
 ) -> Option<ControlSocket> {
     let path = dir.join(NAME);
-    // It was left by a process that was killed: only one process has the directory at a time.
+    // An existing socket is stale, because only one process holds the directory at a time.
     let _gone = fs::remove_file(&path);
     match reach(dir, |socket| UnixListener::bind(socket)) {
         Ok(listener) => Some(ControlSocket {
@@ -120,7 +120,7 @@ async fn converse(
     visitor.get_mut().write_all(text.as_bytes()).await
 }
 
-/// Asks the process that has this directory.
+/// Asks the process that runs in this directory.
 ///
 /// # Errors
 ///

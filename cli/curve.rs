@@ -24,8 +24,8 @@ const COLOURS: [&str; 6] = [
     "#2f7fc4", "#d1495b", "#3a8f5c", "#9a6fc0", "#b0781a", "#7d7d7d",
 ];
 
-/// Draws the rounds of the last step that has some. A drawing that stands `alone` has a background;
-/// otherwise it takes the colours of the page around it.
+/// Draws the rounds of the last step that has finished a round. A drawing that stands `alone` has a
+/// background; otherwise it takes the colours of the page around it.
 pub fn svg(title: &str, rounds: &[RoundView], alone: bool) -> String {
     let last = rounds.last().map_or(0, |round| round.step);
     let rounds = rounds.iter().filter(|round| round.step == last);

@@ -36,10 +36,10 @@ const SLOT_MEMORY_BYTES_MIN: u32 = 16 << 20;
 
 /// The log is in memory, so it must stay short. Long jobs write thousands of entries.
 const LOG_ENTRIES_MAX: u64 = 5_000;
-/// No other master needs old entries, so only as many stay as Raft itself may still read.
+/// No other master needs old entries, so keep only those that Raft itself may still read.
 const LOG_MARGIN_BYTES: u64 = 1 << 20;
 
-/// How often to try to remove the directory.
+/// Maximum number of tries to remove the directory.
 const REMOVE_TRIES_MAX: u32 = 10;
 /// Pause between two tries.
 const REMOVE_PAUSE: Duration = Duration::from_millis(20);
@@ -210,9 +210,9 @@ fn start_worker(
     config.slots = slots;
     config.slot_memory_bytes = (MEMORY_BYTES / slots).max(SLOT_MEMORY_BYTES_MIN) as usize;
     config.commands = commands(directory);
-    // Blocks do not live long enough to decay.
+    // Blocks are too short-lived to need scrubbing.
     config.scrub_bytes_per_second = 0;
-    // When the worker is stopped, the job has ended or nobody wants it any more.
+    // When the worker is stopped, the job has ended or was abandoned.
     config.shutdown_grace = Duration::ZERO;
     config.ground.transport = members.transport(Role::Worker)?;
     Worker::start(config).map_err(|error| no_start(&error))
@@ -222,7 +222,8 @@ fn start_worker(
 /// read the current directory.
 fn commands(directory: &Path) -> CommandRules {
     let here = std::env::current_dir().ok();
-    // But not if it contains the cluster's own files, or the user's whole home.
+    // Exclude the current directory if it contains the cluster's own files, or the user's whole
+    // home.
     let home = std::env::home_dir();
     let holds = |here: &Path, path: &Path| path.starts_with(here);
     let here = here.filter(|here| {

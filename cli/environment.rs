@@ -1,8 +1,8 @@
 //! Gives every flag an environment variable, `VIVAT_<COMMAND>_<FLAG>`, through clap, so that its
 //! value is parsed like the flag's.
 //!
-//! A flag or command that was renamed keeps its old name as an alias, and so its old variable. The
-//! old one counts only if the new one is not set.
+//! A flag or command that was renamed keeps its old name as an alias, so its old variable still
+//! works, unless the new variable is set.
 
 use clap::{Arg, Command};
 
@@ -41,7 +41,7 @@ fn name_below(command: Command, prefixes: &[String], is_set: &dyn Fn(&str) -> bo
 }
 
 /// Returns the variables of a flag, the current one first, or none if the flag cannot be set this
-/// way. `prefixes` are those of its command.
+/// way. `prefixes` come from [`prefixes_of`].
 pub fn variables(prefixes: &[String], arg: &Arg) -> Vec<String> {
     let Some(flag) = arg.get_long().filter(|_| settable(arg)) else {
         return Vec::new();

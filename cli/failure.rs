@@ -46,7 +46,7 @@ const NAME_TAKEN: &str = "choose another name. If the dataset is yours, `vivat d
 const NO_ROOM: &str = "`vivat node list -o wide` shows the workers and how full their disks are. \
     Add workers, raise their --disk, or remove datasets; nothing of an unfinished one is kept";
 
-/// Why a command ends with another code than 0.
+/// Why a command ends with a non-zero exit code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     /// For scripts: lower case, words joined by `-`.
@@ -57,7 +57,7 @@ pub struct Failure {
     pub hint: String,
     /// The process' exit code.
     pub exit: u8,
-    /// The worker on which a job failed, as the message says. It is named before people see it.
+    /// The worker on which a job failed. Its name is added to the message before printing.
     pub worker: Option<WorkerId>,
     /// The workers that the message mentions, with their names. Only scripts get this list.
     pub workers: Vec<Value>,
@@ -387,7 +387,7 @@ fn who_may(role: &str) -> String {
     match role {
         "" => "ask an admin of the cluster, or the owner of what you asked for".to_owned(),
         "worker" | "master" => format!("only a {role} of the cluster may do this"),
-        // With a token for another name, the caller would join as somebody who owns nothing.
+        // The token must be for the caller's name, because jobs and datasets belong to that name.
         role => format!(
             "ask an admin of the cluster for a token, and join with it: `vivat cluster join \
              TOKEN`. The admin types `vivat cluster token create --role client --access {} --id \

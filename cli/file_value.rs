@@ -1,12 +1,12 @@
-//! Values in a job file. Those that flags give too are parsed in the same way.
+//! Values in a job file. A key that has a flag is parsed like that flag.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, de};
 
-/// Begins the message about a value that has the right type and cannot be parsed. The key's name
-/// must follow it.
+/// The prefix of the error for a value of the right type that cannot be parsed. The key's name must
+/// follow the prefix.
 pub const UNPARSED: &str = "job file: ";
 
 /// A text, a number or a boolean.
@@ -38,7 +38,7 @@ impl fmt::Display for Scalar {
 ///
 /// # Errors
 ///
-/// Those of the deserializer, and [`UNPARSED`] with what is wrong.
+/// If the deserializer fails. A parse error begins with [`UNPARSED`].
 pub fn text<'de, T, Field, D>(value: D) -> Result<Field, D::Error>
 where
     T: FromStr,

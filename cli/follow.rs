@@ -46,7 +46,7 @@ pub async fn follow(
 ) -> Result<Ended, Failure> {
     let mut changes = Changes::start(client.clone(), job);
     let leadership = client.leadership();
-    // Without a timeout, waits for longer than anybody would.
+    // Without a timeout, the deadline is in effect never reached.
     let limit = timeout.unwrap_or(Duration::from_secs(u64::from(u32::MAX)));
     let deadline = tokio::time::sleep(limit);
     tokio::pin!(deadline);

@@ -74,7 +74,7 @@ pub fn granted_of(job: &JobView) -> String {
     )
 }
 
-/// `job show`. Asks for the names of workers if the job names one.
+/// `job show`. Fetches the workers' names if the job mentions a worker.
 pub async fn job_of(client: &LeaderClient, view: &JobView) -> Value {
     job(view, &names_in(client, std::slice::from_ref(view)).await)
 }
@@ -85,7 +85,7 @@ pub async fn jobs_of(client: &LeaderClient, views: &[JobView]) -> Vec<Value> {
     views.iter().map(|view| job(view, &names)).collect()
 }
 
-/// Returns the names of workers if one of the jobs names a worker.
+/// Fetches the workers' names if any of the jobs mentions a worker.
 pub async fn names_in(client: &LeaderClient, views: &[JobView]) -> WorkerNames {
     let failed_on = |view: &JobView| view.failure.as_ref().and_then(|failure| failure.worker);
     let names_one = |view: &JobView| !view.statuses.is_empty() || failed_on(view).is_some();
@@ -154,17 +154,17 @@ pub fn job(job: &JobView, names: &WorkerNames) -> Value {
     })
 }
 
-/// Returns the names of those with whom something is shared, or `all`.
+/// Returns the clients that may read a shared job or dataset, or `all`.
 pub fn shared_with(with: Option<&SharedWith>) -> Vec<String> {
     with.map_or_else(Vec::new, SharedWith::names)
 }
 
-/// Returns the names of those of them who may also change it, or `all`.
+/// Returns the clients that may change a shared job or dataset, or `all`.
 pub fn may_change(with: Option<&SharedWith>) -> Vec<String> {
     with.map_or_else(Vec::new, SharedWith::changers)
 }
 
-/// What a running attempt says that it is doing.
+/// The status line of a running attempt.
 fn status(status: &AttemptStatus, names: &WorkerNames) -> Value {
     json!({
         "attempt": status.attempt.to_string(),
@@ -319,7 +319,7 @@ pub fn sandbox(node: &NodeView) -> Option<(&str, Vec<&str>)> {
     Some((labels.get(SANDBOX_LABEL)?.as_str(), missing.collect()))
 }
 
-/// One of `node list`.
+/// One entry of `node list`.
 pub fn node(node: &NodeView) -> Value {
     let worker = &node.worker;
     json!({

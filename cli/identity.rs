@@ -17,12 +17,12 @@ use crate::failure::{Failure, chain, exit};
 
 /// The value of `--identity` that means no identity, whatever the config file says.
 const NONE: &str = "none";
-/// The identity of whoever created a cluster, beside its authority.
+/// The first administrator's identity file, next to the cluster's authority.
 pub const ADMIN_FILE: &str = "admin.pem";
 /// Used if a user's name cannot be turned into a valid one.
 const NAME_DEFAULT: &str = "admin";
 
-/// Returns the identity's file. The first of these counts: the command line, the environment, the
+/// Returns the identity's file. The order of precedence is: the command line, the environment, the
 /// context, the config file, and the file beside the config file if it exists.
 pub fn choose(
     global: &GlobalArgs,
@@ -112,11 +112,11 @@ pub fn unusable(error: &IdentityError) -> Failure {
     }
 }
 
-/// Explains to the user why a file is of no use as an identity or as an authority.
+/// Explains to the user why a file cannot be used as an identity or as an authority.
 pub fn unusable_file(path: &Path, error: &IdentityError) -> Failure {
     let failure = unusable(error);
     match error {
-        // These name the file.
+        // These errors already name the file.
         IdentityError::File { .. }
         | IdentityError::Exists { .. }
         | IdentityError::Exposed { .. } => failure,

@@ -1,8 +1,7 @@
 //! Stores the names of inputs as a dataset if they do not fit into a job's specification.
 //!
-//! A command that waits for its job removes them at the end. Otherwise the job may fail and be
-//! retried, and needs them again. Then they stay for some days, and the next command that stores
-//! names removes them.
+//! A command that waits for its job removes the dataset at the end. Otherwise it stays for some
+//! days, because a retry of the job needs it. The next command that stores names then removes it.
 
 use bytes::Bytes;
 use vivat_client::LeaderClient;
@@ -63,7 +62,8 @@ pub async fn remove_old(client: &LeaderClient) {
     }
 }
 
-/// Returns the names that are too old, by the cluster's clock: the newest of them tells the time.
+/// Returns the expired datasets of input names. The newest one's creation time stands in for the
+/// cluster's current time.
 fn old(all: &[DatasetView]) -> impl Iterator<Item = &str> {
     let is_list = |view: &&DatasetView| {
         let digits = view.name.strip_prefix(PREFIX).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The inputs of a job: what the user typed, what it means, and what the masters keep of it.
+//! The inputs of a job: what the user typed, what it means, and what the masters record.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -101,7 +101,7 @@ pub fn take_piped(places: &mut [Place]) -> Result<Vec<Piped>, Failure> {
     Ok(taken)
 }
 
-/// Checks a specification with any number of inputs. Those that do not fit are sent separately.
+/// Checks a specification with any number of inputs. Inputs that do not fit are sent separately.
 ///
 /// # Errors
 ///

@@ -1,7 +1,7 @@
 //! A job file: the flags of `run`, written down.
 //!
-//! Most keys are settings that flags have too: they fill the fields of [`JobArgs`]. Only the others
-//! are listed here.
+//! Most keys are settings that flags have too: they fill the fields of [`JobArgs`]. This module
+//! defines the remaining keys.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -31,7 +31,7 @@ pub struct JobFile {
     pub side_files: BTreeMap<String, String>,
     /// The steps, at least one.
     pub step: Vec<StepFile>,
-    /// The settings of the job. Only those in `keys` are the file's.
+    /// The settings of the job. Only the fields named in `keys` come from the file.
     #[serde(skip)]
     settings: JobArgs,
     /// All keys of the file, with `-` for `_`.
@@ -263,7 +263,7 @@ fn known_keys() -> Vec<&'static str> {
     .concat()
 }
 
-/// Returns the keys from which serde reads a struct, with both spellings of those that have two.
+/// Returns the keys from which serde reads a struct, including their aliases.
 pub fn keys_of<T: DeserializeOwned>() -> &'static [&'static str] {
     let mut keys: &'static [&'static str] = &[];
     let _no_value = T::deserialize(KeysOf(&mut keys));

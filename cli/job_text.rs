@@ -102,8 +102,8 @@ fn inputs(spec: &JobSpec, typed: &Submission) -> Vec<String> {
     spec.inputs.iter().map(path).collect()
 }
 
-/// Returns the settings that are not defaults, with their names in a job file, which are those of
-/// the flags.
+/// Returns the settings that are not defaults, by their keys in a job file. Keys have the same
+/// names as flags.
 fn settings(spec: &JobSpec) -> Vec<(&'static str, Value)> {
     let number = |number: u64| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
     let mut settings = reading(spec);
@@ -231,7 +231,7 @@ fn parameters(step: &SubmittedStep) -> Table {
         .collect()
 }
 
-/// Returns what a job ran on in one line, for people.
+/// Summarises a job's format, split size, priority and timeout in one line.
 pub fn in_short(spec: &JobSpec) -> String {
     let mut text = format!("format {}", spec.format);
     let split = ByteSize(spec.split_bytes);
@@ -311,7 +311,7 @@ mod tests {
         );
     }
 
-    /// Removes how paths were typed, which differs.
+    /// Clears the typed form of paths, which may differ.
     fn without_texts(mut spec: JobSpec) -> JobSpec {
         for input in &mut spec.inputs {
             input.display.clear();

@@ -16,7 +16,7 @@ use crate::identity::{name_of, unusable};
 /// How much is read of a file: a token or a password is one line.
 const TEXT_BYTES_MAX: u64 = 64 * 1024;
 
-/// What somebody uses to join.
+/// The credentials for joining.
 pub enum Invitation {
     Token(JoinToken),
     /// The party's password.
@@ -32,7 +32,7 @@ impl Invitation {
     ///
     /// # Errors
     ///
-    /// Exit 2 when it is neither. A token is never quoted.
+    /// Exit 2 when it is neither. The error never contains the token.
     pub fn read(typed: &str, password_file: Option<&Path>) -> Result<Self, Failure> {
         let typed = match typed.strip_prefix('@') {
             Some(path) => line(Path::new(path))?,
@@ -134,8 +134,8 @@ pub fn host_name() -> String {
     system.nodename().to_string_lossy().into_owned()
 }
 
-/// Returns the address from which this machine reaches a master. Other machines can usually reach
-/// this one there, too. Sends nothing.
+/// Returns the address from which this machine reaches a master. Other machines can usually use
+/// that address, too. Sends nothing.
 pub async fn own_address(masters: &[String]) -> Option<IpAddr> {
     for master in masters {
         let found = tokio::net::lookup_host(master).await.ok();

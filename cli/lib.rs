@@ -2,9 +2,9 @@
 //!
 //! It is a library for people who write programs of their own. A crate that depends on it and on
 //! `vivat-mapreduce` builds a `vivat` with these programs in addition to the built-in ones.
-//! Masters, workers, `vivat dev` and `vivat run` of that binary work as usual. Any `vivat` can be a
-//! master of its workers, since masters run no programs. `data/examples/own-program` is a complete
-//! example.
+//! Masters, workers, `vivat dev` and `vivat run` of that binary work as usual. Its workers can use
+//! the masters of any `vivat` binary, because masters run no programs. `data/examples/own-program`
+//! is a complete example.
 //!
 //! ```no_run
 //! use std::process::ExitCode;
@@ -170,8 +170,8 @@ impl Vivat {
 
 fn run_command() -> ExitCode {
     descriptors::raise();
-    // With huge pages, each thread's part of the heap takes at least 2 MiB, together more than half
-    // of a process's memory, and nothing gets faster.
+    // With huge pages, each thread's part of the heap takes at least 2 MiB. That adds up to more
+    // than half of the process's memory, and gains no speed.
     system::take_small_pages();
     let arguments: Vec<OsString> = std::env::args_os().collect();
     match parse(&arguments) {

@@ -27,7 +27,7 @@ pub fn nameless_file(directory: &Path) -> io::Result<File> {
     Ok(open(directory, flags, Mode::RUSR | Mode::WUSR)?.into())
 }
 
-/// Gives such a file its name.
+/// Links a file from [`nameless_file`] to `path`.
 pub fn give_name(file: &File, path: &Path) -> io::Result<()> {
     let own = format!("/proc/self/fd/{}", file.as_raw_fd());
     Ok(linkat(CWD, &own, CWD, path, AtFlags::SYMLINK_FOLLOW)?)

@@ -1,5 +1,5 @@
-//! Reads what an attempt wrote to standard error. The full text is in stored blocks. The masters'
-//! log has the end of the text of failed attempts. While an attempt runs, its worker has the text.
+//! Reads what an attempt wrote to standard error. The full text is in stored blocks. For failed
+//! attempts, the Raft log also has the tail. While an attempt runs, its worker has the text.
 
 use std::collections::BTreeMap;
 

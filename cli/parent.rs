@@ -6,7 +6,7 @@ use crate::args::process::ParentArgs;
 use crate::failure::Failure;
 use crate::system;
 
-/// Lets this process end when its parent ends. Returns an error if the parent has ended already.
+/// Lets this process end when its parent ends.
 ///
 /// # Errors
 ///

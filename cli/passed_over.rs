@@ -19,7 +19,7 @@ use vivat_worker::GLOB_CHARACTERS;
 
 use crate::app::App;
 
-/// How long lines are counted for one job.
+/// Time limit for counting the lines of one job's inputs.
 const COUNTING_MAX: Duration = Duration::from_secs(2);
 const READ_BYTES: usize = 1 << 20;
 const MARK: &[u8] = b"\xef\xbb\xbf";
@@ -80,7 +80,7 @@ pub fn remarks(job: &JobView) -> Vec<Remark> {
 }
 
 /// Returns the bad records that the masters kept. Records that were passed over for another reason
-/// are left out, because scripts take each of these for a record that is missing in the result.
+/// are left out, because scripts assume that every listed record is missing from the result.
 pub fn skipped(job: &JobView) -> impl Iterator<Item = &SkippedRecord> {
     job.skipped
         .iter()
@@ -133,7 +133,7 @@ fn first(job: &JobView, kind: Kind, until: Instant) -> Option<Place> {
 }
 
 /// Returns the position of the input that a file came from. That is the input with the same name,
-/// or else the pattern or directory that shares most of it.
+/// or else the pattern or directory with the longest matching prefix.
 fn rank(inputs: &[String], file: &str) -> usize {
     let typed = |input: &String| input == file;
     inputs.iter().position(typed).unwrap_or_else(|| {
@@ -152,7 +152,7 @@ fn rank(inputs: &[String], file: &str) -> usize {
 /// if no line begins there: then the file is compressed, in another encoding, or not the one that
 /// the job read.
 fn line_of(path: &str, offset: u64, until: Instant) -> Option<u64> {
-    // Opening a pipe would wait for somebody to write.
+    // Opening a pipe would block until it has a writer.
     if !fs::metadata(path).ok()?.is_file() {
         return None;
     }

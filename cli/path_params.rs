@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::paths::{Place, PlaceKind};
 use crate::programs;
 
-/// The file in a result that has only one, such as a model.
+/// The only part of a single-part result, such as a model.
 const FIRST_PART: &str = "part-00000";
 
 /// Adds the files that parameters name to `files`, and puts their names into the parameters.
@@ -96,8 +96,8 @@ fn whole(mut place: Place) -> Result<Place, Failure> {
     }
 }
 
-/// Adds a file to the side files, unless it is there, and returns its name. That is its own name,
-/// if no other file has it.
+/// Adds a file to the side files if it is new, and returns its name there: the file name, with a
+/// number in front if that is taken.
 fn named(place: Place, files: &mut Vec<(String, Place)>) -> String {
     if let Some((name, _)) = files.iter().find(|(_, other)| other.path == place.path) {
         return name.clone();

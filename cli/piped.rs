@@ -38,7 +38,7 @@ impl Spool {
     }
 }
 
-/// A copy of piped data. The file is removed with its last owner.
+/// A copy of piped data. The file is removed when the last clone is dropped.
 #[derive(Debug, Clone)]
 pub struct Piped(Arc<TempPath>);
 
@@ -80,7 +80,7 @@ impl Piped {
             let hint = "piped data is first copied there; TMPDIR sets another directory";
             Failure::file("write", &directory, error).hint(hint)
         };
-        // The copy has no name until it is complete, so nothing stays if the process ends before.
+        // The copy has no name until it is complete, so an early exit leaves nothing behind.
         let mut spool = nameless(&directory).map_err(|error| failed(&error))?;
         let copied = io::copy(input, spool.file());
         let named = copied.and_then(|_| named(spool, &directory));
@@ -95,8 +95,8 @@ impl Piped {
     }
 }
 
-/// Creates a file without a name, which only this process can reach. If the file system has no such
-/// files, it has a name.
+/// Creates a file without a name, which only this process can reach. Falls back to a named file if
+/// the file system does not support that.
 fn nameless(directory: &Path) -> io::Result<Spool> {
     match system::nameless_file(directory) {
         Ok(file) => Ok(Spool::Nameless(file)),
@@ -122,7 +122,7 @@ fn named(spool: Spool, directory: &Path) -> io::Result<TempPath> {
     Ok(made?.into_temp_path())
 }
 
-/// Returns true if the path is that of a copy of piped data.
+/// Returns true if the file is a copy of piped data.
 pub fn is_piped(path: &Path) -> bool {
     places().iter().any(|place| place == path)
 }

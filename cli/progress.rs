@@ -25,7 +25,7 @@ const RATE_WINDOW: Duration = Duration::from_secs(3);
 const GAP_SHOWN: Duration = Duration::from_millis(150);
 /// Every job waits for a moment at first. The reason is shown only after this time.
 const WAIT_SHOWN: Duration = Duration::from_secs(1);
-/// Steps of the bar: tasks and bytes are scaled to it.
+/// The length of the bar, to which tasks and bytes are scaled.
 pub const BAR_LENGTH: u64 = 1_000;
 
 /// How many counters are shown below a bar, and at the end of a line.
@@ -33,7 +33,7 @@ const COUNTER_LINES_MAX: usize = 12;
 const OWN_COUNTERS_ON_A_LINE: usize = 4;
 /// Prefixes of the counters that every job has.
 const BUILT_IN: [&str; 3] = ["map.", "shuffle.", "reduce."];
-/// The counters with these prefixes that are shown anyway, once they exist.
+/// The built-in counters that are shown, once they exist.
 const ALWAYS_SHOWN: [&str; 6] = [
     counters::MAP_INPUT_RECORDS,
     counters::MAP_OUTPUT_RECORDS,
@@ -233,7 +233,6 @@ fn stand_over(bar: &ProgressBar, below: &Below, painted: bool) {
     let below = Arc::clone(below);
     let write = move |_: &ProgressState, out: &mut dyn fmt::Write| {
         let lines = below.lock().unwrap_or_else(PoisonError::into_inner);
-        // Writing to a string cannot fail.
         let _infallible = out.write_str(&lines);
     };
     let style = bar.style().with_key("below", write);
@@ -336,7 +335,7 @@ fn time_left(change: &JobChange, rate: u64) -> Option<Duration> {
     (change.job.phase == "map" && seconds > 0).then(|| Duration::from_secs(seconds))
 }
 
-/// Bytes per second over a window of the past.
+/// Bytes per second over a sliding window.
 #[derive(Debug, Default)]
 pub struct Rate {
     marks: std::collections::VecDeque<(Instant, u64)>,

@@ -174,7 +174,7 @@ fn here(text: &str) -> Option<Timestamp> {
     Some(at.to_zoned(TimeZone::system()).ok()?.timestamp())
 }
 
-/// A part of a machine's processors: `2`, `1.5`, `0.25`.
+/// A number of cores, possibly fractional: `2`, `1.5`, `0.25`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cores {
     percent: u32,

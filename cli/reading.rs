@@ -1,4 +1,4 @@
-//! Checks what the user says about how a job's input is written, and finds out the rest.
+//! Checks the flags that describe a job's input format, and detects what they leave open.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +21,8 @@ pub fn reading_of(parameters: &mut BTreeMap<String, String>) -> Result<Reading, 
     taken.map_err(|error| Failure::usage(error.to_string()))
 }
 
-/// Returns how a table on this machine is written, if the user does not say it. The files of others
-/// are read as CSV, and their readers say which format to name.
+/// Detects the format of a local table if the user names none. Remote files are assumed to be CSV.
+/// If that is wrong, the reader's error says which format to name.
 pub fn table_format(inputs: &[Place], typed: &ReadingArgs) -> TableFormat {
     let says_csv = typed.delimiter.is_some() || typed.quote.is_some() || typed.skip_lines.is_some();
     let first = inputs
@@ -37,7 +37,7 @@ pub fn table_format(inputs: &[Place], typed: &ReadingArgs) -> TableFormat {
 ///
 /// # Errors
 ///
-/// Exit 2, with what is meant.
+/// Exit 2, with a hint.
 pub fn check_reading(reading: &Reading, format: InputFormat) -> Result<(), Failure> {
     let of_tables = [
         ("--delimiter", reading.delimiter.is_some()),

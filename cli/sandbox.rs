@@ -1,5 +1,5 @@
-//! Turns the flags for the commands of jobs into a worker's settings, and into labels that tell
-//! others about them.
+//! Turns the flags for the commands of jobs into a worker's settings, and into labels that publish
+//! them.
 
 use std::io;
 use std::path::Path;

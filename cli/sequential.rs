@@ -95,7 +95,7 @@ fn is_whole(step: &StepSpec) -> bool {
 struct StepInputs<'a> {
     inputs: Vec<OracleInput>,
     side_files: SideFiles,
-    /// The directory for what steps write for later ones.
+    /// The directory for intermediate results.
     between: &'a Path,
 }
 
@@ -128,8 +128,7 @@ fn oracles(
         let mut file = BufWriter::new(File::create(&path)?);
         run(&mut file)?;
         file.flush()?;
-        // The name that a plan gives it. People count steps from 1, including those that take a
-        // sample.
+        // Use the same name as a plan would: steps count from 1, including sampling steps.
         let display = format!("output of step {}", number + 1);
         written.insert(*number, OracleInput { path, display });
     }

@@ -5,8 +5,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::failure::Failure;
 
-/// Ctrl-C, SIGTERM and SIGHUP. While one exists, none of them ends the process by
-/// itself.
+/// Ctrl-C, SIGTERM and SIGHUP. While an `Interrupt` exists, these signals do not end the process.
 #[derive(Debug)]
 pub struct Interrupt {
     interrupts: Signal,
@@ -52,7 +51,7 @@ impl Interrupt {
     }
 }
 
-/// Returns true if SIGHUP is ignored, or if the kernel does not tell. Then SIGHUP is left alone.
+/// Returns true if SIGHUP is ignored, or if that is unknown. In both cases it is left alone.
 fn is_hangup_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| {

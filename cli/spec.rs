@@ -38,15 +38,15 @@ pub struct Draft {
     pub output: Option<Place>,
     /// How bytes become records.
     pub format: InputFormat,
-    /// The steps that are submitted. A step of the user may take several of them.
+    /// The steps that are submitted. One user step may expand into several.
     pub steps: Vec<StepSpec>,
     /// The key, when one is named.
     pub key: Option<String>,
-    /// Files beside the input, by name, resolved.
+    /// The resolved side files, by name.
     pub side_files: Vec<(String, Place)>,
     /// The job as it was typed, and by whom.
     pub typed: Submission,
-    /// The output is a directory that this process reads and removes.
+    /// Whether the output is a temporary directory that this process reads and removes.
     pub is_interim: bool,
     /// The dataset with the names of its inputs, if they are stored separately.
     pub names: Option<String>,
@@ -146,8 +146,8 @@ impl Draft {
         })
     }
 
-    /// Returns advice if a table is going to be read as lines, with its header among them, although
-    /// the program also reads tables.
+    /// Returns advice if a CSV file would be read as plain lines, header included, by a program
+    /// that can also read tables.
     pub fn advice(&self) -> Option<String> {
         const READ_BOTH: [&str; 3] = ["sort", "sort-sample", "join"];
         let program = self.steps.first()?.program.as_str();
@@ -167,7 +167,7 @@ impl Draft {
         ))
     }
 
-    /// Returns the paths that are meant on this machine only.
+    /// Returns the paths that are local to this machine.
     pub fn files_of_this_host(&self) -> impl Iterator<Item = &Path> {
         let side_files = self.side_files.iter().map(|(_, place)| place);
         let places = self.inputs.iter().chain(&self.output).chain(side_files);
@@ -225,13 +225,14 @@ impl Draft {
     }
 }
 
-/// Returns a program's parameters, checked and with defaults. Creates the program, because only the
-/// program itself can check some of them.
+/// Returns a program's parameters, checked and with defaults. Builds the program, because some
+/// checks happen only there.
 pub fn parameters(step: &StepSpec) -> Result<Parameters, Failure> {
     made(step).map(|(parameters, _)| parameters)
 }
 
-/// Returns what several small files of the step's input may share. `slots` are those of its maps.
+/// Returns whether small input files may share a task or a mapper. `slots` is the number of slots
+/// that can run the step's maps.
 pub fn sharing(step: &StepSpec, format: InputFormat, slots: u32) -> Sharing {
     made(step).map_or(Sharing::Nothing, |(_, program)| {
         Sharing::of(program.as_ref(), step.format(format), slots)
@@ -342,8 +343,8 @@ fn check_names(steps: &[StepFile]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the steps that the user's steps take, and checks that each accepts the format that it
-/// reads. The last one of a user's step writes that step's output.
+/// Expands each user step into the steps that implement it, and checks that it accepts its input
+/// format. The last step of an expansion writes the user step's output.
 fn expand(steps: &[StepSpec], format: InputFormat) -> Result<Vec<StepSpec>, Failure> {
     let mut all = Vec::new();
     let mut places: Vec<u16> = Vec::new();

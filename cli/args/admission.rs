@@ -19,7 +19,7 @@ const KEY_DIGITS_MIN: usize = 8;
 pub enum TokenCommand {
     /// Print a token with which another machine or person joins
     Create(TokenArgs),
-    /// Tokens, and how often and how long each can still be used; their secrets are not stored
+    /// Tokens, with their remaining uses and time; their secrets are not stored
     #[command(after_help = "Example:\n  vivat cluster token list")]
     List,
     /// Revoke a token; members who joined with it stay
@@ -62,7 +62,7 @@ pub enum AccessArg {
     On the other machine: vivat worker --join TOKEN --dir DIR, or vivat cluster join TOKEN.\n\
     Whoever has the token can join with it: send it like a password.")]
 pub struct TokenArgs {
-    /// Role of whoever joins with it
+    /// Role of the members who join with the token
     #[arg(long, value_name = "ROLE")]
     pub role: RoleArg,
     /// How much a client may do
@@ -131,7 +131,7 @@ pub enum PartyCommand {
     /// Whether there is a party, and whom it invites
     #[command(after_help = "Example:\n  vivat cluster party show")]
     Show,
-    /// Admit nobody by password any more; members who joined stay
+    /// Stop admitting new members by password; members who joined stay
     #[command(after_help = "Example:\n  vivat cluster party clear")]
     Clear,
 }
@@ -207,12 +207,12 @@ pub struct AllowArgs {
     /// Whom.
     #[command(flatten)]
     pub who: MemberArg,
-    /// Allow only the calls with this key again, which was revoked with --key
+    /// Allow only this key again, after it was revoked with --key
     #[arg(long, value_name = "KEY", value_parser = parse_key)]
     pub key: Option<String>,
 }
 
-/// Checks the beginning of a key's digest.
+/// Parses a prefix of a key's digest.
 fn parse_key(text: &str) -> Result<String, String> {
     let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     if text.len() >= KEY_DIGITS_MIN && text.bytes().all(is_digit) {

@@ -138,7 +138,7 @@ pub struct InitArgs {
     Exit codes: 3 nobody has the seat; 4 its master answers, or there is nothing to cancel any \
     more; 5 no majority of the masters runs; 124 --timeout passed.")]
 pub struct ReplaceArgs {
-    /// The seat; with HOST:PORT if the new master's Raft has another address
+    /// The seat; add HOST:PORT if the new master has a different Raft address
     #[arg(value_name = "SEAT[=HOST:PORT]")]
     pub place: Place,
     /// Replace the master even if it still answers; its data can then no longer be used
@@ -172,7 +172,7 @@ pub struct AddArgs {
 /// `vivat cluster snapshot ...`
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
-    /// Write the masters' state to a file: jobs, datasets' places, values, members
+    /// Write the masters' state to a file: jobs, locations of datasets, values, members
     #[command(
         after_help = "Examples:\n  vivat cluster snapshot save state.vivat\n  \
         vivat cluster snapshot save state.vivat --dir /var/lib/vivat/master\n\n\
@@ -269,7 +269,7 @@ pub enum IdentityCommand {
     vivat cluster identity issue worker/attic --authority authority.pem attic.pem\n  \
     vivat cluster identity issue client/read/prometheus --life 8760h \\\n    \
     --authority authority.pem prometheus.pem\n\n\
-    A worker has its identity in its --dir as identity.pem; clients name theirs by --identity.")]
+    A worker has its identity in its --dir as identity.pem; clients use --identity.")]
 pub struct IssueArgs {
     /// master/SEAT, worker/NAME or client/read|submit|admin/NAME
     #[arg(value_name = "IDENTITY")]
@@ -294,7 +294,7 @@ pub enum NodeCommand {
     /// One worker, and what it still holds
     #[command(after_help = "Example:\n  vivat node show worker-2 -o json")]
     Show(WorkerRef),
-    /// Give a worker nothing new to do, and copy away what only it has
+    /// Give a worker no new work, and copy the data that only it has to other workers
     #[command(after_help = "Examples:\n  vivat node drain worker-2 --wait\n  \
             vivat node drain worker-2 --wait --deadline 5m --timeout 30m\n\n\
             Without --wait the command returns at once; `vivat node show` tells when the worker \
@@ -322,12 +322,12 @@ pub enum NodeCommand {
             vivat node remove attic\n\n\
             A worker that lost its directory can then join under its old name. One that still has \
             its directory can come back, and gets a new id.\n\
-            Exit codes: 3 no such worker; 4 it is connected, or only it has some blocks.")]
+            Exit codes: 3 no such worker; 4 it is connected, or has the only copy of a block.")]
     Remove {
         /// Which one.
         #[command(flatten)]
         worker: WorkerRef,
-        /// Remove it even if only it has some blocks of datasets
+        /// Remove the worker even if it has the only copies of some blocks
         #[arg(long)]
         force: bool,
     },

@@ -8,7 +8,7 @@ use vivat_shared::commands::{CommandRules, SandboxMode};
 use super::settings::switch;
 use crate::quantity::ByteSize;
 
-/// Flags of `vivat worker` about programs of users.
+/// Flags of `vivat worker` for user programs.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Commands of jobs")]
 pub struct CommandArgs {
@@ -19,7 +19,7 @@ pub struct CommandArgs {
     /// best-effort (as far as the machine can) or off
     #[arg(long, value_name = "HOW", default_value = "best-effort")]
     pub sandbox: SandboxMode,
-    /// Give a network to the commands that ask for one: on or off
+    /// Give network access to commands that ask for it: on or off
     #[arg(
         long,
         value_name = "SWITCH",
@@ -28,7 +28,7 @@ pub struct CommandArgs {
         value_parser = switch
     )]
     pub command_network: bool,
-    /// Files and directories that commands may read, beside the system's programs
+    /// Files and directories that commands may read, in addition to the system's programs
     #[arg(long, value_name = "PATH,...", value_delimiter = ',')]
     pub command_reads: Vec<PathBuf>,
     /// Maximum memory of one command and its processes [default: three quarters of the machine's

@@ -64,7 +64,7 @@ pub enum DataCommand {
     #[command(
         after_help = "Examples:\n  vivat data share books --with alice,bob\n  \
         vivat data share books --with all --may-change bob\n  vivat data share books --stop\n\n\
-        They can read the dataset and use it in their jobs. Only those of --may-change can also \
+        They can read the dataset and use it in their jobs. Only --may-change clients can also \
         replace it, with a job's --overwrite, and remove it. It stays yours."
     )]
     Share {
@@ -85,7 +85,7 @@ pub enum DataCommand {
     /// Compare the directory with the workers' disks, both ways, and read every copy
     #[command(after_help = "Example:\n  vivat data check && echo all the same\n\n\
         Exit codes: 1 there is a difference; 5 there is none, but a worker could not be asked.\n\
-        Damaged copies are dropped, and made anew from the others.")]
+        Damaged copies are dropped, and replaced from intact ones.")]
     Check {
         /// The dataset [default: all]
         #[arg(value_name = "NAME")]
@@ -107,8 +107,7 @@ pub enum DataCommand {
 /// With whom something is shared.
 #[derive(Debug, Clone, Args)]
 pub struct ShareArgs {
-    /// Who may read it: names of clients, or `all` for every client; they replace those that were
-    /// given before
+    /// Who may read it: names of clients, or `all` for every client; replaces the previous list
     #[arg(
         long,
         value_name = "NAME,...",
@@ -131,7 +130,7 @@ pub struct ShareArgs {
 }
 
 impl ShareArgs {
-    /// Returns with whom it is to be shared; `None` for nobody.
+    /// Returns the clients to share with, or `None` to stop sharing.
     #[must_use]
     pub fn shared_with(self) -> Option<SharedWith> {
         if self.stop {
@@ -193,7 +192,7 @@ pub struct PutArgs {
     pub block_size: ByteSize,
 }
 
-/// Parses `--format`. What is stored of it tells only where blocks may end.
+/// Parses `--format`. The stored format only decides where blocks may end.
 fn stored_format(text: &str) -> Result<InputFormat, String> {
     let format: FormatArg = text.parse()?;
     Ok(match format.table {

@@ -8,8 +8,8 @@ use super::reading::{FormatArg, ReadingArgs, table_formats};
 #[derive(Debug, Args)]
 #[command(
     long_about = "Tell what is in files: their format, encoding and compression, the columns with \
-        types, examples and the share of missing values, and the number of records.\n\nOf large \
-        inputs only the first 64 MiB are looked at; the output says so.",
+        types, examples and the share of missing values, and the number of records.\n\nOnly the \
+        first 64 MiB of a large input are read; the output says so.",
     after_help = "Examples:\n  vivat describe data/input/game-logs.csv\n  \
         vivat describe access.log.gz\n  \
         vivat describe counts -o json\n  \
@@ -19,11 +19,11 @@ pub struct DescribeArgs {
     /// Files, folders, quoted globs, datasets (`vivat://NAME`), URLs, or `-`
     #[arg(value_name = "INPUT", required = true)]
     pub inputs: Vec<String>,
-    /// The format, if the content does not tell.
+    /// The format, if it cannot be detected.
     #[arg(
         long,
         value_name = "FORMAT",
-        help = format!("The format, if the content does not tell: {}", table_formats())
+        help = format!("The format, if it cannot be detected: {}", table_formats())
     )]
     pub format: Option<FormatArg>,
     /// How it is written.

@@ -35,7 +35,7 @@ pub struct RunArgs {
     /// Write a result that is a table in this format, as one file; --output names the file
     #[arg(long, value_name = "FORMAT", conflicts_with = "sequential")]
     pub output_format: Option<ResultFormat>,
-    /// Show the job in a browser meanwhile, and after its end until Ctrl-C (`vivat ui`)
+    /// Show the job in a browser while it runs, and afterwards until Ctrl-C (`vivat ui`)
     #[arg(long, conflicts_with = "sequential")]
     pub ui: bool,
     /// How to run it.
@@ -63,7 +63,7 @@ pub struct SubmitArgs {
     /// Program and inputs, or a job file.
     #[command(flatten)]
     pub what: WhatArgs,
-    /// Wait until the job ends; the exit code tells its outcome
+    /// Wait until the job ends; the exit code gives its outcome
     #[arg(long)]
     pub wait: bool,
     /// How to run it.
@@ -89,9 +89,8 @@ pub struct WhatArgs {
 }
 
 impl WhatArgs {
-    /// Returns the arguments unchanged, unless `--wasm` names a module. Then the first word is an
-    /// input like the others, and the program is the one that runs modules, returned with its
-    /// parameter.
+    /// Returns the arguments unchanged, unless `--wasm` names a module. In that case the first word
+    /// becomes an input, the program becomes `wasm`, and the module is returned as its parameter.
     #[must_use]
     pub fn with_module(mut self) -> (Self, Option<Param>) {
         let Some(value) = self.wasm.take() else {
@@ -129,7 +128,7 @@ pub enum JobCommand {
         after_help = "Example:\n  vivat job watch job-17\n  vivat job watch job-17 -o ndjson"
     )]
     Watch(JobWait),
-    /// Wait until a job ends; the exit code tells its outcome
+    /// Wait until a job ends; the exit code gives its outcome
     #[command(after_help = "Example:\n  vivat job wait job-17 --timeout 10m")]
     Wait(JobWait),
     /// Why a job is waiting, for each constraint
@@ -150,7 +149,7 @@ pub enum JobCommand {
         after_help = "Examples:\n  vivat job share job-17 --with alice,bob\n  \
             vivat job share job-17 --with all --may-change bob\n  \
             vivat job share job-17 --stop\n\n\
-            They can read its result if that is a dataset. Only those of --may-change can also \
+            They can read its result if that is a dataset. Only --may-change clients can also \
             cancel and retry the job. It stays yours."
     )]
     Share {
@@ -309,7 +308,7 @@ pub struct LogsArgs {
     /// Only what this task wrote: its id, or the end of the id, like map-3
     #[arg(long, value_name = "TASK")]
     pub task: Option<String>,
-    /// Only what attempts wrote that have this number
+    /// Only the logs of attempts with this number
     #[arg(long, value_name = "N")]
     pub attempt: Option<u16>,
     /// Only the last few KiB of each attempt
@@ -334,7 +333,7 @@ pub struct RetryArgs {
     /// Which one.
     #[command(flatten)]
     pub job: JobRef,
-    /// Wait until the job ends; the exit code tells its outcome
+    /// Wait until the job ends; the exit code gives its outcome
     #[arg(long)]
     pub wait: bool,
     /// Retry only once, however often the command is repeated with this key

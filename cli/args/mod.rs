@@ -1,6 +1,6 @@
 //! The command line: every command and flag, as types for clap.
 //!
-//! Nothing here acts. A flag overrides the job file, and the job file overrides the default:
+//! This module only parses. A flag overrides the job file, and the job file overrides the default:
 //! [`crate::args::FlagSources`] tells which flags were given.
 
 pub mod admission;
@@ -126,7 +126,7 @@ pub enum PrintForm {
 }
 
 impl PrintForm {
-    /// Returns the form for commands that know no job files.
+    /// Returns the form for commands that cannot print TOML.
     pub fn usual(self) -> Print {
         match self {
             Self::Table | Self::Toml => Print::Table,
@@ -371,7 +371,7 @@ pub struct FlagSources<'a> {
     configured: &'a [String],
 }
 
-/// Where a value comes from. The greater overrides the smaller.
+/// Where a value comes from. Later variants override earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rank {
     /// The config file.
@@ -383,8 +383,8 @@ pub enum Rank {
 }
 
 impl<'a> FlagSources<'a> {
-    /// Wraps these matches. `configured` has the ids that the config file set: clap takes those for
-    /// defaults.
+    /// Wraps the matches. `configured` lists the flags that the config file set, which clap reports
+    /// as defaults.
     pub fn new(matches: &'a ArgMatches, configured: &'a [String]) -> Self {
         Self {
             matches,

@@ -78,7 +78,7 @@ pub struct KnownArgs {
     /// Read no mrjob.conf
     #[arg(long)]
     pub no_conf: bool,
-    /// Ignored, for command lines that have it: the job always runs on Vivat
+    /// Ignored, so that existing command lines work: the job always runs on Vivat
     #[arg(short, long, value_name = "RUNNER")]
     pub runner: Option<String>,
 }

@@ -19,7 +19,7 @@ use crate::quantity::{ByteSize, Cores, TimeSpan};
     vivat dev --masters 3 --workers 4 --dir ~/.local/state/vivat-dev --port 7070\n\n\
     Then, in another terminal, paste the `export VIVAT_CLUSTER=...` line that it prints.")]
 pub struct DevArgs {
-    /// Masters: 1, 3 or 5
+    /// Masters: 1 to 9, usually 1, 3 or 5
     #[arg(
         long,
         value_name = "N",
@@ -128,7 +128,7 @@ pub struct MasterArgs {
     /// in --dir, if it exists; without one, connections are unencrypted and on loopback only]
     #[arg(long, value_name = "FILE")]
     pub authority: Option<PathBuf>,
-    /// Ended jobs that stay in the list of jobs; the oldest are forgotten first
+    /// Maximum number of ended jobs in the list of jobs; the oldest are forgotten first
     #[arg(
         long,
         value_name = "N",
@@ -136,19 +136,18 @@ pub struct MasterArgs {
         value_parser = clap::value_parser!(u32).range(1..=100_000)
     )]
     pub finished_jobs: u32,
-    /// How long ended jobs stay there [default: as long as there is room]
+    /// How long ended jobs stay in the list [default: as long as there is room]
     #[arg(long, value_name = "TIME")]
     pub finished_for: Option<TimeSpan>,
-    /// Store ended jobs before they are forgotten, as JSON lines in datasets of this name and the
-    /// time [default: forget them]
+    /// Store ended jobs before they are forgotten, as JSON lines in datasets called NAME-TIMESTAMP
+    /// [default: forget them]
     #[arg(long, value_name = "NAME", value_parser = dataset_prefix)]
     pub finished_into: Option<String>,
-    /// How often such a dataset is made; 1,000 jobs do not wait for it
+    /// How often --finished-into writes a dataset; a full batch of 1,000 jobs is written at once
     #[arg(long, value_name = "TIME", default_value = "24h")]
     pub finished_every: TimeSpan,
-    /// Let a worker that knows the party's password have the name of one that was lost this long
-    /// ago, and revoke the old one's key; for Kubernetes, where names belong to pods [default:
-    /// never]
+    /// Once a worker has been lost this long, let a new one with the party's password take its
+    /// name, and revoke the old key; for Kubernetes, where names belong to pods [default: never]
     #[arg(long, value_name = "TIME")]
     pub replace_lost_after: Option<TimeSpan>,
     /// How long certificates are valid, for tests of their renewal
@@ -175,10 +174,10 @@ pub struct RaftArgs {
     /// Milliseconds between two heartbeats of a leader
     #[arg(long, value_name = "MS", default_value_t = 100)]
     pub heartbeat_ms: u64,
-    /// Shortest time without a leader after which a master stands for election
+    /// Shortest wait before a master stands for election, after the leader's lease has expired
     #[arg(long, value_name = "MS", default_value_t = 300)]
     pub election_min_ms: u64,
-    /// Longest such time, and the length of a leader's lease
+    /// Longest such wait, and also the length of a leader's lease
     #[arg(long, value_name = "MS", default_value_t = 600)]
     pub election_max_ms: u64,
     /// Log entries between two snapshots
@@ -208,7 +207,7 @@ pub struct HealthArgs {
     /// Directory of the master or worker, on this machine
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
-    /// Check only that it is alive; if it is not, restart it
+    /// Check only that the process is alive; a failure means that it needs a restart
     #[arg(long)]
     pub live: bool,
 }
@@ -227,7 +226,7 @@ pub struct WorkerArgs {
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
     /// Directory that several workers share, for containers: if --dir does not exist, it becomes a
-    /// link to the first directory in here that no other worker has
+    /// link to the first directory in here that no other worker uses
     #[arg(long, value_name = "DIR")]
     pub dirs: Option<PathBuf>,
     /// Attempts that it runs at once [default: as many as cores]
@@ -236,8 +235,8 @@ pub struct WorkerArgs {
     /// Memory for records and fetched segments, over all slots
     #[arg(long, value_name = "BYTES", default_value = "512MiB")]
     pub memory: ByteSize,
-    /// Maximum processor time, in cores: sets the default of --slots and the limit of its service
-    /// [default: all]
+    /// Maximum processor time, in cores: sets the default of --slots and the CPU limit of
+    /// `vivat service install` [default: all]
     #[arg(long, value_name = "N")]
     pub cores: Option<Cores>,
     /// When it takes work, by this machine's clock, like 22:00-07:00 [default: always]
@@ -281,8 +280,8 @@ pub struct WorkerArgs {
     /// Exit abruptly after this many attempts, for tests of faults
     #[arg(long, value_name = "N")]
     pub fail_after: Option<u32>,
-    /// Behave as a busy machine: delay an attempt by 3 s with this probability and, under the
-    /// policy least-loaded, hand it back with this probability; for tests
+    /// Simulate a busy machine, for tests: the probability of delaying an attempt by 3 s and, under
+    /// the policy least-loaded, of handing it back
     #[arg(long, value_name = "P", default_value_t = 0.0, value_parser = probability)]
     pub load_probability: f64,
     /// How it joins at its first start.

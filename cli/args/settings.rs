@@ -20,8 +20,8 @@ pub(super) fn switch(text: &str) -> Result<bool, String> {
     }
 }
 
-/// The settings of a job. `Default` only fills the fields whose keys a job file leaves out, until
-/// the flags and their defaults replace them.
+/// The settings of a job. `Default` only provides placeholders for keys that a job file omits. The
+/// flags and their defaults replace them later.
 #[derive(Debug, Clone, Default, Args, Deserialize)]
 #[command(next_help_heading = "Job options")]
 #[serde(default, rename_all = "kebab-case")]
@@ -132,7 +132,7 @@ pub struct JobArgs {
     #[serde(alias = "job_timeout", deserialize_with = "scalar::<TimeSpan, _, _>")]
     pub job_timeout: Option<TimeSpan>,
     /// Notify when the job ends, at least once: a URL gets a POST; a command runs on a worker that
-    /// allows its commands a network
+    /// gives commands network access
     #[arg(long, value_name = "URL|CMD")]
     pub notify: Option<String>,
     /// How the input is written.

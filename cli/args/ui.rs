@@ -22,7 +22,7 @@ pub struct UiArgs {
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
     /// PEM file with a certificate and its key [default: none on 127.0.0.1, elsewhere a new one at
-    /// each start, which browsers warn of]
+    /// each start, which causes a browser warning]
     #[arg(long, value_name = "FILE")]
     pub certificate: Option<PathBuf>,
     /// Other names under which browsers reach it, for example that of a proxy
@@ -53,7 +53,7 @@ impl UiArgs {
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Example:\n  vivat top\n  vivat top --every 5s\n\nq or Ctrl-C ends it.")]
 pub struct TopArgs {
-    /// Time between two looks
+    /// Time between updates
     #[arg(long, value_name = "TIME", default_value = "1s")]
     pub every: TimeSpan,
     /// Number of jobs to show, the newest first

@@ -38,7 +38,8 @@ pub async fn cluster(app: &App, command: ClusterCommand) -> Result<(), Failure> 
             let client = app.client()?;
             let view = look(&client).await?;
             status(app, &view)?;
-            // This costs another call. Scripts ask often, and find the same in the metrics.
+            // Skip this extra call for scripts: they poll often, and the metrics have the same
+            // data.
             if !app.print.is_json()
                 && let Some(jobs) = unstored(&client, &view).await
             {

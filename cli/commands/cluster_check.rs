@@ -1,12 +1,12 @@
 //! `vivat cluster check`: checks that all masters have the same state.
 //!
 //! Every master chains a hash over the entries that it applied. It keeps the hash at its last entry
-//! and at the recent multiples of 64. Some masters have applied more than others, so they are
-//! compared at the highest index for which all that answered still have a hash.
+//! and at the recent multiples of 64. Masters may be at different entries, so the command compares
+//! them at the highest index for which every responding master still has a hash.
 //!
-//! The command exits with 5, try again later, if fewer than two masters answered, if one of those
-//! that answered does not follow the leader, or if one shares no index with the others because it
-//! is new or far behind.
+//! The command exits with 5 (try again later) if fewer than two masters respond, if a responding
+//! master does not follow the leader, or if one is so new or so far behind that it shares no index
+//! with the others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::failure::{Failure, exit};
 use crate::form;
 use crate::table::{Sheet, number, state, text};
 
-/// How often to ask again while the masters share no index, which happens under writes.
+/// Maximum number of retries while the masters share no index, which happens during writes.
 pub const LOOKS_MAX: u32 = 10;
 /// Pause before asking again.
 pub const PAUSE: Duration = Duration::from_millis(200);

@@ -79,7 +79,7 @@ impl Balance {
     }
 }
 
-/// Brings workers and clients with the same name together. Those who gave most come first.
+/// Pairs workers and clients by name, and sorts by time given, largest first.
 fn balances(credits: Vec<CreditView>) -> Vec<Balance> {
     let mut by_name: BTreeMap<String, Balance> = BTreeMap::new();
     for credit in credits {

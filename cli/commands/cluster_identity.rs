@@ -132,24 +132,25 @@ pub async fn revoke(app: &App, args: &RevokeArgs) -> Result<(), Failure> {
     match left {
         Ok(0) => {}
         Ok(left) if args.cancel_jobs => app.note(&format!(
-            "jobs of {who} that commit their output and can no longer be cancelled: {left}"
+            "jobs of {who} that are committing their output and cannot be cancelled: {left}"
         )),
         Ok(left) => app.note(&format!(
             "jobs of {who} that go on: {left}. To cancel them:\n\n  \
              vivat cluster identity revoke {who} --cancel-jobs"
         )),
         Err(failure) => app.note(&format!(
-            "jobs of {who} may go on, and cannot be listed: {}",
+            "jobs of {who} may still run, but cannot be listed: {}",
             failure.message
         )),
     }
     Ok(())
 }
 
-/// Warns if the cluster does not know the name. It may be mistyped, and then the member that was
-/// meant can still call. But members who never joined or changed anything are not known either.
+/// Warns if the cluster does not know the name. After a typo, the intended member would still have
+/// access. This is only a warning, because the cluster also does not know members who never joined
+/// or changed anything.
 async fn tell_unknown(app: &App, client: &LeaderClient, who: &Principal) {
-    // The command has done its work, and this is only a remark. So a failure is not reported.
+    // Ignore errors: the command has succeeded, and this is only a remark.
     let Ok(members) = client.list_members().await else {
         return;
     };
@@ -219,13 +220,13 @@ async fn keys_of(client: &LeaderClient, who: &Principal) -> Result<Vec<KeyView>,
 
 /// Says which keys of a member stay valid when it gets another one.
 pub async fn tell_valid_keys(app: &App, client: &LeaderClient, who: &Principal) {
-    // The command has done its work, and this is only a remark. So a failure is not reported.
+    // Ignore errors: the command has succeeded, and this is only a remark.
     let keys = keys_of(client, who).await.unwrap_or_default();
     let valid = keys.iter().filter(|key| !key.revoked).map(|key| key.key);
     tell_other_keys(app, who, &valid.collect::<Vec<_>>());
 }
 
-/// Says that a member has these keys beside a new one, and how to revoke them.
+/// Says that a member still has these older keys, and how to revoke them.
 pub fn tell_other_keys(app: &App, who: &Principal, keys: &[Digest]) {
     if keys.is_empty() {
         return;
@@ -236,7 +237,7 @@ pub fn tell_other_keys(app: &App, who: &Principal, keys: &[Digest]) {
     };
     let commands: String = keys.iter().map(revoke).collect();
     app.note(&format!(
-        "\nOlder identities of {who} stay valid. If the file of one is lost, an admin revokes its \
+        "\nOlder identities of {who} stay valid. If one is lost, an admin can revoke its \
          key:\n{commands}"
     ));
 }
@@ -265,8 +266,8 @@ async fn unended_jobs(client: &LeaderClient, who: &Principal) -> Result<Vec<JobI
 /// Cancels the jobs of a member that have not ended, and returns those that it cancelled.
 async fn cancel_jobs(client: &LeaderClient, who: &Principal) -> Result<Vec<JobId>, Failure> {
     let mut cancelled = Vec::new();
-    // Jobs that end meanwhile shift the pages of the list. So it looks again until there is nothing
-    // left to cancel.
+    // Jobs that end meanwhile shift the pages of the list. So repeat until nothing is left to
+    // cancel.
     loop {
         let before = cancelled.len();
         for job in unended_jobs(client, who).await? {

@@ -77,7 +77,7 @@ pub fn init(app: &App, args: &InitArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Warns people who have left the administrator's identity in the master's directory.
+/// Warns if the administrator's identity is in the master's directory.
 fn warn_of_one_disk(app: &App, directory: &Path, admin_file: &Path) {
     if admin_file.starts_with(directory) {
         app.note(&format!(
@@ -88,8 +88,8 @@ fn warn_of_one_disk(app: &App, directory: &Path, admin_file: &Path) {
     }
 }
 
-/// Checks that a new file can be written here, before there is an authority without an
-/// administrator. An existing file may be the identity for another cluster.
+/// Checks early that the identity file can be created, so that a failure does not leave an
+/// authority without an administrator. An existing file may be the identity for another cluster.
 fn check_free(path: &Path) -> Result<(), Failure> {
     if path.exists() {
         let message = format!("{} exists", path.display());

@@ -85,10 +85,10 @@ async fn join_as_client(
     Ok(())
 }
 
-/// Returns the identity file of a context if it belongs to the same member of the same cluster, or
-/// was lost. A member that joins again replaces it, for example to get another role, or because the
-/// cluster's authority was replaced. No other identity may be overwritten: its key exists only
-/// there.
+/// Returns a context's identity file if it may be replaced: it is missing, or belongs to the same
+/// member of the same cluster. A member may join again to get another role, or because the
+/// authority was replaced. Any other identity file holds the only copy of its key, and must not be
+/// overwritten.
 fn former_identity(
     known: &Context,
     invitation: &Invitation,
@@ -149,7 +149,7 @@ async fn join_as_master(
             .hint("say where the master keeps its data: --dir DIR"));
     };
     let path = dir.join(AUTHORITY_FILE);
-    // The token would be used up for nothing.
+    // Check before joining, which uses up the token.
     if path.exists() {
         return Err(unusable(&IdentityError::Exists { path }));
     }
@@ -207,7 +207,7 @@ mod tests {
             assert_eq!(by("client/submit/eve"), None, "{master}");
         }
         assert_eq!(replaced(&new, "two:7070", "client/submit/bob"), None);
-        // A lost key cannot be overwritten.
+        // If the file is gone, there is no key to protect.
         fs::remove_file(&file).unwrap();
         let again = replaced(&former, "one:7070", "client/submit/bob");
         assert_eq!(again.as_ref(), Some(&file));

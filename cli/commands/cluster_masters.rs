@@ -15,7 +15,7 @@ use crate::signals::Interrupt;
 
 /// How often the masters are polled.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-/// The limit without `--timeout`: longer than anybody waits.
+/// The time limit without `--timeout`, in effect none.
 const ENDLESS: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// Limit for a removal. It takes two log entries, and an election if the leader is removed.
 const REMOVED_WITHIN: Duration = Duration::from_secs(60);
@@ -88,7 +88,7 @@ pub async fn remove(app: &App, seat: Seat) -> Result<(), Failure> {
         let mut looks = tokio::time::interval(LOOK_INTERVAL);
         loop {
             looks.tick().await;
-            // While the leader itself is removed, there may be nobody to ask.
+            // The call may fail while the leader itself is being removed.
             let view = client.cluster_status().await;
             let there = |view: &ClusterView| {
                 let changes = view.seat_changes.iter().any(|change| change.seat == seat);
@@ -155,7 +155,7 @@ async fn await_joined(
             _ = looks.tick() => {}
         }
         let view = client.cluster_status().await;
-        // During an election, nobody answers.
+        // The call may fail during an election.
         let settled = view
             .ok()
             .filter(|view| view.seat_changes.iter().all(|it| it.seat != seat));

@@ -17,7 +17,7 @@ use crate::args::cluster::SnapshotCommand;
 use crate::args::process::Peer;
 use crate::failure::{Failure, chain, exit};
 
-/// How often the transfer is tried. It may break off when the leader changes.
+/// Maximum number of tries. A transfer may break off when the leader changes.
 const TRIES_MAX: u32 = 5;
 /// Read and write for the owner only: the state is confidential.
 const SECRET_MODE: u32 = 0o600;
@@ -72,8 +72,8 @@ async fn restore(app: &App, file: PathBuf, dir: PathBuf, id: Peer) -> Result<(),
     }
 }
 
-/// Reports the last entries if this master does not know whether they are committed. The backup
-/// keeps them, because they may have been acknowledged.
+/// Reports trailing entries that this master does not know to be committed. The backup keeps them,
+/// because they may have been acknowledged.
 fn tell_tail(app: &App, backup: &Backup) {
     if backup.index > backup.committed {
         app.note(&format!(
@@ -203,7 +203,7 @@ impl NewFile {
 
 impl Drop for NewFile {
     fn drop(&mut self) {
-        // After `keep` it no longer exists. Otherwise it is incomplete, and nobody needs it.
+        // The temporary file is either incomplete, or was already renamed by `keep`.
         let _gone = fs::remove_file(&self.written);
     }
 }

@@ -24,17 +24,17 @@ use crate::quantity::ByteSize;
 use crate::reading::check_reading;
 use crate::table::{Sheet, number, text};
 
-/// How much of a dataset is fetched. It is more than what is looked at, so that the missing end of
-/// a compressed file is never reached.
+/// How much of a dataset is fetched. This is more than is inspected, so the reader never hits the
+/// end of a truncated compressed file.
 const FETCHED_BYTES: u64 = 80 * 1024 * 1024;
 /// Characters of an example that are shown in a table.
 const EXAMPLE_CHARACTERS: usize = 30;
 
 /// The description of an input, and its name.
 struct Found {
-    /// The input as it was typed, or the first of the files if others of the input differ.
+    /// The input as it was typed, or the first file of this group if the input has several groups.
     name: String,
-    /// A job can read these files alone under that name.
+    /// Whether a job can use `name` to read only these files.
     is_input: bool,
     files: DescribedFiles,
 }
@@ -191,14 +191,14 @@ fn form(found: &Found) -> Value {
     })
 }
 
-/// Returns the flags that say how the input is read, as they can be typed again. Parameters of a
-/// step have the same names, after a prefix.
+/// Returns the flags that say how the input is read, as they can be typed again. They are derived
+/// from step parameters, which have the same names plus a prefix.
 fn flags(typed: &ReadingArgs) -> String {
     let mut settings = BTreeMap::new();
     typed.reading(TableFormat::Csv).add_to(&mut settings);
     let flag = |(name, value): (&String, &String)| {
         let name = name.strip_prefix(PREFIX)?;
-        // Flags that need no value take one only with `=`.
+        // Switches accept a value only after `=`.
         Some(format!(" --{name}={}", quoted(value)))
     };
     settings.iter().filter_map(flag).collect()
@@ -296,14 +296,15 @@ fn shortened(example: &str) -> String {
     }
 }
 
-/// Returns a command that groups the rows by the first column that repeats its values.
+/// Returns a command that groups the rows by the first text column without missing values, or else
+/// by the first column.
 fn next_line(found: &Found, flags: &str) -> String {
     let files = &found.files;
     let columns = &files.description.columns;
     let is_text = |column: &&ColumnDescription| {
         column.kind.is_some_and(|kind| kind.word() == "text") && column.missing == 0
     };
-    // A column without a name of its own cannot be named.
+    // A column can be a key only if it has a unique name.
     let has_name = |column: &&ColumnDescription| {
         let same = columns.iter().filter(|it| it.name == column.name);
         !column.name.is_empty() && same.count() == 1
@@ -331,7 +332,7 @@ fn has_decimal_commas(column: &ColumnDescription) -> bool {
         let is_whole = whole.starts_with(|it: char| is_digit(it) || it == '-')
             && whole.ends_with(is_digit)
             && whole.chars().all(|it| is_digit(it) || "-.".contains(it));
-        // Three digits may also be thousands.
+        // A comma before three digits may be a thousands separator.
         is_whole && matches!(fraction.len(), 1 | 2) && fraction.chars().all(is_digit)
     };
     !column.examples.is_empty() && column.examples.iter().all(is_number)

@@ -28,7 +28,7 @@ use crate::stored_jobs::{self, JobStore};
 
 /// The value of `--http` that turns the listener off.
 const NONE: &str = "none";
-/// The answer of a master that does not lead, when it is asked to hand leadership over.
+/// A follower's answer to a request to step down.
 const NOTHING_TO_HAND_OVER: &str = "it has nothing to hand over";
 
 /// Runs the command.
@@ -37,7 +37,7 @@ pub async fn master(_app: &App, args: MasterArgs) -> Result<(), Failure> {
     let mut interrupt = Interrupt::new()?;
     let disk = Arc::new(Directory::new(args.dir.clone()));
     let oversight = Arc::new(OnceLock::new());
-    // It closes when this handle is dropped.
+    // The socket closes when this handle is dropped.
     let _control_socket = tokio::spawn(open_socket(
         args.dir.clone(),
         disk.taken(),
@@ -172,7 +172,7 @@ fn config(args: MasterArgs) -> Result<MasterConfig, Failure> {
     config.advertise = args.advertise;
     config.timing = timing;
     config.raft_limits = raft_limits;
-    // A proposal must outlive one election, however slow those are.
+    // A proposal must outlive one election, however slow elections are.
     let two_elections_ms = config.timing.election_max_ms.saturating_mul(2);
     config.timing.propose_deadline_ms = config.timing.propose_deadline_ms.max(two_elections_ms);
     config.lease = config.lease.max(Duration::from_millis(two_elections_ms));
@@ -195,7 +195,7 @@ fn ended(fatal: &Fatal) -> Failure {
     match fatal {
         Fatal::Raft(FatalReason::Retired { .. }) => Failure::new("retired", exit::FAILED, message)
             .hint(
-                "leave it stopped; or let it join anew: `vivat cluster add`, and start it with an \
+                "leave it stopped; or add it again: `vivat cluster add`, and start it with an \
                  empty directory",
             ),
         Fatal::Raft(FatalReason::DiskOld { .. }) => {

@@ -1,5 +1,5 @@
-//! One file per command. Each takes the parsed arguments and the [`App`], and
-//! ends with a [`Failure`] or without.
+//! One file per command. Each takes the parsed arguments and the [`App`], and returns a [`Failure`]
+//! if it fails.
 
 mod cluster;
 mod cluster_admission;

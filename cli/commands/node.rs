@@ -24,7 +24,7 @@ use crate::worker_settings;
 
 /// How often a draining worker is polled.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// A silence that is longer than two heartbeats.
+/// A silent worker is reported after this time, which is more than two heartbeats.
 const SILENCE_TOLD_MS: u64 = 2_500;
 /// The time limit if none is given.
 const ENDLESS: Duration = Duration::from_secs(u32::MAX as u64);
@@ -69,8 +69,8 @@ async fn remove(app: &App, client: &LeaderClient, typed: &str, force: bool) -> R
     };
     tell_namesake(app, &nodes, node, typed);
     let (worker, called) = (node.worker.worker_id, label_of(node));
-    // Without a name it is not a member. Members are listed first, so that an error changes
-    // nothing, and so that hints with commands for admins reach nobody else.
+    // A worker without a name is not a member. List the members first, so that an error changes
+    // nothing, and so that only admins see hints with admin commands.
     let members = match node.name.as_str() {
         "" => Vec::new(),
         _ => client.list_members().await?,
@@ -104,8 +104,8 @@ async fn remove(app: &App, client: &LeaderClient, typed: &str, force: bool) -> R
     told(app, node, "is removed")
 }
 
-/// Returns the workers. If the one that was typed is drained and silent, it was probably stopped
-/// just now, so this waits until the masters notice. That takes at most as long as its lease.
+/// Returns the workers. If the named worker is drained and silent, it was probably stopped just
+/// now, so this waits until the masters notice. That takes at most as long as its lease.
 async fn await_stopped(
     app: &App,
     client: &LeaderClient,
@@ -173,7 +173,6 @@ async fn free_name(
     app.print_change(&json!({"name": name}), name, "is free")
 }
 
-/// Asks for a worker again.
 async fn look(client: &LeaderClient, worker: WorkerId) -> Result<NodeView, Failure> {
     let (nodes, id) = (client.list_workers().await?, worker.to_string());
     let found = find(&nodes, &id).ok_or_else(|| missing(&nodes, &id))?;
@@ -188,7 +187,7 @@ async fn named(app: &App, client: &LeaderClient, typed: &str) -> Result<NodeView
     Ok(nodes[found].clone())
 }
 
-/// Warns if what was typed is the id of one worker and the name of another.
+/// Warns if the argument is the id of one worker and the name of another.
 fn tell_namesake(app: &App, nodes: &[NodeView], found: &NodeView, typed: &str) {
     if let Some(other) = namesake(nodes, found, typed) {
         let (meant, other) = (label_of(found), label_of(other));
@@ -217,8 +216,7 @@ fn told(app: &App, node: &NodeView, what: &str) -> Result<(), Failure> {
     app.print_change(&form::node(node), &name, what)
 }
 
-/// Waits until nobody needs the worker any more. The worker keeps draining even if the waiting ends
-/// early.
+/// Waits until the worker can be stopped. The worker keeps draining even if the wait ends early.
 async fn await_empty(
     app: &App,
     client: &LeaderClient,
@@ -386,7 +384,7 @@ fn name(node: &NodeView) -> &str {
 
 fn release(worker: &WorkerView) -> String {
     let told = worker.labels.get(RELEASE_LABEL).cloned();
-    // Workers of 0.1.0 do not tell their release.
+    // Workers of 0.1.0 do not report their release.
     told.unwrap_or_else(|| "0.1.0".to_owned())
 }
 
@@ -448,7 +446,8 @@ fn row(node: &NodeView, wide: bool) -> Vec<comfy_table::Cell> {
     cells
 }
 
-/// Returns how much of its disk space for blocks a worker uses, or nothing if it has not told yet.
+/// Returns how much of its disk space for blocks a worker uses, or nothing if it has not reported
+/// yet.
 fn disk(node: &NodeView) -> String {
     let (used, all) = (node.drain.disk_used_bytes, node.drain.disk_bytes);
     match all {

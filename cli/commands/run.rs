@@ -141,7 +141,7 @@ async fn page(app: &App, client: &LeaderClient, ui: bool) -> Result<Option<Besid
     }
 }
 
-/// Keeps the pages until Ctrl-C, if somebody is there to press it.
+/// Keeps serving the pages until Ctrl-C, if standard error is a terminal.
 async fn keep(app: &App, page: Option<Beside>, interrupt: &mut Interrupt) {
     if page.is_some() && io::stderr().is_terminal() {
         app.note("the page stays until Ctrl-C");
@@ -149,8 +149,7 @@ async fn keep(app: &App, page: Option<Beside>, interrupt: &mut Interrupt) {
     }
 }
 
-/// Refuses datasets. A cluster inside this process starts without any, and those that it makes end
-/// with it.
+/// Refuses datasets. A cluster inside this process starts empty, and its data ends with it.
 fn check_embedded(draft: &Draft) -> Result<(), Failure> {
     let mut places = draft.inputs.iter().chain(&draft.output);
     match places.find(|place| place.kind == PlaceKind::Dataset) {
@@ -281,7 +280,7 @@ impl Run<'_> {
         print_result(PathBuf::from(place), interrupt).await
     }
 
-    /// Tells where the result is, unless it goes on to another place.
+    /// Prints where the result is, unless that place is temporary.
     fn tell_place(&self, draft: &Draft, place: &str) {
         if !draft.is_interim {
             self.app.note(&format!("its result is in {place}"));

@@ -31,7 +31,7 @@ pub struct Written {
 }
 
 impl Written {
-    /// Lets the job write into a temporary directory, if its result is to be another format.
+    /// Redirects the job's output to a temporary directory if the result must be converted.
     ///
     /// # Errors
     ///
@@ -41,7 +41,7 @@ impl Written {
         let Some(format) = format else {
             return Ok(None);
         };
-        // Jobs write CSV themselves, unless it is to be one file.
+        // Jobs already write CSV. It needs converting only to make a single file.
         let output = draft.output.as_ref();
         let is_file = output.is_some_and(|place| place.kind == PlaceKind::Files);
         if format == ResultFormat::Csv && !is_file {
@@ -86,7 +86,7 @@ impl Written {
     ///
     /// If the result cannot be read, or the file cannot be written.
     pub async fn write(self, app: &App) -> Result<(), Failure> {
-        // Standard output has the job's description.
+        // Standard output already carries the job's JSON.
         if self.file.is_none() && app.print.is_json() {
             return Ok(());
         }
@@ -99,7 +99,7 @@ impl Written {
         let directory = path.parent().unwrap_or(Path::new("/"));
         // The file appears when it is complete.
         std::fs::create_dir_all(directory).map_err(failed)?;
-        // `make_in` leaves the permissions as they are for other new files.
+        // With `make_in`, the file gets the usual permissions of a new file.
         let file = Builder::new().make_in(directory, |path| File::create_new(path));
         let file = file.map_err(failed)?;
         let handle = file.as_file().try_clone().map_err(failed)?;

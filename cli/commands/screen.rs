@@ -1,5 +1,5 @@
-//! The terminal while a command shows something live: a screen of its own, and keys that are read
-//! one by one. When the command ends, the terminal is as it was before.
+//! Sets up the terminal for a live view: the alternate screen, and unbuffered key input. The
+//! terminal is restored when the command ends.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -12,17 +12,17 @@ use tokio::sync::Notify;
 use crate::app::App;
 use crate::failure::Failure;
 
-/// Lines if the terminal does not say how many it has.
+/// The number of lines if the terminal does not report its size.
 const LINES_DEFAULT: usize = 40;
 /// Moves to the first line and clears what was there.
 const ANEW: &str = "\x1b[H\x1b[J";
-/// Changes to a screen of its own and back.
+/// Switch to the alternate screen and back.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l";
 const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
 /// The key that ends the command.
 const QUIT: u8 = b'q';
 
-/// The terminal until this is dropped.
+/// Controls the terminal, and restores it when dropped.
 pub struct Screen {
     /// The settings from before; `None` if standard input is not a terminal.
     before: Option<Termios>,
@@ -42,7 +42,7 @@ impl Screen {
         };
         if screen.before.is_some() {
             let quit = Arc::clone(&screen.quit);
-            // A thread of its own: nothing can end a read, and the command must not wait for it.
+            // Use a detached thread: a read cannot be cancelled, and must not delay the exit.
             std::thread::spawn(move || {
                 let mut keys = io::stdin().lock().bytes().map_while(Result::ok);
                 if keys.any(|key| key == QUIT) {
@@ -80,8 +80,8 @@ impl Drop for Screen {
     }
 }
 
-/// Lets the terminal hand over each key at once, and not print it. Ctrl-C stays a signal. Returns
-/// the settings from before, or `None` if standard input is not a terminal.
+/// Turns off line buffering and echo. Ctrl-C stays a signal. Returns the previous settings, or
+/// `None` if standard input is not a terminal.
 fn read_single_keys() -> Option<Termios> {
     let before = tcgetattr(io::stdin()).ok()?;
     let mut settings = before.clone();

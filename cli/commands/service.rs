@@ -22,8 +22,8 @@ use crate::{Invocation, Parsed, config, environment};
 
 const UNIT: &str = include_str!("../../deploy/systemd/vivat-worker.service");
 const NAME: &str = "vivat-worker.service";
-/// The extension of the file with the worker's join token. The file is next to the unit. Only the
-/// service manager and its user can read it, while everybody on the machine can read the unit.
+/// The extension of the file with the worker's join token. The file is next to the unit. The unit
+/// is world-readable, but only the service manager and its user can read this file.
 const TOKEN_FILE: &str = "join";
 /// Where the unit's own user keeps its state.
 const SYSTEM_DIR: &str = "/var/lib/vivat/worker";
@@ -34,7 +34,7 @@ const OWN_USER: [&str; 2] = ["DynamicUser", "StateDirectory"];
 const MIB: u64 = 1024 * 1024;
 /// Memory for the process itself, in addition to `--memory`.
 const PROCESS_MIB: u64 = 256;
-/// Memory for the commands of jobs, in addition, for each slot.
+/// Additional memory per slot for the commands of jobs.
 const COMMANDS_MIB: u64 = 256;
 /// Settings that only the system's service manager supports.
 const SYSTEM_ONLY: [&str; 6] = [
@@ -121,8 +121,8 @@ fn remove(app: &App, scope: ScopeArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the flags for the worker, which are typed after `install`. They come from the process's
-/// own arguments, because clap removes the global flags from the others.
+/// Returns the flags for the worker, which are typed after `install`. They come from the raw
+/// arguments, because clap strips the global flags from the parsed ones.
 fn worker_flags() -> Vec<OsString> {
     let words = env::args_os().skip_while(|word| word != "install").skip(1);
     let own = |word: &OsString| word == "--user" || word == "--dry-run";
@@ -167,7 +167,7 @@ fn systemctl(scope: ScopeArgs, words: &[&str]) -> Result<(), Failure> {
 /// Returns the unit of a worker with these flags.
 fn unit(scope: ScopeArgs, flags: &[OsString]) -> Result<String, Failure> {
     let here = env::current_dir()
-        .map_err(|error| Failure::failed(format!("cannot tell where this is: {error}")))?;
+        .map_err(|error| Failure::failed(format!("cannot find the current directory: {error}")))?;
     let mut typed = vec![program()?.into_os_string(), OsString::from("worker")];
     typed.extend(flags.iter().cloned());
     let names_dir = names_dir(&typed)?;
@@ -186,7 +186,7 @@ fn unit(scope: ScopeArgs, flags: &[OsString]) -> Result<String, Failure> {
     let args::Command::Worker(worker) = parsed else {
         return Err(Failure::usage("these are not flags of `vivat worker`"));
     };
-    // The service does not have the environment and the config file of whoever installs it.
+    // The service does not inherit the installing user's environment and config file.
     if !global.cluster.is_empty() && !has_flag(&typed, "--cluster") {
         command.push(format!("--cluster {}", global.cluster.join(",")));
     }
@@ -221,7 +221,7 @@ fn unit(scope: ScopeArgs, flags: &[OsString]) -> Result<String, Failure> {
     Ok(unit.text())
 }
 
-/// Takes the value of `--join` out of the words, with the flag.
+/// Removes `--join` and its value from the words, and returns the value.
 fn without_token(words: &[OsString]) -> (Vec<OsString>, Option<String>) {
     const FLAG: &str = "--join";
     let mut rest = Vec::new();
@@ -269,7 +269,7 @@ fn read(typed: &[OsString]) -> Result<Cli, Failure> {
     match crate::parse(typed) {
         Ok(Invocation { cli, .. }) => Ok(cli),
         Err(Parsed::Failed(failure)) => Err(failure),
-        // The problem was already printed.
+        // clap has printed the problem.
         Err(Parsed::Text(_)) => Err(Failure::usage("these are not flags of `vivat worker`")
             .hint("see `vivat worker --help`")),
     }
@@ -277,7 +277,7 @@ fn read(typed: &[OsString]) -> Result<Cli, Failure> {
 
 fn program() -> Result<PathBuf, Failure> {
     env::current_exe()
-        .map_err(|error| Failure::failed(format!("cannot tell what program this is: {error}")))
+        .map_err(|error| Failure::failed(format!("cannot find this program's path: {error}")))
 }
 
 /// Checks that every user can run the program, because the service has a user of its own.
@@ -303,7 +303,7 @@ fn check_for_everybody(program: &Path) -> Result<(), Failure> {
 fn owned(dir: &Path) -> Result<[String; 2], Failure> {
     let metadata = fs::metadata(dir).map_err(|error| {
         Failure::file("look at", dir, &error)
-            .hint("create it first: the service runs as its owner; without --dir it has its own")
+            .hint("create it first, because the service runs as its owner; or leave out --dir")
     })?;
     Ok([
         format!("User={}", metadata.uid()),
@@ -311,8 +311,8 @@ fn owned(dir: &Path) -> Result<[String; 2], Failure> {
     ])
 }
 
-/// Returns the settings for `--files`. Without them, the service could read these paths and not
-/// write there, because its file system is read-only. Those that do not exist yet are skipped.
+/// Returns the settings for `--files`. The service's file system is otherwise read-only. Paths that
+/// do not exist yet are skipped.
 fn opened(here: &Path, worker: &WorkerArgs) -> Vec<String> {
     let files = worker.files.iter().flatten();
     let paths = files.map(|path| format!("-{}", here.join(path).display()));

@@ -12,7 +12,7 @@ use crate::app::App;
 use crate::failure::Failure;
 use crate::form;
 
-/// Shares a dataset, or ends that.
+/// Shares a dataset, or stops sharing it.
 pub async fn dataset(app: &App, name: &str, with: Option<&SharedWith>) -> Result<(), Failure> {
     let client = app.client()?;
     client.share_dataset(name, with).await?;
@@ -26,7 +26,7 @@ pub async fn dataset(app: &App, name: &str, with: Option<&SharedWith>) -> Result
     Ok(())
 }
 
-/// Shares a job, or ends that.
+/// Shares a job, or stops sharing it.
 pub async fn job(
     app: &App,
     client: &LeaderClient,
@@ -45,15 +45,14 @@ pub async fn job(
     Ok(())
 }
 
-/// Warns of names that no client has: whoever joins under a mistyped one could read what was meant
-/// for somebody else.
+/// Warns of unknown client names. Anyone who later joins under a mistyped name would get access.
 async fn tell_unknown(app: &App, client: &LeaderClient, with: Option<&SharedWith>) {
     let named = with.map_or_else(Vec::new, |with| [with.names(), with.changers()].concat());
     let mut unknown: BTreeSet<String> = named.into_iter().filter(|name| name != ALL).collect();
     if unknown.is_empty() {
         return;
     }
-    // The command has done its work, and this is only a remark. So a failure is not reported.
+    // Ignore errors: the command has succeeded, and this is only a remark.
     let Ok(members) = client.list_credits().await else {
         return;
     };

@@ -66,9 +66,9 @@ pub async fn submit(app: &App, args: SubmitArgs, given: &FlagSources<'_>) -> Res
     }
 }
 
-/// Copies local files to the cluster if `is_far`, and submits the job. If no worker can write to
-/// the output's place on this machine, returns that place: the caller must fetch the result when
-/// the job is done.
+/// Copies local files to the cluster if `is_far`, and submits the job. Also returns the output's
+/// place if it is local and no worker can write there: the caller must fetch the result when the
+/// job is done.
 ///
 /// # Errors
 ///
@@ -102,8 +102,8 @@ pub async fn bring_and_submit(
     Ok((submitted, fetched))
 }
 
-/// Sends the specification under the draft's key, or under a new one. If the names of the inputs do
-/// not fit into it, they are stored separately until the job ends.
+/// Sends the specification under the draft's key, or under a new one. If the input names do not fit
+/// into the specification, they are stored separately until the job ends.
 ///
 /// # Errors
 ///
@@ -144,7 +144,7 @@ async fn submit_with_names(
     let names = Names::put(client, &key, spec).await?;
     let submitted = client.submit_typed_job(&key, &names.spec, typed).await;
     if submitted.is_err() || stay == NamesStay::UntilItEnds {
-        // The dataset is deleted once no job reads it. If the submission failed, that is at once.
+        // The dataset is deleted once no job reads it. After a failed submission, no job does.
         leave(client, &names.dataset).await;
     } else {
         input_names::remove_old(client).await;
@@ -152,7 +152,8 @@ async fn submit_with_names(
     Ok((submitted?, Some(names.dataset)))
 }
 
-/// Removes the names of the inputs if they were stored separately. The job has ended.
+/// Removes the names of the inputs if they were stored separately. Call this after the job has
+/// ended.
 pub async fn leave_names(client: &LeaderClient, draft: &Draft) {
     if let Some(names) = &draft.names {
         leave(client, names).await;
@@ -161,14 +162,14 @@ pub async fn leave_names(client: &LeaderClient, draft: &Draft) {
 
 async fn leave(client: &LeaderClient, names: &str) {
     if let Err(error) = client.remove_dataset_when_unread(names).await {
-        tracing::warn!(dataset = names, error = %error, "the names of inputs stay");
+        tracing::warn!(dataset = names, error = %error, "input names not removed");
     }
 }
 
 /// Returns true if local files must be copied to the workers. That is so if some workers are alive,
-/// but none of them runs on this machine and allows jobs to read these files. If no worker is
-/// alive, the job may wait for one on this machine, and `job why` says so. Standard input is always
-/// copied, because it ends with the command.
+/// but none of them runs on this machine with access to these files. If no worker is alive, the job
+/// may wait for one on this machine, and `job why` says so. Standard input is always copied,
+/// because it ends with the command.
 ///
 /// # Errors
 ///

@@ -28,8 +28,8 @@ pub enum NoTable {
     NoHeader,
 }
 
-/// Returns why the result of these steps is not a table, or `None` if it is one. `format` is that
-/// of the job's inputs.
+/// Returns why the result of these steps is not a table, or `None` if it is one. `format` is the
+/// job's input format.
 pub fn no_table(steps: &[StepSpec], format: InputFormat) -> Option<NoTable> {
     let step = steps.last()?;
     if !vivat_programs::writes_a_table(&step.program, step.format(format)) {
@@ -108,7 +108,7 @@ pub async fn print(parts: Vec<PathBuf>, format: ResultFormat) -> Result<(), Fail
     write(parts, format, File::from(out), Failure::output).await
 }
 
-/// Writes the table to a file that is open for writing and has this path.
+/// Writes the table to an open file. `path` is for error messages.
 ///
 /// # Errors
 ///

@@ -21,7 +21,7 @@ use crate::quantity::TimeSpan;
 use crate::signals::Interrupt;
 use crate::worker_names;
 
-/// Maximum number of workers that are listed. Those that run something come first.
+/// Maximum number of workers that are listed. Busy workers come first.
 const WORKERS_MAX: usize = 16;
 /// How long to wait for a leader before the screen says that there is none.
 const BUDGET: Duration = Duration::from_millis(500);
@@ -81,8 +81,8 @@ struct Look {
 }
 
 impl Look {
-    /// Asks the cluster. What others need from each worker is only in the JSON, so a screen that
-    /// asks again and again wants the workers in brief.
+    /// Queries the cluster. `brief` skips counting each worker's blocks and segments, which is
+    /// slow. Only the JSON shows those counts.
     async fn take(client: &LeaderClient, limit: u32, brief: bool) -> Result<Self, Failure> {
         let cluster = look(client).await?;
         let newest = JobQuery {
@@ -123,7 +123,6 @@ impl Look {
 
     fn text(&self) -> String {
         let mut text = String::new();
-        // Writing to a string cannot fail.
         let mut line = |content: String| {
             let _infallible = writeln!(text, "{}", content.trim_end());
         };

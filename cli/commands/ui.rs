@@ -41,7 +41,8 @@ fn tell_password(app: &App, ui: &Ui) {
     }
 }
 
-/// Serves the pages beside another command, which says where they are. They end with the result.
+/// Serves the pages while another command runs, and prints their address. Serving stops when the
+/// returned handle is dropped.
 ///
 /// # Errors
 ///
@@ -68,7 +69,7 @@ impl Drop for Beside {
     }
 }
 
-/// Opens the address in the browser, if somebody sits at this machine's screen.
+/// Opens the address in the browser, if the command runs in a terminal on a desktop.
 fn open(address: &str) {
     let has = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let opener = match std::env::consts::OS {
@@ -79,7 +80,7 @@ fn open(address: &str) {
     if !std::io::stderr().is_terminal() {
         return;
     }
-    // Without such a program the address is enough.
+    // If the opener is missing, the printed address is enough.
     let _opened = Command::new(opener)
         .arg(address)
         .stdin(Stdio::null())

@@ -150,10 +150,10 @@ fn sum(key: &str) -> u64 {
     u64::from(crc32c::crc32c(forth)) << 32 | u64::from(crc32c::crc32c(&back))
 }
 
-/// The content of one dataset: one file, or several whose typed names begin alike.
+/// The content of one dataset: one file, or several whose typed names share a prefix.
 #[derive(Debug)]
 struct Load {
-    /// What programs print before the names of several files, or as the name of the only one.
+    /// The prefix that programs print before each file's name, or the whole name of a single file.
     display: String,
     shape: Shape,
     files: Vec<Source>,
@@ -191,7 +191,7 @@ impl Load {
     }
 }
 
-/// Returns the files that the places stand for, in few datasets.
+/// Lists the files at the places, grouped into few datasets.
 async fn loads(places: &[Place]) -> Result<Vec<Load>, Failure> {
     let host = host::identity();
     let patterns = places.iter().map(|place| place.clone().input(&host));
@@ -202,7 +202,7 @@ async fn loads(places: &[Place]) -> Result<Vec<Load>, Failure> {
     Ok(grouped(listed.map_err(|cause| Failure::from(&cause))?))
 }
 
-/// Groups files that follow one another, until a name repeats.
+/// Groups consecutive files with the same prefix. A repeated name starts a new group.
 fn grouped(listed: Vec<InputFile>) -> Vec<Load> {
     if let [file] = listed.as_slice() {
         let path = PathBuf::from(&file.path);
@@ -233,8 +233,8 @@ fn grouped(listed: Vec<InputFile>) -> Vec<Load> {
     loads
 }
 
-/// Splits a typed name before the longest part that is allowed in a dataset. Parts such as `../`
-/// stay in front.
+/// Splits a typed name into a prefix, such as `../`, and the longest suffix that is a valid name in
+/// a dataset.
 fn in_dataset(typed: &str) -> (&str, &str) {
     let behind_slashes = typed.match_indices('/').map(|(at, _)| at + 1);
     let mut starts = std::iter::once(0).chain(behind_slashes);

@@ -25,8 +25,7 @@ use crate::{worker_dirs, worker_settings};
 /// How long a worker that is asked to end waits for its attempts. Longer ones run again elsewhere.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
 
-/// The file in the worker's directory that says that it joined a party. Later starts need not name
-/// the party.
+/// Marks the directory of a worker that joined a party, so later starts need not name the party.
 const PARTY_FILE: &str = "party";
 
 /// Runs the command.
@@ -131,13 +130,13 @@ async fn join(args: &WorkerArgs) -> Result<Option<Vec<String>>, Failure> {
     Ok(Some(masters))
 }
 
-/// Warns if the worker has an identity of another authority than the token's. Either may be the
-/// older one: a service is started with the token of its first start for ever.
+/// Warns if the worker's identity and the token come from different authorities. Either may be
+/// outdated, because a service keeps using the token of its first start.
 fn warn_of_other_authority(file: &Path, invitation: &Invitation) {
     let Invitation::Token(token) = invitation else {
         return;
     };
-    // If the file is of no use, the worker soon ends and says so.
+    // If the file is unusable, the worker soon fails with its own error.
     let Ok(own) = Credential::load(file) else {
         return;
     };

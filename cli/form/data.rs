@@ -11,7 +11,7 @@ use vivat_shared::shown::thousands;
 use crate::quantity::ByteSize;
 use crate::worker_names::{WorkerNames, label};
 
-/// Workers that one line names.
+/// Maximum number of workers that one line names.
 const WORKERS_NAMED_MAX: usize = 10;
 
 /// Returns a dataset as `data ls` prints it.
@@ -51,8 +51,8 @@ fn copy(copy: &BlockCopy, names: &WorkerNames) -> Value {
     })
 }
 
-/// Says how many copies are missing, like `12 (300MiB); being made now: 8`. `None` if none is. Says
-/// what they need if none is being made.
+/// Says how many copies are missing, like `12 (300MiB); being made now: 8`. Adds a hint if no copy
+/// is being made. Returns `None` if no copy is missing.
 pub fn missing_copies(datasets: &[DatasetView]) -> Option<String> {
     let copies: u64 = datasets.iter().map(|it| it.missing_copies).sum();
     let bytes = datasets.iter().map(|it| it.missing_bytes).sum();
@@ -163,7 +163,7 @@ pub fn workers(view: &BlockView, names: &WorkerNames) -> Vec<String> {
     holders.map(|holder| label(holder.worker, names)).collect()
 }
 
-/// Returns the lost workers that had it.
+/// Returns the lost workers that had a block.
 pub fn lost_workers(view: &BlockView, names: &WorkerNames) -> Vec<String> {
     let holders = view.lost_holders.iter();
     holders.map(|worker| label(*worker, names)).collect()

@@ -1,8 +1,8 @@
 //! Cuts files into blocks at the ends of their records. Small files share a block.
 //!
 //! Each file is cut by itself, so no record spans two files. The list of files says where a file
-//! ends within a block. Cutting runs on a thread that may block. It holds one block, and continues
-//! when the sender has room for it.
+//! ends within a block. Cutting runs on a thread that may block. The thread holds one block at a
+//! time, and waits until the sender has room for it.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -36,7 +36,7 @@ pub struct Cut {
     pub bytes: u64,
 }
 
-/// What the cutting shares with the task that waits for it.
+/// State shared by the cutting thread and the task that awaits it.
 #[derive(Debug, Default)]
 pub struct Watch {
     /// Bytes read so far.
@@ -105,7 +105,7 @@ impl Cutting {
             bytes: 0,
             crc32c: 0,
         };
-        // The cutter's blocks lack the header, so it is put before the first one.
+        // The cutter's blocks lack the header, so prepend it to the first block.
         let mut is_headless = self.format == InputFormat::Csv;
         let mut left = source.bytes;
         loop {
@@ -145,8 +145,8 @@ impl Cutting {
         Ok(file)
     }
 
-    /// Adds whole records. If more of their file follows, this ends the block: only the last
-    /// records of a file share a block with the next file.
+    /// Adds whole records. Ends the block if the file has more records: only the last records of a
+    /// file share a block with the next file.
     fn add(&mut self, cut: CutBlock, more_follows: bool) -> Result<(), Failure> {
         if !self.block.has_room_for(cut.bytes()) {
             self.flush()?;
@@ -240,8 +240,8 @@ fn open(source: &Source) -> Result<Box<dyn Read>, Failure> {
     }
 }
 
-/// Reads the next bytes, and returns none at the end. For a file that is shorter than a piece, it
-/// allocates no more than the file needs.
+/// Reads the next piece, which is empty at the end of the file. For a file that is shorter than a
+/// piece, it allocates no more than the file needs.
 fn read(reader: &mut impl Read, left: Option<u64>) -> io::Result<Vec<u8>> {
     // One byte more than expected, so that the end is found without growing the buffer.
     let expected = left.map_or(PIECE_BYTES, |left| left.saturating_add(1).min(PIECE_BYTES));

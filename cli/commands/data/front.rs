@@ -27,8 +27,8 @@ pub struct Front {
 }
 
 /// Writes the files of a dataset into a directory, until `bytes_max` bytes are written. The last
-/// file may lack its end if it is text or compressed. Otherwise it is written whole, because its
-/// beginning alone is of no use.
+/// file may be truncated if it is text or compressed. Other files are written whole, because a
+/// prefix of them is unreadable.
 ///
 /// # Errors
 ///

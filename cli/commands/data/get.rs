@@ -66,8 +66,7 @@ pub async fn cat(app: &App, name: &str) -> Result<(), Failure> {
         } = fetched;
         let mut checked = Checked::new(&view.name, files);
         while let Some(bytes) = runtime.block_on(reader.next())? {
-            // Wrong bytes are not printed if they are found before the end of their file, where its
-            // checksum is compared.
+            // A file's checksum is compared only at its end, after its bytes were printed.
             checked.take(&bytes, |_, part| {
                 out.write_all(part).map_err(|error| Failure::output(&error))
             })?;
@@ -223,7 +222,7 @@ impl Target {
         let fail = |error: io::Error| Failure::file("write", &path, &error);
         let is_open = matches!(&self.open, Some((name, _)) if *name == file.name);
         if !is_open {
-            // Files of a directory follow one another: most need no new one.
+            // Files of one directory are consecutive, so the parent usually exists already.
             let parent = path.parent().filter(|_| self.is_directory);
             if let Some(parent) = parent.filter(|parent| self.made != **parent) {
                 fs::create_dir_all(parent).map_err(fail)?;
@@ -243,7 +242,7 @@ impl Target {
 pub(super) struct Checked<'a> {
     dataset: &'a str,
     files: std::vec::IntoIter<DatasetFile>,
-    /// The current file, how many bytes it lacks, and the checksum of those it has.
+    /// The current file, its remaining bytes, and the checksum so far.
     at: Option<(DatasetFile, u64, u32)>,
 }
 
@@ -256,7 +255,7 @@ impl<'a> Checked<'a> {
         }
     }
 
-    /// Gives bytes to the files that they belong to.
+    /// Splits `bytes` at file boundaries, and passes each part to `each`.
     pub(super) fn take(
         &mut self,
         mut bytes: &[u8],
@@ -280,8 +279,8 @@ impl<'a> Checked<'a> {
         Ok(())
     }
 
-    /// Ends the last file and creates empty files that follow it. Returns an error if a file lacks
-    /// bytes.
+    /// Ends the last file and creates empty files that follow it. Returns an error if a file is
+    /// incomplete.
     pub(super) fn end(
         mut self,
         mut each: impl FnMut(&DatasetFile, &[u8]) -> Result<(), Failure>,

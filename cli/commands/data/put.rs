@@ -191,12 +191,12 @@ impl Putting<'_> {
         Ok(blocks)
     }
 
-    /// Abandons the dataset unless it is sealed, and returns whether it is. A failure doesn't
-    /// matter, because the leader abandons datasets that nobody writes.
+    /// Abandons the dataset unless it is sealed, and returns true if it is sealed. Errors are
+    /// ignored, because the leader abandons idle datasets itself.
     async fn abandon(&self) -> bool {
         let dataset = self.opened.dataset;
         let abandoning = async {
-            // This is refused if the dataset is sealed, which the next answer tells.
+            // This fails if the dataset is sealed. The next call finds that out.
             let _refused = self.client.abandon_dataset(dataset).await;
             self.client.get_dataset_by_id(dataset).await
         };
@@ -210,7 +210,7 @@ impl Putting<'_> {
 /// Minimum size of the blocks for a list of files, however small the files' own blocks are.
 const LIST_BYTES_MIN: u64 = 1024 * 1024;
 
-/// Counts only what was sent: what was only read may still be lost.
+/// Counts only bytes that were sent. Bytes that were merely read may still be lost.
 fn standing(progress: &SendProgress, watch: &Watch, total: Option<u64>) -> Standing {
     let read = watch.read.load(Ordering::Relaxed);
     Standing {

@@ -400,7 +400,7 @@ fn fixed_part(pattern: &str) -> PathBuf {
     fixed
 }
 
-/// Checks that all names stay below the directory that `get` creates, and that they differ.
+/// Checks that the names are unique, and stay below the directory that `get` creates.
 fn check_names(files: &[Source]) -> Result<(), Failure> {
     let mut seen: BTreeMap<&str, &Source> = BTreeMap::new();
     for file in files {
@@ -422,7 +422,7 @@ fn check_names(files: &[Source]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns what all names begin with, up to the last `/`.
+/// Returns the common prefix of the names, up to its last `/`.
 fn common_folder<'a>(names: impl Iterator<Item = &'a str>) -> Option<String> {
     let shared = names.map(str::to_owned).reduce(|shared, name| {
         let same = shared.chars().zip(name.chars());

@@ -110,8 +110,8 @@ impl Child {
             .stdout(log.try_clone().map_err(failed)?)
             .stderr(log)
             .process_group(0);
-        // Variables that the user's shell sets for a master or worker of a real cluster are not
-        // meant for these children. The config file is.
+        // The user's `VIVAT_*` variables are meant for a real cluster. The children inherit only
+        // the log filter and the config file.
         for (name, _) in std::env::vars_os() {
             let name_text = name.to_string_lossy();
             let meant = ["VIVAT_LOG", "VIVAT_CONFIG"].contains(&name_text.as_ref());
@@ -124,7 +124,7 @@ impl Child {
         let deaths = deaths.clone();
         tokio::spawn(async move {
             if let Ok(status) = process.wait().await {
-                // Nobody listens once the cluster has ended.
+                // The receiver is gone once the cluster has ended.
                 let _unheard = deaths.send((index, status)).await;
             }
         });
@@ -157,8 +157,8 @@ impl Child {
     }
 }
 
-/// Returns the path of this executable: its own name, so that process lists show it, or the
-/// kernel's link if the file was replaced after this process began.
+/// Returns the path of this executable, so that process lists show its name. Falls back to
+/// `/proc/self/exe` if the file was replaced after this process started.
 fn executable() -> std::io::Result<PathBuf> {
     let named = std::env::current_exe()?;
     if named.exists() {

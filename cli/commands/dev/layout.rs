@@ -56,7 +56,7 @@ struct Memory {
     masters: Vec<Vec<u16>>,
     workers: Vec<u16>,
     /// The number of the first worker. In new clusters it is 1, so that a worker's name is the id
-    /// that the cluster gives it. Older ones have 0.
+    /// that the cluster gives it. In older clusters it is 0.
     #[serde(default)]
     first_worker: usize,
 }
@@ -122,7 +122,7 @@ impl Layout {
         self.directory.join(AUTHORITY_FILE)
     }
 
-    /// Returns the path of the identity of whoever started the cluster.
+    /// Returns the path of the administrator's identity.
     pub fn admin(&self) -> PathBuf {
         self.directory.join(ADMIN_FILE)
     }

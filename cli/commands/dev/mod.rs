@@ -112,8 +112,8 @@ impl DevCluster<'_> {
         Ok(())
     }
 
-    /// Returns true if the cluster is ready. Otherwise starts the next worker as soon as all others
-    /// have registered, so that the ids of the workers match their names.
+    /// Returns true if the cluster is ready. Otherwise starts the next worker as soon as the
+    /// previous ones have registered, so that the ids of the workers match their names.
     async fn advance(&mut self, client: &LeaderClient) -> Result<bool, Failure> {
         if !self.are_registered(client).await {
             return Ok(false);

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::quantity::TimeSpan;
 use crate::table::{Sheet, number, text};
 
-/// Prints the metrics, or draws them into a file.
+/// Prints or draws the metrics.
 pub fn curve(app: &App, job: &JobView, svg: Option<PathBuf>) -> Result<(), Failure> {
     if let Some(path) = svg {
         return draw(app, job, &path);

@@ -1,5 +1,5 @@
 //! `vivat job logs`: prints what attempts wrote to standard error, even on workers that are gone.
-//! Attempts that still run, and those whose log was lost, are listed after the others.
+//! Running attempts and attempts without a stored log are listed last.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -129,8 +129,8 @@ fn head(entry: &LogEntry, names: &WorkerNames) -> String {
     head
 }
 
-/// Prints a log. A log must not change the colours of a terminal or move its cursor. Programs get
-/// it as it is.
+/// Prints a log. On a terminal, escapes control characters, so that a log cannot change colours or
+/// move the cursor. A pipe gets the text unchanged.
 fn print(app: &App, text: &str) -> Result<(), Failure> {
     match io::stdout().is_terminal() {
         true => app.data(&shown_lines(text)),
@@ -138,7 +138,7 @@ fn print(app: &App, text: &str) -> Result<(), Failure> {
     }
 }
 
-/// Returns the end of what each attempt has written, as far as it still runs.
+/// Returns the tail of each running attempt's log, and an empty text for ended attempts.
 async fn written_so_far(
     client: &LeaderClient,
     workers: &Workers,
@@ -163,8 +163,8 @@ async fn written_so_far(
     in_time(asked).await
 }
 
-/// Waits for some texts at a time, and for all of them no longer than [`ASKED_FOR_MAX`]. Those that
-/// did not come are empty.
+/// Awaits the texts in batches, with one deadline of [`ASKED_FOR_MAX`] for all. A text that does
+/// not arrive in time is empty.
 async fn in_time(asked: impl Iterator<Item = impl Future<Output = Option<String>>>) -> Vec<String> {
     let deadline = Instant::now() + ASKED_FOR_MAX;
     let mut asked = asked.map(|text| timeout_at(deadline, text));
@@ -199,7 +199,7 @@ fn without_log(attempt: &Unlogged, so_far: &str, names: &WorkerNames) -> String 
     text
 }
 
-/// The same for scripts, with the fields of [`object`].
+/// Like [`without_log`], but as JSON with the fields of [`object`].
 fn object_without_log(attempt: &Unlogged, so_far: &str, names: &WorkerNames) -> serde_json::Value {
     let span = &attempt.run.span;
     json!({

@@ -32,7 +32,7 @@ pub use wait::{end_of, wait_for};
 
 /// Runs the command.
 pub async fn job(app: &App, command: JobCommand, given: &FlagSources<'_>) -> Result<(), Failure> {
-    // Only a plan can be made without a cluster.
+    // Only `job plan` works without a cluster.
     let command = match command {
         JobCommand::Plan(args) => return plan::plan(app, *args, given).await,
         other => other,
@@ -94,7 +94,8 @@ fn ended(job: JobId, state: JobState) -> String {
     }
 }
 
-/// Says why a job waits, and what to do. Some of it was written by whoever submitted the job.
+/// Says why a job waits, and what to do. Escapes the text, because parts of it come from the job's
+/// owner.
 fn waiting(job: JobId, why: &Explanation, names: &WorkerNames) -> String {
     let mut text = format!("{job} is waiting: {}\n", shown(&why.reason));
     for line in &why.lines {

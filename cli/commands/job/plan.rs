@@ -180,7 +180,7 @@ impl Fate {
             } => "something is there: the job would fail; --overwrite replaces a job's output"
                 .to_owned(),
             Self::Refused { by_overwrite: true } => {
-                "what is there is not the complete output of a job: the job would fail".to_owned()
+                "the existing files are not a complete job output: the job would fail".to_owned()
             }
         }
     }
@@ -397,7 +397,7 @@ impl Plan {
         let fit = self.workers.fit().count() as u64;
         let slots = counted(u64::from(self.workers.slots()), "slot");
         let mut text = match fit {
-            0 => "none fits: the job would wait or be refused".to_owned(),
+            0 => "none is suitable: the job would wait or be refused".to_owned(),
             1 => format!("1 fits, {slots}"),
             _ => format!("{fit} fit, {slots}"),
         };

@@ -33,7 +33,7 @@ pub async fn list(app: &App, client: &LeaderClient, query: JobQuery) -> Result<(
     print_list(app, &page)
 }
 
-/// Finds the jobs that match a query. Asks several times if one answer has no room for all.
+/// Finds the jobs that match a query. Fetches further pages if they do not fit into one answer.
 ///
 /// # Errors
 ///
@@ -332,7 +332,7 @@ fn standing(job: &JobView) -> String {
     }
 }
 
-/// Describes tasks of one kind, of which some wait on workers.
+/// Describes tasks of one kind. `waiting` of them are queued on workers.
 fn tasks(counts: &TaskCounts, waiting: u32) -> String {
     format!(
         "{} of {} done, {} running, {waiting} waiting on workers, {} not granted yet",

@@ -67,7 +67,7 @@ fn draw(
     Ok(())
 }
 
-/// Prints attempts in the order in which they come.
+/// Prints attempts in the given order.
 fn print(app: &App, runs: &[AttemptRun], end_ms: u32, names: &WorkerNames) -> Result<(), Failure> {
     match app.print {
         Print::Json | Print::Ndjson => {

@@ -12,8 +12,8 @@ use vivat_shared::timeline::AttemptEnd;
 use crate::failure::Failure;
 use crate::timeline::{all_runs, live_runs};
 
-/// Maximum number of attempts that are all searched. In larger jobs only those that still run are,
-/// because the others would take many calls.
+/// In jobs with more attempts than this, only running attempts are searched, because listing the
+/// ended ones would take many calls.
 const SEARCHED_MAX: u64 = 100_000;
 
 /// An attempt without a log.
@@ -22,7 +22,7 @@ pub struct Unlogged {
     pub run: AttemptRun,
     /// When it ended, in milliseconds since 1970.
     pub ended_at_ms: Option<u64>,
-    /// What it says that it is doing. Empty if it says nothing.
+    /// Its status line, or empty if it has none.
     pub status: String,
 }
 

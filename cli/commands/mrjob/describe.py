@@ -68,9 +68,9 @@ def main():
 
 
 def without_setuptools():
-    """Lets Python's own distutils be imported, which mrjob does, instead of setuptools.
+    """Makes mrjob import Python's own distutils instead of the one in setuptools.
 
-    That takes half of the time to import mrjob. Returns the variables with the same effect on
+    Loading setuptools is half of mrjob's import time. Returns the variables that do the same for
     tasks. Python 3.12 has no distutils of its own.
     """
     if sys.version_info >= (3, 12):
@@ -117,7 +117,7 @@ def define_runner(directory, python):
         # Its section in mrjob.conf.
         alias = "vivat"
         _STEP_TYPES = {"streaming"}
-        # How commands begin that run the script by our helper, if there are any.
+        # The prefix of commands that run the script through our helper, if there are any.
         helped = None
 
         def _get_local_tmp_dir(self):
@@ -131,7 +131,7 @@ def define_runner(directory, python):
             return bool(self._opts["bootstrap_mrjob"])
 
         def _script_args_for_step(self, step_num, mrc, input_manifest=False):
-            # `exec` tells a step that reads whole files where they are.
+            # If a step reads whole files, `exec` passes their paths.
             return super(VivatRunner, self)._script_args_for_step(step_num, mrc)
 
         def _uses_input_manifest(self):
@@ -173,7 +173,7 @@ def define_runner(directory, python):
             return self._working_dir_mgr.name("file", path)
 
         def started(self, command):
-            """Returns the command by which our helper runs the script, if it is the script."""
+            """Wraps a command in our helper if it runs the script. Returns others unchanged."""
             python = self._task_python_bin()
             script = self._working_dir_mgr.name("file", self._script_path)
             if command[:len(python) + 1] != python + [script]:
@@ -201,7 +201,7 @@ def define_runner(directory, python):
                 mapper = step.get("mapper") or []
                 step["frames"] = bool(self.helped) and mapper[:len(self.helped)] == self.helped
                 step["raw"] = bool(self._get_step(number).get("input_manifest"))
-                # Under the old names and the new ones, as Hadoop does.
+                # Set each property under its old and its new name, as Hadoop does.
                 jobconf = translate_jobconf_dict(self._jobconf_for_step(number))
                 step["jobconf"] = {key: str(value) for key, value in jobconf.items()}
                 steps.append(step)
@@ -244,7 +244,7 @@ def beside(script):
 
 
 def imported(script):
-    """Returns the top-level names of all that a script imports, anywhere in its code."""
+    """Returns the top-level names of all modules that a script imports, anywhere in its code."""
     try:
         with open(script, "rb") as text:
             tree = ast.parse(text.read())

@@ -117,9 +117,9 @@ struct Problem {
 enum ProblemKind {
     /// mrjob cannot be imported.
     Mrjob,
-    /// The script raised something.
+    /// The script raised an exception.
     Script,
-    /// It ended by itself, as it does on wrong arguments.
+    /// The script exited, as it does on wrong arguments.
     Arguments,
     /// It has steps that only Hadoop or Spark can run, or no steps.
     Refused,
@@ -127,7 +127,7 @@ enum ProblemKind {
     NoJob,
 }
 
-/// Asks the script. Files that the job needs and that must be made first go to `directory`.
+/// Asks the script. Files that are generated for the job go to `directory`.
 ///
 /// # Errors
 ///
@@ -163,8 +163,8 @@ pub fn ask(question: &Question, directory: &Path) -> Result<Described, Failure> 
     answer(question, directory, &output)
 }
 
-/// Returns the Python for the tasks, or nothing for the one that describes the script. That one may
-/// not exist on other machines, unless the user named it, so they use their own `python3`.
+/// Returns the Python for the tasks. Empty means the interpreter that describes the script. Other
+/// machines may lack that interpreter, so they use `python3` unless the user named one.
 fn of_tasks(question: &Question) -> String {
     match &question.python {
         Some(_) => String::new(),

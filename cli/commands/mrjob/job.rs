@@ -11,7 +11,7 @@ use crate::args::settings::Param;
 use crate::failure::{Failure, exit};
 use crate::paths;
 
-/// Where Python looks for additional modules. Tasks need their working directory in it, which has
+/// Where Python looks for additional modules. It must include a task's working directory, which has
 /// the job's files.
 const MODULES: &str = "PYTHONPATH";
 /// Where Python looks for packages that users installed for themselves. The default is below the
@@ -29,7 +29,7 @@ const READS_FRAMES: &str = "env.VIVAT_READS_FRAMES";
 /// The input format for mappers that get whole files.
 const WHOLE_FILES: &str = "whole-file";
 
-/// A job file, and what a job file cannot express.
+/// A job file, plus the settings that it cannot express.
 #[derive(Debug)]
 pub struct JobText {
     /// The text of the file.
@@ -101,7 +101,7 @@ impl JobText {
     }
 }
 
-/// Returns true if the job may still be running after waiting for it failed like this.
+/// Returns true if the job may still be running after this failure of the wait.
 pub fn may_live_on(failure: &Failure) -> bool {
     [exit::TIMEOUT, exit::TEMPORARY, exit::INTERRUPTED].contains(&failure.exit)
 }
@@ -119,7 +119,7 @@ fn script_name(script: &str) -> &str {
     script.rsplit('/').next().unwrap_or(script)
 }
 
-/// Returns warnings for what only Hadoop has. It changes no result here.
+/// Returns warnings for Hadoop-only options. They do not affect the result here.
 fn unread(job: &Description) -> Vec<String> {
     let options = job.unread.iter().map(|option| match option.as_str() {
         "step_output_dir" => "--step-output-dir is not read: what one step writes for the next \
@@ -194,7 +194,7 @@ fn params(
         }
     }
     set(INPUT_SCHEME.0.to_owned(), INPUT_SCHEME.1.to_owned());
-    // A combiner in a process of its own uses the same directory, and is not told which file it is.
+    // A separate combiner process shares the directory, and is not told the current file.
     let is_given = |role: &str| parameters.iter().any(|param| param.key == role);
     if step.frames && combiner.is_none() && !is_given("mapper") && !is_given("combiner") {
         set(READS_FRAMES.to_owned(), "1".to_owned());
@@ -208,8 +208,8 @@ fn params(
     table
 }
 
-/// Returns the variables of the tasks: properties as Hadoop Streaming passes them, then those that
-/// the script sets.
+/// Returns the variables of the tasks: properties as Hadoop Streaming passes them, then the
+/// script's own variables.
 fn environment(job: &Description, step: &Step, near: bool) -> BTreeMap<String, String> {
     let variable = |name: &str| -> String {
         let letter = |letter: char| {

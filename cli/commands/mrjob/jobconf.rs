@@ -20,10 +20,9 @@ pub struct Shape {
     pub key_fields: Option<u32>,
     /// How many fields of the key decide the partition, if set.
     pub partition_fields: Option<u32>,
-    /// Options for the parts of the key that decide the partition, if they are not its first
-    /// fields.
+    /// The `-k` options for partitioning, unless they just select the key's first fields.
     pub partition_by: Option<String>,
-    /// Options for the parts of the key that decide its order, if it is not the order of its bytes.
+    /// The `-k` options for sorting, unless keys are sorted by their bytes.
     pub sort_by: Option<String>,
     /// Whether values are sorted within a key.
     pub sort_values: bool,

@@ -76,7 +76,6 @@ pub async fn mrjob(app: &App, mut args: MrjobArgs, given: &FlagSources<'_>) -> R
     result
 }
 
-/// Drafts the job from its job file.
 fn draft(
     text: &JobText,
     args: &MrjobArgs,

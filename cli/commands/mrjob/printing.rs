@@ -58,7 +58,7 @@ impl Printing {
                     app.note(&summary(job));
                     Ok(())
                 };
-                // Remarks would name this place, which is removed.
+                // Suppress remarks, which would name this temporary directory.
                 let silent = App {
                     quiet: true,
                     ..app.clone()

@@ -57,7 +57,7 @@ pub fn failure(job: &JobView, failure: &JobFailure, steps: usize) -> Failure {
     Failure { message, ..plain }
 }
 
-/// Returns the output from the last command that a shell traced, without lines for the runner.
+/// Returns the output since the last `sh -x` trace line, without `reporter:` lines.
 fn last_words(output: &str) -> String {
     let mut lines = Vec::new();
     for line in output.lines() {

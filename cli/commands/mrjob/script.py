@@ -1,8 +1,8 @@
-"""Runs a script for one task, as Python itself would, but sooner.
+"""Runs a script for one task, as Python itself would, but with a faster start.
 
-Run as `python script.py [--combine] SCRIPT ARGUMENT...`. To start Python and to import mrjob takes
-longer than to map a small file. So mrjob is imported without what only its runners need, and once
-for several files.
+Run as `python script.py [--combine] SCRIPT ARGUMENT...`. Starting Python and importing mrjob takes
+longer than mapping a small file. So mrjob is imported once for several files, and without the
+modules that only its runners need.
 
 With `--combine`, the arguments are those of the mapper, and the combiner runs in the same process.
 As `exec` does with separate commands, it gets the mapper's output in pieces that are sorted by key.
@@ -22,7 +22,7 @@ FRAMES = "VIVAT_FRAMES"
 
 
 class WebClient(types.ModuleType):
-    """Stands for `urllib.request`. Its functions import the real one when they are called."""
+    """A stub for `urllib.request`. Its functions import the real module when they are called."""
 
     def __getattr__(self, name):
         if name.startswith("__"):
@@ -37,8 +37,8 @@ class WebClient(types.ModuleType):
 def import_mrjob(is_configured):
     """Imports mrjob without the web client of Python, and without YAML if there is no mrjob.conf.
 
-    These take a third of the time. A script that imports them itself gets them. Nor is anything that
-    is imported here worth a search for garbage, now or at the end.
+    Those two take a third of the import time. A script can still import them itself. The garbage
+    collector skips everything that is imported here, both now and at exit.
     """
     gc.disable()
     hidden = {"urllib.request": WebClient("urllib.request")}
@@ -74,7 +74,7 @@ class Combined:
             self.combine()
 
     def flush(self):
-        """Does nothing: what is written must be sorted first."""
+        """Does nothing: the output must be sorted first."""
 
     def combine(self):
         lines = b"".join(self.chunks).split(b"\n")
@@ -105,13 +105,13 @@ def combine_in_mapper(job_class):
 
 
 def for_each_file():
-    """Returns once for each file of the input, in a process whose input is this file alone.
+    """Forks for each input file, and returns in the child, whose standard input is that file.
 
-    Nothing that the script does with one file is known to it with the next. The files are mapped
-    one after another, so their output keeps their order. Returns the file's name.
+    The script keeps no state from one file to the next. The files are mapped one after another,
+    so the output is in file order. Returns the file's name.
     """
     frames = open(os.dup(0), "rb")
-    # The compiled modules are those of the side files, which are the same for all.
+    # Keep the compiled modules: they come from the side files, which all inputs share.
     kept = {"__pycache__"}.union(os.listdir("."))
     for line in iter(frames.readline, b""):
         variables = json.loads(line)
@@ -133,7 +133,7 @@ def for_each_file():
 
 
 def copy_file(frames, writing):
-    """Copies the pieces of a file. What the other process does not want to read is dropped."""
+    """Copies the pieces of a file to the child. Drops the rest if the child stops reading."""
     size = int(frames.readline())
     while size:
         piece = memoryview(frames.read(size))
@@ -146,7 +146,7 @@ def copy_file(frames, writing):
 
 
 def delete_except(kept):
-    """Deletes what a process has left in the working directory. The next one would find it."""
+    """Deletes a child's files from the working directory, so that the next child starts clean."""
     for name in set(os.listdir(".")) - kept:
         if os.path.isdir(name) and not os.path.islink(name):
             import shutil
@@ -156,7 +156,7 @@ def delete_except(kept):
 
 
 def end_like(status):
-    """Ends this process as another one ended, unless that was successful."""
+    """If a child failed, ends this process with the same signal or exit code."""
     if os.WIFSIGNALED(status):
         os.kill(os.getpid(), os.WTERMSIG(status))
     if status:
@@ -166,7 +166,7 @@ def end_like(status):
 def show_script_only(script, file):
     """Lets tracebacks begin in the script, as they do without this file.
 
-    `file` is what it reads, if the task has several files.
+    `file` is the current input, if the task has several files.
     """
     def shown(kind, error, trace):
         if file:
@@ -189,7 +189,7 @@ def main():
     file = for_each_file() if os.environ.pop(FRAMES, None) else None
     sys.argv = words
     if not getattr(sys.flags, "safe_path", False):
-        # Else the first place is not that of this file.
+        # With `safe_path`, `sys.path[0]` is not this file's directory, and must stay.
         sys.path[0] = os.path.dirname(os.path.realpath(words[0]))
     show_script_only(words[0], file)
     runpy.run_path(words[0], run_name="__main__")
