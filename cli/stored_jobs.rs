@@ -1,9 +1,9 @@
 //! Moves ended jobs to datasets before the masters forget them.
 //!
-//! It runs beside every master, and works while that one leads. The leader says which jobs are due.
-//! They get a line each, as `vivat job list -o ndjson` prints them, in a new dataset. The leader
-//! makes the dataset visible and forgets its jobs in one step, so no job is missing or there twice.
-//! If this fails, the jobs stay, and it tries again.
+//! This task runs beside every master, but works only on the leader. It writes the jobs that are
+//! due to a new dataset, one line each, as `vivat job list -o ndjson` prints them. The leader makes
+//! the dataset visible and forgets its jobs in one step, so no job is lost or stored twice. After a
+//! failure the jobs stay in the state, and the task retries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,11 +31,11 @@ use crate::{form, worker_names};
 const TICK: Duration = Duration::from_secs(1);
 /// Pause after a failure.
 const PAUSE: Duration = Duration::from_secs(10);
-/// How long one dataset may take.
+/// Deadline for writing one dataset.
 const DEADLINE: Duration = Duration::from_secs(300);
 /// Maximum number of jobs in one dataset. A full batch is stored without waiting.
 const JOBS_MAX: usize = 1_000;
-/// A dataset that has more bytes gets no further job, so that it fits one block.
+/// No more jobs are added to a dataset of this size, so that it fits in one block.
 const BYTES_MAX: usize = 32 << 20;
 /// The file in each dataset.
 const FILE: &str = "jobs.jsonl";
@@ -43,9 +43,9 @@ const FILE: &str = "jobs.jsonl";
 /// Where ended jobs go.
 #[derive(Debug, Clone)]
 pub struct JobStore {
-    /// How the names of the datasets begin.
+    /// Prefix of the datasets' names.
     pub name: String,
-    /// How long jobs wait for others that go with them.
+    /// How long to collect jobs into one batch.
     pub every: Duration,
 }
 
@@ -101,7 +101,7 @@ impl JobStore {
                     let (count, problem) = (jobs.len(), failure.message);
                     tracing::warn!(count, problem = %problem, "ended jobs could not be stored");
                     leader.note_storing(Some(problem));
-                    // The leader may change meanwhile, and the next one must not wait for this.
+                    // Leadership may change during the pause, and the next leader must not wait.
                     drop(leader);
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -109,7 +109,7 @@ impl JobStore {
         }
     }
 
-    /// Moves jobs to a new dataset. Returns how many went.
+    /// Moves jobs to a new dataset. Returns how many were moved.
     async fn store(
         &self,
         leader: &Leader,
@@ -131,15 +131,15 @@ impl JobStore {
         let opened = client.open_dataset(&key, &spec).await?;
         let sealed = fill(leader, client, opened, lines, ends).await;
         if sealed.is_err() {
-            // This is refused if the dataset was sealed and only the answer was lost. If it fails,
-            // the leader gives the dataset up after a while.
+            // The leader refuses this if the seal succeeded and only its reply was lost. If this
+            // call fails, the leader abandons the dataset after a timeout.
             let _refused = client.abandon_dataset(opened.dataset).await;
         }
         sealed.map(|()| count)
     }
 }
 
-/// Returns the name of a dataset that is made at a time.
+/// Returns the name for a dataset created at `at`.
 fn dataset_name(name: &str, at: Timestamp) -> String {
     format!("{name}-{}", at.strftime("%Y-%m-%dT%H%M%SZ"))
 }
@@ -160,7 +160,7 @@ async fn describe(
             break;
         }
         let view = client.get_job(*job).await?;
-        // Without an end it was retried a moment ago.
+        // A job without an end time has just been retried.
         if let Some(ended_at_ms) = view.finished_at_ms {
             let line = form::job(&view, &names).to_string();
             lines.extend_from_slice(line.as_bytes());

@@ -31,7 +31,7 @@ pub fn closest_file(typed: &str) -> Option<String> {
     Some(format!("{folder}{close}"))
 }
 
-/// Counts the letters to insert, delete, replace or swap, whatever their case.
+/// Returns the edit distance, ignoring case. A swap of two letters counts as one edit.
 fn distance(one: &str, two: &str) -> usize {
     strsim::osa_distance(&one.to_lowercase(), &two.to_lowercase())
 }

@@ -1,4 +1,4 @@
-//! Tables for people: no lines, columns wide apart, colours for states.
+//! Human-readable tables: no borders, widely spaced columns, coloured states.
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{Cell, CellAlignment, Color, ContentArrangement, Table};
@@ -14,7 +14,7 @@ pub struct Sheet {
 }
 
 impl Sheet {
-    /// Creates a table with these column heads.
+    /// Creates a table with these column headings.
     pub fn new(app: &App, heads: &[&str]) -> Self {
         let mut table = Table::new();
         table
@@ -34,7 +34,7 @@ impl Sheet {
         self.table.add_row(cells);
     }
 
-    /// Prints the table, or the remark if it is empty.
+    /// Prints the table, or `when_empty` if it has no rows.
     ///
     /// # Errors
     ///

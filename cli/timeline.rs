@@ -1,4 +1,4 @@
-//! Collects the attempts of a job over time, and says in JSON and in words what each did.
+//! Fetches the attempts of a job, and describes each in JSON or in words.
 
 use std::collections::BTreeMap;
 
@@ -16,20 +16,20 @@ const RUNNING: &str = "running";
 /// The word for an attempt that still waits for a slot.
 const WAITING: &str = "waiting";
 
-/// Attempts that have not ended and are asked for at once.
+/// Maximum number of unfinished attempts to request.
 const LIVE_MAX: u32 = 1_000;
 
 /// What is printed or drawn.
 pub struct Shown {
     /// Sorted by worker.
     pub runs: Vec<AttemptRun>,
-    /// Masters that became leader meanwhile.
+    /// Masters that became leader while the job ran.
     pub leaders: Vec<LeaderChange>,
     /// Milliseconds from the submission until now, or until the last attempt had ended.
     pub end_ms: u32,
 }
 
-/// Returns all attempts of a job that are known.
+/// Returns all known attempts of a job.
 pub async fn all_runs(
     client: &LeaderClient,
     job: JobId,
@@ -40,7 +40,7 @@ pub async fn all_runs(
     let known = known.map(|span| span.ended_ms.unwrap_or(span.began_ms));
     let mut end_ms = known.max().unwrap_or(0);
     if timeline.attempts.iter().any(|span| span.ended_ms.is_none()) {
-        // Attempts that still run have run until now, which only the leader can tell.
+        // Running attempts extend to the current time, which only the leader knows.
         end_ms = end_ms.max(client.summarize_job(job, 1, 1).await?.end_ms);
     }
     Ok(Shown {
@@ -50,15 +50,15 @@ pub async fn all_runs(
     })
 }
 
-/// Returns attempts of a job that have not ended. In large jobs some are left out.
+/// Returns a job's unfinished attempts. In large jobs some are left out.
 pub async fn live_runs(
     client: &LeaderClient,
     job: JobId,
     nodes: &[NodeView],
 ) -> Result<Vec<AttemptRun>, Failure> {
-    // An attempt that has not ended is held at every time after its start.
+    // Asking for the latest possible time returns the attempts that have not ended.
     let (mut spans, _) = client.attempts_at(job, u32::MAX, LIVE_MAX).await?;
-    // A leader of release 0.1.0 returns others, too.
+    // A leader of release 0.1.0 also returns ended attempts.
     spans.retain(|span| span.end.is_none());
     Ok(runs(&spans, &slots(nodes)))
 }
@@ -89,7 +89,7 @@ pub fn row(run: &AttemptRun, end_ms: u32, names: &WorkerNames) -> Value {
     })
 }
 
-/// Returns how an attempt ended, or what it does.
+/// Returns how an attempt ended, or whether it is running or waiting.
 pub fn result(run: &AttemptRun) -> &'static str {
     match (run.span.end, run.ran_from_ms) {
         (Some(end), _) => AttemptEnd::word(end),

@@ -11,9 +11,8 @@ use crate::failure::hint_of;
 /// How much of a file is read.
 const FRONT_BYTES: u64 = 16 * 1024;
 
-/// Returns what to do about a job that failed. Usually that follows from the cause. If the program
-/// could use nothing in the whole input, the hint comes from the content of the file, provided that
-/// it is on this machine.
+/// Returns a hint for a failed job, usually based on the cause. If the program recognised nothing
+/// in its input and the file is on this machine, the hint is based on the file's content.
 pub fn hint(job: &JobView, failure: &JobFailure) -> String {
     let path = match (&failure.cause, &failure.attempt) {
         (FailureCause::InvalidInput { path, .. }, None) => path,
@@ -28,7 +27,7 @@ pub fn hint(job: &JobView, failure: &JobFailure) -> String {
 }
 
 fn front(path: &str) -> Option<String> {
-    // Opening a pipe would wait for somebody to write.
+    // Opening a pipe would block until it has a writer.
     if !fs::metadata(path).ok()?.is_file() {
         return None;
     }
@@ -38,7 +37,7 @@ fn front(path: &str) -> Option<String> {
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Returns what a text seems to be, and what reads it.
+/// Guesses the format of a text, and says which programs read that format.
 fn seems(text: &str) -> Option<&'static str> {
     let text = text.trim_start_matches('\u{feff}').trim_start();
     if text.starts_with(['{', '[']) && text.contains('"') {
@@ -51,7 +50,7 @@ fn seems(text: &str) -> Option<&'static str> {
     }
     let mut lines = text.lines().filter(|line| !line.is_empty());
     let (head, row) = (lines.next()?, lines.next()?);
-    // Many logs have one comma in the time of each line.
+    // Many logs have one comma in each line's timestamp.
     let is_table = [(',', 2), (';', 1), ('\t', 1)]
         .into_iter()
         .any(|(sign, least)| {

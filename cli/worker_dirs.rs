@@ -1,8 +1,9 @@
 //! Gives each of several workers a directory of its own below a common one.
 //!
-//! Containers of one service have the same settings, and a new container knows nothing about the
-//! ones before it. So each takes the first directory that no other worker has, with the identity
-//! and the blocks in it. A lock, which the system drops with its process, says which are taken.
+//! Containers of one service have the same settings, and a new container knows nothing about its
+//! predecessors. So each worker takes the first free directory, and inherits the identity and
+//! blocks in it. A file lock marks a directory as taken; the system releases it when the process
+//! exits.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -11,7 +12,7 @@ use std::path::Path;
 
 /// The file in each directory that its worker locks.
 const LOCK: &str = "taken";
-/// More workers than one machine runs.
+/// Maximum number of directories. No machine runs this many workers.
 const DIRS_MAX: u32 = 1024;
 
 /// A directory that was taken. It is free again when this is dropped.
@@ -87,7 +88,7 @@ mod tests {
         drop(first);
         let _third = take(&dir("c"), &all).unwrap().expect("it is taken");
         assert_eq!(fs::read(dir("c").join("identity.pem")).unwrap(), b"a");
-        // The first one comes back, but its directory has another worker now.
+        // The first worker comes back, but another worker has taken its directory.
         let _again = take(&dir("a"), &all).unwrap().expect("it is taken");
         assert!(!dir("a").join("identity.pem").exists());
     }

@@ -1,8 +1,8 @@
 //! Names of workers. The masters number workers in the order in which they register; people know
 //! them by the names of their identities.
 //!
-//! This is the only place that translates between the two. A command finds a worker by either, and
-//! what it prints for people has both, like `attic (worker-7)`.
+//! This is the only place that translates between the two. Commands accept either, and
+//! human-readable output shows both, like `attic (worker-7)`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,11 +14,11 @@ use vivat_shared::ids::WorkerId;
 use crate::app::App;
 use crate::failure::Failure;
 
-/// How the identity of a worker begins, before its name.
+/// The part of a worker's identity before its name.
 pub const IDENTITY_PREFIX: &str = "worker/";
 /// How long a command waits for names. Without them it prints ids.
 const ASKED_FOR_MAX: Duration = Duration::from_secs(2);
-/// Codes of failures whose texts list workers and quote no user.
+/// Codes of failures whose messages list workers and contain no user input.
 const LISTING_WORKERS: [&str; 3] = ["no-worker", "block-unreachable", "block-lost"];
 
 /// Names of the workers that have one.
@@ -41,8 +41,7 @@ pub async fn ask(client: &LeaderClient) -> WorkerNames {
     }
 }
 
-/// Returns a worker as people see it: its name and its id, or its id if that is its name or if it
-/// has none.
+/// Formats a worker as `name (id)`, or as just the id if it has no name or the two are equal.
 pub fn label(worker: WorkerId, names: &WorkerNames) -> String {
     let id = worker.to_string();
     match names.get(&worker) {
@@ -51,13 +50,13 @@ pub fn label(worker: WorkerId, names: &WorkerNames) -> String {
     }
 }
 
-/// The same for a worker of a list.
+/// Like [`label`], for an entry in the list of workers.
 pub fn label_of(node: &NodeView) -> String {
     label(node.worker.worker_id, &of(std::slice::from_ref(node)))
 }
 
-/// Splits a text of the masters into words. Words that are the id of a worker come with that id.
-/// What stands between backticks is a command and has no ids.
+/// Splits a message from the masters into words, and parses those that are worker ids. Text between
+/// backticks is a command, so ids in it are ignored.
 fn words(text: &str) -> impl Iterator<Item = (&str, Option<WorkerId>)> {
     let mut is_command = false;
     text.split_inclusive(' ').map(move |word| {
@@ -69,7 +68,7 @@ fn words(text: &str) -> impl Iterator<Item = (&str, Option<WorkerId>)> {
     })
 }
 
-/// Adds the names to all ids in a text of the masters. The text must not have names yet.
+/// Adds the names to all ids in a message from the masters. The text must not have names yet.
 pub fn in_text(text: &str, names: &WorkerNames) -> String {
     let mut named = String::with_capacity(text.len());
     for (word, worker) in words(text) {
@@ -84,13 +83,13 @@ pub fn in_text(text: &str, names: &WorkerNames) -> String {
     named
 }
 
-/// Returns the workers in texts of the masters, each once.
+/// Returns the set of workers that messages from the masters mention.
 pub fn mentioned<'a>(texts: impl IntoIterator<Item = &'a str>) -> BTreeSet<WorkerId> {
     let words = texts.into_iter().flat_map(words);
     words.filter_map(|(_, worker)| worker).collect()
 }
 
-/// Returns workers with their names for scripts, which get texts with ids alone.
+/// Returns ids and names as JSON. Scripts need this, because messages in JSON have only ids.
 pub fn list(workers: &BTreeSet<WorkerId>, names: &WorkerNames) -> Vec<Value> {
     let workers = workers.iter().map(|worker| {
         json!({
@@ -101,8 +100,8 @@ pub fn list(workers: &BTreeSet<WorkerId>, names: &WorkerNames) -> Vec<Value> {
     workers.collect()
 }
 
-/// Adds the name to the description of a failed job, which says once on which worker it failed.
-/// What users wrote comes later in the text and stays as it is.
+/// Adds the worker's name to the description of a failed job. Only the first mention is changed,
+/// because any later one is part of the user's own text.
 pub fn in_failure(text: &str, worker: Option<WorkerId>, names: &WorkerNames) -> String {
     let Some(worker) = worker else {
         return text.to_owned();
@@ -111,8 +110,7 @@ pub fn in_failure(text: &str, worker: Option<WorkerId>, names: &WorkerNames) -> 
     text.replacen(&format!(" on {worker}"), &named, 1)
 }
 
-/// Adds names to a failure that ends a command: to its message for people, and beside the message
-/// for scripts.
+/// Adds workers' names to a command's failure: inside the message, or in a separate field for JSON.
 pub async fn told(app: &App, mut failure: Failure) -> Failure {
     let lists_workers = LISTING_WORKERS.contains(&failure.code);
     if !lists_workers && failure.worker.is_none() {
@@ -120,7 +118,7 @@ pub async fn told(app: &App, mut failure: Failure) -> Failure {
     }
     let names = match app.client() {
         Ok(client) => ask(&client).await,
-        // A cluster inside this process has ended with its job.
+        // An embedded cluster has already shut down with its job.
         Err(_) => WorkerNames::new(),
     };
     if app.print.is_json() {
@@ -138,10 +136,9 @@ pub async fn told(app: &App, mut failure: Failure) -> Failure {
     failure
 }
 
-/// Returns the position of a worker that somebody named by its id, by the number of its id or by
-/// its name. What looks like an id is never treated as a name, because the worker with that id may
-/// be gone and another one have that name. Of two workers with one name the one that is not lost is
-/// meant, or else the newer one.
+/// Finds a worker by its id, the id's number or its name. Input that looks like an id is never
+/// treated as a name: that worker may be gone, and another may have its id as a name. If two
+/// workers share a name, prefers the one that is not lost, then the newer one.
 pub fn find(nodes: &[NodeView], typed: &str) -> Option<usize> {
     let number = typed.parse().map(WorkerId);
     let id: Option<WorkerId> = number.or_else(|_| typed.parse()).ok();
@@ -156,7 +153,7 @@ pub fn find(nodes: &[NodeView], typed: &str) -> Option<usize> {
     found.map(|(at, _)| at)
 }
 
-/// Returns another worker whose name is what was typed as the id of the one that was found.
+/// If `typed` is the id of `found`, returns another worker that has `typed` as its name.
 pub fn namesake<'a>(nodes: &'a [NodeView], found: &NodeView, typed: &str) -> Option<&'a NodeView> {
     let is_other = |node: &&NodeView| node.worker.worker_id != found.worker.worker_id;
     let is_id = found.worker.worker_id.to_string() == typed;

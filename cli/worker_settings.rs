@@ -1,5 +1,4 @@
-//! Settings of workers that matter to others. A worker reports them as labels, and commands show
-//! them.
+//! The worker settings that affect jobs. A worker reports them as labels, and commands show them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -24,8 +23,8 @@ use crate::quantity::ByteSize;
 /// Maximum length of a list of paths in a label. Masters limit the size of a worker's labels.
 const READS_BYTES_MAX: usize = 2_048;
 
-/// Length of all labels together. Masters refuse a worker that tells more than 16 KiB about itself.
-/// The rest is for its address and what else it tells.
+/// Maximum total size of the labels. Masters refuse a registration of more than 16 KiB, and the
+/// address and other fields need some of that.
 const LABELS_BYTES_MAX: usize = 16 * 1024 - 512;
 
 /// Adds the labels for a worker's settings. `memory_bytes` is for all its slots.
@@ -51,7 +50,7 @@ pub fn tell(config: &mut WorkerConfig, memory_bytes: u64) {
     config.labels.extend(labels);
 }
 
-/// Returns true if a worker opens all these files to jobs, as far as their paths tell.
+/// Returns true if a worker lets jobs open all these files, judging by their paths alone.
 pub fn opens(node: &NodeView, files: &[PathBuf]) -> bool {
     let label = node.worker.labels.get(OPEN_FILES_LABEL);
     let open = OpenFiles::of_label(label.map(String::as_str));
@@ -93,7 +92,7 @@ pub fn check_length(config: &WorkerConfig) -> Result<(), Failure> {
     Err(Failure::usage(message).hint(hint))
 }
 
-/// The settings of a worker, as it told them.
+/// The settings of a worker, as it reported them.
 struct Settings<'a>(&'a BTreeMap<String, String>);
 
 impl<'a> Settings<'a> {
@@ -122,7 +121,8 @@ impl<'a> Settings<'a> {
     }
 }
 
-/// Returns the settings for scripts. Null means no limit, or that the worker does not tell.
+/// Returns the settings for scripts. Null means no limit, or that the worker does not report the
+/// setting.
 pub fn json(node: &NodeView) -> Value {
     let settings = Settings::of(node);
     json!({
@@ -155,7 +155,7 @@ pub fn lines(node: &NodeView) -> Vec<(&'static str, String)> {
     if let Some(open) = settings.text(NETWORKS_LABEL) {
         lines.push(("urls", format!("to these networks: {open}")));
     }
-    // Older workers tell nothing more.
+    // Older workers report nothing more.
     let Some(memory) = settings.number(MEMORY_LABEL) else {
         return lines;
     };
@@ -175,7 +175,7 @@ pub fn lines(node: &NodeView) -> Vec<(&'static str, String)> {
     lines
 }
 
-/// Says what the commands of jobs get.
+/// Describes the network, memory and files that a job's commands may use.
 fn commands(settings: &Settings<'_>) -> String {
     let mut parts = Vec::new();
     parts.extend(settings.text(COMMAND_NETWORK_LABEL).map(|text| match text {

@@ -1,5 +1,5 @@
-//! The address of a page: its path and its query. Links are made from it, so that a filter stays
-//! when the order changes.
+//! The address of a page: its path and its query. Links are built from the current address, so a
+//! filter survives a change of the sort order.
 
 use std::collections::BTreeMap;
 
@@ -41,12 +41,13 @@ impl Address {
         self.query.get(name).map(String::as_str)
     }
 
-    /// Returns true if the JSON of the page is asked for.
+    /// Returns true if the request asks for JSON.
     pub fn wants_json(&self) -> bool {
         self.get(FORMAT) == Some(JSON)
     }
 
-    /// Returns the same address with other parameters. An empty value removes one.
+    /// Returns this address with `changes` applied to its query. An empty value removes a
+    /// parameter.
     pub fn with(&self, changes: &[(&str, &str)]) -> String {
         let mut query = self.query.clone();
         for (name, value) in changes {

@@ -1,5 +1,5 @@
-//! What one attempt wrote to its standard error: while it runs, and later even if its worker is
-//! gone.
+//! The page with an attempt's standard error. It works while the attempt runs, and afterwards even
+//! if the worker is gone.
 
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -19,7 +19,7 @@ use crate::{form, logs};
 
 /// How much of the end of a log the page shows.
 const SHOWN_BYTES_MAX: usize = 64 * 1024;
-/// Maximum number of attempts among which a running one is searched.
+/// Maximum number of attempts to search for the requested one.
 const HELD_MAX: u32 = 10_000;
 
 /// Makes the page.
@@ -51,7 +51,7 @@ pub async fn page(site: &Site, attempt: AttemptId) -> Result<Page, Failure> {
                     "Download all " (thousands(content.len() as u64)) " bytes"
                 }
             }
-            @if let Some(problem) = &problem { p.warning { "Only its end: " (text(problem)) } }
+            @if let Some(problem) = &problem { p.warning { "Only the tail: " (text(problem)) } }
             @if entry.truncated { p { "The middle of this log was too long to be kept." } }
             @if from > 0 { p { "The end of it:" } }
             (lines("Log", &shown_lines(&content[from..])))
@@ -88,12 +88,12 @@ pub async fn download(site: &Site, attempt: AttemptId) -> Result<Response, Failu
 
 async fn find(site: &Site, attempt: AttemptId) -> Result<Option<LogEntry>, Failure> {
     let job = attempt.job();
-    // While the attempt runs, this is asked again and again.
+    // Check the cache first, because the page polls while the attempt runs.
     let known = site.logs(job).await?;
     if !known.iter().any(|entry| entry.attempt == attempt) {
         return Ok(None);
     }
-    // Its text may have moved to other workers.
+    // The cached entry may be stale: the log's blocks may have moved to other workers.
     let entries = site.client().list_logs(job).await?;
     Ok(entries.into_iter().find(|entry| entry.attempt == attempt))
 }
@@ -108,9 +108,9 @@ async fn read(site: &Site, entry: &LogEntry) -> Result<(String, Option<String>),
 struct Running {
     worker: WorkerId,
     names: WorkerNames,
-    /// What it says that it is doing.
+    /// The status that the attempt last reported.
     status: Option<String>,
-    /// The end of what it has written; `None` if its worker cannot tell.
+    /// The tail of its log; `None` if its worker cannot provide it.
     log: Option<String>,
 }
 
@@ -119,7 +119,8 @@ impl Running {
     ///
     /// # Errors
     ///
-    /// Exit 3 if the attempt has ended. Then it left no log, or it would have been found before.
+    /// Exit 3 if the attempt has ended. In that case it left no log, because the caller has already
+    /// looked for one.
     async fn find(site: &Site, attempt: AttemptId) -> Result<Self, Failure> {
         let (client, id) = (site.client(), attempt.job());
         let job = client.get_job(id).await?;
@@ -167,7 +168,7 @@ async fn running(site: &Site, attempt: AttemptId, command: String) -> Result<Pag
                 a href={ "/attempts/" (attempt) "?download=log" } { "Download the end of its log" }
             }
             @if let Some(status) = &running.status { p { "It says: " (text(status)) } }
-            @if so_far.is_empty() { p { "Nothing can be read of its log yet." } }
+            @if so_far.is_empty() { p { "No log output is available yet." } }
             @else { (lines("Log so far", &shown_lines(so_far))) }
         },
         is_live: true,

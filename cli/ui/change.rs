@@ -1,7 +1,7 @@
-//! Says what is new on a page, so that browsers get only that.
+//! Computes the diff between two versions of a page, so that browsers receive only what changed.
 //!
-//! A change is a JSON list of steps. Each has a new text and a range of the old page that comes
-//! after it: `[["<tr>…</tr>", 120, 4096]]`. The new page is all of them together.
+//! A change is a JSON list of steps. Each step has new text, followed by a range to copy from the
+//! old page: `[["<tr>…</tr>", 120, 4096]]`. The new page is the concatenation of all steps.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -9,10 +9,10 @@ use std::ops::Range;
 
 use serde_json::{Value, json};
 
-/// A piece of a page ends after one of these. Drawings have lines.
+/// Pages are split after each of these strings. The newline is for drawings.
 const ENDS: [&str; 6] = ["</form>", "<tbody>", "</tr>", "</dd>", "</p>", "\n"];
 
-/// A new text, and the range of the old page that comes after it.
+/// New text, followed by a range to copy from the old page.
 type Step = (String, Range<usize>);
 
 /// Returns the change from one page to another. Positions count in UTF-16, as in browsers.
@@ -32,7 +32,7 @@ pub fn change(old: &str, new: &str) -> String {
     let mut step = Step::default();
     let mut next = 0;
     for piece in pieces(new) {
-        // There may be equal pieces. The next one continues the range.
+        // A piece may occur several times. Prefer the occurrence that extends the current range.
         let is_next = old.get(next).is_some_and(|(known, _)| *known == piece);
         let place = match is_next {
             true => Some(next),
@@ -78,7 +78,7 @@ fn pieces(page: &str) -> Vec<&str> {
 mod tests {
     use super::*;
 
-    /// Does what the script of the pages does.
+    /// Applies a change the way `live.js` does.
     fn apply(old: &str, change: &str) -> String {
         let old: Vec<u16> = old.encode_utf16().collect();
         let steps: Vec<(String, usize, usize)> = serde_json::from_str(change).unwrap();

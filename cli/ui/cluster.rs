@@ -21,8 +21,8 @@ use crate::quantity::{ByteSize, TimeSpan};
 
 /// Workers on one page.
 const WORKERS_MAX: usize = 1_000;
-/// A worker that was heard less than this long ago is shown as heard now. It sends a heartbeat each
-/// second, and a page that does not change is not sent again.
+/// A heartbeat younger than this is shown as "now". Otherwise the heartbeats, one per second, would
+/// keep changing the page, and every change is sent to the browser.
 const HEARD_NOW_MS: u64 = 3_000;
 
 /// Makes the page.
@@ -31,7 +31,7 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
     let view = look(site.client()).await?;
     // Only a leader knows the workers.
     let nodes = match view.leader_seat {
-        // Programs also get what others need from each worker, which takes the leader long.
+        // The JSON also lists what is still needed from each worker, which is slow to compute.
         Some(_) if address.wants_json() => {
             let nodes = site.client().list_workers().await;
             Arc::new(nodes.unwrap_or_default())
@@ -151,7 +151,7 @@ pub fn span(ms: u64) -> TimeSpan {
     TimeSpan(Duration::from_millis(ms))
 }
 
-/// Formats how long ago something was, so coarsely that the text seldom changes.
+/// Formats an age coarsely, so that the text seldom changes.
 fn ago(ms: u64) -> String {
     format!("{} ago", TimeSpan(Duration::from_millis(ms)).coarse())
 }
@@ -165,7 +165,7 @@ fn no_workers(view: &ClusterView) -> Markup {
     }
 }
 
-/// Shows a part of the workers, beginning with the one at position `first`.
+/// Shows one page of workers, starting at position `first`.
 fn workers(nodes: &[NodeView], first: usize, address: &Address) -> Markup {
     let names = [
         "Machine",

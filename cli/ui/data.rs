@@ -63,7 +63,7 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
                 p { (thousands(short - lost)) " blocks have too few copies." }
             }
             @if lost > 0 {
-                p.warning { (thousands(lost)) " blocks have no copy on a worker that is there." }
+                p.warning { (thousands(lost)) " blocks have no copy on a connected worker." }
             }
             (copying(&datasets, &names))
             @if datasets.is_empty() {
@@ -135,7 +135,7 @@ fn copies(dataset: &DatasetView) -> Markup {
     }
 }
 
-/// Makes the page of one dataset, with a part of its blocks.
+/// Makes the page of one dataset, with a paginated list of its blocks.
 pub async fn dataset(site: &Site, address: &Address, name: &str) -> Result<Page, Failure> {
     let (client, first) = (site.client(), from(address)?);
     let (view, _) = client.get_dataset(name).await?;
@@ -192,7 +192,7 @@ fn holders(block: &BlockView, wanted: u32, names: &WorkerNames) -> Markup {
     html! {
         @for holder in &block.holders { (worker(holder.worker, names)) " " }
         @for lost in &block.lost_holders { (worker(*lost, names)) " (lost) " }
-        @if live == 0 { strong { "no copy is there" } }
+        @if live == 0 { strong { "no copy available" } }
         @else if live < wanted as usize { strong { (live) " of " (wanted) " copies" } }
     }
 }

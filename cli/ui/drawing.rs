@@ -1,6 +1,6 @@
-//! Draws how a job used its workers. Each attempt has a bar as long as they are few. With more, a
-//! curve for each worker shows how busy it was, so that a job with a million tasks needs no more
-//! room than one with a thousand.
+//! Draws how a job used its workers. A small job gets one bar per attempt. A large job gets one
+//! curve per worker that shows how busy the worker was, so a million tasks need no more space than
+//! a thousand.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -24,7 +24,7 @@ const TOP: u32 = 70;
 const CURVE: u32 = 18;
 const GAP: u32 = 6;
 
-/// Returns true if a job has too many attempts for a bar each.
+/// Returns true if a job has too many attempts to draw one bar for each.
 pub fn is_summed_up(summary: &JobSummary) -> bool {
     summary.attempts > BARS_MAX
 }
@@ -162,7 +162,7 @@ mod tests {
         );
         assert!(drawing.contains("50 of 100 workers"), "{}", &drawing[..600]);
         assert!(drawing.len() < 200_000, "{} bytes", drawing.len());
-        // Far above what it takes, even without optimization on a busy machine.
+        // A generous limit, even for a debug build on a busy machine.
         assert!(took.as_secs() < 30, "{took:?}");
     }
 }

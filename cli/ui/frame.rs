@@ -1,5 +1,4 @@
-//! The frame of every page: the head, the links between pages, and the command that shows the same
-//! in a terminal.
+//! The frame of every page: the head, the links between pages, and the equivalent terminal command.
 
 use maud::{DOCTYPE, Markup, html};
 use serde_json::Value;
@@ -76,7 +75,7 @@ pub fn problem(failure: &Failure) -> Page {
     }
 }
 
-/// Returns text with its control characters written out.
+/// Returns text with its control characters escaped.
 pub fn text(text: &str) -> std::borrow::Cow<'_, str> {
     vivat_shared::shown::shown(text)
 }
@@ -86,8 +85,8 @@ pub fn state(word: &str) -> Markup {
     html! { span class={ "state " (word) } { (word) } }
 }
 
-/// Returns a table. Screen readers read its caption. If it is wider than the window, it scrolls by
-/// itself, also with the keyboard.
+/// Returns a table. Screen readers read its caption. A table that is wider than the window gets its
+/// own scroll area, which works with the keyboard.
 pub fn table(caption: &str, heads: &Markup, rows: &Markup) -> Markup {
     html! {
         div.wide tabindex="0" role="region" aria-label=(caption) {
@@ -100,8 +99,7 @@ pub fn table(caption: &str, heads: &Markup, rows: &Markup) -> Markup {
     }
 }
 
-/// Returns a text with its lines as they are. If it is long, it scrolls by itself, also with the
-/// keyboard.
+/// Returns preformatted text. Long text gets its own scroll area, which works with the keyboard.
 pub fn lines(label: &str, text: &str) -> Markup {
     html! { pre tabindex="0" role="group" aria-label=(label) { (text) } }
 }

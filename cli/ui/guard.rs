@@ -1,4 +1,4 @@
-//! Keeps other people and pages of other sites out.
+//! Rejects requests from other users and from other web sites.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use vivat_master::browsers::{Foreign, Names};
 use super::listen::Listening;
 use super::peer::is_own;
 
-/// The user of the password.
+/// The user name that goes with the password.
 const USER: &str = "vivat";
 /// Pages load their style and script from here, and nothing from anywhere else.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; \
     img-src 'self' data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// What a request needs to be answered. Cheap to clone.
+/// The conditions that a request must meet. Cheap to clone.
 #[derive(Clone)]
 pub struct Guard(Arc<Needs>);
 
@@ -32,15 +32,15 @@ struct Needs {
 
 /// Who may see the pages.
 enum Access {
-    /// Whoever sends this value in the `Authorization` header.
+    /// Any client that sends this value in the `Authorization` header.
     Password(String),
-    /// The user of this process, who connects to this address on loopback.
+    /// Only the user who runs this process, over loopback to this address.
     Owner(SocketAddr),
 }
 
 impl Guard {
-    /// Answers requests for addresses, for this machine's own names and for these names. They must
-    /// have the password, or come from the user of this process if there is none.
+    /// Creates a guard that accepts as host an IP address, this machine's name or one of `names`.
+    /// Requests must carry the password or, if none is set, come from the user of this process.
     pub fn new(names: &[String], listening: &Listening) -> Self {
         Self::with(names, listening.password.as_deref(), listening.at)
     }
@@ -80,7 +80,7 @@ impl Guard {
         };
         let given = asked.get(header::AUTHORIZATION);
         let given = given.map_or(&[][..], HeaderValue::as_bytes);
-        // Hashes are compared, because the time that this takes tells nothing about the password.
+        // Compare hashes, so that the timing reveals nothing about the password.
         if sha256(given) == sha256(wanted.as_bytes()) {
             return None;
         }

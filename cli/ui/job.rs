@@ -1,4 +1,4 @@
-//! One job: what was submitted, how far it is, why it waits, how it used its workers, what failed,
+//! One job: what was submitted, its progress, why it waits, how it used its workers, what failed,
 //! and the beginning of its result.
 
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::quantity::ByteSize;
 use crate::worker_names::{self, WorkerNames};
 use crate::{curve, form, job_text, passed_over, timeline, unrecognised};
 
-/// Failed attempts that are shown with the end of what they wrote.
+/// Maximum number of failed attempts shown with the tail of their log.
 const FAILURES_MAX: usize = 20;
 /// Links to logs.
 const LINKS_MAX: usize = 100;
@@ -43,12 +43,12 @@ pub struct Facts {
     names: WorkerNames,
     result: Option<Beginning>,
     drawing: String,
-    /// False for a file, which has no other pages to link to.
+    /// False for a report file, which has no other pages to link to.
     pub is_served: bool,
 }
 
 impl Facts {
-    /// Asks the cluster for them.
+    /// Fetches the facts from the cluster.
     pub async fn of(site: &Site, id: JobId) -> Result<Self, Failure> {
         let client = site.client();
         let (job, spec) = client.get_submitted_job(id).await?;
@@ -121,7 +121,7 @@ fn json(facts: &Facts) -> Value {
     json
 }
 
-/// Returns the content, which a report has, too.
+/// Returns the content that the page and the report file share.
 pub fn body(facts: &Facts) -> Markup {
     let job = &facts.job;
     html! {
@@ -142,7 +142,7 @@ pub fn body(facts: &Facts) -> Markup {
     }
 }
 
-/// Says what the timeline is made of. Screen readers can read this and not the drawing.
+/// Describes the timeline in words, because screen readers cannot read the drawing.
 fn covered(facts: &Facts) -> Markup {
     let (job, summary) = (&facts.job, &facts.summary);
     let (known, all) = (u64::from(summary.attempts), job.attempts.started);
@@ -157,7 +157,7 @@ fn covered(facts: &Facts) -> Markup {
                 }
             }
         }
-        // An ended job has no attempt that is not in its summary yet.
+        // The summary of a running job may lag, so compare the counts only after the job has ended.
         @if job.state.is_final() && (known == 0 || drawing::is_summed_up(summary)) && known < all {
             p { "The times of " (thousands(all - known)) " older attempts are not kept." }
         }
@@ -205,7 +205,7 @@ fn progress(facts: &Facts) -> Markup {
     }
 }
 
-/// Returns a running attempt, with a link to what it writes.
+/// Returns a running attempt, with a link to its log.
 fn running(facts: &Facts, attempt: AttemptId) -> Markup {
     html! {
         @if facts.is_served { a href={ "/attempts/" (attempt) } { (attempt) } }

@@ -1,5 +1,5 @@
-//! The list of jobs, with filters, an order and pages. Its address has all of them, so that it can
-//! be shared.
+//! The list of jobs, with filters, sorting and pagination. All three are in the address, so a view
+//! can be shared as a link.
 
 use maud::{Markup, html};
 use serde_json::json;
@@ -21,7 +21,7 @@ use crate::worker_names::{self, WorkerNames};
 
 /// Jobs on one page.
 const PAGE: u32 = 100;
-/// Columns of the table, with the order that a click on the head asks for.
+/// The table's columns, each with the sort order that a click on its heading selects.
 const COLUMNS: [(&str, JobOrder); 10] = [
     ("Job", JobOrder::Submitted),
     ("Name", JobOrder::Name),
@@ -175,7 +175,7 @@ fn pages(address: &Address, found: &JobPage, from: u32) -> Markup {
     }
 }
 
-/// Returns the head of a column. A click sorts by it, and a second one turns the order round.
+/// Returns a column heading. A click sorts by the column, and a second click reverses the order.
 fn head(address: &Address, name: &str, by: JobOrder, order: JobOrder, ascending: bool) -> Markup {
     let is_sorted = by == order;
     let turned = if is_sorted && !ascending { "true" } else { "" };
@@ -184,7 +184,7 @@ fn head(address: &Address, name: &str, by: JobOrder, order: JobOrder, ascending:
         (true, true) => Some("ascending"),
         (true, false) => Some("descending"),
     };
-    // Two columns have the order of submission. Only one column may be marked as sorted.
+    // Two columns sort by submission, but only one column may be marked as sorted.
     let sorted = sorted.filter(|_| name != COLUMNS[0].0);
     let link = address.with(&[("sort", by.word()), ("ascending", turned), ("from", "")]);
     html! { th scope="col" aria-sort=[sorted] { a href=(link) { (name) } } }

@@ -21,13 +21,12 @@ use vivat_shared::identity::{Identity, Role};
 use crate::args::ui::UiArgs;
 use crate::failure::{Failure, chain};
 
-/// Shortest password. Anybody on the network can try some.
+/// Minimum length of a password. Anyone on the network can make guesses.
 const PASSWORD_LETTERS_MIN: usize = 16;
-/// How long a certificate is valid if this process made it.
+/// Lifetime of a self-signed certificate.
 const CERTIFICATE_LIFE: Duration = Duration::from_secs(365 * 24 * 3_600);
-/// How long a browser may take to agree on encryption.
 const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(10);
-/// Maximum number of browsers that do so at once.
+/// Maximum number of concurrent TLS handshakes.
 const HANDSHAKES_MAX: usize = 64;
 /// Pause after a failed accept: the process may have run out of file descriptors.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -86,7 +85,7 @@ impl Listening {
         format!("{scheme}://{}/", self.at)
     }
 
-    /// Returns the password if it was made here.
+    /// Returns the password if this process generated it.
     pub fn new_password(&self) -> Option<&str> {
         self.password.as_deref().filter(|_| self.made_password)
     }
@@ -103,7 +102,7 @@ impl Listening {
     }
 }
 
-/// Binds the address, or else the default one, or a free port if that is taken.
+/// Binds `listen`. Without it, binds the default address, or a free port if the default is taken.
 async fn bind(listen: Option<&str>) -> Result<TcpListener, Failure> {
     let taken = |address: &str, error: io::Error| {
         let message = format!("cannot listen on {address}: {error}");
@@ -149,7 +148,6 @@ fn new_password() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
 
-/// Loads a certificate and its key.
 fn certificate_of(path: &Path) -> Result<TlsAcceptor, Failure> {
     let text = std::fs::read(path).map_err(|error| Failure::file("read", path, &error))?;
     acceptor(&text).map_err(|problem| {
@@ -186,8 +184,7 @@ fn acceptor(pem: &[u8]) -> Result<TlsAcceptor, String> {
     Ok(TlsAcceptor::from(Arc::new(config)))
 }
 
-/// Accepts encrypted connections. Each agrees on encryption in a task of its own, so that a slow
-/// one does not hold up the others.
+/// Accepts TLS connections. Each handshake runs in its own task, so a slow client blocks no others.
 struct Encrypted {
     arrived: mpsc::Receiver<(TlsStream<TcpStream>, SocketAddr)>,
     at: io::Result<SocketAddr>,
@@ -200,7 +197,7 @@ impl Encrypted {
         tokio::spawn(async move {
             let room = Arc::new(Semaphore::new(HANDSHAKES_MAX));
             while !sender.is_closed() {
-                // Nobody closes the semaphore.
+                // The semaphore is never closed.
                 let Ok(permit) = Arc::clone(&room).acquire_owned().await else {
                     return;
                 };

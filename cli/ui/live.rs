@@ -1,11 +1,11 @@
 //! Keeps open pages up to date, by server-sent events.
 //!
-//! There are three events. `page` has the whole content, and `change` what is new since then, as
-//! [`change`] describes it. `banner` says that no leader answers, or that one does again. All are
-//! JSON, because an event cannot hold every character.
+//! There are three events. `page` carries the whole content. `change` carries a diff against the
+//! content sent last; see [`change`]. `banner` reports that the leader is gone or back. All three
+//! are JSON, because an event cannot hold every character.
 //!
-//! One task makes a page for all its viewers, and ends with the last of them. It makes the page
-//! less often if that takes long, or if nothing changes.
+//! One task renders a page for all its viewers, and ends when the last viewer leaves. It backs off
+//! if rendering is slow or nothing changes.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -31,14 +31,14 @@ use crate::failure::exit;
 
 /// Minimum time between two updates of a page.
 const EVERY: Duration = Duration::from_secs(1);
-/// The same for a page about something that no longer changes.
+/// Time between two updates of a page whose subject no longer changes.
 const EVERY_FINAL: Duration = Duration::from_secs(30);
-/// The pause grows by at most this while updates bring nothing new.
+/// Maximum extra pause while updates bring nothing new.
 const LONGER_MAX: Duration = Duration::from_secs(3);
-/// The pause after an update is at least this many times as long as the update took, for each open
-/// page. So pages with long lists do not keep the leader busy, however many are open.
+/// The pause after an update is the update's duration, multiplied by this factor and by the number
+/// of open pages. So pages with long lists do not keep the leader busy, however many are open.
 const REST: u32 = 5;
-/// A shorter time without a leader is not shown, because every hand-over takes some milliseconds.
+/// Shorter leaderless gaps are not shown, because every hand-over takes a few milliseconds.
 const GAP_SHOWN: Duration = Duration::from_millis(250);
 /// What the banner says.
 const NO_LEADER: &str = "No leader answers. Running tasks continue; nothing new begins or ends \
@@ -51,7 +51,7 @@ pub struct Wanted {
     page: String,
 }
 
-/// The pages that somebody looks at. Cheap to clone.
+/// The pages that have viewers. Cheap to clone.
 #[derive(Clone)]
 pub struct Live {
     site: Site,
@@ -59,7 +59,7 @@ pub struct Live {
 }
 
 impl Live {
-    /// Returns the live pages of a site. Nobody looks at one yet.
+    /// Creates an empty set of live pages.
     pub fn new(site: &Site) -> Self {
         Self {
             site: site.clone(),
@@ -67,12 +67,12 @@ impl Live {
         }
     }
 
-    /// Returns a page that is made again and again until the last holder of the result drops it.
+    /// Returns a handle to a page, which is kept up to date until the last handle is dropped.
     fn watch(&self, address: Address) -> Arc<Watched> {
         // Nothing panics while the lock is held.
         let mut pages = self.pages.lock().unwrap_or_else(PoisonError::into_inner);
         let known = pages.get(&address).and_then(Weak::upgrade);
-        // A task ends by itself only if it panics. Its streams end too, and a new one begins here.
+        // A finished task has panicked, which also ended its streams. Start a new task then.
         if let Some(known) = known.filter(|known| !known.making.is_finished()) {
             return known;
         }
@@ -82,7 +82,7 @@ impl Live {
         page
     }
 
-    /// Returns the number of different pages that somebody looks at.
+    /// Returns the number of distinct pages that have viewers.
     fn open(&self) -> u32 {
         let pages = self.pages.lock().unwrap_or_else(PoisonError::into_inner);
         let open = pages.values().filter(|page| page.strong_count() > 0);
@@ -110,11 +110,11 @@ pub async fn stream(State(live): State<Live>, Query(wanted): Query<Wanted>) -> R
 struct Made {
     /// When the cluster was asked.
     at: Instant,
-    /// The same text as before if nothing has changed.
+    /// The same `Arc` as before if nothing has changed.
     text: Arc<str>,
 }
 
-/// A page that somebody looks at.
+/// A page that has viewers.
 struct Watched {
     made: watch::Receiver<Option<Made>>,
     calls: Arc<Calls>,
@@ -124,10 +124,10 @@ struct Watched {
 /// Requests to the task that makes a page.
 #[derive(Default)]
 struct Calls {
-    /// Gives up the page that is being made, and begins another at once.
+    /// Cancels the current rendering and starts another at once.
     anew: Notify,
-    /// Makes the page again without a pause, but not before the current one is ready. If each new
-    /// viewer restarted it, a slow page with many viewers would never be ready.
+    /// Skips the next pause, but lets the current rendering finish. If each new viewer restarted
+    /// the rendering, a slow page with many viewers would never be ready.
     soon: Notify,
 }
 
@@ -150,7 +150,6 @@ impl Watched {
     }
 }
 
-/// Makes a page again and again.
 async fn keep_making(
     live: Live,
     address: Address,
@@ -200,17 +199,17 @@ async fn keep_making(
     }
 }
 
-/// Returns the pause after an update, by how long it took and how many pages are open.
+/// Returns the pause after an update, given its duration and the number of open pages.
 fn rest_after(took: Duration, open: u32) -> Duration {
     let rest = took.saturating_mul(REST.saturating_mul(open));
     rest.clamp(EVERY, EVERY_FINAL)
 }
 
-/// Tells when the masters decide something after a quiet time. A busy cluster decides something all
-/// the time, mostly about other things than a page shows.
+/// Detects a new log entry after a quiet period. On a busy cluster entries are a poor signal: they
+/// arrive all the time, and few of them affect a given page.
 struct Decisions {
     applied_index: watch::Receiver<u64>,
-    /// Whether nothing was decided between the last two updates.
+    /// Whether no entry was applied between the last two updates.
     was_quiet: bool,
 }
 
@@ -222,8 +221,8 @@ impl Decisions {
         }
     }
 
-    /// Waits until a page is made again. If the last updates brought nothing new, this takes
-    /// longer, unless something is decided after a quiet time.
+    /// Sleeps until the next update. Backs off if the last updates brought nothing new, but a log
+    /// entry after a quiet period ends the back-off.
     async fn rest(&mut self, every: Duration, unchanged: u32) {
         tokio::time::sleep(every).await;
         let is_quiet = self.applied_index.has_changed().is_ok_and(|it| !it);
@@ -235,7 +234,7 @@ impl Decisions {
     }
 }
 
-/// What one viewer of a page is told.
+/// The stream of events for one viewer of a page.
 struct Updates {
     leader: watch::Receiver<LeaderView>,
     _pulse: Arc<Pulse>,
@@ -243,7 +242,7 @@ struct Updates {
     made: watch::Receiver<Option<Made>>,
     /// Older content is not sent.
     not_before: Instant,
-    /// The content as it was sent last.
+    /// The content that was sent last.
     sent: Option<Arc<str>>,
     is_banner_up: bool,
 }
@@ -252,7 +251,7 @@ impl Updates {
     fn new(live: &Live, address: Address) -> Self {
         let now = Instant::now();
         let page = live.watch(address);
-        // Content that another viewer has just got is new enough.
+        // Content that another viewer has just received is fresh enough.
         let not_before = now.checked_sub(EVERY).unwrap_or(now);
         let made = page.made.clone();
         if made.borrow().as_ref().is_some_and(|it| it.at < not_before) {
@@ -277,7 +276,7 @@ impl Updates {
             if is_gone != self.is_banner_up {
                 self.is_banner_up = is_gone;
                 if !is_gone {
-                    // A new leader serves: send the whole page again, with what it knows.
+                    // A leader is back: render the page again and send all of it.
                     self.sent = None;
                     self.not_before = Instant::now();
                     self.page.calls.anew.notify_one();
@@ -404,7 +403,7 @@ mod tests {
         let (soon, late) = (EVERY / 2, EVERY * 5 / 2);
         assert_eq!(rest(100, Some(late)).await, 25);
         assert_eq!(rest(100, Some(soon)).await, 10);
-        // It is busy now.
+        // The cluster now counts as busy.
         assert_eq!(rest(100, Some(soon)).await, 40);
     }
 

@@ -1,12 +1,11 @@
 //! Pages for a browser: the cluster, its jobs and its data.
 //!
-//! This process serves them and asks the cluster with the identity of whoever started it. So
-//! masters need no port for browsers, and browsers need no certificates. Pages are read-only: no
-//! request changes anything. They are complete without scripts; a small script of their own keeps
-//! them up to date.
+//! This process serves the pages and queries the cluster with the identity of the user who started
+//! it. So masters need no port for browsers, and browsers need no certificates. Pages are
+//! read-only: no request changes anything. They work without scripts; one small script keeps them
+//! up to date.
 //!
-//! What users wrote is text on every page: the templates escape it, and the drawings escape it
-//! themselves.
+//! User input is never treated as markup: both the templates and the drawings escape it.
 
 mod address;
 mod attempt;
@@ -56,12 +55,12 @@ type Json = Box<dyn FnOnce() -> Value + Send>;
 /// One page.
 struct Page {
     title: String,
-    /// The command that shows the same.
+    /// The equivalent terminal command.
     command: String,
     body: Markup,
     /// Whether it can still change.
     is_live: bool,
-    /// Makes the same for programs. Browsers do not need it.
+    /// Builds the page's JSON. It is lazy, because browsers do not need it.
     json: Json,
 }
 
@@ -98,7 +97,7 @@ impl Ui {
         self.listening.address()
     }
 
-    /// Returns the password that was made for this start, if one was.
+    /// Returns the password if this process generated it.
     pub fn new_password(&self) -> Option<&str> {
         self.listening.new_password()
     }

@@ -1,5 +1,4 @@
-//! Long lists are shown in parts, with links from one part to the next. The address of a page says
-//! where its part begins.
+//! Pagination of long lists. The `from` parameter of the address says where the shown part begins.
 
 use std::ops::Range;
 
@@ -18,7 +17,7 @@ pub fn from(address: &Address) -> Result<u32, Failure> {
 /// A part of a long list.
 pub struct Part {
     pub shown: Range<usize>,
-    /// Entries of the whole list.
+    /// Length of the whole list.
     pub all: usize,
     /// Maximum number of entries in a part.
     pub step: usize,
@@ -26,8 +25,8 @@ pub struct Part {
 }
 
 impl Part {
-    /// Says which part this is, with links to the parts before and after it. A short list needs
-    /// neither.
+    /// Says which part this is, with links to the parts before and after it. Returns nothing if the
+    /// whole list is shown.
     pub fn links(&self, address: &Address) -> Markup {
         let (shown, all) = (&self.shown, self.all);
         let before = shown.start.saturating_sub(self.step);

@@ -1,14 +1,13 @@
-//! Which user of this machine has opened a connection over loopback.
+//! Finds out which local user opened a loopback connection.
 //!
 //! All users of a machine can connect to its loopback ports, and the pages show what their owner
-//! may see. The kernel lists the owner of each socket, so nobody needs a password for their own
+//! may see. The kernel lists the owner of each socket, so users need no password for their own
 //! pages.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
-/// Lists of the kernel. The second has connections of programs that prefer IPv6, also to addresses
-/// of IPv4.
+/// The kernel's socket lists. The second also has the IPv4 connections of IPv6 sockets.
 const LISTS: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
 /// Columns of these lists.
 const LOCAL: usize = 1;
@@ -17,8 +16,8 @@ const OWNER: usize = 7;
 /// The administrator may see everything anyway.
 const ROOT: u32 = 0;
 
-/// Returns true if the other end of a connection belongs to the user of this process. Where the
-/// kernel has no such lists, everybody passes.
+/// Returns true if the other end of a connection belongs to the user of this process. Always true
+/// on systems without these lists.
 pub fn is_own(peer: SocketAddr, here: SocketAddr) -> bool {
     let lists: Vec<String> = LISTS
         .iter()
@@ -37,13 +36,13 @@ fn owner(list: &str, peer: SocketAddr, here: SocketAddr) -> Option<u32> {
     let (peer, here) = (written(peer), written(here));
     list.lines().find_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();
-        // An address of IPv4 in the list of IPv6 ends with the same digits.
+        // An IPv4-mapped address in the IPv6 list ends with the same digits.
         let is_it = columns.get(LOCAL)?.ends_with(&peer) && columns.get(REMOTE)?.ends_with(&here);
         is_it.then(|| columns.get(OWNER)?.parse().ok())?
     })
 }
 
-/// Writes an address as the kernel does: words in the order of this machine's bytes.
+/// Formats an address as the kernel does: 32-bit words in native byte order.
 fn written(address: SocketAddr) -> String {
     let bytes = match address.ip().to_canonical() {
         IpAddr::V4(ip) => ip.octets().to_vec(),

@@ -1,4 +1,4 @@
-//! An answer that several pages need. The cluster is asked once for all of them.
+//! A cache for an answer that several pages need. Concurrent callers share one request.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -6,15 +6,15 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// The last answer to one question.
+/// The cached answer to one request.
 pub struct Recent<T> {
     last: Mutex<Option<(T, Instant)>>,
-    /// Held by whoever asks.
+    /// Held while a request is in flight.
     turn: Semaphore,
 }
 
 impl<T: Clone> Recent<T> {
-    /// Returns a question that was not asked yet.
+    /// Creates an empty cache.
     pub fn new() -> Self {
         Self {
             last: Mutex::new(None),
@@ -22,13 +22,13 @@ impl<T: Clone> Recent<T> {
         }
     }
 
-    /// Returns the last answer while it is good, or else asks. Whoever comes meanwhile waits for
-    /// the same answer. `ask` also says how long its answer is good.
+    /// Returns the cached answer, or awaits `ask` if there is no fresh one. Concurrent callers wait
+    /// for the same answer. `ask` also returns how long its answer stays fresh.
     pub async fn get(&self, ask: impl Future<Output = (T, Duration)>) -> T {
         if let Some(answer) = self.last() {
             return answer;
         }
-        // Nobody closes the semaphore. If this future is dropped, the next caller asks.
+        // The semaphore is never closed. If this future is dropped, the next caller asks.
         let _turn = self.turn.acquire().await;
         if let Some(answer) = self.last() {
             return answer;
@@ -39,7 +39,7 @@ impl<T: Clone> Recent<T> {
         answer
     }
 
-    /// Returns the last answer if it is still good.
+    /// Returns the cached answer if it is still fresh.
     pub fn last(&self) -> Option<T> {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let good = last.as_ref().filter(|(_, until)| *until > Instant::now());
@@ -60,7 +60,7 @@ mod tests {
         let asked = AtomicU32::new(0);
         let recent = Recent::new();
         let ask = || async {
-            // The others come while this one waits.
+            // Let the other callers arrive while this request is in flight.
             tokio::task::yield_now().await;
             (asked.fetch_add(1, Ordering::Relaxed), LONG)
         };

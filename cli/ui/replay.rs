@@ -25,9 +25,9 @@ use crate::worker_names::{self, WorkerNames, label};
 const WORKER_COLUMNS: [&str; 3] = ["Worker", "Running", "Waiting"];
 const COLUMNS: [&str; 5] = ["Attempt", "Then", "Granted", "Ended", "What became of it"];
 const MISHAP_COLUMNS: [&str; 4] = ["Attempt", "Worker", "Ended", "How"];
-/// Workers that are shown with their counts, those with most attempts first.
+/// Maximum number of workers shown, the busiest first.
 const WORKERS_MAX: usize = 200;
-/// Attempts without a result that are shown, the last ones first.
+/// Maximum number of failed, lost or killed attempts shown, the latest first.
 const MISHAPS_MAX: usize = 100;
 
 /// Makes the page.
@@ -82,7 +82,7 @@ impl Moment {
         span.end.map_or("not ended yet", AttemptEnd::word)
     }
 
-    /// Returns what an attempt that a worker had did at this moment.
+    /// Returns whether a granted attempt was running or waiting at this moment.
     fn did(&self, run: &AttemptRun) -> &'static str {
         match run.runs_at(self.then.at_ms) {
             true => "running",
@@ -154,7 +154,7 @@ impl Moment {
                     Some(change) => {
                         "Seat " (change.seat.0) " led, since " (timeline::seconds(change.at_ms)) "."
                     },
-                    None => "The master led that accepted the job.",
+                    None => "The leader was still the master that accepted the job.",
                 }
             }
             (self.counts())
@@ -164,7 +164,7 @@ impl Moment {
         }
     }
 
-    /// Says in numbers what the job did then, and what it had done.
+    /// Shows how many attempts were running, waiting and finished at this moment.
     fn counts(&self) -> Markup {
         let then = &self.then;
         let (running, waiting) = then.running_and_waiting();
@@ -210,7 +210,7 @@ impl Moment {
         }
     }
 
-    /// Lists attempts that workers had, by worker.
+    /// Lists the attempts that were granted at this moment, by worker.
     fn attempts(&self) -> Markup {
         let by_worker = |one: &AttemptRun, next: &AttemptRun| one.span.worker == next.span.worker;
         html! {

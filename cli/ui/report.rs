@@ -1,5 +1,5 @@
-//! One file with everything about a job, for example for a ticket. It needs no network, no script
-//! and no other file.
+//! One file with everything about a job, for example for a bug report. It needs no network, no
+//! script and no other file.
 
 use maud::{DOCTYPE, PreEscaped, html};
 use vivat_client::LeaderClient;
@@ -11,14 +11,14 @@ use super::site::Site;
 use crate::failure::Failure;
 use crate::form;
 
-/// Browsers load nothing for the file, whatever is in it.
+/// Stops browsers from loading any resource, whatever the file contains.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'";
 
 /// Returns the file's content.
 ///
 /// # Errors
 ///
-/// Whatever the cluster refuses.
+/// If a request to the cluster fails.
 pub async fn report(client: &LeaderClient, job: JobId) -> Result<String, Failure> {
     let mut facts = Facts::of(&Site::new(client), job).await?;
     facts.is_served = false;

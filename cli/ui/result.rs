@@ -11,10 +11,10 @@ use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::JobId;
 use vivat_shared::view::JobView;
 
-/// Lines that are shown, and how much of each.
+/// Maximum number of lines shown, and of characters per line.
 const LINES_MAX: usize = 20;
 const LINE_LETTERS_MAX: usize = 300;
-/// Bytes that are read for them.
+/// Maximum number of bytes read to find those lines.
 const BYTES_MAX: usize = 16 * 1024;
 /// The file that says which job wrote a directory.
 const MANIFEST: &str = "_manifest.json";

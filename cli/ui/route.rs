@@ -1,4 +1,4 @@
-//! Which page an address means.
+//! Maps addresses to pages.
 
 use axum::response::Response;
 use vivat_shared::ids::{AttemptId, JobId};
@@ -13,7 +13,7 @@ use crate::failure::Failure;
 ///
 /// # Errors
 ///
-/// Exit 3 if there is none, and whatever the cluster refuses.
+/// Exit 3 if there is no such page. Errors from the cluster are passed on.
 pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
     let parts = address.parts();
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
@@ -29,11 +29,11 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
     }
 }
 
-/// Returns what an address offers as a file.
+/// Returns the file to download from an address.
 ///
 /// # Errors
 ///
-/// Exit 3 if it offers none.
+/// Exit 3 if there is no such file.
 pub async fn download(site: &Site, address: &Address) -> Result<Response, Failure> {
     match address.parts().as_slice() {
         [section, attempt] if section == "attempts" => {

@@ -1,4 +1,4 @@
-//! What all pages share: the clients of the cluster, and answers that are expensive to get.
+//! What all pages share: the clients of the cluster, and caches of expensive answers.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -21,29 +21,29 @@ use crate::failure::Failure;
 const BUDGET: Duration = Duration::from_millis(1_500);
 /// How often to check that the leader answers, while a page has a viewer.
 const PULSE: Duration = Duration::from_millis(250);
-/// How long it may take to answer that.
+/// Deadline for that check.
 const PULSE_DEADLINE: Duration = Duration::from_millis(600);
-/// Into how many parts the time of a job is divided.
+/// Number of time buckets in a job's summary.
 const COLUMNS: u32 = 120;
-/// How many of its slowest attempts are shown.
+/// How many of a job's slowest attempts are shown.
 const SLOWEST: u32 = 10;
-/// For how long pages use the same answer. A page that changes is made once a second.
+/// How long an answer is cached. A changing page is rendered once a second.
 const SHARED_FOR: Duration = Duration::from_millis(900);
-/// The same for a failure, so that those who waited for the answer do not wait for another one.
+/// How long a failure is cached, so that queued callers do not each repeat the request.
 const FAILURE_FOR: Duration = Duration::from_millis(100);
-/// A list is used for at least this time for each of its entries, because a long one is expensive.
-/// For each dataset the leader counts the copies of all blocks. Every page needs the workers.
+/// Cache time per entry of a list, because long lists are expensive: the leader counts the copies
+/// of every dataset's blocks, and every page needs the list of workers.
 const SHARED_FOR_ENTRY: Duration = Duration::from_millis(1);
-/// For how long the known logs of a job are used. Only later ones are asked for meanwhile.
+/// How long a job's log entries are cached. During that time only newer entries are fetched.
 const LOGS_FOR: Duration = Duration::from_secs(60);
-/// Maximum number of jobs whose logs are remembered. Those of one job have up to some 200 KB.
+/// Maximum number of jobs whose log entries are cached, at up to about 200 KB per job.
 const LOGS_MAX: usize = 32;
-/// A summary is used for this many times the duration of its request, because the summary of a
-/// large job is expensive.
+/// A summary is cached for this many times as long as its request took, because summarising a large
+/// job is expensive.
 const SUMMARY_REST: u32 = 50;
-/// No summary is used for longer.
+/// Maximum time for which a summary is cached.
 const SUMMARY_FOR_MAX: Duration = Duration::from_secs(60);
-/// Maximum number of jobs whose summaries are remembered.
+/// Maximum number of jobs whose summaries are cached.
 const SUMMARIES_MAX: usize = 64;
 
 /// A job, and whether it had ended.
@@ -51,11 +51,11 @@ type SummaryKey = (JobId, bool);
 type Summary = Result<Arc<JobSummary>, Failure>;
 type Datasets = Result<Arc<Vec<DatasetView>>, Failure>;
 
-/// The logs of a job that were there at the last look.
+/// The cached log entries of a job.
 #[derive(Clone)]
 struct KnownLogs {
     entries: Arc<Vec<LogEntry>>,
-    /// When the first of them were asked for.
+    /// When the first entries were fetched.
     since: Instant,
 }
 
@@ -82,7 +82,7 @@ struct Shared {
     logs: Mutex<BTreeMap<JobId, KnownLogs>>,
 }
 
-/// Asks for the leader as long as it exists.
+/// Polls the leader until it is dropped.
 pub struct Pulse(JoinHandle<()>);
 
 impl Drop for Pulse {
@@ -119,18 +119,18 @@ impl Site {
         &self.0.client
     }
 
-    /// Returns the client that knows first whether there is a leader, while a [`Pulse`] exists.
+    /// Returns the client that polls the leader while a [`Pulse`] exists.
     pub fn probe(&self) -> &LeaderClient {
         &self.0.probe
     }
 
-    /// Returns a number that changes with everything that the masters decide, while a [`Pulse`]
-    /// exists. It stays 0 if the leader is too old to tell.
+    /// Returns the leader's applied index, which is updated while a [`Pulse`] exists. It stays 0 if
+    /// the leader's release is too old to report it.
     pub fn applied_index(&self) -> watch::Receiver<u64> {
         self.0.applied_index.subscribe()
     }
 
-    /// Keeps asking for the leader until the last holder of the result drops it.
+    /// Polls the leader until the last clone of the result is dropped.
     pub fn pulse(&self) -> Arc<Pulse> {
         let mut running = lock(&self.0.pulse);
         if let Some(pulse) = running.upgrade() {
@@ -151,8 +151,8 @@ impl Site {
         pulse
     }
 
-    /// Returns the workers, or none if there is no leader to ask. What others need from them is
-    /// known only of draining ones. If there are thousands, the answer may be some seconds old.
+    /// Returns the workers, or none if there is no leader to ask. Only draining workers list what
+    /// is still needed from them. If there are thousands, the answer may be some seconds old.
     pub async fn nodes(&self) -> Arc<Vec<NodeView>> {
         let ask = async {
             match self.0.client.list_workers_briefly().await {
@@ -197,8 +197,8 @@ impl Site {
         self.recent_summary((job, has_ended)).get(ask).await
     }
 
-    /// Returns the attempts of a job that failed or left a log. The workers that have the texts may
-    /// have changed since.
+    /// Returns the attempts of a job that failed or left a log. The entries are cached, so the
+    /// holders of their blocks may be out of date.
     pub async fn logs(&self, job: JobId) -> Result<Arc<Vec<LogEntry>>, Failure> {
         let known = lock(&self.0.logs).get(&job).cloned();
         let mut known = known
@@ -233,7 +233,7 @@ impl Site {
     }
 }
 
-/// Returns for how long pages use the same list.
+/// Returns how long to cache a list of this length.
 fn shared_for(entries: usize) -> Duration {
     let entries = u32::try_from(entries).unwrap_or(u32::MAX);
     SHARED_FOR.max(SHARED_FOR_ENTRY.saturating_mul(entries))

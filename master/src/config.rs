@@ -19,7 +19,7 @@ use crate::raft::{RaftLimits, Timing};
 pub(crate) const HEARTBEATS_PER_LEASE_MIN: u32 = 3;
 /// How long a worker that sends nothing is still considered alive, in milliseconds.
 const LEASE_MS: usize = 10_000;
-/// Tests that wait for the loss of a worker set this to less.
+/// Environment variable with which tests shorten the lease, so that a worker is lost sooner.
 const LEASE_SET_BY_TESTS: &str = "VIVAT_LEASE_MS";
 
 /// Where a master listens.
@@ -29,7 +29,7 @@ pub enum Listen {
     Address(String),
     /// A bound listener, for clusters that run within one process.
     Bound(TcpListener),
-    /// A listener on another network than the machine's, for simulations.
+    /// A listener on a simulated network.
     Other(Listener),
 }
 
@@ -67,7 +67,7 @@ pub struct MasterConfig {
     pub heartbeat: Duration,
     /// How long ended jobs are kept.
     pub retention: Retention,
-    /// True if whoever runs this master stores ended jobs before they are forgotten, see
+    /// True if the process that runs this master stores ended jobs before they are forgotten, see
     /// [`crate::leader::Leader::unstored_jobs`].
     pub stores_jobs: bool,
     /// The cluster's certificate authority, which every master has. Without it nothing is

@@ -1,11 +1,11 @@
 //! The cluster's age: a clock that never goes back and never runs faster than real time.
 //!
-//! Wall clocks jump. So timeouts and waits are measured by the age. Leaders count it with their
-//! monotonic clocks, and each starts from the age that the state had when its term began. Between
+//! Wall clocks jump, so timeouts and waits are measured by the age. Each leader advances the age
+//! with its monotonic clock, starting from the state's age at the beginning of its term. Between
 //! two entries the age grows by at most the real time between them. It may stand still while there
-//! is no leader, so a deadline is late at worst. What a deposed leader has counted since the last
-//! entry is ignored, because it would make time jump for jobs that a later leader accepted. So
-//! leaders write an entry now and then while somebody needs the time. The caller passes the
+//! is no leader, so a deadline is late at worst. Time that a deposed leader counted after the last
+//! entry is ignored, because the age would otherwise jump for jobs that a later leader accepted. So
+//! leaders write an entry periodically while anything depends on the age. The caller passes the
 //! monotonic time, so this module needs no clock.
 
 /// Counts the age on one master.

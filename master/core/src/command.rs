@@ -39,12 +39,12 @@ pub struct Proposal {
     /// The term in which it was proposed.
     pub term: u64,
     /// The cluster's age at that time, see [`crate::age`]. Ignored unless `term` is the state's
-    /// term, because a deposed leader has counted from another start.
+    /// term, because a deposed leader counted from a different starting point.
     pub age_ms: u64,
     /// Applied in order.
     pub commands: Vec<Command>,
-    /// Who asked for the command at each position. Not listed are the cluster's own commands and
-    /// those of callers in an unsecured cluster, because both may do everything.
+    /// Who asked for the command at each position. The cluster's own commands and those of callers
+    /// in an unsecured cluster are not listed, because they need no permission.
     pub callers: BTreeMap<u32, Identity>,
 }
 
@@ -72,7 +72,7 @@ pub struct LeaderRecord {
 /// What a worker reports about itself when it registers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerInfo {
-    /// Drawn once and kept on the worker's disk, so it survives restarts.
+    /// Generated once and kept on the worker's disk, so it survives restarts.
     pub uid: String,
     /// Where it serves segments, `HOST:PORT`.
     pub address: String,
@@ -86,7 +86,7 @@ pub struct WorkerInfo {
     pub labels: BTreeMap<String, String>,
 }
 
-/// Segments of one map attempt that a restarted worker still has undamaged.
+/// The segments of one map attempt that survived a worker's restart undamaged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldSegments {
     /// The map attempt.
@@ -153,7 +153,7 @@ pub enum Command {
         worker: WorkerId,
         /// True to drain, false to stop draining.
         draining: bool,
-        /// Attempts that still run on the worker after so many milliseconds of the cluster's age
+        /// Attempts that still run on the worker after this many milliseconds of the cluster's age
         /// are revoked. `None`: they may finish.
         deadline_ms: Option<u64>,
     },
@@ -214,15 +214,15 @@ pub enum Command {
         /// The job; refused unless it ended.
         job: JobId,
     },
-    /// Lets a job that failed or was cancelled continue from the round that did not end. Sending
-    /// the same key again changes nothing.
+    /// Resumes a failed or cancelled job at its unfinished round. Sending the same key again
+    /// changes nothing.
     RetryJob {
         /// Idempotency key, made by the client.
         key: String,
         /// The job.
         job: JobId,
     },
-    /// Gives up the notification about a job's end; refused before its time is over.
+    /// Gives up the notification about a job's end; refused before its deadline.
     GiveUpNotice {
         /// The job.
         job: JobId,
@@ -256,7 +256,7 @@ pub enum Command {
     RemoveWorker {
         /// The worker.
         worker: WorkerId,
-        /// Whether to remove it even if only it has some blocks.
+        /// Whether to remove it even if it has the only copy of some blocks.
         with_blocks: bool,
     },
     /// Commands about who else may read datasets and jobs. Since [`Level::SHARING`].
@@ -271,7 +271,7 @@ pub struct Grant {
     /// The worker; its epoch must be current.
     pub worker: WorkerEpoch,
     /// Whether this is a second attempt beside a running one. The task must then have exactly one
-    /// attempt. Before [`Level::OWN_BACKUPS`] that must be on another worker.
+    /// attempt. Before [`Level::OWN_BACKUPS`] that attempt must be on another worker.
     pub backup: bool,
 }
 
@@ -361,7 +361,7 @@ pub enum Rejection {
         /// Why, and what to do.
         problem: String,
     },
-    /// The job has no notification that can be given up, or its time is not over.
+    /// The job has no notification to give up, or its deadline has not passed.
     #[error("{0} has no notification to give up, or its time is not over")]
     NotDue(JobId),
     /// The job's commit attempt is granted, so the job can't be cancelled any more.
@@ -434,7 +434,7 @@ pub enum Rejection {
         /// Its version; 0 if there is no such value.
         version: u64,
     },
-    /// It belongs to somebody else, or the caller was shut out.
+    /// The object has another owner, or the caller was revoked.
     #[error("{problem}")]
     NotAllowed {
         /// Why.
@@ -557,13 +557,13 @@ pub enum Event {
         holder: WorkerEpoch,
     },
     /// A dataset was opened, extended, sealed, abandoned or removed, or one of its blocks gained or
-    /// lost a holder. Whoever caches its blocks must look them up again.
+    /// lost a holder. Cached locations of its blocks are now stale.
     DatasetChanged {
         /// The dataset.
         dataset: DatasetId,
     },
-    /// A worker's epoch ended after it was drained, when nobody needed anything from it. Takes the
-    /// place of [`Event::WorkerExpired`] from [`Level::STOPPED_WORKERS`] on.
+    /// A drained worker's epoch ended, and nothing on it was still needed. Replaces
+    /// [`Event::WorkerExpired`] from [`Level::STOPPED_WORKERS`] on.
     WorkerStopped {
         /// The epoch that ended.
         worker: WorkerEpoch,

@@ -1,4 +1,5 @@
-//! Finds what others still need from a worker. When nothing is left, the worker can be stopped.
+//! Finds what the cluster still needs from a worker. When nothing is left, the worker can be
+//! stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +8,12 @@ use vivat_shared::ids::{WorkerEpoch, WorkerId};
 use crate::query::lasting_holders;
 use crate::state::{Active, Dataset, Job, State, Worker};
 
-/// What others still need from a worker.
+/// What the cluster still needs from a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Left {
     /// Attempts granted to it.
     pub attempts: u32,
-    /// Blocks without a copy on another worker that stays.
+    /// Blocks with no copy on another worker that is registered and not draining.
     pub blocks: u64,
     /// Map tasks whose segments are on it and are needed by unfinished reduces.
     pub segments: u64,
@@ -38,8 +39,8 @@ pub fn left(state: &State, worker: WorkerEpoch) -> Left {
     }
 }
 
-/// Counts what is left on each of these workers, as [`left`] does for one. All of them together
-/// take little longer than one.
+/// Counts what is left on each of these workers, as [`left`] does for one. This costs little more
+/// than counting for one worker.
 #[must_use]
 pub fn left_on(state: &State, workers: &BTreeSet<WorkerId>) -> BTreeMap<WorkerId, Left> {
     let known = workers.iter().filter_map(|worker| state.worker(*worker));
@@ -60,7 +61,7 @@ pub fn left_on(state: &State, workers: &BTreeSet<WorkerId>) -> BTreeMap<WorkerId
 
 fn count_blocks(state: &State, workers: &BTreeSet<WorkerId>, all: &mut BTreeMap<WorkerId, Left>) {
     let staying = state.workers().filter(|worker| worker.accepts_work());
-    // In order, because the workers are.
+    // Sorted, because `workers()` iterates in id order.
     let staying: Vec<WorkerId> = staying.map(|worker| worker.id).collect();
     let mut count = |holders: &[WorkerId]| {
         let stays = |holder: &&WorkerId| staying.binary_search(holder).is_ok();
@@ -76,7 +77,7 @@ fn count_blocks(state: &State, workers: &BTreeSet<WorkerId>, all: &mut BTreeMap<
         };
         match first {
             Some(worker) => add(worker),
-            // Without a worker that stays, each holder may have the last copy.
+            // If all holders are draining or lost, each may have the last copy.
             None => holders
                 .iter()
                 .collect::<BTreeSet<_>>()
@@ -113,7 +114,7 @@ fn count_segments(state: &State, all: &mut BTreeMap<WorkerId, Left>) {
     }
 }
 
-/// Returns true if a worker is draining and others need nothing from it, so it may be stopped.
+/// Returns true if a worker is draining and nothing on it is still needed, so it may be stopped.
 #[must_use]
 pub fn may_go(state: &State, worker: WorkerEpoch) -> bool {
     let known = state.worker(worker.worker);

@@ -10,7 +10,7 @@ use crate::limits::{
 };
 use crate::state::{Round, Stage, State, Worker};
 
-/// Jobs that are forgotten at once when specifications take too much memory.
+/// How many jobs to forget in one batch when specifications take too much memory.
 const FORGOTTEN_AT_ONCE: usize = 64;
 
 /// What is due.
@@ -28,8 +28,8 @@ pub struct Duties {
     pub forget: Vec<JobId>,
     /// Ended jobs whose notification has failed for too long. Propose `GiveUpNotice`.
     pub give_up: Vec<JobId>,
-    /// True if attempts or time limits run, and the state's age is too far behind the leader's.
-    /// Propose an entry without commands, unless there are others: each entry carries the age.
+    /// True if the state's age lags too far behind the leader's while attempts or time limits are
+    /// running. Every entry carries the age, so propose an empty one if nothing else is due.
     pub is_age_behind: bool,
 }
 
@@ -51,7 +51,7 @@ impl Default for Retention {
     }
 }
 
-/// Returns everything that is due at an age of the cluster.
+/// Returns everything that is due when the cluster's age is `age_ms`.
 #[must_use]
 pub fn due(state: &State, age_ms: u64) -> Duties {
     let age_ms = age_ms.max(state.age_ms);
@@ -96,16 +96,16 @@ fn is_age_behind(state: &State, age_ms: u64) -> bool {
     if behind_ms < AGE_BEHIND_MAX_MS {
         return false;
     }
-    // A job may wait for days on an idle cluster, and its time limit needs few entries until it is
-    // near. All other limits are later than the first.
+    // A job may wait for days on an idle cluster, so write few entries until its deadline is near.
+    // Only the earliest deadline needs checking.
     let is_due = |(limit_ms, _): &(u64, JobId)| {
         behind_ms >= limit_ms.saturating_sub(age_ms) / AGE_BEHIND_PART
     };
     state.workers().any(|it| it.held() > 0) || state.timeouts.first().is_some_and(is_due)
 }
 
-/// Returns the ended jobs that need not be kept any more at a time, the oldest first. `now_ms` is
-/// in milliseconds since 1970.
+/// Returns the ended jobs that are past their retention, oldest first. `now_ms` is in milliseconds
+/// since 1970.
 #[must_use]
 pub fn forgettable(state: &State, retention: Retention, now_ms: u64) -> Vec<JobId> {
     let beyond = state.ended.len().saturating_sub(retention.jobs);
@@ -126,10 +126,10 @@ pub fn forgettable(state: &State, retention: Retention, now_ms: u64) -> Vec<JobI
         .collect()
 }
 
-/// Returns the ended jobs that must be forgotten although no dataset has them, the oldest first:
-/// those beyond [`UNSTORED_JOBS_MAX`], and some of the others if specifications take so much memory
-/// that new jobs would soon be refused. Jobs that are being stored stay: without one of them, none
-/// could be.
+/// Returns the ended jobs to forget without storing them, oldest first. These are the jobs beyond
+/// [`UNSTORED_JOBS_MAX`], or a whole batch if specifications take so much memory that new jobs
+/// would soon be refused. Jobs in `being_stored` stay, because forgetting one would make their
+/// whole `StoreJobs` command fail.
 #[must_use]
 pub fn without_room(
     state: &State,

@@ -3,7 +3,8 @@
 //! | Level | Since | What it allows |
 //! |---|---|---|
 //! | 0 | 0.1.0 | everything in the first release |
-//! | 1 | 0.2.0 | what was typed for a job; snapshots of format 9; hashes without texts |
+//! | 1 | 0.2.0 | what was typed for a job; snapshots of format 9 |
+//! | 1 | 0.2.0 | the chained hash ignores the text of refusals |
 //! | 1 | 0.2.0 | a job that recognises nothing of its input fails |
 //! | 1 | 0.2.0 | a split may cover several files |
 //! | 1 | 0.2.0 | keys of jobs and datasets belong to their owner |
@@ -47,9 +48,10 @@ impl Level {
     pub const MEMBER_KEYS: Self = Self(1);
     /// A worker that was drained counts as stopped when it is gone, not as lost.
     pub const STOPPED_WORKERS: Self = Self(1);
-    /// Workers that aren't connected can be removed, and names of workers be freed.
+    /// Workers that aren't connected can be removed, and their names can be freed.
     pub const REMOVED_WORKERS: Self = Self(1);
-    /// Datasets and jobs can be shared. A dataset can be removed while only jobs of others read it.
+    /// Datasets and jobs can be shared. A dataset can be removed if only other owners' jobs read
+    /// it.
     pub const SHARING: Self = Self(1);
     /// A map's input includes the block in which its last record may end. If a job fails because it
     /// cannot reach its input, the failure names the workers that have it.
@@ -61,9 +63,9 @@ impl Level {
     pub const WORKER_TICKETS: Self = Self(1);
     /// Revocations are refused if workers could no longer get all of them in one message.
     pub const BOUNDED_REVOCATIONS: Self = Self(1);
-    /// What each member gives and uses is added up.
+    /// Each member's credit is recorded.
     pub const CREDIT: Self = Self(1);
-    /// The name of a lost worker can be given to one with another key.
+    /// The name of a lost worker can be given to a worker with a different key.
     pub const REPLACED_WORKERS: Self = Self(1);
     /// A task may get its second attempt on the worker that runs the first.
     pub const OWN_BACKUPS: Self = Self(1);
@@ -90,7 +92,7 @@ impl fmt::Display for Level {
     }
 }
 
-/// Returns a hint for somebody whose program is too old for the data. `needs` is the first version
+/// Returns a hint for a user whose program is too old for the data. `needs` is the first version
 /// that reads the data, or empty if unknown.
 #[must_use]
 pub fn newer_is_needed(needs: &str) -> String {

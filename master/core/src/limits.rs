@@ -5,8 +5,8 @@
 pub const JOBS_ACTIVE_MAX: usize = 100_000;
 /// Ended jobs that are kept for `job list`. Older ones are forgotten.
 pub const FINISHED_JOBS_MAX: usize = 1_000;
-/// Ended jobs that wait in the state because no dataset could take them yet. Beyond that the oldest
-/// are forgotten, so that new jobs always have room. An ordinary one takes 2 KiB in every master.
+/// Ended jobs that are waiting to be stored in a dataset. Beyond this limit the oldest are
+/// forgotten, so that new jobs always have room. A typical job takes 2 KiB in every master.
 pub const UNSTORED_JOBS_MAX: usize = 20_000;
 /// Bytes of the specifications of all jobs in the state, including ended ones. Further submissions
 /// are refused. Every master holds them in memory, and a snapshot, which may have 2 GiB, contains
@@ -25,13 +25,12 @@ pub const REASON_BYTES_MAX: usize = 512;
 pub const PLAN_NAME_BYTES_MAX: u64 = 128 * 1024 * 1024;
 /// Segments of one round, at one byte each. More would not fit into a master's memory.
 pub const SEGMENTS_MAX: u64 = 256 * 1024 * 1024;
-/// Reduces per slot that a worker may hold while maps still run. They hold no
-/// slot, but their buffers and connections are real.
+/// Reduces per slot that a worker may hold while maps still run. They occupy no slot, but do use
+/// buffers and connections.
 pub const EARLY_REDUCES_PER_SLOT: u32 = 2;
-/// How long the scheduler waits for a worker that registered again to report which segments it
-/// still has, in milliseconds. After that the maps that wrote them run again. The worker reads and
-/// checks all segments first, maybe some gigabytes. Its first pull says that it is done and ends
-/// the wait, so this limit is for a worker that hangs.
+/// How long the scheduler waits for a restarted worker to report its segments, in milliseconds.
+/// After that their maps run again. The worker first verifies all segments, which may be gigabytes.
+/// Its first pull ends the wait, so this limit only matters if the worker hangs.
 pub const RESTORE_GRACE_MS: u64 = 10_000;
 /// How long to wait for blocks whose holders are all lost, in milliseconds. Restarting a worker or
 /// a machine takes about that long.
@@ -40,15 +39,16 @@ pub const RETURN_WAIT_MS: u64 = 45_000;
 /// leader counts from the state's age. So after a leader's death, up to this much is missing from
 /// the times of attempts, and time limits end later by as much.
 pub const AGE_BEHIND_MAX_MS: u64 = 2_000;
-/// The same while nothing runs and only time limits need the age, as a part of the time that is
-/// left of the first limit: one hundredth.
+/// While only time limits need the age, it may lag by the time until the earliest deadline divided
+/// by this number.
 pub const AGE_BEHIND_PART: u64 = 100;
 /// How long a job's maps wait for workers that have their blocks, in milliseconds since the last
-/// map that went to such a worker. Workers prefetch two seconds of work, so one that asks within
-/// this time has used up its work.
+/// local grant. Workers prefetch two seconds of work, so a holder normally runs out and pulls again
+/// within this time.
 pub const LOCALITY_WAIT_MS: u64 = 3_000;
 /// How many probes must find a suspected segment undamaged before its reader is blamed. After a
-/// second worker reports the segment, as many probes are needed again before the map runs again.
+/// second worker reports the segment, the count restarts, and the map reruns when it reaches this
+/// limit.
 pub const HEALTHY_PROBES_MAX: u8 = 2;
 /// Seats that change at once.
 pub const SEATS_CHANGING_MAX: usize = 16;
@@ -72,7 +72,7 @@ pub const BLOCK_BYTES_MAX: u64 = 1024 * 1024 * 1024 * 1024;
 pub const VALUES_MAX: usize = 100_000;
 /// Bytes of all named values, names included.
 pub const VALUES_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// Writes of values whose answers are kept, in case the writer repeats them.
+/// How many replies to writes of values are kept, in case a writer retries.
 pub const VALUE_ANSWERS_MAX: usize = 4_096;
 /// A task gets no backup when its last attempt has this number or a higher one. Otherwise a worker
 /// that hands back every backup could use up the task's attempt numbers.
@@ -83,21 +83,22 @@ pub const BACKUP_AGE_MIN_MS: u64 = 5_000;
 /// An attempt gets a backup if its remaining time is more than this many times the median duration
 /// of the round's accepted attempts. The backup itself would need about the median.
 pub const BACKUP_MEDIANS: u64 = 2;
-/// How many percent of the slots may run backups at once; at least one slot.
+/// Percentage of the slots that may run backups at once; at least one slot.
 pub const BACKUP_SLOTS_PERCENT: u64 = 10;
-/// How many attempts of finished rounds keep their times, over all jobs. The newest ones do. Each
-/// takes 24 bytes in the memory of every master.
+/// Timeline rows of finished rounds, over all jobs. The newest are kept. Each takes 24 bytes in the
+/// memory of every master.
 pub const TIMELINE_ROWS_MAX: u32 = 200_000;
 /// Changes of the leader that are remembered for the timelines of jobs.
 pub const LEADER_CHANGES_MAX: usize = 256;
-/// How many attempts without a result keep their times in one round. The first ones do.
+/// Timeline rows for failed, lost and killed attempts in one round. The earliest are kept.
 pub const MISHAPS_MAX: usize = 1_000;
-/// Metrics of all remembered rounds of one job, at 16 bytes each in the memory of every master. A
-/// thousand ended jobs keep theirs.
+/// Metrics of all remembered rounds of one job, at 16 bytes each in the memory of every master.
+/// Small, because a thousand ended jobs are kept.
 pub const METRICS_KEPT_MAX: usize = 16_384;
 /// Different metric names of one job.
 pub const METRIC_NAMES_MAX: usize = 256;
-/// Bytes of the output tails of all failed attempts of one job. A thousand ended jobs keep theirs.
+/// Bytes of the output tails of all failed attempts of one job. Small, because a thousand ended
+/// jobs are kept.
 pub const LOG_TAILS_BYTES_MAX: usize = 64 * 1024;
 /// Bytes of the reason why an attempt failed, as shown in the job's list of logs.
 pub const LOG_PROBLEM_BYTES_MAX: usize = 256;
@@ -128,7 +129,7 @@ pub const MEMBERS_MAX: usize = 100_000;
 /// admin can give a member a second key.
 pub const MEMBER_KEYS_MAX: usize = 16;
 /// Revoked keys of one member. They are never forgotten, because their certificates may be valid
-/// for years. The other places are for keys in use.
+/// for years. The rest of [`MEMBER_KEYS_MAX`] is for keys in use.
 pub const REVOKED_KEYS_MAX: usize = MEMBER_KEYS_MAX / 2;
 /// Revoked members and revoked keys together. Each worker gets the whole list in one message: with
 /// the longest names it has 3.6 MB, below half of [`vivat_shared::limits::MESSAGE_BYTES_MAX`].
@@ -137,12 +138,12 @@ pub const REVOCATIONS_MAX: usize = 50_000;
 /// costs at most one command an hour.
 pub const KEY_USE_MS: u64 = 60 * 60 * 1_000;
 /// Jobs of one owner that have not ended. This is a tenth of [`JOBS_ACTIVE_MAX`], so that a few
-/// owners can't keep out the others.
+/// owners can't starve the others.
 pub const OWNER_JOBS_ACTIVE_MAX: u32 = 10_000;
 /// Bytes of the specifications of one owner's jobs that have not ended.
 pub const OWNER_SPEC_BYTES_MAX: u64 = SPEC_BYTES_MAX / 8;
 /// Tasks in the current rounds of one owner's jobs, at 64 bytes each in the memory of every master.
-/// One round may have as many.
+/// This equals the limit for the splits of one round.
 pub const OWNER_TASKS_MAX: u64 = vivat_shared::limits::SPLITS_MAX as u64;
 /// Datasets of one owner.
 pub const OWNER_DATASETS_MAX: u32 = 10_000;

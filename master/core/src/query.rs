@@ -30,7 +30,8 @@ pub struct Reconciliation {
     /// Granted, but the worker doesn't have them. They must be sent to it again.
     pub missing: Vec<AttemptId>,
     /// Not granted, but the worker has them. It must kill them. Attempts whose outcome was accepted
-    /// are left out, because their output counts. The worker lists them until it sees the answer.
+    /// are left out, because their output counts. The worker keeps listing those until it receives
+    /// the verdict.
     pub unknown: Vec<AttemptId>,
 }
 
@@ -141,7 +142,7 @@ pub fn logs(state: &State, job: JobId, from: usize, limit: usize) -> Option<(Vec
     Some((page, rows.len() > from.saturating_add(limit)))
 }
 
-/// Returns the broadcast that the current round reads beside its input.
+/// Returns the broadcast that the current round reads in addition to its input.
 fn broadcast(state: &State, active: &Active) -> Broadcast {
     match &active.handed_on {
         StoredBroadcast::Nothing => Broadcast::None,
@@ -235,7 +236,7 @@ pub fn lasting_holders(state: &State, workers: &[WorkerId]) -> usize {
         .count()
 }
 
-/// Returns true if there are enough other replicas of a block without this worker's.
+/// Returns true if a block has enough replicas without the one on this worker.
 #[must_use]
 pub fn is_surplus(state: &State, block: BlockId, worker: WorkerId) -> bool {
     let Some(known) = state.directory().get(block.dataset) else {
@@ -323,8 +324,8 @@ pub fn works_with(state: &State, name: &Name, dataset: &Dataset) -> bool {
     })
 }
 
-/// Returns true if a worker with this name runs an attempt that may write blocks of the dataset: of
-/// the output of its job, of a broadcast, or of the job's logs.
+/// Returns true if a worker with this name runs an attempt that may write to the dataset, which
+/// must be its job's output, broadcast or logs.
 #[must_use]
 pub fn writes_to(state: &State, name: &Name, dataset: DatasetId) -> bool {
     let is_written_by = |job: JobId| {

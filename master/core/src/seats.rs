@@ -14,8 +14,8 @@
 //! belongs to one disk. A master that loses its disk on the way comes back with another id and
 //! begins again.
 //!
-//! A replacement that is cancelled becomes a change in which nobody joins and no voter leaves. So
-//! the seat keeps the master that votes: the old one, or the new one if it has just got its vote.
+//! A cancelled replacement becomes a change in which no master joins and no voter leaves. So the
+//! seat keeps its current voter: the old master, or the new one if it has just become a voter.
 
 use std::collections::BTreeSet;
 
@@ -48,9 +48,9 @@ pub struct Sight {
 /// Who answers at an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AtSeat {
-    /// Nobody, or somebody who can't join.
+    /// Nothing answers, or the process there can't join.
     Nobody,
-    /// A master with an empty disk, and the id that it drew.
+    /// A master with an empty disk, and the id that it generated.
     Empty(NodeId),
     /// A master of this cluster.
     Master {
@@ -94,7 +94,7 @@ pub enum Lack {
     Master,
     /// The new master has to catch up with the log.
     Log,
-    /// A majority of the future voters. Without it the cluster could decide nothing any more.
+    /// A majority of the future voters. Without one, the change would cost the cluster its quorum.
     Majority,
 }
 
@@ -115,7 +115,7 @@ impl Lack {
 pub fn next_step(seat: Seat, change: &SeatChange, members: &[Seated], sight: &Sight) -> Step {
     let of_seat = || members.iter().filter(|member| member.seat == seat);
     let Some(joins) = &change.joins else {
-        // Nobody will get a vote any more, so a master that is catching up for one leaves too.
+        // No master is joining, so remove any learner of this seat too.
         let leaving =
             of_seat().filter(|member| !member.votes || change.retires.contains(&member.node_id));
         return retire(
@@ -134,7 +134,7 @@ pub fn next_step(seat: Seat, change: &SeatChange, members: &[Seated], sight: &Si
         AtSeat::Nobody => return Step::Wait(Lack::Master),
         AtSeat::Empty(drawn) if joins.node_id == Some(drawn) => return Step::Invite(drawn),
         AtSeat::Empty(drawn) => return Step::Name(drawn),
-        // It still has the seat, or it has an old disk.
+        // This is the seat's old master, or a master with an old disk.
         AtSeat::Master { node_id, .. } if joins.node_id != Some(node_id) => {
             return Step::Wait(Lack::Master);
         }

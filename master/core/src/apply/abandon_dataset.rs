@@ -1,4 +1,4 @@
-//! `AbandonDataset`: removes a dataset that nobody writes any more. It was never visible. Workers
+//! `AbandonDataset`: removes a dataset whose writer has given up. It was never visible. Workers
 //! delete its blocks after they compare them with the directory.
 
 use vivat_shared::ids::DatasetId;

@@ -1,7 +1,7 @@
 //! Commands about who may join and whose calls are refused.
 //!
-//! A process that did not receive the answer to its request to join can repeat the request with the
-//! same key. It gets the same answer, even if the token is used up by then.
+//! If the reply to a join request is lost, the process can repeat the request with the same key. It
+//! gets the same answer, even if the token is used up by then.
 
 use std::collections::BTreeSet;
 
@@ -189,8 +189,8 @@ fn check_no_master(who: &Principal) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Refuses more revocations if workers could no longer get all of them in one message. Without that
-/// message a worker would get no answers to its heartbeats.
+/// Refuses more revocations if workers could no longer get all of them in one message. That message
+/// is part of the reply to heartbeats, so an oversized one would break them.
 pub(super) fn check_revocations(state: &State, more: usize) -> Result<(), Rejection> {
     let is_bounded = state.level >= Level::BOUNDED_REVOCATIONS;
     if !is_bounded || state.admission.revocations() + more <= REVOCATIONS_MAX {

@@ -38,7 +38,7 @@ pub(super) fn apply(
     Ok(Reply::Done)
 }
 
-/// Checks that files in datasets lie within a dataset that the job reads.
+/// Checks that each file from a dataset is within the bounds of a dataset that the job reads.
 fn check_origins(state: &State, job: JobId, content: &PlanChunk) -> Result<(), String> {
     for file in &content.files {
         let (dataset, start) = match file.origin {
@@ -144,7 +144,7 @@ fn check_splits(draft: &PlanDraft, content: &PlanChunk, may_combine: bool) -> Re
     Ok(input_bytes)
 }
 
-/// Returns true if a split is as long as its file and some of the files after it.
+/// Returns true if a split covers exactly its own file and some whole files after it.
 fn covers_whole_files(draft: &PlanDraft, content: &PlanChunk, split: &SplitRange) -> bool {
     let mut left = split.bytes;
     let mut index = split.file;

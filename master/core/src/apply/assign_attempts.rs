@@ -69,7 +69,7 @@ fn assign(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, Rejectio
     Ok(attempt)
 }
 
-/// Grants a try to notify somebody of a job's end. It doesn't count among the job's attempts.
+/// Grants an attempt to send a job's notification. It doesn't count among the job's attempts.
 fn assign_notice(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, Rejection> {
     let Grant { task, worker, .. } = grant;
     let id = task.round.job;
@@ -139,7 +139,7 @@ fn verify(state: &State, grant: Grant) -> Result<(), Rejection> {
 }
 
 /// Returns true if the job allows backups and the task has exactly one attempt. Before
-/// [`Level::OWN_BACKUPS`] that must be on another worker.
+/// [`Level::OWN_BACKUPS`] that attempt must be on another worker.
 fn may_have_backup(state: &State, job: &Job, table: &TaskTable, grant: Grant) -> bool {
     let Grant { task, worker, .. } = grant;
     let may_share = state.level() >= Level::OWN_BACKUPS;

@@ -1,5 +1,5 @@
-//! `CancelJob`: cancels a job until its commit attempt is granted. After that it is refused (S11),
-//! unless no worker is left that could commit.
+//! `CancelJob`: cancels a job. Once a commit attempt has been granted, the command is refused
+//! (S11), unless no worker is left that could commit.
 
 use vivat_shared::ids::JobId;
 

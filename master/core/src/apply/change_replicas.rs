@@ -1,5 +1,5 @@
-//! `AddReplicas` and `DropReplicas`: change who has which block. A worker's report counts only if
-//! it names the worker's current epoch.
+//! `AddReplicas` and `DropReplicas`: change which workers hold a block. A worker's report counts
+//! only if it names the worker's current epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -14,8 +14,8 @@ pub(super) fn apply(
     key: &str,
     submission: &Submission,
 ) -> Result<Reply, Rejection> {
-    // Only describe a job in the entry that created it. If somebody repeats a submission or reuses
-    // a key, they may have typed something else.
+    // Only describe a job in the entry that created it. A repeated submission or a reused key may
+    // come with a different command line.
     let made = context.state.job_of_key(context.owner().as_ref(), key);
     let Some(id) = made.filter(|id| context.made.contains(id)) else {
         return Ok(Reply::Done);

@@ -453,7 +453,7 @@ fn fail(
 }
 
 /// Returns true if a map could not reach its blocks, but a worker has them or may return with them.
-/// It takes a while until a dead worker is declared lost.
+/// This happens because a dead worker is not declared lost at once.
 fn may_be_read(state: &State, task: TaskId, cause: &FailureCause) -> bool {
     let is_about_input = matches!(cause, FailureCause::InputUnreachable { .. });
     is_about_input
@@ -467,7 +467,7 @@ fn may_be_read(state: &State, task: TaskId, cause: &FailureCause) -> bool {
         })
 }
 
-/// If a map could not read its dataset, adds to the cause which lost workers have the bytes.
+/// If a map could not read its dataset, extends the cause with the lost workers that hold the data.
 fn with_holders(state: &State, task: TaskId, cause: &FailureCause) -> FailureCause {
     let job = state.job(task.round.job);
     let job = job.filter(|_| task.kind == TaskKind::Map && state.level() >= Level::WHOLE_INPUT);

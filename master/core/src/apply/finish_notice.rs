@@ -1,4 +1,4 @@
-//! Records how a try to notify somebody of a job's end went, and gives up notifications.
+//! Records the outcome of an attempt to send a notification, and gives up on overdue notifications.
 
 use vivat_shared::attempt::Outcome;
 use vivat_shared::ids::{AttemptId, JobId, WorkerEpoch};
@@ -37,8 +37,8 @@ pub(super) fn finish_notice(
     Reply::Done
 }
 
-/// `GiveUpNotice`: gives up a notification. Refused if the cluster's age says that there is still
-/// time, or if a try is running.
+/// `GiveUpNotice`: gives up a notification. Refused before its deadline or while an attempt is
+/// running.
 pub(super) fn give_up(context: &mut Context<'_>, job: JobId) -> Result<Reply, Rejection> {
     let age_ms = context.state.age_ms;
     let known = context.state.job(job).ok_or(Rejection::UnknownJob(job))?;

@@ -3,10 +3,10 @@
 //! If the segment is gone, the map runs again. If two probes found it undamaged, the reduces that
 //! can't reach it move to other workers, preferably to the one that has the segment.
 //!
-//! An undamaged map only runs again in two cases. The first is that a second worker can't reach the
-//! segment either, and two more probes found it undamaged. So a faulty reducer costs two probes but
-//! no map, however often its worker complains. The second is that every worker that could take the
-//! reduces has complained. Then one of them has to run the map itself.
+//! A map with undamaged segments runs again in only two cases. In the first, a second worker can't
+//! reach the segment either, and two more probes find it undamaged. So one faulty reducer costs two
+//! probes but no rerun, however often it complains. In the second, every worker that could take the
+//! reduces has complained. Then one of those workers has to run the map itself.
 
 use std::collections::BTreeSet;
 

@@ -63,7 +63,7 @@ struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Refuses the caller access to what belongs to somebody else.
+    /// Refuses a caller who is neither the owner nor an admin.
     fn check_owner(
         &self,
         owner: Option<&Name>,
@@ -110,8 +110,8 @@ fn check_job_change(state: &State, caller: &Caller, job: &Job) -> Result<(), Rej
     Err(not_to_change(caller, state.may_see(caller, job), job.id))
 }
 
-/// Returns the refusal for a change of something that belongs to somebody else. Those who may read
-/// it are told what they lack.
+/// Returns the refusal for a caller who may not change another owner's dataset or job. A caller
+/// with read access is told which permission is missing.
 fn not_to_change(caller: &Caller, may_read: bool, what: impl std::fmt::Display) -> Rejection {
     let Some(name) = caller.owner().filter(|_| may_read) else {
         return not_yours(what);

@@ -1,4 +1,5 @@
-//! `OpenDataset`: opens a dataset. A key always gives the same dataset while that exists (S5).
+//! `OpenDataset`: opens a dataset. A key returns the same dataset as long as the dataset exists
+//! (S5).
 
 use std::collections::BTreeSet;
 

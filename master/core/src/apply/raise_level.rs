@@ -1,4 +1,4 @@
-//! `RaiseLevel`: raises the level, so that masters may write what it allows.
+//! `RaiseLevel`: raises the level, so that masters may write the newer commands and formats.
 
 use super::Context;
 use crate::command::{Rejection, Reply};

@@ -65,8 +65,8 @@ pub(super) fn apply(
     Ok(Reply::Registered(current))
 }
 
-/// Returns the name that may send calls for the worker from now on. The first registration over a
-/// secured connection sets it, and nobody else can take the worker's place after that (S4).
+/// Returns the name of the identity that may act as this worker from now on. The first registration
+/// over a secured connection sets the name, and no other identity can take over afterwards (S4).
 fn name_of(context: &Context<'_>, known: Option<WorkerId>) -> Result<Option<Name>, Rejection> {
     let before = known.and_then(|known| context.state.worker(known));
     let before = before.and_then(|before| before.name.clone());

@@ -43,8 +43,8 @@ pub(super) fn apply(
     Ok(Reply::Done)
 }
 
-/// Returns a job of the dataset's owner that reads the dataset. Jobs of others don't count, because
-/// the owner can't end them: they could keep the dataset for as long as they like.
+/// Returns a job of the dataset's owner that reads the dataset. Other owners' jobs don't count: the
+/// dataset's owner can't end them, so they could block the removal indefinitely.
 fn reader_of_owner(state: &State, dataset: &Dataset) -> Option<JobId> {
     let counts = |job: &JobId| {
         let known = state.job(*job);

@@ -1,6 +1,6 @@
-//! `RemoveForgotten`: gives up datasets that were made after the backup from which the cluster was
-//! restored. The directory doesn't know them. Their blocks stay on the workers' disks until
-//! somebody says that no later backup will bring them back. Then they count as deleted.
+//! `RemoveForgotten`: after a restore, gives up the datasets that are newer than the backup. The
+//! directory doesn't know them, but a later backup might. So their blocks stay on the workers'
+//! disks until this command marks the datasets as deleted.
 
 use vivat_shared::ids::DatasetId;
 

@@ -1,5 +1,5 @@
-//! `ReplaceLost`: gives the name of a lost worker to one with another key. The same entry revokes
-//! the keys of the lost one, so the two can never call under one name.
+//! `ReplaceLost`: gives a lost worker's name to a worker with a different key. The same entry
+//! revokes the lost worker's keys, so the two can never use the name at the same time.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +35,7 @@ pub(super) fn apply(
             revoke_others(state, &Principal::from(&identity), key)?;
             let lost: Vec<WorkerId> = holders(state, name).map(|worker| worker.id).collect();
             for worker in lost {
-                // If only its disk has some blocks, it stays listed as lost: the disk may turn up.
+                // A worker with the only copy of a block stays listed as lost: its disk may return.
                 let _has_only_copies = remove_worker::apply(context, worker, false);
             }
             admit(context.state, &identity, key, None)?;
@@ -45,22 +45,21 @@ pub(super) fn apply(
     Ok(Reply::Done)
 }
 
-/// Returns the workers that registered under a name. One that lost its directory registers as
-/// another worker.
+/// Returns the workers that registered under a name. There may be several, because a worker that
+/// loses its directory gets a new id.
 fn holders<'a>(state: &'a State, name: &'a Name) -> impl Iterator<Item = &'a Worker> {
     let workers = state.workers();
     workers.filter(move |worker| worker.name.as_ref() == Some(name))
 }
 
-/// Returns true if nobody has used a worker's name for `after_ms`, and the key of the worker that
-/// had it can be revoked.
+/// Returns true if a worker's name has been unused for `after_ms` and its key can be revoked.
 fn is_abandoned(state: &State, identity: &Identity, after_ms: u64) -> bool {
     let was_lost = |worker: &Worker| {
         let lost_ms = worker.lost_age_ms();
         lost_ms.is_some_and(|lost_ms| state.age_ms.saturating_sub(lost_ms) >= after_ms)
     };
-    // A worker that has just joined has not registered yet. Then only the last use of its keys
-    // shows when it was there, and the recorded time of that may be `KEY_USE_MS` too early.
+    // A worker that has just joined has not registered yet. Its only sign of life is then the last
+    // use of its keys, which may be recorded up to `KEY_USE_MS` too early.
     let has_registered = holders(state, &identity.name).next().is_some();
     let margin_ms = if has_registered { 0 } else { KEY_USE_MS };
     let member = state.admission.member(&Principal::from(identity));

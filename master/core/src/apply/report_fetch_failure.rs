@@ -51,8 +51,8 @@ pub(super) fn apply(
     Ok(Reply::Done)
 }
 
-/// Returns true if the report is about a segment of the reduce's own partition that the holder
-/// should have. Late and forged reports are not.
+/// Returns true if the reported segment is in the reduce's own partition and the named holder
+/// should have it. Returns false for late and forged reports.
 fn concerns(active: &Active, failure: &FetchFailure) -> bool {
     let map = failure.segment.attempt;
     let reducer = failure.reducer;

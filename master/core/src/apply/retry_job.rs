@@ -81,8 +81,8 @@ fn check(context: &Context<'_>, job: &Job, key: &str) -> Result<Resume, Rejectio
     Ok(resume.as_ref().clone())
 }
 
-/// Returns whose datasets a retry may read and replace. The job stays its owner's, so those with
-/// whom it is shared retry it with the owner's rights.
+/// Returns the caller whose rights apply to a retry. The job keeps its owner, so a retry through a
+/// share runs with the owner's rights.
 fn on_behalf(caller: &Caller, job: &Job) -> Caller {
     match &job.owner {
         Some(owner) if !caller.is_admin() => Caller::Known(Identity {
@@ -156,7 +156,7 @@ fn begin(context: &mut Context<'_>, id: JobId, key: &str, resume: Resume, start:
             active
         }
     };
-    // Nobody can find out any more what that commit did.
+    // The result of the earlier commit can no longer be determined.
     active.unsettled = resume.unsettled;
     if !commits {
         job.history.forget_from(start);
@@ -191,8 +191,7 @@ fn begin(context: &mut Context<'_>, id: JobId, key: &str, resume: Resume, start:
     }
 }
 
-/// Deletes the intermediate datasets of the oldest ended jobs if too many jobs keep theirs for a
-/// retry.
+/// If too many ended jobs keep intermediate datasets for a retry, deletes those of the oldest jobs.
 pub(super) fn bound_kept(context: &mut Context<'_>) {
     let keeping = |id: &JobId| {
         let job = context.state.job(*id);

@@ -1,5 +1,5 @@
-//! `Share`: says who else may read or change a dataset or a job. Only its owner and admins may say
-//! so.
+//! `Share`: sets who else may read or change a dataset or a job. Only the owner and admins may do
+//! this.
 
 use super::Context;
 use crate::command::{Rejection, Reply, ShareCommand};

@@ -1,5 +1,5 @@
-//! `StoreJobs`: seals a dataset with a line for each of some ended jobs, and forgets the jobs. Both
-//! happen in one entry, so whichever leader dies, no job is missing and none is stored twice.
+//! `StoreJobs`: seals a dataset that lists ended jobs, and forgets those jobs. Both happen in one
+//! entry, so no job is lost or stored twice if a leader dies.
 
 use std::collections::BTreeMap;
 
@@ -128,7 +128,7 @@ mod tests {
         run(&mut state, store(dataset, &both));
         assert!(jobs.iter().all(|job| state.job(*job).is_none()));
         assert!(state.directory().named("jobs").is_some());
-        // A leader whose answer was lost changes nothing with a second try.
+        // A retry after a lost reply changes nothing.
         assert!(refused(&mut state, store(dataset, &both)));
     }
 }

@@ -1,4 +1,4 @@
-//! `SubmitJob`: accepts a job. A key always gives the same job while that is remembered (S5).
+//! `SubmitJob`: accepts a job. A key returns the same job until the job is forgotten (S5).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -126,8 +126,8 @@ pub(super) fn check_output(state: &State, caller: &Caller, job: &Job) -> Result<
     check_dataset_change(state, caller, there)
 }
 
-/// Returns the datasets that the locations name, in their order. The job reads these, even if
-/// another dataset gets the name later.
+/// Returns the datasets that the locations name, in their order. The job is bound to these ids,
+/// even if a name later refers to another dataset.
 fn named_datasets<'a>(
     context: &Context<'_>,
     locations: impl Iterator<Item = &'a InputPattern>,

@@ -1,5 +1,5 @@
 //! `TimeOutJob`: fails a job that has reached its time limit by the cluster's age. Refused if a
-//! commit can still end it.
+//! commit can still end the job.
 
 use vivat_shared::cause::{FailureCause, JobFailure};
 use vivat_shared::ids::JobId;

@@ -10,7 +10,7 @@ use vivat_shared::joining::{Digest, TokenId};
 
 use super::Command;
 
-/// A change of the tokens, the party, the members or who is shut out. Add new variants at the end,
+/// A change to the tokens, the party, the members or the revocations. Add new variants at the end,
 /// because a variant's position is its encoding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AdmissionCommand {
@@ -69,7 +69,7 @@ pub enum AdmissionCommand {
         /// The members, each with the SHA-256 of a public key.
         used: BTreeSet<(Principal, Digest)>,
     },
-    /// Lets a worker with another key join under a name that no worker in the state has. Only
+    /// Frees a name that no worker in the state has, so that a new key can join under it. Only
     /// proposed from [`Level::REMOVED_WORKERS`] on.
     ///
     /// [`Level::REMOVED_WORKERS`]: crate::level::Level::REMOVED_WORKERS
@@ -77,9 +77,8 @@ pub enum AdmissionCommand {
         /// The name.
         name: Name,
     },
-    /// Gives the name of a lost worker to one with another key, which has shown the party's
-    /// password. Revokes the keys of the lost one. Only proposed from [`Level::REPLACED_WORKERS`]
-    /// on.
+    /// Gives a lost worker's name to a new key whose holder knows the party's password. Revokes the
+    /// lost worker's keys. Only proposed from [`Level::REPLACED_WORKERS`] on.
     ///
     /// [`Level::REPLACED_WORKERS`]: crate::level::Level::REPLACED_WORKERS
     ReplaceLost {
@@ -87,7 +86,7 @@ pub enum AdmissionCommand {
         name: Name,
         /// SHA-256 of the new worker's public key.
         key: Digest,
-        /// How long ago the other one must have been lost, in milliseconds of the cluster's age.
+        /// How long the old worker must have been lost, in milliseconds of the cluster's age.
         after_ms: u64,
     },
 }
@@ -123,8 +122,8 @@ impl Shown {
     }
 }
 
-/// What argon2id derives from a password. Anybody who has it can join, so it is never shown.
-/// Masters may store it: their disks hold the authority's key anyway.
+/// The argon2id hash of a password. Anybody who has it can join, so it is never shown. Masters may
+/// store it: their disks hold the authority's key anyway.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verifier(pub [u8; 32]);
 
@@ -139,7 +138,7 @@ impl fmt::Debug for Verifier {
 pub struct Party {
     /// The salt of the password.
     pub salt: [u8; 16],
-    /// What argon2id derives from password and salt.
+    /// The argon2id hash of the salted password.
     pub verifier: Verifier,
     /// The only names that may join. If empty, everybody who knows the password may.
     pub invited: BTreeSet<Name>,

@@ -7,7 +7,7 @@ use vivat_shared::identity::Identity;
 
 use super::Command;
 
-/// What becomes one log entry. Commands converted from a list have no caller: they are the
+/// The commands of one log entry. Commands converted from a list have no caller: they are the
 /// cluster's own.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Batch {

@@ -12,7 +12,7 @@ use super::Command;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DataCommand {
     /// Opens a dataset. The same key with the same specification gives the same dataset, even if
-    /// that is sealed by now.
+    /// the dataset has been sealed since.
     OpenDataset {
         /// Idempotency key, made by the client.
         key: String,
@@ -73,7 +73,7 @@ pub enum DataCommand {
     },
     /// Writes a named value.
     PutValue {
-        /// Idempotency key. The last ones are remembered, so a repeated write gets the same answer.
+        /// Idempotency key. Recent keys are remembered, so a repeated write gets the same answer.
         key: String,
         /// Its name.
         name: String,
@@ -91,21 +91,21 @@ pub enum DataCommand {
         /// The version that the value must have. `None` accepts any.
         expect_version: Option<u64>,
     },
-    /// Gives up the datasets that were made after the backup from which the cluster was restored,
-    /// so that workers delete their blocks. Since [`crate::Level::FORGOTTEN_DATASETS`].
+    /// After a restore, gives up the datasets that are newer than the backup, so that workers
+    /// delete their blocks. Since [`crate::Level::FORGOTTEN_DATASETS`].
     RemoveForgotten {
-        /// The highest id that the caller knows of. Datasets of a later restoration stay.
+        /// The highest id that the caller knows of. Ids that a later restore skipped are not
+        /// affected.
         until: DatasetId,
     },
-    /// Makes a dataset visible that describes ended jobs, and forgets these jobs in the same step.
-    /// So each job is either in the state or in a dataset. Only proposed from
-    /// [`crate::Level::STORED_JOBS`] on.
+    /// Seals a dataset that lists ended jobs, and forgets those jobs in the same step. So each job
+    /// is either in the state or in a dataset. Only proposed from [`crate::Level::STORED_JOBS`] on.
     StoreJobs {
         /// The dataset.
         dataset: DatasetId,
         /// What the dataset must consist of.
         seal: DatasetSeal,
-        /// The jobs, and when each had ended according to the dataset, in milliseconds since 1970.
+        /// The jobs, each with the end time written in the dataset, in milliseconds since 1970.
         jobs: BTreeMap<JobId, u64>,
     },
 }

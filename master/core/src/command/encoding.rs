@@ -5,17 +5,17 @@
 //! later levels:  ten bytes ff | level (u32) | the proposal (postcard)
 //! ```
 //!
-//! A proposal begins with a variable-length integer, which never has ten bytes that all say "more
-//! follows". So no proposal of level 0 begins with ten bytes `ff`, and a program that only knows
-//! level 0 refuses later ones. New commands, replies and events are appended to their enums and
-//! existing ones never change, so levels differ only in which of them may occur.
+//! A proposal begins with a variable-length integer, which never has ten bytes with the
+//! continuation bit set. So no proposal of level 0 begins with ten bytes `ff`, and a program that
+//! only knows level 0 refuses later ones. New commands, replies and events are appended to their
+//! enums and existing ones never change, so levels differ only in which of them may occur.
 
 use super::{Command, Proposal};
 use crate::level::{Level, newer_is_needed};
 
 const MARK: [u8; 10] = [0xff; 10];
 
-/// Why bytes are not a proposal that this program can read.
+/// Why a proposal cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposalError {
     /// A later version of vivat wrote it.
@@ -69,7 +69,7 @@ pub fn decode(bytes: &[u8]) -> Result<Proposal, ProposalError> {
     Ok(proposal)
 }
 
-/// Returns the level of encoded bytes, and the encoded proposal in them.
+/// Splits encoded bytes into the level and the encoded proposal.
 #[must_use]
 pub fn split(bytes: &[u8]) -> (Level, &[u8]) {
     let marked = bytes.strip_prefix(&MARK);

@@ -37,8 +37,8 @@ impl From<SeatCommand> for Command {
 pub struct SeatChange {
     /// Members that have the seat now and must leave.
     pub retires: BTreeSet<NodeId>,
-    /// The master that takes the seat; `None` if none does. If nobody leaves either, a replacement
-    /// was cancelled.
+    /// The master that takes the seat; `None` if none does. If `retires` is empty too, a
+    /// replacement was cancelled.
     pub joins: Option<Joining>,
 }
 
@@ -55,7 +55,7 @@ impl SeatChange {
 pub struct Joining {
     /// `HOST:PORT` of its Raft listener.
     pub raft_address: String,
-    /// The node id that the master drew when it started with an empty disk. If it loses that disk,
-    /// it draws another id, and this one never gets a vote.
+    /// The node id that the master generated when it started with an empty disk. If it loses that
+    /// disk, it generates another id, and the old id never gets a vote.
     pub node_id: Option<NodeId>,
 }

@@ -1,5 +1,5 @@
-//! L4: a task's failures, losses and crashes stay below the number that fails its job. L8: what the
-//! state keeps stays within its limits.
+//! L4: a task's failures, losses and crashes stay below the number that fails its job. L8: the size
+//! of the state stays within its limits.
 
 use vivat_shared::limits::{COUNTERS_MAX, CRASHES_MAX, LOSSES_MAX};
 

@@ -186,7 +186,7 @@ fn check_change(old: &Dataset, after: &State) -> Option<Violation> {
         return Some(Violation { id: "S15", detail });
     };
     if job_of_log_dataset(old.id).is_some() {
-        // Logs are added to it as long as the job runs.
+        // A log dataset grows as long as its job runs.
         return None;
     }
     let same_block =

@@ -62,7 +62,6 @@ pub fn check_step(before: &State, after: &State) -> Vec<Violation> {
         .collect()
 }
 
-/// Returns a violation unless `holds` is true.
 fn ensure(holds: bool, id: &'static str, detail: impl FnOnce() -> String) -> Option<Violation> {
     (!holds).then(|| Violation {
         id,

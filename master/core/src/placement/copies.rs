@@ -9,8 +9,8 @@ use vivat_shared::ids::{BlockId, WorkerId};
 use super::DiskView;
 use crate::state::{BlockRow, Dataset, State, Worker};
 
-/// How many candidates are kept per order, for each number of holders. More than one, because the
-/// possible targets of a block may be busy.
+/// For each number of holders, up to this many candidate blocks are kept per copy order. Spare
+/// candidates are needed because all targets for a block may be busy.
 const CANDIDATES_PER_ORDER: usize = 8;
 
 /// An order to copy a block: `to` fetches it from `from`.
@@ -27,7 +27,7 @@ pub struct CopyOrder {
 /// How many copies may run at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CopyBounds {
-    /// Orders of one call.
+    /// Maximum number of orders that one call returns.
     pub orders_max: usize,
     /// Copies to one worker, including those that are running.
     pub to_one_max: usize,
@@ -36,8 +36,7 @@ pub struct CopyBounds {
 /// A worker that can send or receive blocks.
 struct End<'a> {
     worker: &'a Worker,
-    /// Whether it is not draining. Only then do its replicas count, and only then can it get
-    /// blocks.
+    /// False if the worker is draining. Then its replicas don't count and it gets no blocks.
     lasts: bool,
     free: u64,
     incoming: usize,
@@ -56,9 +55,9 @@ struct Candidate<'a> {
     row: &'a BlockRow,
 }
 
-/// Chooses the next copies. A block needs one if a registered worker has it and fewer workers than
-/// wanted will keep it. Blocks with the fewest such holders come first. Blocks that are being
-/// copied are skipped.
+/// Chooses the next copies. A block needs a copy if it has a registered holder but too few lasting
+/// holders (registered and not draining). Blocks with the fewest lasting holders come first. Blocks
+/// that are being copied are skipped.
 ///
 /// Looks at every block, which takes a few milliseconds for a million.
 #[must_use]
@@ -84,7 +83,7 @@ pub fn replication(
     orders
 }
 
-/// Returns some blocks for each number of lasting holders, those with the fewest holders first.
+/// Returns a bounded sample of the blocks that need a copy, fewest lasting holders first.
 fn candidates<'a>(
     state: &'a State,
     ends: &Ends<'_>,
@@ -149,7 +148,7 @@ impl<'a> Ends<'a> {
         self.by_number.get_mut(worker.0 as usize)?.as_mut()
     }
 
-    /// Counts a copy to a worker that is already running.
+    /// Accounts for a copy that is already in flight to a worker.
     fn expect(&mut self, state: &State, block: BlockId, to: WorkerId) {
         let bytes = state.directory().get(block.dataset).and_then(|dataset| {
             let position = dataset.blocks.position(block.index)?;

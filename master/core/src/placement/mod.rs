@@ -40,11 +40,12 @@ pub struct PlacementRequest<'a> {
     pub avoid: &'a BTreeSet<WorkerId>,
     /// The host whose worker comes first in each pipeline, if it has room.
     pub near_host: Option<&'a str>,
-    /// A number that rises with every request, so that they don't all start with the same workers.
+    /// A number that rises with every request, so that requests don't all start with the same
+    /// workers.
     pub turn: u64,
 }
 
-/// A worker that may get blocks, and how many this request has given it.
+/// A worker that may get blocks, and how many blocks this request has given it.
 struct Candidate<'a> {
     worker: &'a Worker,
     free: u64,

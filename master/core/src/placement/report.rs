@@ -19,14 +19,14 @@ pub struct Report {
     pub add: Vec<BlockSummary>,
     /// The directory says that the worker has these, but it doesn't.
     pub drop: Vec<BlockId>,
-    /// Replicas that nobody needs: there are enough others, they are damaged, or their block never
-    /// became part of the dataset. The worker may delete them after the log has dropped the worker
-    /// as a holder.
+    /// Unneeded replicas: there are enough others, they are damaged, or their block never became
+    /// part of the dataset. The worker may delete them after the log has dropped the worker as a
+    /// holder.
     pub surplus: Vec<BlockId>,
     /// Blocks of datasets that were deleted. The worker may delete them.
     pub gone: Vec<BlockId>,
-    /// Blocks that are not in the directory: not recorded yet, or from another cluster state, such
-    /// as before a backup was restored.
+    /// Blocks that are not in the directory: not recorded yet, or from another history of the
+    /// cluster, for example written after a backup that was later restored.
     pub unknown: Vec<BlockId>,
 }
 
@@ -89,7 +89,7 @@ fn judge(state: &State, worker: WorkerId, block: BlockSummary, report: &mut Repo
     let position = known.blocks.position(id.index);
     let summary = position.and_then(|at| known.blocks.summary(known.id, at));
     let Some(summary) = summary else {
-        // A sealed dataset gets no more blocks, so an attempt wrote this one that was not accepted.
+        // A sealed dataset gets no more blocks, so this one is from an unaccepted attempt.
         if known.sealed.is_some() && !state.still_grows(known.id) {
             report.surplus.push(id);
         } else {
@@ -156,8 +156,7 @@ fn listed(
         .filter(move |block| range.contains(&block.id))
 }
 
-/// Returns only the rows of a dataset that a range can contain, because a page must not cost as
-/// much as the whole dataset.
+/// Returns only the rows that can lie in `range`, so that a page doesn't scan the whole dataset.
 fn rows_in(known: &Dataset, range: BlockRange) -> impl Iterator<Item = (u32, &BlockRow)> {
     let rows = known.blocks.rows();
     let index_of = |bound: Bound<BlockId>| match bound {

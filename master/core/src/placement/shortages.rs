@@ -22,7 +22,7 @@ pub struct Shortages {
 #[must_use]
 pub fn shortages(state: &State, dataset: &Dataset) -> Shortages {
     let wanted = usize::from(dataset.spec.replicas);
-    // There may be millions of blocks, and few workers. Mostly, none of these is lost or draining.
+    // There may be millions of blocks but few workers, and usually no worker is lost or draining.
     let holders = || dataset.blocks.holders().keys().copied();
     let lasts = |id: WorkerId| state.worker(id).is_some_and(Worker::accepts_work);
     let lost: Vec<WorkerId> = holders().filter(|id| !state.is_registered(*id)).collect();
@@ -45,7 +45,7 @@ pub fn shortages(state: &State, dataset: &Dataset) -> Shortages {
     found
 }
 
-/// Returns how many workers have a block beside these, which are in order.
+/// Counts the holders of a block that are not in `left_out`, which must be sorted.
 fn holders_without(row: &BlockRow, left_out: &[WorkerId]) -> usize {
     if left_out.is_empty() {
         return row.workers.len();

@@ -16,17 +16,16 @@
 //!   started.
 //! - *In which order*: the task that would end last comes first.
 //! - *How many*: [`BACKUP_SLOTS_PERCENT`] of the slots at once, at least one.
-//! - *Where*: on a free slot of another worker on which the task has not failed. Slow workers are
-//!   only used if there are no others, not even busy ones. A worker is slow if it runs a straggler
-//!   or if its score is below half of the median. If no other worker could run the task at all, its
-//!   own worker gets the backup, because a command that hangs would otherwise hold up its job. Two
-//!   commands on one machine may get in each other's way, so this is only done if one more failure
-//!   of the task would not fail the job.
+//! - *Where*: on a free slot of another worker on which the task has not failed. A slow worker is
+//!   used only if every eligible worker is slow, counting the busy ones too. A worker is slow if it
+//!   runs a straggler or if its score is below half of the median. If no other worker could run the
+//!   task at all, its own worker gets the backup, because a command that hangs would otherwise hold
+//!   up its job. Two commands on one machine may get in each other's way, so this happens only if
+//!   one more failure of the task would not fail the job.
 //!
-//! LATE only starts backups for tasks that are slower than a quarter of their kind. We compare with
-//! the median instead, because that is also the time that a backup will need. A new leader doesn't
-//! count time before its own term: it treats older attempts as if they were granted when the term
-//! began.
+//! LATE only starts backups for tasks in the slowest quartile. We compare with the median instead,
+//! because that is also the time that a backup will need. A new leader doesn't count time before
+//! its own term: it treats older attempts as if they were granted when the term began.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +45,7 @@ struct Straggler<'a> {
     holder: WorkerId,
     left_ms: u64,
     avoided: Vec<WorkerId>,
-    /// Whether the job goes on if the task fails once more.
+    /// Whether the job survives if the task fails once more.
     may_fail: bool,
 }
 
@@ -292,8 +291,7 @@ fn candidates<'a>(
         .collect()
 }
 
-/// Counts the slots of a worker that are taken. Reduces that wait for maps and control tasks take
-/// none.
+/// Counts a worker's occupied slots. Control tasks and reduces that wait for maps occupy none.
 fn slots_taken(state: &State, worker: &Worker) -> u32 {
     let takes_one =
         |attempt: &&AttemptId| !attempt.task.kind.is_control() && !state.only_fetches(**attempt);

@@ -1,9 +1,8 @@
 //! Chooses a worker for a task.
 //!
-//! All tasks of one kind of a job ask for the same. So the workers that may run them are found once
-//! in a run, and kept in the order in which they get tasks. If each task looked at all workers, it
-//! would cost a leader of ten thousand workers milliseconds. Only tasks that failed on a worker, or
-//! that prefer one, look at all of them.
+//! A job's tasks of one kind all have the same requirements. So the eligible workers are found once
+//! per scheduler run, and kept in the order in which they get tasks. Scanning ten thousand workers
+//! would take milliseconds per task. Only a task that avoids or prefers a worker needs a full scan.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -25,13 +24,14 @@ pub(super) struct Candidates {
 
 /// The workers that had room for such a task when they were last looked at.
 enum Order {
-    /// The best one is on top. A rank may be out of date. It is too high then, because ranks only
-    /// fall, so the worker is looked at again before any that is worse.
+    /// A heap with the best worker on top. Ranks only fall, so a stale rank is too high: the worker
+    /// reaches the top early, and its rank is recomputed there.
     Ranked(BinaryHeap<Rank>),
-    /// For policies under which workers take turns: exactly those that have room, by their ids.
+    /// For policies under which workers take turns: exactly the workers that have room, in id
+    /// order.
     InTurn {
         fitting: Vec<usize>,
-        /// How many grants of this run they take into account.
+        /// How many of this run's grants `fitting` reflects.
         granted: usize,
     },
 }
@@ -100,8 +100,9 @@ impl Candidates {
     }
 }
 
-/// Returns the workers that may run a task. If none permits it, these are all that see what the job
-/// reads: one of them gets the task and refuses it, and the job shows the reason.
+/// Returns the workers that may run a task. If no worker permits the task, returns all workers that
+/// can read the job's input. One of them then gets the task and refuses it, so the job shows the
+/// reason.
 fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     let sees = |worker: &Worker| match want.task.kind {
         TaskKind::Notify => worker.may_tell_of(want.job),
@@ -128,7 +129,7 @@ fn best(
     while let Some(mut first) = ranked.peek_mut() {
         let Reverse(at) = first.2;
         if !capacities.has_place(at, want) {
-            // It gets no room again in this run.
+            // Room only shrinks during a run, so drop this worker.
             let _full = PeekMut::pop(first);
             continue;
         }
@@ -156,7 +157,8 @@ pub(super) fn by_policy(
     }
 }
 
-/// Returns the number with which a task takes its turn; `None` if the policy ranks the workers.
+/// Returns the number that selects a task's worker, modulo the candidates; `None` if the policy
+/// ranks the workers.
 fn turn_of(want: &TaskRequest<'_>) -> Option<u64> {
     match want.job.spec.policy {
         Policy::RoundRobin => Some(u64::from(want.task.index)),

@@ -1,7 +1,7 @@
 //! The room that live workers have left in one run of the scheduler. It only shrinks during a run.
 //!
-//! There may be ten thousand workers and ten thousand tasks to place. So whatever takes more than a
-//! few steps for a worker is computed when a task may go to that worker, and not for all of them.
+//! There may be ten thousand workers and ten thousand tasks to place. So expensive figures are
+//! computed lazily, only for the workers that are considered for a task.
 
 use std::cell::OnceCell;
 use std::cmp::Reverse;
@@ -19,7 +19,7 @@ use crate::state::{Job, Lane, State, Worker};
 pub(super) struct TaskRequest<'a> {
     pub(super) job: &'a Job,
     pub(super) task: TaskId,
-    /// Workers that it should not go to if there is another one.
+    /// Workers to avoid unless there is no other.
     pub(super) avoided: Vec<WorkerId>,
     pub(super) preferred: Option<WorkerId>,
     /// Maximum number of tasks of this kind that one pull may get; `None` for control tasks.
@@ -41,13 +41,13 @@ struct WorkerCapacity<'a> {
     control_free: bool,
     /// Attempts granted before and in this run.
     held: u32,
-    /// The first worker with the same settings. What that one permits, this one permits too.
+    /// Index of the first worker with the same settings, which permits the same tasks.
     like: usize,
     /// Reduces granted to it in this run in rounds whose maps are not done.
     early_reduces: u32,
     /// Tasks granted to it in this run, by job and kind, to limit its share of a round.
     placed: BTreeMap<(JobId, TaskKind), u32>,
-    /// Counted when it is needed.
+    /// Computed lazily.
     earlier: OnceCell<Earlier>,
 }
 
@@ -145,7 +145,7 @@ impl<'a> Capacities<'a> {
         }
     }
 
-    /// Returns a check whether a worker's own settings permit a task.
+    /// Returns a predicate for whether a worker's own settings permit a task.
     pub(super) fn permits(&self, job: &Job, task: TaskId) -> impl FnMut(usize) -> bool {
         let mut known = BTreeMap::new();
         move |at| {
@@ -193,7 +193,7 @@ impl<'a> Capacities<'a> {
         own < slots.saturating_mul(want.per_slot)
     }
 
-    /// Takes the place of a task from a worker that has one.
+    /// Reserves room for a task on a worker. The worker must have that room.
     pub(super) fn take_place(&mut self, at: usize, want: &TaskRequest<'_>) {
         let room = &mut self.workers[at];
         let kind = want.task.kind;
@@ -216,8 +216,8 @@ impl<'a> Capacities<'a> {
         let room = &self.workers[at];
         let (want, held) = (u64::from(room.want), u64::from(room.held));
         let (first, second) = match policy {
-            // Workers with the data were tried before. This takes the worker with the most room, so
-            // that no worker gets all tasks of a short round.
+            // The workers that hold the data were already tried. Take the worker with the most
+            // room, so that no worker gets all tasks of a short round.
             Policy::Locality => (want, u64::MAX - held),
             Policy::Score => {
                 let score = match room.worker.throughput.score() {
@@ -235,8 +235,8 @@ impl<'a> Capacities<'a> {
         (first, second, Reverse(at))
     }
 
-    /// Returns the mean of the known scores. It is assumed for a worker without one, which would
-    /// never get a score without work.
+    /// Returns the mean of the known scores. A worker without a score is ranked with this mean;
+    /// otherwise it would never get the work that earns it a score.
     fn usual_score(&self) -> u64 {
         *self.usual_score.get_or_init(|| {
             let scores = self.workers.iter().map(|it| it.worker.throughput.score());

@@ -23,11 +23,11 @@ const STEPS_OVER_MAX: u32 = 64;
 /// may have been the only holder of thousands of blocks.
 const AWAY_MAX: u32 = 4_096;
 
-/// How much work of a job a worker may hold ahead, by the median duration of the job's tasks. It is
-/// longer than an election and the poll that follows it.
+/// How much of a job's work a worker may prefetch, estimated from the median task duration. This
+/// covers an election and the poll that follows it.
 const AHEAD_MS: u64 = 2_000;
 
-/// How far this run has come in the tasks of one job.
+/// This run's cursors and limits for one job.
 #[derive(Default)]
 struct Progress {
     next_map: u32,
@@ -166,8 +166,8 @@ impl<'a> GrantRun<'a> {
         placed
     }
 
-    /// Places a map on a worker that has its block. If that is not possible, places a map that has
-    /// waited long enough for such a worker, or that has none to wait for.
+    /// Places a map on a worker that has its block. Failing that, places a map that has waited long
+    /// enough for a holder, or that has no holder to wait for.
     fn place_map(&mut self, job: &'a Job, active: &'a Active) -> bool {
         let mut progress = self.take_progress(job, active);
         let placed = self.place_next_map(job, active, &mut progress)
@@ -222,7 +222,7 @@ impl<'a> GrantRun<'a> {
         false
     }
 
-    /// Places the first map that was passed over on any worker, if the job has waited long enough.
+    /// If the job has waited long enough, lets any worker take the first map that was passed over.
     fn place_passed_over(
         &mut self,
         job: &'a Job,
@@ -312,7 +312,7 @@ impl<'a> GrantRun<'a> {
             })
     }
 
-    /// Takes a job's progress out of the map. The caller must put it back.
+    /// Takes a job's entry out of `self.progress`. The caller must put it back.
     fn take_progress(&mut self, job: &Job, active: &Active) -> Progress {
         if let Some(progress) = self.progress.remove(&job.id) {
             return progress;
@@ -323,8 +323,8 @@ impl<'a> GrantRun<'a> {
             index: 0,
         };
         let idle = |table: &TaskTable| table.counts().idle;
-        // Two pulls of each worker. With so many workers that every pull gets one task, more of
-        // them would change nothing, so they are not counted.
+        // Spread the idle tasks over two pulls per worker. Stop counting workers once each pull
+        // would get only one task, because more workers would not change the share.
         let enough = idle(&active.round().maps).max(idle(&active.round().reduces));
         let mut permits = self.capacities.permits(job, map);
         let workers = (0..self.capacities.len())
@@ -395,12 +395,11 @@ fn want_map<'a>(job: &'a Job, active: &Active, index: u32, progress: &Progress) 
     }
 }
 
-/// Returns how many tasks a worker may hold for each slot: one that runs, and those that it holds
-/// ahead. Until a task of the round is done, nobody knows how long they take.
+/// Returns how many tasks a worker may hold for each slot: one running, and the rest prefetched.
+/// Until a task of the round is done, their duration is unknown and only one is prefetched.
 ///
-/// The table's times include the time that attempts waited on their workers. `elapsed` is the
-/// counter of the time that they ran. It also has those of earlier rounds, so the lower figure is
-/// nearer.
+/// Both estimates of the duration are too high, so the lower one is used. The table's times include
+/// queueing on the worker. The `elapsed` counter has only run time, but includes earlier rounds.
 fn per_slot(job: &Job, table: &TaskTable, elapsed: &str) -> u32 {
     let ahead = match table.median_ms() {
         None => 1,

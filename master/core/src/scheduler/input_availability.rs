@@ -2,9 +2,8 @@
 //! may come and go.
 //!
 //! A worker that was lost a moment ago usually comes back with its disk, because it was restarted
-//! or moved. So a job waits for blocks that only such workers have and doesn't fail. After
-//! [`RETURN_WAIT_MS`] it no longer waits. Otherwise a job whose input is gone for good would never
-//! end.
+//! or moved. So a job waits for such a worker's blocks instead of failing. It gives up after
+//! [`RETURN_WAIT_MS`], because a job whose input is gone for good would otherwise never end.
 
 use vivat_shared::ids::WorkerId;
 
@@ -25,7 +24,7 @@ pub(crate) enum InputAvailability {
     Gone,
 }
 
-/// Returns whether a map's input can be read at an age of the cluster.
+/// Returns whether a map's input can be read when the cluster's age is `age_ms`.
 pub(crate) fn input_availability(
     state: &State,
     job: &Job,
@@ -52,7 +51,7 @@ pub(crate) fn input_availability(
 }
 
 /// Returns the lost workers that have the only copies of some block of a map's input. Empty if
-/// there are none: each block is on a registered worker, or nobody has it any more.
+/// every block is on a registered worker, or if the missing block has no holder at all.
 pub(crate) fn missing_holders(state: &State, job: &Job, map: u32) -> Vec<WorkerId> {
     let mut rows = input_rows(state, job, map).into_iter().flatten();
     let missing = rows.find(|workers| !workers.iter().any(|worker| state.is_registered(*worker)));

@@ -1,7 +1,7 @@
 //! Remembers in which order owners got their last tasks.
 //!
-//! A small cluster has fewer places than owners. Without this order, those with the oldest jobs
-//! would get every place that becomes free, and the others none.
+//! A small cluster may have fewer slots than owners. Without this order, the owners with the oldest
+//! jobs would get every free slot and starve the others.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use vivat_shared::identity::Name;
 use crate::command::Grant;
 use crate::state::State;
 
-/// When each owner with jobs last got a task, by a count of grants. Only the leader knows this, and
-/// a new leader starts from scratch.
+/// When each owner with jobs last got a task, as a sequence number of grants. Only the leader knows
+/// this, and a new leader starts from scratch.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LastTurns {
     of: BTreeMap<Option<Name>, u64>,
@@ -37,7 +37,7 @@ impl LastTurns {
             .retain(|owner, _| state.owners.usage(owner).jobs > 0);
     }
 
-    /// Returns the turn of an owner; 0 if there was none.
+    /// Returns the sequence number of an owner's last grant; 0 if there was none.
     pub(super) fn of(&self, owner: &Option<Name>) -> u64 {
         self.of.get(owner).copied().unwrap_or(0)
     }

@@ -6,9 +6,9 @@
 //! and then go anywhere. A map doesn't wait if all its holders are lost, are draining, or have
 //! failed it.
 //!
-//! One run passes over at most [`LOOK_AHEAD`] maps. With evenly spread blocks, a worker finds one
-//! of its own among so many unless there are hundreds of workers. So there is no index of tasks by
-//! worker, which would have to change with every copied and every lost block.
+//! One run passes over at most [`LOOK_AHEAD`] maps. With evenly spread blocks, that is enough for
+//! each worker to find a local map, unless there are hundreds of workers. So there is no index of
+//! tasks by worker, which would have to change with every copied and every lost block.
 
 use std::collections::VecDeque;
 

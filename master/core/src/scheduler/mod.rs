@@ -46,7 +46,7 @@ pub struct LivenessView {
     /// Workers that take no work at this time of the day. Only used to explain why a job waits,
     /// because such a worker doesn't ask for tasks.
     pub resting: BTreeSet<WorkerId>,
-    /// Which owners wait longest for a task.
+    /// When each owner last got a task.
     pub last_turns: LastTurns,
 }
 
@@ -92,7 +92,7 @@ pub struct WorkerLiveness {
     /// Its registration.
     pub epoch: Epoch,
     /// How many attempts its waiting pull can still take; 0 without a pull. Reduces that are only
-    /// fetching hold no slot and must not lower it.
+    /// fetching hold no slot and must not lower this number.
     pub want: u32,
     /// Whether a pull is waiting and the control slot is free.
     pub control_free: bool,
@@ -122,7 +122,7 @@ impl LivenessView {
         }
     }
 
-    /// Returns what is known about a worker, if that is about its current registration.
+    /// Returns a worker's liveness; `None` if the view doesn't have the worker's current epoch.
     #[must_use]
     pub fn of(&self, worker: &Worker) -> Option<WorkerLiveness> {
         self.workers
@@ -132,7 +132,7 @@ impl LivenessView {
     }
 }
 
-/// What there is to schedule, so that a leader with nothing to do need not look at its workers.
+/// A summary of pending work, so that an idle leader need not look at its workers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Demand {
     /// A plan, close or commit task can be granted, or a notification is due.

@@ -1,8 +1,8 @@
-//! Chooses unstarted attempts that workers must hand back, because a job that comes first waits.
+//! Chooses unstarted attempts that workers must hand back to make room for a higher-ranked job.
 //!
-//! Workers hold attempts ahead of need. A job that comes first, because it is more urgent or its
-//! owner has less, would otherwise wait until all of them have run. Jobs are ordered as in `turns`:
-//! priority first, then fewest granted attempts.
+//! Workers prefetch attempts. Without this, a job with a higher priority, or whose owner has fewer
+//! granted attempts, would wait until all prefetched attempts have run. Jobs are ordered as in
+//! `turns`: priority first, then fewest granted attempts.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch};
 use super::permission::suits;
 use crate::state::{Job, Lane, Part, State, Turn, Worker};
 
-/// The first job of an owner that waits for a slot.
+/// An owner's first job that is waiting for a slot.
 struct Claim<'a> {
     job: &'a Job,
     turn: Turn,
@@ -117,8 +117,9 @@ impl<'a> Claim<'a> {
         suits(worker, self.job, self.task)
     }
 
-    /// Returns true if this job comes before `holder`, also after it has got one more attempt.
-    /// `own` and `running` are the granted attempts of the two owners.
+    /// Returns true if this job would still rank before `holder` after getting one more attempt.
+    /// `own` counts the granted attempts of `holder`'s owner, and `running` those of this job's
+    /// owner.
     fn precedes(&self, holder: &Job, own: u32, running: u32) -> bool {
         let urgency = std::cmp::Reverse(holder.spec.priority);
         if holder.id == self.job.id || self.turn.urgency != urgency {

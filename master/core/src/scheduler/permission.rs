@@ -32,10 +32,10 @@ const SETTINGS: [&str; 6] = [
 ];
 
 /// What a worker's owner permits. Workers with the same settings permit the same tasks, and most
-/// workers of a large cluster have the same.
+/// workers of a large cluster have the same settings.
 pub(super) type Settings<'a> = [Option<&'a str>; SETTINGS.len()];
 
-/// Returns all that [`permits`] knows about a worker.
+/// Returns the worker's values for the labels that [`permits`] reads.
 pub(super) fn settings(worker: &Worker) -> Settings<'_> {
     SETTINGS.map(|label| worker.info.labels.get(label).map(String::as_str))
 }
@@ -48,8 +48,8 @@ pub fn suits(worker: &Worker, job: &Job, task: TaskId) -> bool {
 
 /// Returns true if the worker runs the task's program, opens the files and reaches the URLs that
 /// the job names, can confine commands as its owner requires, and gives them a network if they ask
-/// for one. Depends on nothing else about the worker than its `settings`, and on the task's round
-/// and kind alone. The job need not have been submitted.
+/// for one. The result depends only on the worker's `settings`, the specification, and the task's
+/// round and kind. The job need not have been submitted.
 #[must_use]
 pub fn permits(worker: &Worker, spec: &JobSpec, task: TaskId) -> bool {
     runs_program(worker, spec, task)
@@ -75,8 +75,9 @@ pub(crate) fn runs_program(worker: &Worker, spec: &JobSpec, task: TaskId) -> boo
     program.is_none_or(|program| may_run(&worker.info.labels, program))
 }
 
-/// Returns true unless the task runs a command, and the worker refuses all of them because its
-/// machine cannot confine them. WebAssembly modules would run there, but look like commands here.
+/// Returns false if the task runs a command and the worker refuses commands because it cannot
+/// sandbox them. Such a worker could run WebAssembly modules, but this check counts them as
+/// commands.
 pub(crate) fn confines(worker: &Worker, spec: &JobSpec, task: TaskId) -> bool {
     let runs_command = match task.kind {
         TaskKind::Map | TaskKind::Reduce => {
@@ -89,8 +90,8 @@ pub(crate) fn confines(worker: &Worker, spec: &JobSpec, task: TaskId) -> bool {
     !runs_command || !refuses_commands(&worker.info.labels)
 }
 
-/// Returns true unless the task needs a network for commands and the worker gives none. Older
-/// workers do not report this, so they may refuse the task.
+/// Returns false if the task's command needs a network and the worker provides none. Older workers
+/// do not report this, so they may refuse the task.
 pub(crate) fn gives_network(worker: &Worker, spec: &JobSpec, task: TaskId) -> bool {
     let setting = |label: &str| worker.info.labels.get(label).map(String::as_str);
     let needs_network = match task.kind {
@@ -101,7 +102,7 @@ pub(crate) fn gives_network(worker: &Worker, spec: &JobSpec, task: TaskId) -> bo
                 step.program == COMMAND_PROGRAM && asks.is_some_and(|value| value == "true")
             })
         }
-        // Without a sandbox, a command that notifies somebody has the worker's network.
+        // Without a sandbox, a notification command has the worker's network.
         TaskKind::Notify => {
             matches!(spec.notify, Some(Notify::Command { .. }))
                 && setting(SANDBOX_LABEL) != Some(SandboxMode::Off.word())
@@ -112,7 +113,8 @@ pub(crate) fn gives_network(worker: &Worker, spec: &JobSpec, task: TaskId) -> bo
 }
 
 /// Returns true if the worker opens the files that the job names. Links are not followed here,
-/// because only the worker can see them. So it may refuse a file that this lets pass.
+/// because only the worker can see them. So the worker may still refuse a file that passes this
+/// check.
 pub(crate) fn opens_files(worker: &Worker, spec: &JobSpec) -> bool {
     let Some(label) = worker.info.labels.get(OPEN_FILES_LABEL) else {
         return true;
@@ -129,7 +131,7 @@ pub(crate) fn opens_files(worker: &Worker, spec: &JobSpec) -> bool {
 }
 
 /// Returns true if the worker lets jobs reach the URLs that the task needs. Names of hosts are not
-/// looked up here, so the worker may refuse a URL that this lets pass.
+/// looked up here, so the worker may still refuse a URL that passes this check.
 pub(crate) fn reaches_urls(worker: &Worker, spec: &JobSpec, task: TaskId) -> bool {
     let Some(label) = worker.info.labels.get(NETWORKS_LABEL) else {
         return true;

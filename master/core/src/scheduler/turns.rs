@@ -1,5 +1,5 @@
 //! Decides which job gets the next task. The owner with the most urgent job comes first, then the
-//! one with the fewest granted attempts, then the one that got none for the longest time, then the
+//! one with the fewest granted attempts, then the one that has waited longest for a grant, then the
 //! one with the oldest job.
 
 use std::cmp::Reverse;
@@ -44,7 +44,7 @@ pub(super) struct Turns<'a> {
     owners: Vec<Waiting<'a>>,
     /// The next turn of each owner, with the owner's index in `owners`.
     order: BTreeSet<(Reverse<u8>, u32, u64, Turn, usize)>,
-    /// Number of turns so far, with those of earlier runs.
+    /// Number of turns so far, including earlier runs.
     count: u64,
 }
 

@@ -18,7 +18,7 @@
 //! | 9 | 0.2.0 | the cluster's level; what was typed for jobs; members' keys |
 //! | 9 | 0.2.0 | stopped workers; shares; what members gave and used |
 //!
-//! A version that was released stays readable, in its own module, and golden bytes in the tests pin
+//! Each released version stays readable: it has its own module, and golden bytes in the tests pin
 //! it. The cluster's level decides which version is written: until the level rises, masters of the
 //! previous release can read the snapshots of this one.
 
@@ -37,7 +37,7 @@ const MAGIC: &[u8; 8] = b"VIVATSNP";
 const HEADER_BYTES: usize = 12;
 const TRAILER_BYTES: usize = 8;
 
-/// Why bytes are not a snapshot that this program can read.
+/// Why a snapshot cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// The bytes have no valid header, or are too few.
@@ -98,7 +98,7 @@ pub fn encode(state: &State) -> Vec<u8> {
     encode_in(state, 0)
 }
 
-/// Does the same as [`encode`], in a buffer that has room for `expected_bytes` from the start.
+/// Like [`encode`], but preallocates `expected_bytes`.
 #[must_use]
 pub fn encode_in(state: &State, expected_bytes: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(expected_bytes);
@@ -117,9 +117,9 @@ pub fn encode_in(state: &State, expected_bytes: usize) -> Vec<u8> {
 ///
 /// # Errors
 ///
-/// Returns an error for everything but the exact bytes of a state, see [`SnapshotError`]. The
-/// version is checked before the checksum, so that a later program's snapshot is reported as that
-/// and not as damaged.
+/// Returns an error unless the bytes are exactly one encoded state, see [`SnapshotError`]. The
+/// version is checked before the checksum, so that a snapshot from a later release is reported as
+/// newer and not as damaged.
 pub fn decode(bytes: &[u8]) -> Result<State, SnapshotError> {
     let foreign = || SnapshotError::NotASnapshot { bytes: bytes.len() };
     if bytes.len() < HEADER_BYTES + TRAILER_BYTES {

@@ -67,7 +67,7 @@ impl Token {
 /// A user, worker or master that joined or changed something.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// The role that the member joined with. Its certificates with more rights are outdated and
+    /// The role that the member joined with. Certificates that give it more rights are outdated and
     /// refused. For a member that never joined, this is its role at its last change, or `None` if
     /// it has changed nothing.
     pub role: Option<Role>,
@@ -125,7 +125,7 @@ impl Admission {
         self.members.get(who)
     }
 
-    /// Returns true if a client is an admin, who may use what belongs to others.
+    /// Returns true if a client is an admin, who may use other owners' jobs and data.
     #[must_use]
     pub fn is_admin(&self, client: &Name) -> bool {
         let who = Principal {
@@ -136,9 +136,9 @@ impl Admission {
         role == Some(Role::Client(Access::Admin))
     }
 
-    /// Returns why the calls of an identity are refused; `None` if they are not. They are refused
-    /// if it or the key was revoked, or if it has joined again with fewer rights. If the key is
-    /// `None`, it is not checked.
+    /// Returns why the calls of an identity are refused; `None` if they are not. Calls are refused
+    /// if the member or the key was revoked, or if the member has rejoined with fewer rights. A
+    /// `key` of `None` skips the check of the key.
     #[must_use]
     pub fn refuses(&self, identity: &Identity, key: Option<Digest>) -> Option<String> {
         let who = Principal::from(identity);
@@ -163,13 +163,13 @@ impl Admission {
             .or_else(|| replaced.then(|| format!("{identity} has joined anew with another key")))
     }
 
-    /// Checks whether somebody may join. Returns true if it has joined before with the same key and
-    /// token, so it only lost the answer.
+    /// Checks whether an identity may join. Returns true if this repeats an earlier join with the
+    /// same key and token.
     ///
     /// # Errors
     ///
-    /// Returns why it may not join. The secret is compared before anything about its token is
-    /// revealed, so somebody who guesses learns nothing.
+    /// Returns the reason for a refusal. The secret is checked first, so a wrong guess reveals
+    /// nothing about the token.
     pub fn judge_joining(
         &self,
         age_ms: u64,
@@ -198,8 +198,8 @@ impl Admission {
         if before.is_some_and(|before| before.shut_out || before.has_revoked(key)) {
             return Err(JoinRefusal::ShutOut);
         }
-        // A known name belongs to whoever has its key. Only a token for that name can give it to
-        // another key. Masters don't need one, because they have the authority's own key.
+        // A known name is bound to its key. Only a token for that name can give it to another key.
+        // Masters need no such token, because they have the authority's own key.
         let is_other = before.is_some_and(|before| !before.is_held_by(key));
         if is_other && !renames && who.sort != Sort::Master {
             return Err(JoinRefusal::NameTaken);
@@ -207,7 +207,7 @@ impl Admission {
         Ok(is_again)
     }
 
-    /// Checks that the party admits somebody. Nobody joins a party as a master or as an admin.
+    /// Checks that the party admits an identity. A party never admits masters or admins.
     fn check_party(&self, identity: &Identity) -> Result<(), JoinRefusal> {
         let party = self.party.as_ref().ok_or(JoinRefusal::WrongPassword)?;
         match identity.role {
@@ -289,7 +289,7 @@ impl Admission {
         revocations.sum()
     }
 
-    /// Adds to what a member gave or used. Does nothing for somebody who isn't a member.
+    /// Adds to a member's credit. Does nothing if `who` isn't a member.
     pub(crate) fn add_credit(&mut self, who: &Principal, more: Credit) {
         if let Some(member) = self.members.get_mut(who) {
             member.credit.add(more);

@@ -1,8 +1,8 @@
 //! The hash with which masters compare the results of their entries.
 //!
-//! Masters of two releases compare it during an upgrade. At level 0 it covers the encoded replies
-//! and events, including texts of refusals. So those texts must stay as they are in 0.1.0. From
-//! level 1 on, all refusals are equal in it.
+//! During an upgrade, masters of different releases compare this hash. At level 0 it covers the
+//! encoded replies and events, including the text of refusals, so those texts must stay as they are
+//! in 0.1.0. From level 1 on, all refusals hash the same.
 
 use serde::Serialize;
 use vivat_shared::ids::{AttemptId, WorkerEpoch};

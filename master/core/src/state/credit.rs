@@ -1,4 +1,4 @@
-//! What members give to the cluster and use of it.
+//! How much work each member has contributed to the cluster or consumed.
 //!
 //! Each member has one record, which disappears with the member. A worker's record says what it
 //! gave, and a client's record what its jobs used.
@@ -10,8 +10,8 @@ use vivat_shared::caller::Principal;
 
 use super::admission::Admission;
 
-/// A sum over attempts that have ended, whatever their outcome. For a worker it covers those that
-/// it ran. For a client it covers those of its jobs, on any worker.
+/// A sum over attempts that have ended, whatever their outcome. A worker's credit covers the
+/// attempts that it ran. A client's covers the attempts of its jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Credit {
     /// How long they ran, in milliseconds.

@@ -125,7 +125,7 @@ impl BlockTable {
         }
     }
 
-    /// Adds a holder to a block. Returns false if it was one already.
+    /// Adds a holder to a block. Returns false if the worker already was a holder.
     pub(crate) fn add_holder(&mut self, position: u32, worker: WorkerId) -> bool {
         let Some(row) = self.rows.get_mut(position as usize) else {
             return false;
@@ -138,7 +138,7 @@ impl BlockTable {
         true
     }
 
-    /// Removes a holder from a block. Returns false if it was none.
+    /// Removes a holder from a block. Returns false if the worker was not a holder.
     pub(crate) fn drop_holder(&mut self, position: u32, worker: WorkerId) -> bool {
         let Some(row) = self.rows.get_mut(position as usize) else {
             return false;
@@ -223,7 +223,7 @@ impl Dataset {
         }
     }
 
-    /// Updates the size after blocks were added. Its only file is as large as all blocks.
+    /// Updates the size after blocks were added. The dataset's single file spans all its blocks.
     pub(crate) fn resize(&mut self) {
         let all = self.blocks.bytes_before(u32::MAX);
         let Some(sealed) = &mut self.sealed else {

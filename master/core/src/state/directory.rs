@@ -1,5 +1,5 @@
-//! The directory: all datasets, their names and their blocks. The maps beside `datasets` are
-//! indexes.
+//! The directory: all datasets, their names and their blocks. Most other maps are indexes of
+//! `datasets`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -65,7 +65,7 @@ impl Directory {
         (found.owner.as_ref() == owner || level < Level::OWNED_KEYS).then_some(found)
     }
 
-    /// Moves the plain keys that look like those of other owners to their own owners.
+    /// Prefixes plain keys that contain the separator with their owner; see the module `keys`.
     pub(super) fn move_keys_to_owners(&mut self, level: Level) {
         let mut moved = Vec::new();
         for (id, dataset) in &mut self.datasets {
@@ -166,8 +166,8 @@ impl Directory {
         self.outputs.get(&output).map(|output| output.job)
     }
 
-    /// Returns true if a dataset existed and was deleted. An id that this directory never gave may
-    /// belong to another state of the cluster, such as one after a backup, so it is not gone.
+    /// Returns true if a dataset existed and was deleted. An id that this directory never issued is
+    /// not gone: it may be newer than a restored backup.
     #[must_use]
     pub(crate) fn is_gone(&self, dataset: DatasetId) -> bool {
         dataset.0 <= self.last
@@ -176,16 +176,16 @@ impl Directory {
             && !self.outputs.contains_key(&dataset)
     }
 
-    /// Skips ids that masters may have used after the backup was made. Nobody here knows whether
-    /// those datasets were deleted.
+    /// Skips ids that masters may have used after the backup was made. This state cannot know
+    /// whether those datasets were deleted.
     pub(crate) fn skip(&mut self, numbers: u64) {
         let first = self.last + 1;
         self.last += numbers;
         self.skipped.push(first..=self.last);
     }
 
-    /// Returns the ids of datasets that may have been made after a backup that was restored. Their
-    /// blocks stay on the workers' disks.
+    /// Returns the ids that were skipped when a backup was restored. Blocks with these dataset ids
+    /// stay on the workers' disks.
     pub fn forgotten(&self) -> impl Iterator<Item = RangeInclusive<DatasetId>> + '_ {
         let ranges = self.skipped.iter();
         ranges.map(|range| DatasetId(*range.start())..=DatasetId(*range.end()))
@@ -208,7 +208,7 @@ impl Directory {
         output
     }
 
-    /// Counts `more` blocks of an output that were accepted, and `less` that were lost.
+    /// Updates an output's block count: adds `more` accepted blocks and subtracts `less` lost ones.
     pub(crate) fn change_output(&mut self, output: DatasetId, more: u64, less: u64) {
         if let Some(output) = self.outputs.get_mut(&output) {
             output.blocks = output.blocks + more - less;
@@ -304,7 +304,7 @@ impl Directory {
         touched
     }
 
-    /// Returns the counted number of an output's blocks.
+    /// Returns the recorded block count of an output.
     pub(crate) fn output_blocks(&self, output: DatasetId) -> Option<u64> {
         self.outputs.get(&output).map(|output| output.blocks)
     }

@@ -1,7 +1,7 @@
 //! The finished rounds of a job, so that users can follow a training.
 //!
-//! A thousand ended jobs keep theirs. So each metric's name is stored only once, and the oldest
-//! rounds are dropped when there are too many.
+//! A thousand ended jobs keep their history, so it must be small. Each metric's name is stored only
+//! once, and the oldest rounds are dropped when there are too many.
 
 use std::collections::VecDeque;
 
@@ -13,7 +13,6 @@ use vivat_shared::view::RoundView;
 
 use crate::limits::{METRIC_NAMES_MAX, METRICS_KEPT_MAX};
 
-/// One round.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Row {
     step: u16,

@@ -66,7 +66,7 @@ pub enum JobEnd {
     Cancelled,
 }
 
-/// The broadcast of the last closed round, which the tasks of a round read beside their input.
+/// The broadcast of the last closed round, which the next round's tasks read as extra input.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum StoredBroadcast {
     /// No broadcast.
@@ -92,7 +92,7 @@ pub struct Active {
     /// The dataset for a broadcast that is too large to be kept in the state. Reserved when the
     /// close begins.
     pub close_output: Option<DatasetId>,
-    /// The broadcast that the round reads beside its input.
+    /// The broadcast that the round reads in addition to its input.
     pub handed_on: StoredBroadcast,
     /// The outputs of earlier steps that the current step or a later one reads, by step.
     pub kept: BTreeMap<u16, DatasetId>,
@@ -232,7 +232,7 @@ pub struct Job {
     pub logs: Logs,
     /// How often it has ended.
     pub endings: u32,
-    /// The notification about its last end, if somebody is to be notified.
+    /// The notification about its last end, if the job asks for one.
     pub notice: Option<Notice>,
     /// How often it was retried.
     pub retries: u32,
@@ -281,7 +281,7 @@ impl Active {
         &mut self.round
     }
 
-    /// Returns the job's intermediate datasets that it still reads. They are deleted with it.
+    /// Returns the job's intermediate datasets that it still reads. They are deleted with the job.
     pub(crate) fn owned(&self) -> impl Iterator<Item = DatasetId> {
         let stored = match self.handed_on {
             StoredBroadcast::Stored(dataset) => Some(dataset),

@@ -1,9 +1,9 @@
-//! The names under which the indexes hold the keys of jobs and datasets.
+//! Scopes the idempotency keys of jobs and datasets by owner.
 //!
-//! Before [`Level::OWNED_KEYS`], all owners shared one set of keys. Jobs and datasets from that
-//! time stay under their plain keys, and their owners still find them by these. Only plain keys
-//! that contain the separator move to their owners when that level begins, because they look like
-//! those of other owners.
+//! Before [`Level::OWNED_KEYS`], all owners shared one namespace of keys. Jobs and datasets from
+//! that time stay indexed by their plain keys, and lookups fall back to those. The exception is a
+//! plain key that contains the separator, which could be mistaken for another owner's key. It is
+//! prefixed with its real owner when that level begins.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,11 +13,10 @@ use vivat_shared::identity::Name;
 use super::State;
 use crate::level::Level;
 
-/// Stands between the owner and the key. No owner's name contains it, so nobody can write another's
-/// key.
+/// Separates the owner from the key. Names can't contain it, so no owner can forge another's key.
 const SEPARATOR: char = '\0';
 
-/// Returns the name under which an index holds a new key of this owner.
+/// Returns the index key for a new idempotency key of this owner.
 pub(crate) fn indexed_key(level: Level, owner: Option<&Name>, key: &str) -> Arc<str> {
     if level < Level::OWNED_KEYS {
         return Arc::from(key);
@@ -31,8 +30,8 @@ pub(super) fn looks_owned(key: &str) -> bool {
     key.contains(SEPARATOR)
 }
 
-/// Returns what an index holds under a key of this owner. The result may belong to somebody else,
-/// who used the key when owners shared them.
+/// Looks up an owner's key in an index. The result may belong to another owner if it dates from
+/// before keys were scoped.
 pub(super) fn find<T: Copy>(
     index: &BTreeMap<Arc<str>, T>,
     level: Level,
@@ -45,14 +44,14 @@ pub(super) fn find<T: Copy>(
 }
 
 impl State {
-    /// Moves the plain keys that look like those of other owners to their own owners. This must
-    /// happen when [`Level::OWNED_KEYS`] begins.
+    /// Prefixes plain keys that contain the separator with their owner. This must happen when
+    /// [`Level::OWNED_KEYS`] begins.
     pub(crate) fn move_keys_to_owners(&mut self) {
         let level = self.level;
         self.directory.move_keys_to_owners(level);
         let keys = self.keys.iter().filter(|(key, _)| looks_owned(key));
         let moved: Vec<_> = keys.map(|(key, job)| (Arc::clone(key), *job)).collect();
-        // Remove them all first, because one may be in the place where another belongs.
+        // Remove all old keys first, because a new key may collide with an old one.
         for (key, _) in &moved {
             self.keys.remove(key);
         }

@@ -1,8 +1,8 @@
 //! The attempts of a job that failed or left a log. `job logs` needs this when their workers are
 //! gone.
 //!
-//! Only the first ones are kept, because they say most about what went wrong and ended jobs keep
-//! theirs. The full texts are blocks of a dataset that belongs to the job.
+//! The list is bounded, because ended jobs keep it. The earliest attempts are kept, because they
+//! say most about what went wrong. The full texts are blocks of a dataset that belongs to the job.
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::ids::{AttemptId, WorkerId};
@@ -24,7 +24,7 @@ pub struct LogRow {
     pub end: AttemptEnd,
     /// Size of what it wrote to standard error.
     pub bytes: u64,
-    /// Whether some of that is missing in the blocks.
+    /// Whether the stored log is incomplete.
     pub truncated: bool,
     /// Number of its blocks in the job's log dataset.
     pub blocks: u16,

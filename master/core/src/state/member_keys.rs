@@ -1,8 +1,8 @@
-//! The keys of members, so that a lost one can be revoked while the others stay valid.
+//! The keys of members, so that a lost key can be revoked while the others stay valid.
 //!
 //! A member gets a further key when it joins again, or when somebody issues an identity with the
 //! authority's file. The cluster learns of such a key when it is used. The list is bounded: a new
-//! key takes the place of the one that was unused for longest. A revoked key is never forgotten.
+//! key evicts the least recently used one. A revoked key is never forgotten.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub struct MemberKey {
     pub key: Digest,
     /// When the member joined with it or was first seen using it, in milliseconds since 1970.
     pub since_ms: u64,
-    /// When it was last used, up to [`KEY_USE_MS`] too early; `None` if it wasn't used since
+    /// When it was last used, which may lag by up to [`KEY_USE_MS`]; `None` if it wasn't used since
     /// `since_ms`.
     pub used_ms: Option<u64>,
     /// Whether calls with it are refused.
@@ -47,9 +47,9 @@ impl Member {
             .any(|known| known.revoked && known.key == key)
     }
 
-    /// Returns true if the name belongs to this key. It belongs to the key that joined under it or,
-    /// if none did, to every key that has used it. So a worker that was removed and came back can
-    /// join again.
+    /// Returns true if the name belongs to this key. A name belongs to the key that joined under
+    /// it. If no key did, it belongs to every key that has used it, so a removed worker that comes
+    /// back can join again.
     pub(crate) fn is_held_by(&self, key: Digest) -> bool {
         match self.key {
             Some(joined) => joined == key,
@@ -65,15 +65,16 @@ impl Member {
         self.keys.iter().filter(|known| known.revoked).count()
     }
 
-    /// Returns a key for writing, after adding it if it is new. If the list is full, the key that
-    /// was unused for longest is removed.
+    /// Returns a key for writing, after adding it if it is new. If the list is full, evicts the
+    /// least recently used key that is not revoked.
     pub(crate) fn list_key(&mut self, key: Digest, now_ms: u64) -> &mut MemberKey {
         let known = self.keys.iter().position(|known| known.key == key);
         let at = known.unwrap_or_else(|| {
             if self.keys.len() >= MEMBER_KEYS_MAX {
                 let valid = self.keys.iter().enumerate().filter(|(_, it)| !it.revoked);
                 let oldest = valid.min_by_key(|(_, it)| it.last_seen_ms());
-                // Revoked keys can fill only a part of the list, so it has a valid one.
+                // Revoked keys can fill only a part of the list, so there is always a valid key to
+                // evict.
                 let oldest = oldest.map_or(0, |(at, _)| at);
                 self.keys.remove(oldest);
             }
@@ -119,7 +120,7 @@ impl Admission {
         }
     }
 
-    /// Lists the keys with which members joined before the cluster listed keys.
+    /// Backfills the key lists of members that joined before the cluster kept such lists.
     pub(crate) fn list_joined_keys(&mut self) {
         for (who, member) in self.members_mut() {
             if let Some(key) = member.key.filter(|_| who.sort != Sort::Master) {

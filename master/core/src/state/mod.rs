@@ -98,7 +98,7 @@ pub struct State {
     pub(crate) values: Values,
     pub(crate) timeline: timeline::Timeline,
     pub(crate) admission: Admission,
-    /// The changes that are wanted of seats.
+    /// The planned changes of seats.
     pub(crate) seats: BTreeMap<Seat, SeatChange>,
     // Indexes.
     pub(crate) keys: BTreeMap<Arc<str>, JobId>,
@@ -107,7 +107,7 @@ pub struct State {
     pub(crate) owners: Owners,
     pub(crate) timeouts: BTreeSet<(u64, JobId)>,
     pub(crate) suspected: BTreeSet<JobId>,
-    /// Jobs whose end must still be reported to somebody.
+    /// Jobs with a pending notification.
     pub(crate) owed: BTreeSet<JobId>,
     pub(crate) uids: BTreeMap<Arc<str>, WorkerId>,
     pub(crate) lost: BTreeMap<u64, WorkerId>,
@@ -123,7 +123,7 @@ pub struct State {
     /// Lost workers that had been drained, so nothing was lost with them.
     #[serde(skip)]
     pub(crate) stopped: BTreeSet<WorkerId>,
-    /// With whom datasets and jobs are shared.
+    /// The shares of datasets and jobs.
     #[serde(skip)]
     pub(crate) shares: Shares,
     /// Workers of 0.1.0. An index that is derived when a snapshot is read.
@@ -237,8 +237,8 @@ impl State {
         &self.admission
     }
 
-    /// Returns the changes that are wanted of the masters' seats. Seats that are not listed stay as
-    /// they are.
+    /// Returns the planned changes of the masters' seats. Seats that are not listed stay as they
+    /// are.
     #[must_use]
     pub fn seats(&self) -> &BTreeMap<Seat, SeatChange> {
         &self.seats
@@ -300,8 +300,8 @@ impl State {
 
     /// Returns true if only the commit can still end this job (S11). This is the case while a
     /// commit attempt is granted. It is also the case after that attempt was lost, if a worker can
-    /// run the next one, which finds out what the lost one did. If no worker can, the job may be
-    /// cancelled or failed although its output may be visible. Otherwise it would never end.
+    /// run another attempt to find out what the lost one did. If no worker can, the job may be
+    /// cancelled or failed even though its output may be visible; otherwise it would never end.
     #[must_use]
     pub fn is_past_recall(&self, job: &Job) -> bool {
         job.active().is_some_and(|active| {
@@ -312,7 +312,7 @@ impl State {
     }
 
     /// Returns true if a granted attempt is a reduce that only fetches segments, because some maps
-    /// are not done. Until they are, it holds no slot of its worker.
+    /// are not done. Such a reduce occupies no slot.
     pub(crate) fn only_fetches(&self, attempt: AttemptId) -> bool {
         attempt.task.kind == TaskKind::Reduce
             && self
@@ -433,7 +433,7 @@ impl State {
         }
     }
 
-    /// Adds a worker, or replaces what it was before it registered again.
+    /// Adds a worker, or replaces the record of its previous registration.
     pub(crate) fn insert_worker(&mut self, worker: Worker) {
         if worker.shows_tickets() {
             self.older_workers.remove(&worker.id);
@@ -494,7 +494,7 @@ impl State {
         }
     }
 
-    /// Refuses what a leader of another term proposed. Otherwise a deposed leader could declare
+    /// Refuses a command from the leader of another term. Otherwise a deposed leader could declare
     /// workers lost or grant attempts.
     pub(crate) fn check_term(&self, proposed: u64) -> Result<(), Rejection> {
         if proposed == self.term {

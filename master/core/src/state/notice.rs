@@ -1,4 +1,4 @@
-//! The notification that somebody wants about a job's end.
+//! The notification that is sent when a job ends.
 //!
 //! ```text
 //!            grant                 Notified
@@ -104,8 +104,8 @@ impl Notice {
         Some(number)
     }
 
-    /// Records a failed try. The next one follows after a pause, which doubles each time, unless
-    /// there were too many.
+    /// Records a failed try. Schedules the next try with exponential back-off, or gives up after
+    /// too many tries.
     pub(crate) fn miss(&mut self, problem: String, age_ms: u64) {
         self.running = None;
         self.tries += 1;

@@ -49,7 +49,7 @@ pub(crate) fn turn_of(job: &Job) -> Option<Turn> {
     })
 }
 
-/// What jobs that have not ended use.
+/// The resources that active jobs use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Usage {
     /// Number of jobs.
@@ -91,12 +91,12 @@ pub(crate) struct Part {
     pub(crate) turns: BTreeSet<Turn>,
 }
 
-/// The owners of jobs that have not ended. Jobs without an owner count as those of one owner.
+/// The owners of jobs that have not ended. All jobs without an owner share one entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Owners(BTreeMap<Option<Name>, Part>);
 
 impl Owners {
-    /// Returns what an owner's jobs use. What they released in the current entry still counts.
+    /// Returns what an owner's jobs use. Resources released in the current entry still count.
     #[must_use]
     pub fn usage(&self, owner: &Option<Name>) -> Usage {
         self.0.get(owner).map_or_else(Usage::default, |it| it.usage)

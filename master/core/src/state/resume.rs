@@ -31,7 +31,7 @@ pub struct Resume {
     pub datasets: Vec<DatasetId>,
     /// The datasets that its side files name, in their order.
     pub side_datasets: Vec<DatasetId>,
-    /// The broadcast that the round read beside its input.
+    /// The broadcast that the round read in addition to its input.
     pub handed_on: StoredBroadcast,
     /// The outputs of earlier steps that the round's step or a later one reads, by step.
     pub kept: BTreeMap<u16, DatasetId>,

@@ -28,7 +28,7 @@ impl Plan {
     /// Returns true if some splits cover several files. Otherwise every file has its own split.
     #[must_use]
     pub fn combines_files(&self) -> bool {
-        // The first condition is cheap and decides for nearly all plans.
+        // The first condition is a fast path that rules out nearly all plans.
         self.splits.len() < self.files.len() && self.splits.iter().any(|it| self.covers_several(it))
     }
 
@@ -198,7 +198,7 @@ impl Round {
         maps.completed > 0 || maps.idle == 0
     }
 
-    /// Returns true if a map wrote anything. If it did not, its task stays completed even when its
+    /// Returns true if a map wrote anything. A map without output stays completed even when its
     /// worker is lost.
     pub(crate) fn has_segments(&self, map: u32) -> bool {
         self.sizes_of(map).iter().any(|size| *size != 0)

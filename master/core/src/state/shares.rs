@@ -1,9 +1,9 @@
-//! With whom datasets and jobs are shared.
+//! Who may read or change other owners' datasets and jobs.
 //!
-//! A share belongs to a named dataset or to a job, and disappears with it. Whoever may read a job
-//! may also read the datasets that it writes, which include its logs. Whoever may change a job may
-//! not change these datasets: they would lose the right with the job that gave it, also to what
-//! they wrote themselves.
+//! A share belongs to a named dataset or to a job, and disappears with it. Read access to a job
+//! extends to the datasets that it writes, including its logs. The right to change a job does not
+//! extend to them: users would lose that right when the job is forgotten, even for data that they
+//! wrote themselves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl Shares {
         self.jobs.get(&job).map(Arc::as_ref)
     }
 
-    /// Returns true if a dataset of somebody else is shared with a client for changing it.
+    /// Returns true if a dataset's share lets this client change it.
     pub(crate) fn allow_change(&self, client: &Name, dataset: DatasetId) -> bool {
         let with = self.of_dataset(dataset);
         with.is_some_and(|with| with.lets_change(client))
@@ -68,7 +68,7 @@ impl State {
     /// job that wrote it is.
     #[must_use]
     pub fn may_read(&self, caller: &Caller, dataset: &Dataset) -> bool {
-        // A job of somebody else may have written it. They can share their job, but not this.
+        // If another owner's job wrote the dataset, that job's share gives no access to it.
         let writer = dataset.job.and_then(|job| self.job(job));
         let writer = writer.filter(|job| job.owner == dataset.owner);
         let of_job = writer.and_then(|job| self.shares.of_job(job.id));
@@ -83,8 +83,7 @@ impl State {
         caller.may_have(job.owner.as_ref()) || shared.is_some_and(|with| with.includes(caller))
     }
 
-    /// Returns true if a caller may replace or remove a dataset: it is theirs, or it is shared with
-    /// them for that.
+    /// Returns true if a caller may replace or remove a dataset, as its owner or through a share.
     #[must_use]
     pub fn may_change(&self, caller: &Caller, dataset: &Dataset) -> bool {
         let client = caller.owner();
@@ -92,8 +91,7 @@ impl State {
             || client.is_some_and(|name| self.shares.allow_change(name, dataset.id))
     }
 
-    /// Returns true if a caller may cancel and retry a job: it is theirs, or it is shared with them
-    /// for that.
+    /// Returns true if a caller may cancel and retry a job, as its owner or through a share.
     #[must_use]
     pub fn may_direct(&self, caller: &Caller, job: &Job) -> bool {
         let shared = self.shares.of_job(job.id).zip(caller.owner());
@@ -101,9 +99,9 @@ impl State {
             || shared.is_some_and(|(with, name)| with.lets_change(name))
     }
 
-    /// Moves the share of a dataset to the one that replaces it. What was replaced by somebody with
-    /// whom it is shared for that stays its owner's. If another owner replaces it, an admin, it
-    /// becomes theirs and the share ends.
+    /// Moves the share of a dataset to the one that replaces it. If the share lets the writer
+    /// change the dataset, the successor keeps the former owner. If any other user replaces it,
+    /// which only an admin can, that user becomes the owner and the share ends.
     pub(crate) fn pass_share_on(&mut self, former: DatasetId, successor: &mut Dataset) {
         let Some(with) = self.shares.datasets.remove(&former) else {
             return;

@@ -8,9 +8,9 @@
 //!      failed, killed, lost                segments lost
 //! ```
 //!
-//! A job may have millions of tasks. So what every task has takes a few bytes in a column, and what
-//! few tasks have (running and failed attempts) is in sparse maps. The table only knows attempts
-//! and workers as numbers, and `apply` decides whether a transition is allowed.
+//! A job may have millions of tasks. So fields that every task has take a few bytes in a column,
+//! and rare data (running and failed attempts) is in sparse maps. The table only knows attempts and
+//! workers as numbers, and `apply` decides whether a transition is allowed.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ const COMPLETED: u8 = 2;
 /// Set once the task has been completed. Its counters are in the sums, and another grant counts as
 /// a rerun.
 const COUNTED: u8 = 4;
-/// The task is idle, and its worker may still have what the completed attempt wrote.
+/// The task is idle, and its worker may still have the completed attempt's output.
 const RESTORABLE: u8 = 8;
 
 /// A granted attempt.
@@ -219,8 +219,8 @@ impl TaskTable {
             .collect()
     }
 
-    /// Returns how many completed tasks have their output on each worker, without those that are
-    /// not counted.
+    /// Counts, for each worker, the completed tasks that have their output there and pass
+    /// `is_counted`.
     pub(crate) fn count_held(
         &self,
         is_counted: impl Fn(u32) -> bool,

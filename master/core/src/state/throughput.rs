@@ -2,9 +2,10 @@
 //!
 //! The log has the times at which maps were granted and accepted, and the sizes of their splits.
 //! The score uses nothing else. So it is the same on every replica, survives a change of the
-//! leader, and needs no command of its own. It is the input in bytes per second of a slot, over the
-//! time in which the worker had maps. The newest second counts for a quarter. A byte costs more in
-//! some programs than in others, so scores only compare workers that ran the same jobs.
+//! leader, and needs no command of its own. The score is a moving average of input bytes per second
+//! per slot, measured while the worker had maps. The newest second has a weight of one quarter. A
+//! byte costs more in some programs than in others, so scores only compare workers that ran the
+//! same jobs.
 
 use std::ops::Range;
 
@@ -12,14 +13,14 @@ use serde::{Deserialize, Serialize};
 
 /// One observation covers this much time of a slot, in milliseconds.
 const OBSERVATION_MS: u64 = 1_000;
-/// The newest observation counts for one part in this many.
+/// The newest observation has a weight of `1 / WEIGHT`.
 const WEIGHT: u64 = 4;
 
 /// A worker's observed throughput.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Throughput {
     score: u64,
-    /// Bytes and slot time of the observation that has begun.
+    /// Bytes and slot time of the current observation.
     bytes: u64,
     slot_ms: u64,
     /// The cluster's age up to which time has been counted.
@@ -27,7 +28,7 @@ pub struct Throughput {
 }
 
 impl Throughput {
-    /// Returns the bytes of input per second of a slot; 0 before the first observation.
+    /// Returns the input bytes per second per slot; 0 before the first observation.
     #[must_use]
     pub fn score(&self) -> u64 {
         self.score

@@ -2,7 +2,7 @@
 //! The oldest are dropped when there are too many.
 //!
 //! The current round keeps its times in the columns of its task tables. Attempts that failed, were
-//! killed or were lost are in a bounded list beside them. When the round is over, both become rows
+//! killed or were lost are in a separate, bounded list. When the round is over, both become rows
 //! here and the tables are dropped.
 
 use std::collections::VecDeque;

@@ -17,7 +17,7 @@ pub(crate) struct Times {
     /// When each task's accepted attempt began; 0 if there was none.
     began: Vec<u32>,
     ended: Vec<u32>,
-    /// How many accepted attempts took how long. The keys are milliseconds on the scale of
+    /// A histogram of the durations of accepted attempts. The keys are milliseconds on the scale of
     /// [`SizeCode`], to within 10 %.
     took: BTreeMap<u8, u32>,
 }

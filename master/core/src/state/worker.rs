@@ -42,7 +42,7 @@ pub struct Worker {
     pub epoch: Epoch,
     /// What it reported about itself then.
     pub info: WorkerInfo,
-    /// The only name that may send calls for it; `None` in an unsecured cluster.
+    /// The name of the only identity that may act as this worker; `None` in an unsecured cluster.
     pub name: Option<Name>,
     /// Whether it is registered or lost.
     pub presence: Presence,
@@ -66,15 +66,15 @@ impl Worker {
         }
     }
 
-    /// Returns the most attempts that it may be granted at once: those that its slots run and
-    /// prefetch, reduces that are only fetching, and one control task.
+    /// Returns the maximum number of attempts that it may hold: running and prefetched attempts,
+    /// reduces that are only fetching, and one control task.
     #[must_use]
     pub fn held_max(&self) -> u32 {
         let per_slot = 1 + PREFETCH_PER_SLOT_MAX + EARLY_REDUCES_PER_SLOT;
         self.info.slots.saturating_mul(per_slot).saturating_add(1)
     }
 
-    /// Returns the most attempts that it may have after it gets another reduce. The rest of
+    /// Returns the limit on held attempts that applies when granting a reduce. The rest of
     /// [`Self::held_max`] is for maps, because reduces that wait for a lost map must leave room for
     /// that map to run again.
     #[must_use]
@@ -108,15 +108,15 @@ impl Worker {
     }
 
     /// Returns true if it can read what a job reads: it sees the paths that the job names, and can
-    /// run tasks of several files if the job has some.
+    /// run multi-file tasks if the job has any.
     #[must_use]
     pub fn can_read_for(&self, job: &Job) -> bool {
         let sees_paths = job.host.as_ref().is_none_or(|host| *host == self.info.host);
         sees_paths && (self.combines_files() || !job.combines_files())
     }
 
-    /// Returns true if it can run tasks of several files. Workers of 0.1.0 cannot. They are
-    /// recognised by their missing release label.
+    /// Returns true if it can run multi-file tasks. Workers of 0.1.0 cannot. They are recognised by
+    /// their missing release label.
     #[must_use]
     pub fn combines_files(&self) -> bool {
         self.info.labels.contains_key(RELEASE_LABEL)

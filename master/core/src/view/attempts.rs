@@ -9,7 +9,7 @@ use crate::state::{Job, State};
 /// How many maps are read in a step. That takes about two milliseconds.
 const MAPS_AT_ONCE: u32 = 100_000;
 
-/// What a step of an [`AttemptReader`] came to.
+/// The result of one step of an [`AttemptReader`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// There is more to read.
@@ -21,11 +21,11 @@ pub enum Step {
     Again,
 }
 
-/// Reads all attempts of a job that are known, in no order. What ends between two steps may be
-/// missing. Rounds with fewer maps than a step reads are read as they are at one moment.
+/// Reads all known attempts of a job, in no particular order. An attempt that ends between two
+/// steps may be missed. A round that fits in one step is read atomically.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AttemptReader {
-    /// The current round, if the job has not ended, and the next of its maps.
+    /// The current round, if the job has not ended, and the index of the next map to read.
     next: Option<(Option<RoundId>, u32)>,
 }
 

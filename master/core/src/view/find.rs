@@ -1,4 +1,4 @@
-//! Finds jobs by what users know of them.
+//! Filters, sorts and paginates the list of jobs.
 
 use vivat_shared::caller::Caller;
 use vivat_shared::identity::Name;
@@ -21,8 +21,8 @@ pub struct JobsFound {
     pub total: usize,
 }
 
-/// Returns the jobs that a caller may see and that match, at most `limit`. It finds out why each of
-/// them waits, at a cost that grows with the number of workers. No entry is applied meanwhile.
+/// Returns up to `limit` matching jobs that the caller may see. Computing why each job waits takes
+/// longer with more workers, and no entry can be applied during the call.
 #[must_use]
 pub fn find_jobs(
     state: &State,
@@ -34,8 +34,8 @@ pub fn find_jobs(
     TextSearch::new(&query.filter.text).find_jobs(state, liveness, caller, query, limit)
 }
 
-/// A search for jobs by a text, which can be repeated. The texts of a job never change (S14), so
-/// only jobs that are new since the last time are searched.
+/// An incremental text search over jobs. The texts of a job never change (S14), so only jobs that
+/// are new since the last time are searched.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TextSearch {
     /// In lower case.
@@ -77,7 +77,7 @@ impl TextSearch {
         let mut total = 0;
         let mut found: Vec<(SortKey<'_>, JobId)> = Vec::new();
         for (id, job) in &state.jobs {
-            // An admin's list of the newest jobs looks only at those that it shows.
+            // Fast path: admins see every job, so the job itself need not be read here.
             if caller.is_admin() || state.may_see(caller, job) {
                 total += 1;
                 if wanted.matches(*id, job) {
@@ -117,7 +117,7 @@ impl TextSearch {
     }
 }
 
-/// Returns true if a job has a text, which must be in lower case.
+/// `text` must be in lower case.
 fn has_text(job: &Job, text: &str) -> bool {
     let is_in = |own: &str| own.to_lowercase().contains(text);
     let spec = &job.spec;
@@ -133,7 +133,7 @@ fn page_of(found: &mut [(SortKey<'_>, JobId)], query: &JobQuery, limit: usize) -
     let count = found.len();
     let from = count.min(query.from as usize);
     let until = count.min(from.saturating_add(limit));
-    // The list is sorted in ascending order, so the other order begins at its end.
+    // The list is sorted in ascending order, so a descending page counts from its end.
     let (from, until) = match query.ascending {
         true => (from, until),
         false => (count - until, count - from),
@@ -180,7 +180,7 @@ fn tasks(job: &Job) -> [TaskCounts; 2] {
             let round = active.round();
             [round.maps.counts(), round.reduces.counts()]
         }
-        // Nothing of it is granted any more.
+        // An ended job has no granted tasks.
         Stage::Ended(ended) => [ended.maps, ended.reduces].map(|tasks| TaskCounts {
             running: 0,
             ..tasks
@@ -240,7 +240,7 @@ impl<'a> Wanted<'a> {
     fn matches(&self, id: JobId, job: &Job) -> bool {
         let filter = self.filter;
         let has_program = |name: &str| job.spec.steps.iter().any(|step| step.program == name);
-        // Conditions that read nothing of the job come first. One that is not set reads nothing.
+        // Check first the conditions that don't dereference the job. Unset conditions never do.
         self.with_text
             .is_none_or(|jobs| jobs.binary_search(&id).is_ok())
             && (!self.only_active || self.state.active.contains(&id))

@@ -1,4 +1,4 @@
-//! Tells whether a job has changed since somebody looked at it, without a copy of the job.
+//! Detects whether a job has changed since it was last read, without copying the job.
 
 use std::sync::{Arc, Weak};
 
@@ -8,9 +8,9 @@ use crate::state::{Job, State};
 
 /// A job at one moment. Two marks of a job are equal if nothing was written to it between them.
 ///
-/// The state keeps a job in an `Arc` and never writes to it in place while there is such a mark:
-/// the job then moves to another address. Marks are for those who read the state. `apply` must not
-/// use them, because they differ between replicas.
+/// The state keeps a job in an `Arc` and never modifies it in place while a mark exists: a write
+/// moves the job to a new address. Marks are only for readers of the state. `apply` must not use
+/// them, because they differ between replicas.
 #[derive(Debug, Clone)]
 pub struct JobMark {
     job: Weak<Job>,

@@ -163,8 +163,8 @@ fn ended_progress(ended: &Ended) -> Progress {
     }
 }
 
-/// Returns how many jobs are queued, running and ended. It looks only at those that have not ended,
-/// because there may be thousands of others.
+/// Returns how many jobs are queued, running and ended. Scans only the active jobs, because there
+/// may be thousands of ended ones.
 #[must_use]
 pub fn job_counts(state: &State) -> [u64; 3] {
     let active = state.active.iter().filter_map(|job| state.job(*job));

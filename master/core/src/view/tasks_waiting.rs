@@ -1,4 +1,4 @@
-//! Counts the tasks that more slots would let run now. Autoscalers add workers by this number.
+//! Counts the tasks that lack only a free slot. Autoscalers use this number to add workers.
 
 use std::collections::BTreeSet;
 
@@ -7,9 +7,9 @@ use vivat_shared::job::HostIdentity;
 use crate::state::{Active, Job, Phase, State, Worker};
 
 /// Returns how many maps and reduces could run now if there were more slots, whether they are
-/// granted or not. Jobs that no registered worker can read for, because their paths are on another
-/// machine, don't count. Control tasks don't need a slot. The cost grows with the numbers of jobs
-/// and workers, not with that of tasks.
+/// granted or not. A job doesn't count if its paths are on a machine without a registered worker.
+/// Control tasks don't need a slot. The cost grows with the numbers of jobs and workers, not with
+/// that of tasks.
 #[must_use]
 pub fn tasks_waiting(state: &State) -> u64 {
     let registered = || state.workers().filter(|worker| worker.is_registered());
@@ -17,8 +17,8 @@ pub fn tasks_waiting(state: &State) -> u64 {
     let is_seen = |job: &&Job| job.host.as_ref().is_none_or(|host| hosts.contains(host));
     let active = state.jobs().filter(is_seen).filter_map(Job::active);
     let ready: u64 = active.map(ready_tasks).sum();
-    // Workers get more attempts than they have slots. The others wait there. Control tasks and
-    // reduces that only fetch count as if they had slots, so the result may be a little too low.
+    // Attempts beyond a worker's slots queue on that worker. Control tasks and reduces that only
+    // fetch count as if they had slots, so the result may be a little too low.
     let in_slots = |worker: &Worker| u64::from(worker.held().min(worker.info.slots));
     ready.saturating_sub(registered().map(in_slots).sum())
 }

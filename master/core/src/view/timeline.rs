@@ -35,7 +35,7 @@ pub fn leaders(state: &State, job: JobId) -> Vec<LeaderChange> {
     job.map_or_else(Vec::new, |job| state.timeline.leaders(job))
 }
 
-/// What a summary of a job needs beside its attempts.
+/// What a summary of a job needs besides its attempts.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TimelineFacts {
     /// Number of slots of each worker.
@@ -47,7 +47,8 @@ pub struct TimelineFacts {
     pub leaders: Vec<LeaderChange>,
 }
 
-/// Returns the facts for a summary at an age of the cluster; `None` if the job is unknown.
+/// Returns the facts for a summary when the cluster's age is `age_ms`; `None` if the job is
+/// unknown.
 #[must_use]
 pub fn facts(state: &State, job: JobId, age_ms: u64) -> Option<TimelineFacts> {
     let known = state.job(job)?;

@@ -1,5 +1,5 @@
-//! Tells why a job waits. A job never waits without a reason (L6). The reason comes from a closed
-//! list, and `explain` shows each constraint with its numbers.
+//! Explains why a job waits. A job never waits without a reason (L6). The reason comes from a
+//! closed list, and `explain` shows each constraint with its numbers.
 
 use vivat_shared::ids::{JobId, TaskId, TaskKind, WorkerId};
 use vivat_shared::settings::HOURS_LABEL;
@@ -13,7 +13,7 @@ use crate::scheduler::{
 };
 use crate::state::{Active, Job, Phase, State, Worker, turn_of};
 
-/// Workers outside their hours that an explanation names.
+/// Maximum number of off-hours workers that an explanation names.
 const RESTING_NAMED_MAX: usize = 5;
 
 /// Returns why the next attempt of a job is not running. `None` if the job has ended, if it has no
@@ -32,7 +32,7 @@ pub fn wait_reason(state: &State, job: JobId, liveness: &LivenessView) -> Option
     (reason != WaitReason::SlotsBusy || !runs).then_some(reason)
 }
 
-/// Describes each constraint on the next attempt in a line. Empty if the job is unknown.
+/// Returns one line for each constraint on the next attempt. Empty if the job is unknown.
 #[must_use]
 pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String> {
     let Some(job) = state.job(job) else {
@@ -145,8 +145,8 @@ fn next_task(active: &Active) -> Option<TaskId> {
     })
 }
 
-/// Returns the first constraint that no worker satisfies. One worker that does is enough, so this
-/// looks at few workers in full, and may be asked for every job of a list.
+/// Returns the first constraint that no worker satisfies. Each check stops at the first worker that
+/// passes, so this is cheap enough to call for every job in a list.
 fn unmet(
     state: &State,
     job: &Job,
@@ -167,7 +167,7 @@ fn unmet(
     if accepting().next().is_none() {
         return Some(WaitReason::AllDraining);
     }
-    // If none permits the task, one of the others gets it and refuses it.
+    // If no worker permits the task, one gets it anyway and refuses it.
     let any_permits = accepting().any(|worker| permits(worker, &job.spec, next));
     let eligible = |worker: &Worker| !any_permits || permits(worker, &job.spec, next);
     let avoided: Vec<WorkerId> = active
@@ -217,8 +217,8 @@ struct Funnel<'a> {
     with_sandbox: usize,
     /// How many of those give commands a network, if the task needs one.
     permitting: usize,
-    /// The permitting workers on which the task has not failed, or all of them if there is none. If
-    /// none permits it, one of the others gets it and refuses it.
+    /// The permitting workers on which the task has not failed, or all permitting workers if it has
+    /// failed on each. If no worker permits the task, they are chosen from `accepting` instead.
     open: Vec<(&'a Worker, WorkerLiveness)>,
     avoided: Vec<WorkerId>,
     /// The `open` workers that take no work at this time of the day.
@@ -290,7 +290,7 @@ impl<'a> Funnel<'a> {
         }
     }
 
-    /// Describes each setting of workers that forbids the task.
+    /// Describes each worker setting that rules out some workers.
     fn settings(&self) -> Vec<String> {
         let left = [
             ("run its program (--programs)", self.with_program),

@@ -1,8 +1,8 @@
 //! Counts the tasks of jobs that wait on their workers.
 //!
 //! Workers get attempts in advance, and an attempt then waits for a slot. Workers report once a
-//! second which attempts run in their slots. A slot without such a report has begun another attempt
-//! meanwhile, so it counts as taken by the first attempt that could run in it.
+//! second which attempts run in their slots. A slot that was not reported as busy has probably
+//! started an attempt since, so the first runnable attempt is assumed to occupy it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +11,9 @@ use vivat_shared::view::WaitingOnWorkers;
 
 use crate::state::{State, Worker};
 
-/// Returns how many granted tasks of these jobs wait on workers. Jobs without such tasks are
-/// missing. `running` has the attempts of any job that run in slots, as last reported by the
-/// workers that hold attempts of these jobs.
+/// Returns how many granted tasks of these jobs wait on workers. Jobs with no such task are
+/// omitted. `running` has every attempt that the workers of these jobs last reported as running,
+/// including attempts of other jobs.
 #[must_use]
 pub fn waiting_on_workers(
     state: &State,

@@ -121,7 +121,7 @@ pub(in crate::apply) struct Lost {
     pub fate: Option<AttemptLoss>,
 }
 
-/// Counts a loss of a task. Fails its job and returns true if that was one too many.
+/// Counts a loss of a task. If the task reaches the limit, fails its job and returns true.
 pub(in crate::apply) fn charge_loss(context: &mut Context<'_>, lost: Lost) -> bool {
     let AttemptId { task, number } = lost.attempt;
     let table = context

@@ -1,9 +1,8 @@
-//! Adds an attempt that ends to what its worker gave and what its job's owner used.
+//! Adds each finished attempt to the credit of its worker and of its job's owner.
 //!
-//! Workers hold more attempts than they run at once, so the time since the grant is too long for an
-//! attempt that had to wait. Accepted maps and reduces report how long they ran, and that counts.
-//! The time since the grant is the upper limit, so a worker cannot report more than that. For all
-//! other attempts, the time since the grant is what counts.
+//! Attempts may queue on their worker, so the time since the grant overstates how long they ran.
+//! Accepted maps and reduces therefore count the run time that they report, capped at the time
+//! since the grant. All other attempts count the time since the grant.
 
 use vivat_shared::attempt::{Counters, counters as names};
 use vivat_shared::caller::{Principal, Sort};

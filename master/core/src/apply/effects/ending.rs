@@ -99,8 +99,8 @@ fn close_datasets(
     }
 }
 
-/// Returns the last commit attempt if its result is unknown. It is known if the attempt reported a
-/// failure, because it then checked that the output is not the job's.
+/// Returns the last commit attempt if its result is unknown. A reported failure counts as known,
+/// because the worker has then checked that the job's output is not in place.
 fn unsettled_commit(active: &Active, end: &JobEnd) -> Option<AttemptId> {
     let reported = match end {
         JobEnd::Succeeded => true,

@@ -1,5 +1,4 @@
-//! Records what remains known about ended attempts: rows for timelines, and the speed of their
-//! workers.
+//! Records the history of ended attempts: timeline rows and the throughput of their workers.
 
 use vivat_shared::attempt::Counters;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind, WorkerEpoch};

@@ -7,7 +7,7 @@ use crate::command::Event;
 use crate::limits::REASON_BYTES_MAX;
 use crate::state::{Notice, NoticeStage, State};
 
-/// Creates the notification about a job's end, if somebody wants one.
+/// Creates the notification about a job's end, if the job asks for one.
 pub(super) fn owe(state: &mut State, id: JobId) {
     let age_ms = state.age_ms;
     let Some(job) = state.job_mut(id) else {
@@ -36,7 +36,7 @@ pub(in crate::apply) fn drop_notice(context: &mut Context<'_>, id: JobId) {
     }
 }
 
-/// How a try to notify somebody ended.
+/// How an attempt to send a notification ended.
 pub(in crate::apply) enum Told {
     /// The notification was delivered.
     Delivered,
@@ -46,7 +46,7 @@ pub(in crate::apply) enum Told {
     HandedBack,
 }
 
-/// Ends the running try.
+/// Ends the running attempt to send a notification.
 pub(in crate::apply) fn end_try(
     context: &mut Context<'_>,
     attempt: AttemptId,

@@ -1,6 +1,6 @@
-//! Outputs that are datasets. Reduce attempts report blocks, and the entry that accepts the last of
-//! them makes them a dataset. So nothing is visible before that entry, and there is nothing to
-//! commit after it.
+//! Outputs that are datasets. Reduce attempts report blocks, and the entry that accepts the last
+//! reduce turns the blocks into a dataset. So nothing is visible before that entry, and there is
+//! nothing to commit after it.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +40,7 @@ pub(in crate::apply) fn finish_output(context: &mut Context<'_>, id: JobId) {
     let overwrite = job.spec.overwrite;
     let former = context.state.directory.named(&name).map(|known| known.id);
     if let Some(former) = former {
-        // The name may have been taken since the job was accepted, maybe by somebody else.
+        // The name may have been taken since the job was accepted, possibly by another owner.
         if !overwrite || !may_replace(context.state, former, job) {
             let end = JobEnd::Failed(Box::new(output_exists(job)));
             end_job(context, id, end);
@@ -169,7 +169,7 @@ pub(super) fn own_output(context: &mut Context<'_>, id: JobId) -> Option<Dataset
     Some(dataset)
 }
 
-/// Deletes a dataset without a name if nobody reads it.
+/// Deletes an unnamed dataset if no job reads it.
 pub(in crate::apply) fn release_dataset(context: &mut Context<'_>, dataset: DatasetId) {
     let unwanted = context.state.directory.get(dataset).is_some_and(|known| {
         known.readers.is_empty() && known.sealed.as_ref().is_some_and(|sealed| !sealed.named)

@@ -9,9 +9,9 @@ use vivat_shared::shown::thousands;
 use crate::level::Level;
 use crate::state::{Job, State};
 
-/// Subtracts the records that earlier rounds passed over, if this one reads the same input again.
-/// Steps that sample and rounds that repeat pass over the same records each time, but users want to
-/// know how many records there are.
+/// If this round reads the same input again, subtracts the records that earlier rounds passed over.
+/// Sampling steps and repeated rounds pass over the same records each time, and each record should
+/// count once.
 pub(super) fn replace_earlier(state: &mut State, id: JobId, told: &Counters) {
     if state.level < Level::JUDGED_INPUT {
         return;
@@ -30,10 +30,10 @@ pub(super) fn replace_earlier(state: &mut State, id: JobId, told: &Counters) {
     }
 }
 
-/// Merges a passed-over record into the one that is already listed for the same file and reason,
-/// and returns true if there is one. Every split reports the first such record, but one for each
-/// file is enough and leaves room for other files. These records have no bytes, unlike bad records,
-/// which are all listed.
+/// Merges a passed-over record into a listed one with the same file and reason. Returns false if
+/// none is listed. Every split reports its first such record, but one per file is enough and leaves
+/// room for other files. Only passed-over records, which have no bytes, are merged; bad records are
+/// all listed.
 pub(in crate::apply) fn keep_first(told: &mut [SkippedRecord], record: &SkippedRecord) -> bool {
     let is_like = |known: &&mut SkippedRecord| {
         known.bytes.is_empty()
@@ -56,9 +56,9 @@ fn reads_again(job: &Job) -> bool {
     round.round > 0 || earlier.any(|earlier| Some(earlier.input) == input)
 }
 
-/// Returns why a round fails although all its tasks are done: its input is not what its program
-/// reads. An empty result would claim that there was nothing to find. One file of another kind
-/// among good ones doesn't fail the job.
+/// Returns a cause of failure if all tasks are done but the program recognised none of the input.
+/// An empty result would suggest that there was nothing to find. One file in the wrong format among
+/// good ones doesn't fail the job.
 pub(super) fn nothing_recognised(state: &State, id: JobId) -> Option<FailureCause> {
     if state.level < Level::JUDGED_INPUT {
         return None;
@@ -71,8 +71,8 @@ pub(super) fn nothing_recognised(state: &State, id: JobId) -> Option<FailureCaus
     };
     let lines = of_round(counters::MAP_INPUT_RECORDS);
     let others = of_round(PassedOver::NoLogLine.counter());
-    // Blank lines count as neither. A file is not a log if at least half of its lines are not log
-    // lines. Even a log in which a program finds nothing consists mostly of log lines.
+    // Blank lines are in neither count. A file is not a log if at least half of its lines are not
+    // log lines. Even a log in which a program finds nothing consists mostly of log lines.
     let is_log = others == 0 || others < lines.div_ceil(2);
     if is_log || of_round(counters::MAP_OUTPUT_RECORDS) > 0 {
         return None;

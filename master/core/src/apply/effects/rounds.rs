@@ -2,8 +2,8 @@
 //! causes it, so a leader can't die between two rounds.
 //!
 //! A closed round never runs again. It leaves a line in the history, and its broadcast stays while
-//! a round may still read it. Its output is dropped unless it was the step's last round. Then the
-//! output becomes an intermediate dataset of the job, or the job's output.
+//! a round may still read it. Only the output of a step's last round is kept. It becomes an
+//! intermediate dataset or the job's output.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ pub(in crate::apply) fn end_work(context: &mut Context<'_>, id: JobId) {
     end_step(context, id);
 }
 
-/// Revokes maps that are running again. Nobody needs them, because all reduces are done.
+/// Revokes reruns of maps. They are no longer needed, because all reduces are done.
 fn stop_work(context: &mut Context<'_>, id: JobId) {
     let Some(active) = context.state.active_mut(id) else {
         return;
@@ -161,8 +161,8 @@ fn keep_broadcast(
     context.events.push(Event::DatasetChanged { dataset });
 }
 
-/// Removes a job from the readers of one of its own datasets, which deletes the dataset if nobody
-/// else reads it.
+/// Removes a job from the readers of one of its own datasets, which deletes the dataset if no other
+/// job reads it.
 pub(in crate::apply) fn let_go(context: &mut Context<'_>, id: JobId, dataset: DatasetId) {
     context
         .state
@@ -209,7 +209,7 @@ fn sums(context: &Context<'_>, id: JobId) -> SumsBefore {
     job.map(Job::sums).unwrap_or_default()
 }
 
-/// Drops the output of the current round, because nobody needs it.
+/// Drops the output of the current round, which is no longer needed.
 fn give_up_output(context: &mut Context<'_>, id: JobId) {
     let output = context
         .state

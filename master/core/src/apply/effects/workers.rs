@@ -30,7 +30,7 @@ pub(in crate::apply) fn expire(
     crashed: &[AttemptId],
 ) {
     let reason = prefix(reason, REASON_BYTES_MAX);
-    // This check needs a worker that is still registered.
+    // Check this first, while the worker is still registered.
     let has_stopped =
         context.state.level >= Level::STOPPED_WORKERS && may_go(context.state, worker);
     let (running, forgotten) = mark_lost(context.state, worker, &reason);
@@ -49,7 +49,7 @@ pub(in crate::apply) fn expire(
             true => AttemptLoss::Crashed,
             false => AttemptLoss::Lost,
         };
-        // A lone worker may have had both attempts of a task. It was lost only once.
+        // A lone worker may have had both attempts of a task. Count the loss only once.
         let fates = std::iter::once(Some(fate)).chain(std::iter::repeat(None));
         for (attempt, fate) in attempts.iter().zip(fates) {
             lose_attempt(context, *attempt, worker, fate);
@@ -108,7 +108,7 @@ pub(in crate::apply) fn forget_worker(state: &mut State, worker: WorkerId) -> Ve
     state.directory.forget_worker(worker)
 }
 
-/// Makes the name of a forgotten worker free for others, unless another worker has it too.
+/// Frees the name of a forgotten worker, unless another worker has it too.
 fn forget_name(state: &mut State, name: Option<&Name>) {
     let Some(name) = name else {
         return;
