@@ -1,7 +1,7 @@
 //! The whole disk of a replica: its identity, its log and vote, and its snapshots.
 //!
-//! Masters use [`Directory`]. A master that ends with its cluster may use [`Memory`]. Simulations
-//! have disks of their own, which lose what was not synced.
+//! Masters use [`Directory`]. A master of a temporary cluster may use [`Memory`]. Simulations have
+//! disks of their own, which lose what was not synced.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -73,8 +73,8 @@ impl Directory {
         }
     }
 
-    /// Returns what is notified once this process has locked the directory. Before that, the files
-    /// in it may belong to another process.
+    /// Returns a signal that fires once this process has locked the directory. Until then, its
+    /// files may belong to another process.
     #[must_use]
     pub fn taken(&self) -> Arc<Notify> {
         Arc::clone(&self.taken)
@@ -122,7 +122,7 @@ pub struct Memory {
     files: Arc<Mutex<Files>>,
 }
 
-/// What a directory has beside the log.
+/// The files other than the log.
 #[derive(Default)]
 struct Files {
     identity: Option<Identity>,

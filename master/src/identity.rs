@@ -1,8 +1,8 @@
 //! The identity of a master: a file on its disk, written when the cluster forms.
 //!
 //! The seat comes from the configuration. The node id is created once for a disk, and never used
-//! again after that disk is lost. The file is small text with a checksum at the end, so that an
-//! operator can read it. It is replaced as a whole, durably.
+//! again after that disk is lost. The file is plain text, so that an operator can read it, and ends
+//! with a checksum. It is replaced atomically and durably.
 //!
 //! The file is read before anything else on the disk. So it also holds the cluster's level, and the
 //! first version of vivat that can read that level: an older program stops there and changes
@@ -34,7 +34,7 @@ pub enum Stage {
     Formed,
     /// This master is a peer, and the founder has told it its identity.
     Adopted,
-    /// Raft was seen initialized. From now on an empty log means that the disk was lost.
+    /// Raft has been initialized. From now on an empty log means that the disk was lost.
     Member,
 }
 

@@ -81,7 +81,7 @@ pub(crate) struct Snapshot {
     pub(crate) tasks_waiting: u64,
     /// Ended jobs that could not be stored; 0 if this replica doesn't lead.
     pub(crate) jobs_unstored: u64,
-    /// The longest durations seen, of things that must be quick.
+    /// The worst latencies seen.
     pub(crate) longest: MaxLatencies,
     /// Voters that do not follow.
     pub(crate) stragglers: Vec<(Seat, Straggler)>,
@@ -278,7 +278,7 @@ impl Metrics {
         );
         registry.register(
             "calls_refused",
-            "Calls refused for who made them, by reason",
+            "Calls refused because of their caller, by reason",
             self.calls_refused.clone(),
         );
         registry.register(
@@ -405,7 +405,7 @@ impl Metrics {
             .inc();
     }
 
-    /// Counts a try to join. The label is `joined`, or the reason for the refusal.
+    /// Counts a join request. The label is `joined`, or the reason for the refusal.
     pub(crate) fn count_joining(&self, verdict: &'static str) {
         self.joinings.get_or_create(&VerdictLabel { verdict }).inc();
     }

@@ -18,8 +18,8 @@ pub(super) fn opened<T>(request: Request<T>) -> Result<(Caller, T), Status> {
 }
 
 impl Services {
-    /// Reads from the state of a job, after everything decided so far is applied. Returns an error
-    /// if the caller may not see the job.
+    /// Reads a job's state with a linearizable read. Returns an error if the caller may not see the
+    /// job.
     pub(super) async fn read_job<T>(
         &self,
         caller: &Caller,

@@ -1,5 +1,5 @@
 //! Decides who may call this master: callers must be allowed by the table of rules, must not be
-//! shut out, and must keep to a rate limit that protects the others.
+//! shut out, and must keep to a rate limit.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -79,7 +79,7 @@ impl CallGuard {
         if rate_limiter.allows(&who, Instant::now()) {
             return Ok(());
         }
-        // The status has no detail, so the caller repeats the call after a moment.
+        // The status has no detail, so the caller retries after a moment.
         let message = format!("{who} calls too often: wait a moment");
         Err(Status::resource_exhausted(message))
     }

@@ -24,7 +24,7 @@ use crate::raft::{Member, PeerDescription, Role, Straggler};
 
 /// Deadline for the answers of the other masters.
 const DESCRIBE_DEADLINE: Duration = Duration::from_millis(500);
-/// Elections in a status.
+/// Maximum number of elections that a status lists.
 const ELECTIONS_MAX: usize = 16;
 /// How much of a backup is sent in one message.
 const SNAPSHOT_CHUNK_BYTES: usize = 1024 * 1024;
@@ -51,8 +51,8 @@ impl ClusterService for Services {
             .map(|(member, description)| {
                 let straggler = stragglers.iter().find(|it| it.node_id == member.node_id);
                 let mut master = describe(member, description.as_ref(), straggler);
-                // A master that lost its majority still has Raft's role of a leader. It leads
-                // nobody, and has to win an election.
+                // Raft still calls a master the leader after it lost its majority. Show it as a
+                // candidate, because it has to win an election.
                 let leads = leading.is_some_and(|leading| leading.node_id == member.node_id);
                 if master.role == word(Role::Leader) && !leads {
                     word(Role::Candidate).clone_into(&mut master.role);
@@ -175,7 +175,8 @@ impl ClusterService for Services {
             .propose_for_client(&caller, command)
             .await
             .map_err(|error| self.status(error))?;
-        // Blocks that only this worker has must be copied now, or it may take copies again.
+        // If the worker drains, its blocks may need copies. If it stops draining, it can take
+        // copies.
         leader.look_at_blocks();
         tracing::info!(
             worker_id = request.worker,
@@ -194,7 +195,7 @@ impl ClusterService for Services {
         let command: Command = match request.worker {
             0 => AdmissionCommand::FreeName {
                 name: request.name.parse().map_err(|_| {
-                    Status::invalid_argument(format!("`{}` is no worker's name", request.name))
+                    Status::invalid_argument(format!("`{}` is not a worker name", request.name))
                 })?,
             }
             .into(),
@@ -311,8 +312,8 @@ impl Services {
         }
     }
 
-    /// Returns true if a member that Raft calls the leader can act as one: either this replica with
-    /// its services open, or another that answers and says that it leads. Users must not be shown a
+    /// Returns true if the member that Raft calls the leader can act as one. This replica must have
+    /// its services open; another must answer and say that it leads. Users must not be shown a
     /// leader that has lost its quorum or its process.
     fn leads(&self, member: &Member, peer: &Option<PeerDescription>) -> bool {
         if member.seat == self.seat {
@@ -323,7 +324,7 @@ impl Services {
     }
 }
 
-/// Returns the voters that do not follow, as reported by the newest leader among those that
+/// Returns the voters that do not follow, according to the leader with the highest term that
 /// answered.
 fn stragglers(described: &[(Member, Option<PeerDescription>)]) -> &[Straggler] {
     let masters = described

@@ -1,4 +1,4 @@
-//! `ListCredits`: what members gave to the cluster and used of it.
+//! `ListCredits`: how much each member contributed to the cluster or consumed.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,6 @@ use super::enrolment::principal;
 const CREDITS_LISTED_MAX: usize = 1_000;
 
 impl Services {
-    /// Returns a page of the members' credits.
     pub(super) async fn credits(
         &self,
         request: &v1::ListCreditsRequest,

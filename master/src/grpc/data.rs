@@ -340,7 +340,7 @@ impl Services {
         answered.map_err(|error| self.status(error))
     }
 
-    /// Proposes who else may read or change something.
+    /// Proposes a change to who may read or modify a job or a dataset.
     pub(super) async fn share(&self, caller: &Caller, command: ShareCommand) -> Result<(), Status> {
         self.check_level(Level::SHARING)?;
         self.change(caller, command).await?;
@@ -380,7 +380,7 @@ impl Services {
             .map_err(|rejection| self.status(rejection.into()))
     }
 
-    /// Reads the state after everything decided so far is applied.
+    /// Reads the state with a linearizable read.
     pub(super) async fn look<T>(&self, read: impl FnOnce(&State) -> T) -> Result<T, Status> {
         let answered = self.leader()?.read_decided(|state, _| read(state)).await;
         answered.map_err(|error| self.status(error))
@@ -400,16 +400,16 @@ fn find(state: &State, dataset: DatasetId) -> Result<&Dataset, Rejection> {
     known.ok_or(Rejection::UnknownDataset(dataset))
 }
 
-/// Returns true for the logs of a job that the caller may see, if no attempt has left one yet. The
-/// caller then needs only the ticket, for the logs of running attempts.
+/// Returns true if the dataset is for the logs of a job that the caller may see, and no attempt has
+/// stored a log yet. The caller then needs only the ticket, to read running attempts' logs.
 fn has_no_log_yet(state: &State, caller: &Caller, dataset: DatasetId) -> bool {
     let job = job_of_log_dataset(dataset).and_then(|job| state.job(job));
     job.is_some_and(|job| state.may_see(caller, job)) && state.directory().get(dataset).is_none()
 }
 
-/// Checks that a client reads only its own datasets and those that are shared with it, and a worker
-/// only those that its jobs read. The refusal calls the dataset what the caller called it: whoever
-/// guesses an id must not learn the name.
+/// Checks that the caller may read a dataset. A client may read its own and shared datasets, a
+/// worker those that its jobs read. The error repeats the name or id that the caller gave, so that
+/// guessing an id does not reveal the name.
 fn check_reader(
     state: &State,
     caller: &Caller,
@@ -448,8 +448,8 @@ fn no_room(block_bytes: u64, has_workers: bool) -> Status {
     )
 }
 
-/// Returns the copies of a dataset's blocks that are being made. Orders may be older than the
-/// state, so those whose copy is already recorded are left out.
+/// Returns the copies in progress for a dataset's blocks. Orders may be older than the state, so
+/// copies that are already recorded are skipped.
 fn copying(dataset: &Dataset, orders: &[CopyOrder]) -> Vec<v1::BlockCopy> {
     let is_due = |order: &&CopyOrder| {
         let position = dataset.blocks.position(order.block.id.index);
@@ -465,7 +465,7 @@ fn copying(dataset: &Dataset, orders: &[CopyOrder]) -> Vec<v1::BlockCopy> {
     copies.collect()
 }
 
-/// Describes a dataset. Only its owner and admins are told with whom it is shared.
+/// Describes a dataset. Only its owner and admins see who it is shared with.
 fn describe(
     state: &State,
     caller: &Caller,

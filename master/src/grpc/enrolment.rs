@@ -1,7 +1,7 @@
 //! `EnrolmentService`: joining the cluster, renewing certificates, and managing tokens and members.
 //!
-//! Credentials are checked before anything is proposed to the log. Every try to join is counted,
-//! and logged without its secret.
+//! Credentials are checked before anything is proposed to the log. Every join request is counted
+//! and logged, without its secret.
 
 use std::time::Duration;
 
@@ -115,9 +115,8 @@ impl EnrolmentService for Services {
         let shown = vivat_ground::caller(request.extensions()).ok();
         let applicant = applicant(request.into_inner().applicant)?;
         let identity = &applicant.identity;
-        // A caller with the key that joined under this name may renew an expired certificate,
-        // because its machine may have been off. A caller whose identity was issued without joining
-        // needs a valid one.
+        // A member may renew an expired certificate with the key that it joined with, because its
+        // machine may have been off. A caller that never joined needs a valid certificate.
         let refused = self
             .look(|state| {
                 let admission = state.admission();
@@ -314,7 +313,7 @@ impl Services {
         Err(refused)
     }
 
-    /// Returns the party after everything decided so far is applied.
+    /// Returns the party, with a linearizable read.
     async fn party(&self) -> Result<Party, Status> {
         self.authority()?;
         let party = self
@@ -364,8 +363,8 @@ impl Services {
         Ok(credentials)
     }
 
-    /// Returns the command that gives a refused worker the name of a lost one, if this master may
-    /// propose it. `apply` checks whether that one was lost for long enough.
+    /// Returns the command that lets a refused worker take over a lost worker's name, if this
+    /// master may propose it. `apply` checks that the old worker has been lost long enough.
     fn replacement(
         &self,
         refusal: JoinRefusal,
@@ -420,15 +419,15 @@ struct Applicant {
 }
 
 impl Applicant {
-    /// Returns the bytes over which the applicant proves that it knows the password.
+    /// Returns the bytes that the applicant's proof of the password covers.
     fn proven_bytes(&self) -> Vec<u8> {
         vivat_identity::party::said(&self.identity, &self.request)
     }
 }
 
-/// Returns true if somebody would own the datasets with the ended jobs of all users, and is no
-/// admin. Masters could also write no such dataset any more, because their identity with that name
-/// has more rights than the one that joined.
+/// Returns true if a non-admin client asks for the name that owns all users' ended jobs. It would
+/// own those datasets, and masters could no longer write them: they use that name as an admin,
+/// which is more than the joined member's role allows.
 fn would_own_jobs(identity: &Identity) -> bool {
     match identity.role {
         Role::Client(Access::Read | Access::Submit) => identity.name.as_str() == JOBS_OWNER,
@@ -471,7 +470,7 @@ fn is_client(who: &Principal) -> bool {
     who.sort == vivat_shared::caller::Sort::Client
 }
 
-/// Parses a role as it is written before a name.
+/// Parses the role prefix of an identity.
 fn role(text: &str) -> Result<Role, Status> {
     let anybody = format!("{text}/x").parse::<Identity>();
     let anybody = anybody.map_err(|_| {

@@ -1,9 +1,8 @@
 //! Password exchanges of machines that join a party, and rate limits for callers without an
-//! identity, whose calls cost signatures and a round trip to the other masters.
+//! identity. Their calls cost signatures and a round trip to the other masters.
 //!
-//! Somebody could guess passwords for ever, one try after the other. So tries are limited for each
-//! address and for all addresses together. Exchanges are lost when leadership moves, and callers
-//! then start again.
+//! To slow down password guessing, tries are limited for each address and for all addresses
+//! together. Exchanges are lost when leadership moves, and callers then start again.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

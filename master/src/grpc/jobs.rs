@@ -24,15 +24,15 @@ use vivat_shared::view::WaitReason;
 use super::{Services, opened};
 use crate::leader::{JobUpdate, SummaryKey, UnstoredJobs};
 
-/// Jobs in an answer if the caller sets no limit.
+/// Number of jobs in an answer if the caller sets no limit.
 const JOBS_DEFAULT: usize = 1_000;
 /// Maximum number of jobs in one answer. Log entries are not applied while the jobs are read.
 const JOBS_MAX: usize = 10_000;
-/// Maximum number of attempts in one page of a timeline, at some 50 bytes each.
+/// Maximum number of attempts in one page of a timeline, at about 50 bytes each.
 const SPANS_MAX: usize = 10_000;
-/// Maximum number of attempts in one page of a list of logs, at some kilobytes each.
+/// Maximum number of attempts in one page of a list of logs, at a few kilobytes each.
 const LOGS_MAX: usize = 256;
-/// Maximum number of parts into which a summary divides the time of a job.
+/// Maximum number of time buckets in a job's summary.
 const COLUMNS_MAX: u32 = 1_000;
 /// Maximum number of attempts that a summary names.
 const SLOWEST_MAX: u32 = 100;
@@ -81,8 +81,8 @@ impl JobService for Services {
                 Some((view, Arc::clone(&known.spec), is_theirs))
             })
             .await?;
-        // After a job has ended, workers may still be stopping some of its attempts, so their
-        // statuses are left out.
+        // Leave out the statuses of an ended job, although workers may still be stopping some of
+        // its attempts.
         if !view.state.is_final() {
             let leader = self.leader()?;
             view.statuses = leader.statuses(job);
@@ -106,8 +106,8 @@ impl JobService for Services {
     ) -> Result<Response<v1::ListJobsResponse>, Status> {
         let (caller, request) = opened(request)?;
         if request.only_index {
-            // A read index is not needed: a majority confirmed this leader so recently that nobody
-            // else leads.
+            // A read index is not needed: a majority confirmed this leader so recently that no
+            // other master can lead.
             self.leader()?;
             return Ok(Response::new(v1::ListJobsResponse {
                 applied_index: self.raft.read(State::applied_index),
@@ -152,7 +152,6 @@ impl JobService for Services {
     ) -> Result<Response<Updates>, Status> {
         let (caller, request) = opened(request)?;
         let job = JobId(request.job);
-        // Admins skip the ownership check.
         let is_theirs = caller.is_admin()
             || self
                 .read_job(&caller, job, |state, _| {

@@ -1,8 +1,8 @@
-//! Records which keys members use, so that an admin can tell a lost one from the current one.
+//! Records which keys members use, so that an admin can tell a lost key from the current one.
 //!
-//! A call never waits for this. The leader proposes all uses of a second in one command, and the
-//! state records each key at most once an hour. Other masters forget them: a client that calls one
-//! of them soon calls the leader too.
+//! A call never waits for this. Once a second the leader proposes all uses in one command, and the
+//! state records each key at most once an hour. Followers drop the uses that they see, because a
+//! client that calls a follower soon calls the leader too.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,8 +19,8 @@ use crate::raft::Handle;
 
 /// Pause between two proposals.
 const PROPOSE_EVERY: Duration = Duration::from_secs(1);
-/// Maximum number of uses in one proposal, which must fit a log entry. Further ones are forgotten,
-/// and recorded at a later call.
+/// Maximum number of uses in one proposal, which must fit a log entry. Further uses are dropped; a
+/// later call records them.
 const USES_MAX: usize = 500;
 
 type Uses = BTreeSet<(Principal, Digest)>;
@@ -30,10 +30,10 @@ type Uses = BTreeSet<(Principal, Digest)>;
 pub(super) struct KeyUses(Mutex<Uses>);
 
 impl KeyUses {
-    /// Takes note of a call, unless the state already has a recent use of its key.
+    /// Records a call, unless the state already has a recent use of its key.
     pub(super) fn note(&self, raft: &Handle, holder: &Holder) {
         match holder.identity.role {
-            // Masters have another key at every start, and can't be revoked.
+            // Masters get a new key at every start, and can't be revoked.
             Role::Master => return,
             Role::Worker | Role::Client(_) => {}
         }

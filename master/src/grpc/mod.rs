@@ -51,8 +51,8 @@ use crate::leader::{Gate, Leader, LeaderError};
 use crate::metrics::Metrics;
 use crate::raft::Handle;
 
-/// Maximum number of requests of one connection that are served at once. More wait in its flow
-/// control. A worker has one pull, one report and its streams.
+/// Maximum number of concurrent requests on one connection. Flow control holds back the rest. A
+/// worker has one pull, one report and its streams.
 const REQUESTS_PER_CONNECTION_MAX: usize = 1_024;
 /// Maximum number of HTTP/2 streams of one connection, including waiting ones.
 const STREAMS_PER_CONNECTION_MAX: u32 = 4_096;
@@ -82,12 +82,12 @@ pub(crate) struct Services {
     pub(crate) common_answer: Arc<recent::Recent<workers::CommonAnswer>>,
 }
 
-/// Under which conditions a master issues certificates.
+/// Settings for issuing certificates.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Enrolment {
     /// How long the certificates of workers are valid.
     pub(crate) certificate_life: Duration,
-    /// After what time the name of a lost worker can be given to another key; `None` for never.
+    /// How long a worker must be lost before another key can take its name; `None` for never.
     pub(crate) replace_lost_after: Option<Duration>,
 }
 
@@ -230,8 +230,8 @@ pub(crate) enum ServeError {
     Transport(#[source] tonic::transport::Error),
 }
 
-/// Reports health by service name. The process itself is healthy from its start, the services for
-/// jobs and workers only while this master is the open leader.
+/// Reports health by service name. The process is healthy from its start. The job and worker
+/// services are healthy only while this master leads and serves requests.
 async fn report_health(reporter: HealthReporter, mut gate: Gate) {
     reporter
         .set_serving::<ClusterServiceServer<Services>>()

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 /// Once more callers than this are remembered, idle ones are forgotten.
 const CALLERS_MAX: usize = 1_024;
 
-/// For each caller, the time at which its calls would be used up at the even rate.
+/// For each caller, the time at which its past calls are paid off, at one call per interval.
 #[derive(Debug)]
 pub(super) struct RateLimiter<K> {
     interval: Duration,
@@ -25,7 +25,7 @@ impl<K: Ord + Clone> RateLimiter<K> {
         }
     }
 
-    /// Counts one more call. Returns false, and counts nothing, if it is too many.
+    /// Counts a call. Returns false, without counting it, if the caller is over its limit.
     pub(super) fn allows(&mut self, who: &K, now: Instant) -> bool {
         let done = self.done.get(who).copied().unwrap_or(now).max(now);
         if done.duration_since(now) >= self.interval * self.at_once_max {

@@ -20,7 +20,7 @@ impl<T> Default for Recent<T> {
 }
 
 impl<T> Recent<T> {
-    /// Returns the last answer, or a new one if that is too old.
+    /// Returns the cached answer, or computes a new one if it is too old.
     pub(super) fn get(&self, compute: impl FnOnce() -> T) -> Arc<T> {
         // A panic cannot leave this data half changed, so a poisoned lock is usable.
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);

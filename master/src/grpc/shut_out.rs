@@ -1,5 +1,5 @@
-//! The list of members and keys that are shut out, for workers, who then refuse these without
-//! asking a master. The answer to a heartbeat brings the list if the worker has another version.
+//! The list of members and keys that are shut out. Workers use it to refuse callers without asking
+//! a master. A heartbeat's answer includes the list if the worker's version differs.
 
 use vivat_core::State;
 use vivat_identity::sha256;
@@ -9,7 +9,7 @@ use vivat_shared::joining::Digest;
 use super::recent::Recent;
 use crate::raft::Handle;
 
-/// The list, as it was last computed. There may be many members.
+/// The cached list. Building it scans all members.
 #[derive(Debug, Default)]
 pub(crate) struct ShutOutList(Recent<v1::ShutOut>);
 

@@ -19,7 +19,7 @@ pub(super) fn of(error: LeaderError, raft: &Handle) -> Status {
     let message = error.to_string();
     match error {
         LeaderError::NotLeader => not_leader(raft),
-        // The status has no detail, because a full queue is over in a moment, unlike a limit.
+        // The status has no detail: unlike a limit, a full queue clears in a moment.
         LeaderError::Overloaded { .. } => Status::resource_exhausted(message),
         LeaderError::OutcomeUnknown => {
             let kind = Kind::OutcomeUnknown(v1::OutcomeUnknown {});
@@ -156,8 +156,8 @@ fn not_admitted(refusal: JoinRefusal) -> Status {
 /// Returns the status "not leader", with the leader's address if it is known.
 pub(super) fn not_leader(raft: &Handle) -> Status {
     let leadership = *raft.leadership().borrow();
-    // A leader whose services are not open, or no longer, must not refer callers to itself: they
-    // should wait and ask again.
+    // A leader whose services are closed must not refer callers to itself: they should wait and ask
+    // again.
     let leader = leadership.leader.filter(|_| !leadership.is_leader);
     let detail = v1::NotLeader {
         term: leadership.term,

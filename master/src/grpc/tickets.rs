@@ -1,5 +1,5 @@
 //! Tickets for blocks and segments. Workers don't know who owns a dataset, or which attempts are
-//! granted to other workers. So clients and workers show them what the leader has signed.
+//! granted to other workers. So their callers present a ticket that the leader has signed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,8 +19,8 @@ use vivat_shared::view::RELEASE_LABEL;
 use super::Services;
 use crate::leader::{Delivery, Leader};
 
-/// How long the tickets of an attempt are valid. They are not renewed, so this must be longer than
-/// any attempt reads its input.
+/// How long the tickets of an attempt are valid. They are not renewed, so this must exceed the time
+/// that any attempt needs to read its input.
 const ATTEMPT_LIFE: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 impl Services {
@@ -63,7 +63,7 @@ impl Services {
         self.ticket(caller, dataset, BlockRight::Write)
     }
 
-    /// Returns the tickets with which a worker reads what its new attempts need.
+    /// Returns read tickets for the datasets that a worker's new attempts need.
     pub(super) fn attempt_tickets(
         &self,
         caller: &Caller,
@@ -92,8 +92,8 @@ impl Services {
         tickets.collect()
     }
 
-    /// Returns the ticket with which a worker fetches the segments of a job from others. It is
-    /// empty for callers that need none. Check first that the caller runs a reduce of the job.
+    /// Returns the ticket with which a worker fetches the segments of a job from other workers. It
+    /// is empty for callers that need none. Check first that the caller runs a reduce of the job.
     pub(super) fn segment_ticket(&self, caller: &Caller, job: JobId) -> Result<Bytes, Status> {
         let Caller::Known(identity) = caller else {
             return Ok(Bytes::new());
@@ -111,8 +111,8 @@ impl Services {
         self.authority.is_some() && self.raft.read(query::workers_need_tickets)
     }
 
-    /// Refuses a worker of a release without tickets once all others have them. Otherwise anybody
-    /// who can be a worker could end the check by registering as such a worker.
+    /// Refuses a worker whose release has no tickets, once all other workers use them. Otherwise
+    /// anyone with a worker's identity could turn the check off by registering as an old release.
     pub(super) fn check_release(&self, request: &v1::RegisterWorkerRequest) -> Result<(), Status> {
         if request.labels.contains_key(RELEASE_LABEL) || !self.workers_need_tickets() {
             return Ok(());
@@ -124,8 +124,8 @@ impl Services {
     }
 }
 
-/// Returns a pipeline for the caller. If it may write to the dataset, each worker but the last gets
-/// a ticket to pass blocks on. A client also gets the tickets with which workers may copy them.
+/// Returns a pipeline. If the caller may write to the dataset, each worker but the last gets a
+/// ticket to forward blocks. A client also gets tickets that let workers copy the blocks.
 pub(super) fn pipeline(
     leader: &Leader,
     caller: &Caller,
@@ -151,7 +151,7 @@ pub(super) fn pipeline(
     Ok(pipeline)
 }
 
-/// Returns who gets a ticket; `None` for callers that need none.
+/// Returns the owner of the caller's tickets; `None` for callers that need none.
 fn owner(caller: &Caller) -> Option<Principal> {
     let Caller::Known(identity) = caller else {
         return None;

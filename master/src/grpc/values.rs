@@ -12,7 +12,6 @@ use super::data::page;
 use super::jobs::unexpected;
 use super::{Services, opened};
 
-/// Maximum number of values in one page.
 const VALUES_LISTED_MAX: usize = 1_000;
 
 #[tonic::async_trait]

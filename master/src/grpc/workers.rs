@@ -25,8 +25,8 @@ use super::{Services, opened};
 use crate::leader::data::DiskFigures;
 use crate::leader::{Delivery, Progress, PullRequest, SegmentsUpdate};
 
-/// Maximum number of held segments in one command. With 4,096 partitions each, the commands are
-/// then spread over several log entries by their size.
+/// Maximum number of map attempts whose segments one command restores. With 4,096 partitions each,
+/// the commands are large, and the proposer spreads them over several log entries.
 const HELD_PER_COMMAND: usize = 8;
 
 /// What the answers to all heartbeats have in common.
@@ -66,7 +66,7 @@ impl WorkerService for Services {
             Err(error) => return Err(self.status(error)),
         };
         leader.welcome(worker);
-        // The answer never changes back. As long as it is "no", this worker may be the first one.
+        // A cached `true` stays true. Recheck a cached `false`: this worker may be the first one.
         let common = self.common_answer.get(|| self.answer_to_all());
         let workers_need_tickets = common.workers_need_tickets || self.workers_need_tickets();
         tracing::info!(
@@ -169,7 +169,7 @@ impl WorkerService for Services {
             gone_datasets: gone.into_iter().map(|dataset| dataset.0).collect(),
             shut_out: self.shut_out.news(&self.raft, request.shut_out_version),
             masters: common.masters.clone(),
-            // The answer never changes back.
+            // Once tickets are needed, they stay needed.
             workers_need_tickets: request.workers_need_tickets || common.workers_need_tickets,
             idle_beats,
         }))
@@ -277,7 +277,7 @@ impl WorkerService for Services {
         let mut ticket = self.segment_ticket(&caller, reducer.job())?;
         let services = self.clone();
         let stream = ReceiverStream::new(updates).map(move |update| match update {
-            // Only the first message brings the ticket.
+            // Only the first message has the ticket.
             Ok(update) => Ok(locations_to_wire(update, std::mem::take(&mut ticket))),
             Err(error) => Err(services.status(error)),
         });
@@ -316,8 +316,8 @@ impl Services {
 
 /// Reads one report. Each report is checked separately: if the whole call were refused, the worker
 /// would repeat it for ever, with all the good reports in it. A report that cannot be read counts
-/// as a failure of its attempt. If even the attempt cannot be read, the report is answered as
-/// refused, so that the worker stops sending it.
+/// as a failure of its attempt. If even the attempt's id cannot be read, the report is refused, so
+/// that the worker stops sending it.
 fn read_report(
     worker: WorkerEpoch,
     report: v1::Report,

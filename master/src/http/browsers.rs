@@ -3,11 +3,11 @@
 //! A browser sends a page's requests to any address that it can reach. It also lets the page read
 //! the answer if the page's own host name resolves to that address, and the owner of the name can
 //! point it anywhere at any time (DNS rebinding). Such a request carries the foreign name in its
-//! `Host` header. So a master answers only requests for an IP address, which nobody can redirect,
-//! or for a name that it knows to be its own. Kubelets and load balancers use addresses, and
-//! clients that are not browsers may leave out the header.
+//! `Host` header. So a master answers only requests for an IP address, which cannot be rebound, or
+//! for a name that it knows to be its own. Kubelets and load balancers use addresses, and clients
+//! that are not browsers may leave out the header.
 //!
-//! Requests to this endpoint change nothing, and no answer repeats text of its request.
+//! Requests to this endpoint change nothing, and no answer echoes text from the request.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -37,8 +37,8 @@ pub enum Foreign {
 pub struct Names(Arc<BTreeSet<String>>);
 
 impl Names {
-    /// Takes the host names from the `HOST:PORT` addresses by which others know this server. An
-    /// address without a port will do.
+    /// Takes the host names from the `HOST:PORT` addresses by which others know this server. The
+    /// port is optional.
     #[must_use]
     pub fn of<'a>(addresses: impl IntoIterator<Item = &'a str>) -> Self {
         let own = addresses.into_iter().filter_map(host);

@@ -114,15 +114,15 @@ pub(crate) fn unready(raft: &Handle) -> Option<&'static str> {
     if status.committed > status.applied_index + BEHIND_ENTRIES_MAX {
         return Some("behind\n");
     }
-    // A replica that receives nothing does not know how far behind it is, so ask what the leader
-    // says.
+    // A replica that receives nothing does not know how far behind it is, so use the leader's
+    // report.
     let stragglers = raft.stragglers();
     let is_one = stragglers.iter().any(|(seat, _)| *seat == status.seat);
     is_one.then_some("not following the leader\n")
 }
 
-/// Renders the metrics. Callers need an identity for them, but not for the health checks, because
-/// metrics reveal facts about jobs and machines.
+/// Renders the metrics. Unlike the health checks, they need an identity, because they reveal facts
+/// about jobs and machines.
 async fn render(
     ConnectInfo(Caller(peer)): ConnectInfo<Caller>,
     Shared(probe): Shared<Probe>,

@@ -16,9 +16,9 @@ use super::probe::{self, Finding};
 
 /// How often duties are computed. Events wake the loop earlier.
 const TICK: Duration = Duration::from_millis(500);
-/// Most probes at once.
+/// Maximum number of concurrent probes.
 const PROBES_MAX: usize = 64;
-/// Most jobs that one pass ends or forgets. The next pass takes the rest.
+/// Maximum number of jobs that one pass ends or forgets. The next pass takes the rest.
 const JOBS_MAX: usize = 256;
 
 type Suspect = (AttemptId, WorkerEpoch);

@@ -19,7 +19,7 @@ pub enum LeaderError {
         /// Which limit was reached.
         what: &'static str,
     },
-    /// The command was proposed, and nobody knows yet whether it will be applied (S5).
+    /// The command was proposed, but it may or may not be applied (S5).
     #[error("the outcome of the write is unknown")]
     OutcomeUnknown,
     /// The command alone is larger than a log entry may be.

@@ -2,12 +2,12 @@
 //!
 //! Services hold a [`Gate`] and ask it for the leader at every call. The gate opens only after the
 //! barrier is committed and the soft state is rebuilt. It closes in one step and cancels the
-//! leader's token, which also ends every waiting poll and stream. If a caller keeps its
-//! `Arc<Leader>` beyond that, the proposals of that leader are refused because their term is over.
+//! leader's token, which also ends every waiting poll and stream. If a caller still holds its
+//! `Arc<Leader>` after that, its proposals are refused because the term is over.
 //!
 //! A process that was suspended and resumes still finds its gate open for a moment. So every call
-//! also checks the age of the quorum's last acknowledgement, which is too old by then. This way
-//! nobody gets an answer from an outdated state.
+//! also checks the age of the quorum's last acknowledgement, which is too old by then. This way no
+//! caller gets an answer from an outdated state.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Raises the cluster's level once every master can read the next one.
 //!
-//! A new leader checks this before it opens, so that a new cluster, or one whose last master was
-//! just upgraded, has its level from the first request on. After that it checks until the newest
-//! level is reached.
+//! A new leader checks this before it opens. So a cluster that is new, or whose last master was
+//! just upgraded, has the right level for its first request. The leader then keeps checking until
+//! the newest level is reached.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use vivat_core::command::Command;
 use super::Leader;
 use crate::raft::{Handle, ProposeError};
 
-/// Pause between two questions to the other masters.
+/// How often the other masters are polled.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 /// Deadline for their answers.
 const ANSWER_DEADLINE: Duration = Duration::from_millis(300);

@@ -9,9 +9,9 @@
 //! ```
 //!
 //! openraft does not step down when it loses its quorum. So this leader also closes when the last
-//! acknowledgement of a majority is too old, and opens again by the same steps. While it was closed
-//! it got no messages from its workers. So leases continue where they stood if the term is the
-//! same, and start afresh in a new term.
+//! acknowledgement of a majority is too old, and opens again by the same steps. A closed leader
+//! gets no messages from its workers. So leases resume with their remaining time in the same term,
+//! and start afresh in a new term.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -59,7 +59,7 @@ pub(crate) struct Lifecycle {
     record: LeaderRecord,
     /// `None` if connections are not secured.
     authority: Option<Arc<Authority>>,
-    /// The term of the last leadership here, and what was left of its leases.
+    /// The last term in which this master led, and the time that was left on each lease.
     former: Option<(u64, LeasesLeft)>,
     /// Tasks of closed leaderships that have not ended yet.
     retired: JoinSet<()>,

@@ -20,10 +20,9 @@ use crate::config::HEARTBEATS_PER_LEASE_MIN;
 const TICK: Duration = Duration::from_millis(100);
 /// Leases are extended if a tick is later than this.
 const LATE_MIN: Duration = Duration::from_secs(1);
-/// For each so many workers, one heartbeat interval is added to the time between two heartbeats of
-/// an idle worker.
+/// An idle worker skips one more heartbeat for every this many workers in the cluster.
 const WORKERS_PER_BEAT: usize = 100;
-/// Most heartbeat intervals between two heartbeats. An idle worker also pulls after ten seconds.
+/// Maximum number of intervals between two heartbeats. An idle worker also pulls after ten seconds.
 const IDLE_BEATS_MAX: usize = 10;
 
 /// Watches leases until leadership closes.
@@ -43,7 +42,7 @@ pub(super) async fn run(leader: Arc<Leader>) {
 }
 
 impl Leader {
-    /// Returns after how many heartbeat intervals an idle worker should send its next heartbeat.
+    /// Returns how many heartbeat intervals an idle worker should wait before its next heartbeat.
     /// Extends its lease accordingly.
     pub(crate) fn let_rest(&self, worker: WorkerEpoch) -> u32 {
         let mut sessions = self.sessions();
@@ -107,15 +106,15 @@ impl Leader {
 
 /// Returns how many heartbeat intervals may pass between two heartbeats of an idle worker.
 ///
-/// That is one in a small cluster. In a large one, so many heartbeats would keep the leader busy
-/// and tell it nothing. Workers with attempts always send a heartbeat after each interval.
+/// In a small cluster it is one. In a large cluster, frequent heartbeats from idle workers would
+/// only keep the leader busy. Workers with attempts always send a heartbeat after each interval.
 fn idle_beats(workers: usize) -> u32 {
     let beats = (1 + workers / WORKERS_PER_BEAT).min(IDLE_BEATS_MAX);
     u32::try_from(beats).unwrap_or(1)
 }
 
-/// Returns how long a worker is believed that sends a heartbeat after so many intervals. As in an
-/// ordinary lease, there is time for three of them.
+/// Returns the lease of a worker that sends a heartbeat every `beats` intervals. Like an ordinary
+/// lease, it covers three heartbeats.
 fn silence_max(settings: LeaderSettings, beats: u32) -> Duration {
     settings.heartbeat * (beats * HEARTBEATS_PER_LEASE_MIN + 1)
 }

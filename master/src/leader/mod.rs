@@ -75,14 +75,14 @@ use crate::metrics::Metrics;
 use crate::raft;
 use crate::raft::backup::Backup;
 
-/// Most streams of segment locations that a leader serves at once.
+/// Maximum number of streams of segment locations that a leader serves at once.
 const SEGMENT_STREAMS_MAX: usize = 16_384;
-/// Most streams of job views that a leader serves at once.
+/// Maximum number of streams of job views that a leader serves at once.
 const JOB_STREAMS_MAX: usize = 1_024;
-/// Most entries without commands in flight at once. This is far below Raft's limit, so that many of
-/// them cannot block the reports of workers.
+/// Maximum number of no-op entries in flight. This is far below Raft's limit, so that they cannot
+/// block the reports of workers.
 const NOOPS_MAX: usize = 8;
-/// Most backups at once. Each holds the whole encoded state in memory.
+/// Maximum number of concurrent backups. Each holds the whole encoded state in memory.
 const BACKUPS_MAX: usize = 1;
 /// How long a read may wait for the confirmation that this replica still leads.
 const READ_DEADLINE: Duration = Duration::from_secs(3);
@@ -98,7 +98,7 @@ pub struct LeaderSettings {
     pub quorum_silence_max: Duration,
     /// How long ended jobs are kept.
     pub retention: Retention,
-    /// True if they are forgotten only when a dataset has them.
+    /// True if ended jobs are stored in a dataset before they are forgotten.
     pub stores_jobs: bool,
 }
 
@@ -206,8 +206,8 @@ impl Leader {
         only(proposed.await?)
     }
 
-    /// Commits an entry without commands, to measure what a commit costs, or to bring the state's
-    /// age up to date.
+    /// Commits a no-op entry, to measure what a commit costs, or to bring the state's age up to
+    /// date.
     ///
     /// # Errors
     ///
@@ -231,8 +231,8 @@ impl Leader {
         }
     }
 
-    /// Reads the state after everything decided so far is applied: a majority must confirm, after
-    /// the call began, that this replica leads (S10).
+    /// Does a linearizable read, which sees everything committed so far. After the call begins, a
+    /// majority must confirm that this replica leads (S10).
     ///
     /// # Errors
     ///
@@ -331,7 +331,7 @@ impl Leader {
         self.sessions().statuses(job)
     }
 
-    /// Returns true if a majority confirmed this leader so recently that nobody else can lead.
+    /// Returns true if a majority confirmed this leader so recently that no other master can lead.
     fn is_confirmed(&self) -> bool {
         self.raft
             .quorum_acked_ago()
@@ -396,7 +396,7 @@ impl Leader {
         self.sessions().supersede_all();
     }
 
-    /// Returns what explains to users why jobs wait.
+    /// Returns the workers' liveness, which views use to explain why jobs wait.
     fn liveness_for_views(&self) -> LivenessView {
         let resting = self.resting();
         LivenessView {

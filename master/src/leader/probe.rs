@@ -1,7 +1,7 @@
-//! Asks a worker whether it still has all segments of a map attempt undamaged.
+//! Asks a worker whether all segments of a map attempt are still intact.
 //!
 //! A worker counts as unreachable only after two tries, one second apart: the first try may have
-//! met a restart or a full accept queue.
+//! hit a restart or a full accept queue.
 
 use std::time::Duration;
 
@@ -15,9 +15,7 @@ use vivat_shared::limits::MESSAGE_BYTES_MAX;
 
 /// Deadline for one try, including the connection.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// Tries before a worker counts as unreachable.
 const TRIES: u32 = 2;
-/// Pause between two tries.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// What a probe found.

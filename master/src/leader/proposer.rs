@@ -1,11 +1,11 @@
-//! Commits commands of many callers together.
+//! Batches the commands of many callers into log entries.
 //!
 //! Callers hand over commands and wait for their replies. Commands that arrive while entries are in
 //! flight are put together in the next entry, up to its size limit. An idle leader adds no delay:
 //! it sends the first command at once.
 //!
 //! A few entries are in flight at once. They are sent in order, but several threads hand them to
-//! Raft, so a caller that needs an order must wait for the first reply.
+//! Raft, so a caller that needs strict ordering must wait for the first reply.
 //!
 //! The queue is bounded, and a caller that finds it full gets an error instead of waiting. Every
 //! entry carries the leader's term, so entries of a deposed leader are refused.
@@ -25,20 +25,20 @@ use vivat_shared::limits::ENTRY_BYTES_MAX;
 use super::error::LeaderError;
 use crate::raft::{Handle, ProposeError};
 
-/// Most requests in the queue. The next one is refused. There is room for a report of each worker,
+/// Maximum number of queued requests; more are refused. There is room for a report of each worker,
 /// because all workers report at once after a new leader has opened.
 pub(super) const QUEUE_REQUESTS_MAX: usize = 16_384;
-/// Most encoded bytes in the queue. Without this limit, requests of the largest size would take 256
-/// MiB.
+/// Maximum number of encoded bytes in the queue. Without this limit, requests of the largest size
+/// would take 256 MiB.
 const QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Most entries in flight. More would only make batches smaller, because four keep the disks and
-/// the network busy.
+/// Maximum number of entries in flight. More would only make batches smaller, because four keep the
+/// disks and the network busy.
 const ENTRIES_IN_FLIGHT_MAX: usize = 4;
 /// Bytes in an entry besides its commands: time, count, term.
 const ENVELOPE_BYTES: usize = 64;
-/// Bytes that a caller takes in an entry besides its name: the command's position, and the role.
+/// Bytes stored with a caller's name in an entry: the command's position and the caller's role.
 const PLACE_BYTES: usize = 16;
-/// Most bytes that the commands of one entry may take together.
+/// Maximum total size of the commands in one entry.
 const COMMANDS_BYTES_MAX: usize = ENTRY_BYTES_MAX - ENVELOPE_BYTES;
 
 type Replies = Result<Vec<Reply>, LeaderError>;
@@ -68,7 +68,7 @@ pub(super) struct Proposer {
     room_bytes: Arc<Semaphore>,
 }
 
-/// The side of the loop that commits entries.
+/// The receiving side of the queue, which commits entries.
 pub(super) struct Pump {
     requests: mpsc::Receiver<Request>,
     raft: Handle,
@@ -92,7 +92,6 @@ pub(super) fn proposer(raft: Handle, term: u64) -> (Proposer, Pump) {
 }
 
 impl Proposer {
-    /// Returns how many requests wait now.
     pub(super) fn depth(&self) -> usize {
         QUEUE_REQUESTS_MAX - self.requests.capacity()
     }
@@ -207,9 +206,9 @@ fn cut(caller: &Caller, commands: Vec<Command>) -> Result<Vec<(Vec<Command>, usi
 type InFlight = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl Pump {
-    /// Runs until every [`Proposer`] is gone or leadership closes. Requests that still wait then
-    /// were not proposed, and their callers get `NotLeader`. Entries in flight are awaited, because
-    /// their callers must not think that they were refused.
+    /// Runs until every [`Proposer`] is gone or leadership closes. Requests still queued at that
+    /// point were never proposed, and their callers get `NotLeader`. Entries in flight are awaited,
+    /// because their callers must not think that they were refused.
     pub(super) async fn run(mut self, closed: CancellationToken) {
         let mut in_flight: FuturesUnordered<InFlight> = FuturesUnordered::new();
         self.pump(&mut in_flight, &closed).await;
@@ -246,8 +245,8 @@ impl Pump {
             let (batch, next) = self.gather(first);
             held_over = next;
             let mut entry: InFlight = Box::pin(commit(self.raft.clone(), self.term, batch));
-            // The first poll hands the entry to Raft. Without it the entry would wait until this
-            // loop itself waits.
+            // The first poll hands the entry to Raft. Otherwise the entry would not be sent until
+            // this loop next awaits.
             if futures_util::poll!(entry.as_mut()) == Poll::Pending {
                 in_flight.push(entry);
             }

@@ -25,8 +25,8 @@ use super::sessions::{Delivery, PullEnd};
 
 /// The longest time that a pull may wait.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-/// Most bytes of assignments and job specifications in one answer. It is half a message, because
-/// the sizes are estimates. The rest goes with the next pull.
+/// Maximum size of the assignments and job specifications in one answer. It is half a message,
+/// because the sizes are estimates. The rest goes with the next pull.
 const DELIVERY_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
 /// A generous estimate of the fixed-size fields of an assignment.
 const ASSIGNMENT_BYTES: usize = 128;
@@ -46,7 +46,7 @@ pub struct PullRequest {
     pub want: u32,
     /// True if its control slot is free.
     pub control_free: bool,
-    /// How long the worker wants to wait at most.
+    /// The maximum time that the worker wants to wait.
     pub wait: Duration,
 }
 
@@ -143,7 +143,7 @@ impl Leader {
     }
 }
 
-/// Returns what a worker needs to run the attempts that it is missing, as far as it fits one
+/// Returns the assignments and job data for a worker's missing attempts, as many as fit in one
 /// message.
 fn delivery(state: &State, missing: Vec<AttemptId>) -> Delivery {
     let mut delivery = Delivery::default();
@@ -155,14 +155,14 @@ fn delivery(state: &State, missing: Vec<AttemptId>) -> Delivery {
             continue;
         };
         bytes += assignment_bytes(&assignment);
-        // What a round broadcasts is sent once, however many of its attempts are delivered.
+        // A round's broadcast is sent once, however many of its attempts are delivered.
         if rounds.insert(attempt.task.round) {
             bytes += broadcast_bytes(&assignment.work);
         }
         let Some(job) = state.job(attempt.job()) else {
             continue;
         };
-        // What belongs to the job is sent once, too.
+        // The job's specification and side datasets are sent once, too.
         if let Entry::Vacant(first) = specs.entry(job.id) {
             bytes += job.spec_bytes as usize;
             first.insert(JobSpec::clone(&job.spec));

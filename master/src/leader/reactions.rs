@@ -2,7 +2,7 @@
 //! leader's loops.
 //!
 //! Events are lost when a leader dies, and a slow reader skips some. So nothing may depend on a
-//! reaction: each only does earlier what the next pull, tick or check of the state would do anyway.
+//! reaction: it only speeds up work that the next pull, tick or check of the state would do anyway.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ impl Leader {
                     self.let_go(worker);
                     schedule = true;
                 }
-                // A stopped worker isn't counted as expired, because expired ones raise an alarm.
+                // A stopped worker isn't counted as expired, because expiries trigger an alert.
                 Event::WorkerStopped { worker } => {
                     self.let_go(worker);
                     schedule = true;
@@ -96,8 +96,8 @@ impl Leader {
         self.data.look_at_all();
     }
 
-    /// Catches up after skipped events. The state, and what workers send next, contain everything
-    /// that the events said.
+    /// Catches up after skipped events. The state and the workers' next messages contain the same
+    /// information.
     fn look_again(&self) {
         // Read the sessions first and the state second, so that a session that begins in between is
         // kept.

@@ -1,8 +1,8 @@
 //! Handles the outcomes that workers report.
 //!
 //! A worker repeats a report until it is answered. If the first answer was lost, the second must be
-//! the same. `apply` refuses the repetition, but the state shows that this attempt's outcome was
-//! the one accepted.
+//! the same. `apply` refuses the duplicate, but the state shows that this attempt's outcome was the
+//! one accepted.
 
 use vivat_core::command::{Command, Rejection, Reply};
 use vivat_core::has_the_outcome;
@@ -84,7 +84,7 @@ impl Leader {
         Ok(verdicts)
     }
 
-    /// Proposes a piece of a plan, and with the last piece the plan's outcome.
+    /// Proposes a piece of a plan. The last piece comes with the plan's outcome.
     ///
     /// # Errors
     ///

@@ -3,8 +3,8 @@
 //! The scheduler itself is a pure function in `vivat-core`. This loop gives it the waiting pulls
 //! and proposes the grants that it chose. Only one proposal is in flight at a time. Tasks that
 //! become ready meanwhile are granted together in the next one, so batches grow with the load, and
-//! no task is proposed twice. Room that a proposal fills is hidden from the scheduler until its
-//! workers are answered.
+//! no task is proposed twice. The scheduler does not see the slots that a proposal fills until
+//! those workers' pulls are answered.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,24 +17,24 @@ use vivat_core::command::{Command, Grant, Reply};
 use super::Leader;
 use super::error::LeaderError;
 
-/// How often the scheduler runs without an event, for waits that only time ends (locality).
+/// How often the scheduler runs without an event, so that locality waits can time out.
 const TICK: Duration = Duration::from_millis(100);
-/// Most grants in one command. At about 20 bytes each they take half of an entry.
+/// Maximum number of grants in one command. At about 20 bytes each they take half of an entry.
 const GRANTS_MAX: usize = 1_024;
-/// Most grants of one run. Each run looks at all workers, so it should place many tasks at once if
-/// there are thousands of workers.
+/// Maximum number of grants in one run. Each run looks at all workers, so it should place many
+/// tasks at once if there are thousands of workers.
 const GRANTS_OF_RUN_MAX: usize = 8 * GRANTS_MAX;
-/// How often stragglers are looked for. Heartbeats bring no news more often.
+/// How often to look for stragglers. Heartbeats do not report progress more often than this.
 const BACKUP_PERIOD: Duration = Duration::from_secs(1);
 /// Pause after a proposal that was refused or lost.
 const PAUSE: Duration = Duration::from_millis(50);
-/// About how long a run of the scheduler takes for each worker, however few tasks it places. The
-/// time is not measured, because a run may also wait for an entry to be applied.
+/// Estimated cost of a scheduler run per worker, however few tasks it places. Runs are not timed,
+/// because a run may also wait for an entry to be applied.
 const WORKER_COST: Duration = Duration::from_micros(1);
 /// The scheduler may run for a fifth of the time. After a rest it places more tasks in one run.
 const PARTS: u32 = 5;
-/// The scheduler rests only when it must rest for longer than this. So the few runs of a short job
-/// follow one another at once.
+/// The scheduler rests only once it owes more rest than this. So the few runs of a short job are
+/// not delayed.
 const REST_OWED_MAX: Duration = Duration::from_millis(250);
 
 /// Schedules attempts until leadership closes.
@@ -70,9 +70,9 @@ pub(super) async fn run(leader: Arc<Leader>) {
     }
 }
 
-/// Keeps the scheduler from using a core of its own if there are thousands of workers.
+/// Keeps the scheduler from using a whole core if there are thousands of workers.
 struct Throttle {
-    /// When the scheduler would have rested as long as it must.
+    /// When the rest that the scheduler owes will be paid off.
     rested_at: Instant,
 }
 
@@ -166,11 +166,11 @@ impl Leader {
             Command::AssignAttempts { term, grants }
         });
         let answered = self.propose(commands.collect()).await;
-        // Deliver first, and only then show the room again: otherwise a pull that was just filled
-        // would seem to have room.
+        // Deliver before releasing the reserved slots: otherwise a pull that was just filled would
+        // seem to have room.
         let workers: BTreeSet<_> = grants.iter().map(|grant| grant.worker).collect();
-        // The reactions to the same entry begin at the other end. Whoever comes first to a worker
-        // answers it, so neither does the work of the other.
+        // The event loop answers the same workers in forward order. Going in reverse splits the
+        // work between the two instead of duplicating it.
         for worker in workers.into_iter().rev() {
             self.answer_pull(worker);
         }
@@ -205,7 +205,7 @@ impl Leader {
 mod tests {
     use super::*;
 
-    /// Lets runs follow one another for ten seconds. Returns how many there were.
+    /// Simulates ten seconds of scheduler runs, and returns their number.
     fn runs(workers: usize, between: Duration) -> u32 {
         let began = Instant::now();
         let (mut throttle, mut now, mut runs) = (Throttle::new(began), began, 0);

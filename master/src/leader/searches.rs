@@ -1,8 +1,8 @@
-//! Finds jobs for those who ask again and again.
+//! Caches job searches, because clients repeat them.
 //!
-//! An open page repeats its search every few seconds. To search the texts of ten thousand jobs
-//! takes some milliseconds, and no entry is applied meanwhile. So the last searches are kept, and
-//! each looks only at jobs that are new.
+//! An open web page repeats its search every few seconds. Searching the texts of ten thousand jobs
+//! takes a few milliseconds, during which no entry is applied. So recent searches are cached, and a
+//! repeated search checks only new jobs.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -13,11 +13,11 @@ use vivat_shared::job_query::JobQuery;
 use super::Leader;
 use super::error::LeaderError;
 
-/// Most searches that are kept. One has eight bytes for each job that it found.
+/// Maximum number of cached searches. Each takes eight bytes per matching job.
 const KEPT_MAX: usize = 8;
 
-/// The last searches, the oldest first. All callers share them, because they say nothing of who may
-/// see a job.
+/// The last searches, the oldest first. All callers share them, because permissions are checked
+/// separately.
 #[derive(Default)]
 pub(super) struct Searches(Mutex<Vec<TextSearch>>);
 
@@ -27,7 +27,7 @@ impl Searches {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes out the search for a text, or begins one.
+    /// Removes and returns the cached search for a text, or starts a new one.
     fn take(&self, text: &str) -> TextSearch {
         let mut kept = self.kept();
         let known = kept.iter().position(|search| search.is_for(text));

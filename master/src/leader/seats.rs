@@ -1,8 +1,8 @@
 //! Replaces, adds and removes masters.
 //!
-//! A request only records in the log what is wanted of a seat. This loop then takes the necessary
-//! steps one by one. If the leader dies between two steps, the next leader continues, because the
-//! next step is a pure function of the log, Raft's membership and the answers of the masters. See
+//! A request only records the wanted change in the log. This loop then takes the necessary steps
+//! one by one. If the leader dies between two steps, the next leader continues, because the next
+//! step is a pure function of the log, Raft's membership and the answers of the masters. See
 //! [`vivat_core::seats`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,12 +21,11 @@ use crate::raft::MembershipError;
 const TICK: Duration = Duration::from_secs(1);
 /// Pause between two checks while a change is in progress.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Deadline for a master's answer.
 const ANSWER_DEADLINE: Duration = Duration::from_millis(500);
 /// How long a call waits for a cancelled replacement to end. Shorter than a client waits for an
 /// answer.
 const CANCEL_DEADLINE: Duration = Duration::from_secs(2);
-/// How often a request tries again because this loop changed the same seat at the same moment.
+/// Maximum number of tries for a request that races with this loop on the same seat.
 const TRIES_MAX: u32 = 5;
 
 /// Why a request to change a seat was refused.
@@ -36,7 +35,7 @@ pub enum SeatError {
     #[error(transparent)]
     Leader(#[from] LeaderError),
     /// No master has this seat.
-    #[error("no master has {0}: `vivat cluster members` shows them, `vivat cluster add` adds one")]
+    #[error("no master has {0}: see `vivat cluster members`, or add one with `vivat cluster add`")]
     Vacant(Seat),
     /// Another master has this seat already.
     #[error("{node_id} has {seat}: `vivat cluster replace {}` replaces it", seat.0)]
@@ -70,11 +69,11 @@ pub enum SeatError {
         node_id: NodeId,
     },
     /// The last voter cannot be removed.
-    #[error("{0} has the last master that votes, which must stay")]
+    #[error("{0} has the last voting master, which cannot be removed")]
     LastVoter(Seat),
     /// Without this master, the cluster could not decide anything any more.
     #[error(
-        "without {seat} only {answering} of the {voters} masters left would answer, which is no \
+        "without {seat} only {answering} of the {voters} masters left would answer, which is not a \
          majority: start the others first"
     )]
     NoMajority {
@@ -90,7 +89,7 @@ pub enum SeatError {
     Address(String),
 }
 
-/// Takes the steps that wanted changes need, until leadership closes.
+/// Takes the steps for pending seat changes, until leadership closes.
 pub(super) async fn run(leader: Arc<Leader>) {
     let mut told = BTreeMap::new();
     loop {
@@ -160,7 +159,7 @@ impl Leader {
         };
         check()?;
         let cancelled = |before: Option<&SeatChange>| {
-            // Somebody may have asked meanwhile to remove the master.
+            // A request to remove the master may have arrived meanwhile.
             let removal = before.filter(|before| before.joins.is_none()).cloned();
             removal.unwrap_or_else(|| SeatChange {
                 retires: BTreeSet::new(),
@@ -194,7 +193,7 @@ impl Leader {
         let joins = wanted.and_then(|change| change.joins);
         let joining = joins.and_then(|joins| joins.node_id);
         match members.first() {
-            // This master is already joining, and the request is a repetition.
+            // This master is already joining, and the request is a retry.
             Some(node_id) if joining == Some(*node_id) => Ok(()),
             Some(node_id) => Err(SeatError::Taken {
                 seat,
@@ -363,7 +362,7 @@ impl Leader {
             step,
             Step::Name(_) | Step::Invite(_) | Step::Learn(_) | Step::Vote { .. }
         );
-        // It may have been cancelled since the step was chosen.
+        // The change may have been cancelled since the step was chosen.
         let change = change
             .filter(|change| change.joins.is_some() || !lets_join)
             .ok_or("the change was cancelled")?;

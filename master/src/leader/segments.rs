@@ -2,7 +2,8 @@
 //!
 //! A stream subscribes to events first and reads the state afterwards, so it misses nothing. It
 //! first sends all known locations in chunks, and then every change. Repeated locations do no harm.
-//! If events were skipped, the stream sends everything again, including what was lost meanwhile.
+//! If events were skipped, the stream sends everything again, including the segments that were lost
+//! meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,13 +20,13 @@ use super::Leader;
 use super::error::LeaderError;
 use crate::raft::AppliedEvents;
 
-/// Most locations in one message, which then has about 100 KB.
+/// Maximum number of locations in one message: about 100 KB.
 const LOCATIONS_MAX: usize = 4_000;
 /// How long a slow reader has to take the last message.
 const LAST_WORD: Duration = Duration::from_secs(1);
-/// Most messages that wait for a slow reader.
+/// Maximum number of messages queued for a slow reader.
 const MESSAGES_MAX: usize = 4;
-/// Most log entries whose events are combined into one message.
+/// Maximum number of log entries whose events are combined into one message.
 const ENTRIES_MAX: usize = 256;
 
 /// One message of a stream.
@@ -134,7 +135,7 @@ impl Stream {
             End::Quiet => {}
             End::Closed => {
                 let last = self.sender.send(Err(LeaderError::NotLeader));
-                // A reader that is too slow for it sees the end of the stream.
+                // A reader that is too slow sees the stream end without the error.
                 let _slow = tokio::time::timeout(LAST_WORD, last).await;
             }
         }
@@ -246,7 +247,7 @@ impl Stream {
         self.send(located, lost).await
     }
 
-    /// Sends what became of these map attempts.
+    /// Sends the location or the loss of each of these map attempts' segments.
     async fn tell(&mut self, maps: &BTreeSet<AttemptId>) -> Result<(), End> {
         let partition = self.reducer.task.index;
         let mut located = Vec::new();

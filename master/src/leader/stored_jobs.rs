@@ -1,9 +1,10 @@
-//! Ended jobs that move to a dataset before the masters forget them.
+//! Moves ended jobs to a dataset before the masters forget them.
 //!
-//! Masters have no blocks and write no data. So whoever runs this process asks for the jobs that
-//! are due, writes a line for each with a client, and lets this module seal the dataset. The entry
-//! that seals it also removes the jobs from the state. A leader that dies before that leaves an
-//! open dataset, which is given up like any other, and the next leader begins again.
+//! Masters have no blocks and write no data. So the program that runs this master asks for the jobs
+//! that are due, writes one line for each through a client, and calls this module to seal the
+//! dataset. The entry that seals it also removes the jobs from the state. A leader that dies before
+//! that leaves an open dataset, which is abandoned like any other, and the next leader begins
+//! again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -23,7 +24,7 @@ pub(super) struct Storing(Mutex<Tries>);
 struct Tries {
     /// The jobs that are being stored.
     jobs: BTreeSet<JobId>,
-    /// Why the last try that ended has failed; `None` if it did not.
+    /// Why the last finished try failed; `None` if it succeeded.
     problem: Option<String>,
 }
 
@@ -37,7 +38,7 @@ pub struct UnstoredJobs {
 }
 
 impl Leader {
-    /// Returns the ended jobs that the list has no more room for, the oldest first.
+    /// Returns the ended jobs that are past the retention limits, the oldest first.
     #[must_use]
     pub fn unstored_jobs(&self) -> Vec<JobId> {
         let (retention, now_ms) = (self.settings.retention, self.raft.ground().clock.now_ms());
@@ -46,7 +47,7 @@ impl Leader {
     }
 
     /// Makes a dataset of one block and one file visible, and forgets the jobs that it describes.
-    /// `jobs` has the end of each according to the file, in milliseconds since 1970.
+    /// `jobs` has each job's end time as written in the file, in milliseconds since 1970.
     ///
     /// # Errors
     ///
@@ -78,7 +79,7 @@ impl Leader {
         Ok(())
     }
 
-    /// Begins a try to store jobs. They are not forgotten before [`Self::note_storing`] ends it.
+    /// Marks jobs as being stored. They are not forgotten until [`Self::note_storing`] is called.
     pub fn begin_storing(&self, jobs: &[JobId]) {
         self.storing().jobs = jobs.iter().copied().collect();
     }
@@ -115,7 +116,7 @@ impl Leader {
         tries.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Says in the log that jobs are forgotten that no dataset has.
+    /// Logs a warning if jobs are forgotten without having been stored.
     pub(super) fn tell_lost(&self, forgotten: &[JobId]) {
         if let Some(oldest) = forgotten.first().filter(|_| self.settings.stores_jobs) {
             let count = forgotten.len();

@@ -1,10 +1,10 @@
 //! Accepts jobs.
 //!
-//! A new job first needs a plan, and on an idle cluster a worker already waits that could make it.
-//! So the leader grants the plan in the same log entry as the submission, for the id that the job
-//! will have if nobody else submits at the same moment. `apply` checks this grant like any other.
-//! If it is refused, or if no such worker permits the plan by its own settings, the scheduler
-//! grants the plan one commit later.
+//! A new job first needs a plan, and on an idle cluster a worker is already waiting that could run
+//! it. So the leader grants the plan in the same log entry as the submission, using the id that the
+//! job will get unless another submission races with it. `apply` checks this grant like any other.
+//! If it is refused, or if no waiting worker's settings permit the plan, the scheduler grants the
+//! plan one commit later.
 
 use vivat_core::Level;
 use vivat_core::command::{Command, Grant, Reply};
@@ -37,7 +37,7 @@ impl Drop for Promised<'_> {
 }
 
 impl Leader {
-    /// Proposes a caller's job, and with it how the user typed the submission.
+    /// Proposes a caller's job, together with the submission as the user typed it.
     ///
     /// # Errors
     ///
@@ -89,8 +89,8 @@ impl Leader {
         super::only(replies)
     }
 
-    /// Returns the grant of the plan of the next job, which will have this specification. `None` if
-    /// no worker that permits it waits with a free control slot.
+    /// Returns a grant for the plan of the next job, which will have this specification. Returns
+    /// `None` unless a waiting worker has a free control slot and permits the plan.
     fn plan_ahead(&self, spec: &JobSpec) -> Option<Grant> {
         let waiting = self.sessions().with_free_control(ASKED_MAX);
         self.raft.read(|state| {

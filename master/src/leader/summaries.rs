@@ -1,9 +1,9 @@
-//! Summarises jobs, once for all who look at them.
+//! Summarises jobs, and caches the summaries for all callers.
 //!
-//! The summary of a job with a million tasks takes about a tenth of a second. So a summary that was
-//! not quick is used again until the job changes. If the job changes all the time, its summary is
-//! used for a hundred times as long as it took, which costs a hundredth of a core. Quick ones are
-//! made for each caller.
+//! The summary of a job with a million tasks takes about a tenth of a second. So a slow summary is
+//! cached until the job changes. If the job changes constantly, the summary is reused for a hundred
+//! times as long as it took to compute, which costs 1% of a core. Quick summaries are computed for
+//! each caller.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,33 +21,34 @@ use super::Leader;
 use super::error::LeaderError;
 use crate::raft;
 
-/// A summary that took less is not kept.
+/// A summary that took less time than this is not cached.
 const QUICK: Duration = Duration::from_millis(10);
-/// How many times as long as it took a summary is used while its job changes.
+/// While its job changes, a summary is reused for this multiple of its computing time.
 const REST: u32 = 100;
-/// No summary is used for longer. The time goes on for an unchanged job, too.
+/// Maximum age of a cached summary. Elapsed time grows even if the job does not change.
 const AGE_MAX: Duration = Duration::from_secs(60);
-/// Most summaries that are kept. One has some 500 bytes for each worker.
+/// Maximum number of cached summaries. Each takes about 500 bytes per worker.
 const KEPT_MAX: usize = 16;
-/// How long somebody waits for the summaries of others. By then some hundred were made.
+/// How long a caller waits for its turn. That is enough for about a hundred other summaries.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Which summary somebody wants.
+/// The cache key of a summary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SummaryKey {
     pub(crate) job: JobId,
-    /// Into how many parts its time is divided.
+    /// The number of time buckets.
     pub(crate) columns: usize,
     /// How many of its slowest attempts are named.
     pub(crate) slowest: usize,
-    /// A moment that is looked at, in milliseconds since the job's submission.
+    /// A moment to describe, in milliseconds since the job's submission.
     pub(crate) at_ms: Option<u32>,
 }
 
-/// The summaries that were made last.
+/// The cache of recent summaries.
 pub(super) struct Summaries {
     made: Mutex<BTreeMap<SummaryKey, Made>>,
-    /// One is made at a time, because each needs some 50 MB for a million attempts.
+    /// Only one summary is computed at a time, because each needs about 50 MB for a million
+    /// attempts.
     turn: Arc<Semaphore>,
 }
 
@@ -59,13 +60,13 @@ struct Made {
 }
 
 impl Made {
-    /// Returns true if it is still good for somebody who saw the job at a mark.
+    /// Returns true if the summary is fresh enough for a caller that saw the job at `mark`.
     fn is_good_at(&self, mark: &JobMark) -> bool {
         let age = self.at.elapsed();
         if self.mark == *mark {
             return age < AGE_MAX;
         }
-        // The summary of a job that has ended must have all of it.
+        // The summary of a job that has ended must be complete.
         !mark.has_ended() && age < (self.took * REST).min(AGE_MAX)
     }
 }
@@ -107,7 +108,7 @@ impl Summaries {
         let mut made = self.made();
         made.insert(key, new);
         if made.len() > KEPT_MAX {
-            // Whoever moves through the time of a job leaves many moments behind. They go first.
+            // Scrubbing through a job's timeline caches many moments. Evict them first.
             let oldest = made
                 .iter()
                 .min_by_key(|(key, made)| (key.at_ms.is_none(), made.at));
@@ -120,13 +121,13 @@ impl Summaries {
 }
 
 impl Leader {
-    /// Returns how a job used its workers, for somebody who saw the job at a mark. If the job is
-    /// large and runs, the answer may be some seconds old.
+    /// Returns how a job used its workers, for a caller that saw the job at `mark`. For a large
+    /// running job, the answer may be a few seconds old.
     ///
     /// # Errors
     ///
     /// Returns `Rejected(UnknownJob)` if the job was forgotten, [`LeaderError::Overloaded`] if too
-    /// many others want summaries, and [`LeaderError::Stopped`] if this process ends.
+    /// many callers want summaries, and [`LeaderError::Stopped`] if this process ends.
     pub(crate) async fn summarize(
         &self,
         key: SummaryKey,
@@ -137,7 +138,7 @@ impl Leader {
             return Ok(summary);
         }
         let turn = summaries.take_turn().await?;
-        // Somebody else may have had it made meanwhile.
+        // Another caller may have computed it meanwhile.
         if let Some(summary) = summaries.find(key, mark) {
             return Ok(summary);
         }
@@ -155,8 +156,8 @@ impl Leader {
         made.ok_or(LeaderError::Rejected(Rejection::UnknownJob(key.job)))
     }
 
-    /// Returns up to `limit` attempts of a job that had been granted and had not ended at a time,
-    /// and whether there are more.
+    /// Returns up to `limit` attempts of a job that were granted and unfinished at `at_ms`, and
+    /// whether there are more.
     ///
     /// # Errors
     ///
@@ -168,18 +169,18 @@ impl Leader {
         limit: usize,
     ) -> Result<(Vec<AttemptSpan>, bool), LeaderError> {
         let raft = self.raft.clone();
-        // All attempts must be looked at.
+        // This scans all attempts, so it runs on a blocking thread.
         let reading = tokio::task::spawn_blocking(move || held_at(&raft, job, at_ms, limit));
         reading.await.map_err(|_ended| LeaderError::Stopped)
     }
 }
 
-/// Returns up to `limit` attempts of a job that had been granted and had not ended at a time, and
-/// whether there are more.
+/// Returns up to `limit` attempts of a job that were granted and unfinished at `at_ms`, and whether
+/// there are more.
 fn held_at(raft: &raft::Handle, job: JobId, at_ms: u32, limit: usize) -> (Vec<AttemptSpan>, bool) {
     let mut held = Vec::new();
     if at_ms == u32::MAX {
-        // Whatever has ended did so before.
+        // Every finished attempt ended before this time.
         held = raft.read(|state| view::running(state, job));
     } else {
         let is_held = |span: &AttemptSpan| {
@@ -207,7 +208,7 @@ fn held_at(raft: &raft::Handle, job: JobId, at_ms: u32, limit: usize) -> (Vec<At
 /// Makes a summary; `None` if the job is unknown.
 fn make(raft: &raft::Handle, key: SummaryKey, age_ms: u64) -> Option<Made> {
     let at = Instant::now();
-    // What happens from now on makes another summary necessary.
+    // Take the mark first, so that any later change makes this summary stale.
     let mark = raft.read(|state| JobMark::of(state, key.job))?;
     let mut attempts = AttemptTimes::default();
     let mut reader = AttemptReader::default();

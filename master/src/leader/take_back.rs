@@ -1,11 +1,11 @@
 //! Takes unstarted attempts back from workers: when other workers are idle and nothing is left to
-//! grant, when a job waits that comes first, and when a worker drains.
+//! grant, when a job that should run first is waiting, and when a worker drains.
 //!
-//! Workers fetch attempts ahead of need to stay busy during elections. Near the end of a round this
-//! can leave one worker with a queue and another with nothing. The order is only a request: the
-//! holder hands back what has not started (outcome killed), `apply` makes the tasks idle, and the
-//! scheduler places them again. The leader asks for at most half of a queue, and asks no worker
-//! again for a while, so a wrong guess costs little and is not repeated at once.
+//! Workers prefetch attempts to stay busy during elections. Near the end of a round this can leave
+//! one worker with a queue and another with nothing. The order is only a request: the holder hands
+//! back what has not started (outcome killed), `apply` makes the tasks idle, and the scheduler
+//! places them again. The leader asks for at most half of a queue, and waits before it asks the
+//! same worker again, so a wrong guess costs little and is not repeated at once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -49,8 +49,8 @@ impl Leader {
         self.ask_back(orders, now, "other workers idle");
     }
 
-    /// Asks for attempts back if a job that comes before theirs waits for their slots. Called when
-    /// there was nothing to grant.
+    /// Asks for attempts back if a job that should run first needs their slots. Called when there
+    /// was nothing to grant.
     pub(super) fn make_way(&self) {
         let now = Instant::now();
         let Some(since) = now.checked_sub(PAUSE) else {
@@ -126,7 +126,7 @@ fn choose(
     let mut orders = Vec::new();
     for holder in holders {
         let waiting = holder.not_started.len();
-        // A single attempt behind a long one would wait for no reason, so round up.
+        // Round up, so that a single attempt queued behind a long one can move.
         let half = if holder.is_busy {
             waiting.div_ceil(2)
         } else {

@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const LOOK: Duration = Duration::from_millis(500);
 /// How long a slow reader has to take the last message.
 const LAST_WORD: Duration = Duration::from_secs(1);
-/// Most messages that wait for a slow reader.
+/// Maximum number of messages queued for a slow reader.
 const MESSAGES_MAX: usize = 2;
 
 /// One message of a stream.
@@ -95,7 +95,7 @@ impl Stream {
         tokio::select! {
             () = self.leader.closed.cancelled() => {
                 let last = self.sender.send(Err(LeaderError::NotLeader));
-                // A reader that is too slow for it sees the end of the stream.
+                // A reader that is too slow sees the stream end without the error.
                 let _slow = tokio::time::timeout(LAST_WORD, last).await;
             }
             () = self.serve(&mut events) => {}

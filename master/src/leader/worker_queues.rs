@@ -1,5 +1,5 @@
-//! Tells users which granted tasks wait on their workers. Only heartbeats say what runs in a slot,
-//! so this is no part of the replicated state.
+//! Tells users which granted tasks are queued on their workers. Only heartbeats say what runs in a
+//! slot, so this is not part of the replicated state.
 
 use std::collections::BTreeSet;
 

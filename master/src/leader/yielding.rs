@@ -21,8 +21,7 @@ use super::Leader;
 
 /// How often the leader checks when it last heard from a worker.
 const TICK: Duration = Duration::from_millis(500);
-/// Deadline for another master's answer, which may take long because that master asks all others
-/// first.
+/// Deadline for another master's answer, which may be slow because it first asks all other masters.
 const ASK_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Checks until leadership closes.

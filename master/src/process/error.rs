@@ -28,11 +28,11 @@ pub enum StartError {
         #[source]
         source: io::Error,
     },
-    /// Without an authority, anybody who can connect may do everything, so only this machine may
+    /// Without an authority, anyone who can connect has full access, so only this machine may
     /// connect.
     #[error("{address} can be reached from other machines, and this master has no authority")]
     Exposed {
-        /// The address on which the master was to listen.
+        /// The address that the master tried to listen on.
         address: String,
     },
     /// The master could not create its own certificate.

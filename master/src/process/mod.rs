@@ -39,9 +39,9 @@ use crate::raft::{Handle, Node, NodeConfig, Role, TransferError};
 // A process must end within ten seconds. These deadlines add up to nine.
 /// Deadline for handing leadership over when the process ends.
 const HAND_OVER_DEADLINE: Duration = Duration::from_secs(3);
-/// Deadline for running requests and for all loops together when the process ends.
+/// Shared deadline for running requests and all loops to finish when the process ends.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(3);
-/// How long to wait for Raft's own reason after something that depends on Raft has ended.
+/// How long to wait for Raft's own error after something that depends on Raft has ended.
 const REASON_DEADLINE: Duration = Duration::from_millis(200);
 /// Deadline for stopping Raft.
 const RAFT_DEADLINE: Duration = Duration::from_secs(3);
@@ -252,7 +252,7 @@ impl MasterHandle {
         self.gate.clone()
     }
 
-    /// Returns a view of this master for whoever runs it on the same machine.
+    /// Returns a view of this master for the program that runs it.
     #[must_use]
     pub fn oversight(&self) -> Oversight {
         Oversight {
@@ -311,7 +311,7 @@ impl MasterHandle {
         let transfer = self.raft.transfer_leader(None);
         match tokio::time::timeout(HAND_OVER_DEADLINE, transfer).await {
             Ok(Ok(to)) => tracing::info!(seat = %to, "leadership handed over"),
-            // There is nobody to hand over to, for example in a cluster of one.
+            // There is no master to hand over to, for example in a cluster of one.
             Ok(Err(TransferError::NoTarget { .. } | TransferError::NotLeader { .. })) => {}
             Ok(Err(error)) => tracing::warn!(error = %error, "leadership not handed over"),
             Err(_elapsed) => tracing::warn!("leadership not handed over in time"),
@@ -359,7 +359,7 @@ impl Oversight {
         Some(why)
     }
 
-    /// Returns a sentence about each other master with a problem, which this one cannot solve.
+    /// Returns a warning for each other master that is not following the leader.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let own = self.raft.status().seat;
@@ -383,7 +383,7 @@ impl Oversight {
         }
         match self.raft.transfer_leader(None).await {
             Ok(seat) => Ok(Some(seat)),
-            // Another master leads already, as wanted, or there is nobody to take over.
+            // Another master leads already, which was the goal, or no master can take over.
             Err(TransferError::NotLeader { .. } | TransferError::NoTarget { .. }) => Ok(None),
             Err(error) => Err(error),
         }

@@ -24,7 +24,7 @@ pub struct Committed {
     pub replies: Vec<Reply>,
 }
 
-/// Why a proposal or a read failed. Each variant calls for another reaction.
+/// Why a proposal or a read failed. Each variant calls for a different reaction.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Nothing was written. Go to the leader; if none is known, because of an election, a transfer
@@ -106,7 +106,7 @@ pub enum FatalReason {
         seat: Seat,
         /// The last entry on this disk.
         last_index: u64,
-        /// The last entry that it acknowledged, as others remember.
+        /// The last entry that it acknowledged, according to its peers.
         acknowledged: u64,
     },
     /// The Raft server stopped unexpectedly.
@@ -222,7 +222,7 @@ pub struct PeerDescription {
     pub pid: u32,
     /// The state of its Raft, once that runs.
     pub raft: Option<PeerRaft>,
-    /// The node id that it drew, while it is pristine.
+    /// The random node id that it drew. Set only while it is pristine.
     pub drawn: Option<NodeId>,
     /// The newest level that it can read.
     pub reads: Level,
@@ -248,7 +248,7 @@ impl PeerDescription {
         self.membership == Some((cluster_id, node_id))
     }
 
-    /// Returns true if this describes another member.
+    /// Returns true if this describes a different member.
     #[must_use]
     pub fn is_other_than(&self, cluster_id: ClusterId, node_id: NodeId) -> bool {
         self.membership
@@ -290,8 +290,8 @@ pub struct PeerRaft {
     pub hash_points: Vec<HashPoint>,
     /// The membership that it applied last.
     pub membership: Option<AppliedMembership>,
-    /// Seats that a master with an empty disk may take, as the peer knows, and the node id of the
-    /// one that is joining.
+    /// The seats that the peer knows to be open to a master with an empty disk, each with the node
+    /// id of the joining master, if any.
     pub joining: BTreeMap<Seat, Option<NodeId>>,
     /// What it knows about how well the members follow.
     pub follows: Follows,
@@ -336,14 +336,14 @@ pub enum TransferError {
     Fatal,
 }
 
-/// Why the membership was not changed. The caller tries again in any case, because a change without
-/// an answer may have been made.
+/// Why the membership was not changed. The caller always retries, because an unanswered change may
+/// have taken effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
     /// This master no longer leads, or a majority does not answer.
     #[error("nobody confirmed the change in time")]
     Unconfirmed,
-    /// Raft refuses the transfer.
+    /// Raft refuses the change.
     #[error("raft refuses the change: {problem}")]
     Refused {
         /// The problem in openraft's words.
@@ -397,7 +397,7 @@ pub enum StartError {
         seat: Seat,
         /// The last entry on this disk.
         last_index: u64,
-        /// The last entry that it acknowledged, as others remember.
+        /// The last entry that it acknowledged, according to its peers.
         acknowledged: u64,
     },
     /// The disk belongs to another seat.

@@ -3,12 +3,11 @@
 //! A backup file has the format of a master's own snapshots: the state after one log entry, and the
 //! id of that entry. It is made by a running leader, or from the directory of a stopped master. In
 //! the second case the whole log is applied, including entries at its end that may never have been
-//! committed. So the backup contains everything that was ever acknowledged and that this master
-//! has.
+//! committed. So the backup contains every acknowledged entry that this master has.
 //!
 //! A cluster that starts from a backup has one voter. Its node id is new, and its term is higher
 //! than any that an earlier master can have reached. So no earlier master can vote or lead in it:
-//! calls between masters name their target's node id, and the old ids belong to nobody any more.
+//! calls between masters name their target's node id, and the old ids are no longer in use.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -34,8 +33,8 @@ use crate::disk::{Directory, Disk};
 use crate::identity::{Identity, Stage};
 use crate::storage::{LogStore, MetaKey, StorageError, StoredSnapshot, snapshot_file};
 
-/// How many terms a restored cluster skips: far more than there can have been elections since the
-/// backup.
+/// How many terms a restored cluster skips: far more than the number of elections possible since
+/// the backup.
 const TERMS_SKIPPED: u64 = 1_000_000;
 /// Maximum number of entries that are read from a log at once.
 const READ_ENTRIES: u64 = 1_024;
@@ -96,7 +95,7 @@ pub enum BackupError {
         source: io::Error,
     },
     /// The disk never belonged to a cluster, or its cluster never had a leader.
-    #[error("{path} has no data of a cluster yet")]
+    #[error("{path} holds no cluster data yet")]
     Nothing {
         /// The file or directory.
         path: PathBuf,
@@ -122,8 +121,8 @@ impl BackupError {
 }
 
 impl Handle {
-    /// Copies the current state. If only committed data may be in it, the caller must first confirm
-    /// that this replica leads.
+    /// Copies the current state. For an up-to-date copy, the caller must first confirm that this
+    /// replica leads.
     ///
     /// # Errors
     ///

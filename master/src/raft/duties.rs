@@ -26,10 +26,10 @@ const COMPARE_EVERY: Duration = Duration::from_secs(1);
 /// Deadline for a peer's answer.
 const COMPARE_DEADLINE: Duration = Duration::from_millis(500);
 /// A master that got no message from a leader for this long checks whether it was removed from the
-/// cluster. A master that is joining does get messages from its leader, although some peers do not
-/// know it yet.
+/// cluster. A joining master never checks: some peers do not know it yet, but it hears from the
+/// leader.
 const RETIRED_AFTER: Duration = Duration::from_secs(3);
-/// How many other replicas must agree on another hash before this one counts as wrong.
+/// How many other replicas must agree on a different hash before this replica counts as wrong.
 const WITNESSES_MIN: usize = 2;
 
 /// Follows the core: who leads, whether the core still runs, whether a snapshot is due, and what to
@@ -120,13 +120,13 @@ async fn note_membership(inner: &Inner, metrics: &RaftMetrics<TypeConfig>) {
     }
 }
 
-/// Returns up to which entry to purge now: entries that are applied and in a snapshot, except for a
-/// margin.
+/// Returns the last entry to purge now. Entries are purged once they are applied and in a snapshot,
+/// except for a margin.
 ///
 /// openraft's core stops if a purge overtakes an apply that is still queued, so the margin is at
 /// least twice what can be in flight. A purge that was `asked` for is not repeated: openraft delays
-/// it while a follower is being sent those entries, and each request would produce new metrics and
-/// so the next request.
+/// it while a follower is being sent those entries, and each request would update the metrics and
+/// so trigger another request.
 fn due_purge(
     limits: &RaftLimits,
     store: &dyn LogStore,
@@ -210,7 +210,7 @@ pub async fn compare_hashes(inner: Arc<Inner>) {
             |node_id: &NodeId| ours.as_ref().is_none_or(|it| it.node_ids.contains(node_id));
         let theirs: Vec<Vec<HashPoint>> = masters
             .into_iter()
-            // A master that was removed, or that belongs to the time before a backup, has other
+            // A master that was removed, or that predates a restore from backup, has different
             // hashes.
             .filter(|(node_id, _)| is_member(node_id))
             .map(|(_, raft)| raft.hash_points)
@@ -222,8 +222,8 @@ pub async fn compare_hashes(inner: Arc<Inner>) {
     }
 }
 
-/// Returns true if a peer knows a membership without this master that is at least as new as its
-/// own, and no leader contacts this master. Node ids are never used again.
+/// Returns true if no leader contacts this master, and a peer has a membership that excludes it and
+/// is at least as new as this master's. Node ids are never used again.
 fn is_retired(
     inner: &Inner,
     ours: Option<&AppliedMembership>,

@@ -6,11 +6,11 @@
 //! neither a slow process nor a broken network does. A follower that sees both waits only for the
 //! lease.
 //!
-//! No other condition is skipped. openraft asks for votes only after the lease ran out here, and a
-//! majority grants the pre-vote only after it ran out there. So a live leader loses nothing if this
-//! module is wrong. Instead of a random time, followers wait for their turn, in the order of their
-//! node ids. If no refusal arrives, because the machine died or is behind a firewall, the ordinary
-//! timeout applies.
+//! No other condition is skipped. openraft asks for votes only after the lease has run out on this
+//! master, and each voter grants the pre-vote only after the lease has run out for it too. So a
+//! live leader loses nothing if this module is wrong. Instead of a random time, followers wait for
+//! their turn, in the order of their node ids. If no refusal arrives, because the machine died or
+//! is behind a firewall, the ordinary timeout applies.
 
 use std::error::Error;
 use std::io;
@@ -24,7 +24,7 @@ use vivat_shared::ids::{NodeId, Seat};
 use super::api::Leadership;
 use super::handle::Inner;
 
-/// How often each follower tries before it leaves the election to the ordinary timeout.
+/// How many times each follower tries before it leaves the election to the ordinary timeout.
 const ROUNDS: u32 = 3;
 
 /// Signals that a leader's stream of entries broke off.

@@ -69,9 +69,9 @@ impl Inner {
         self.raft.metrics().borrow_watched().clone()
     }
 
-    /// Reads a few fields of the metrics. Every call of a worker needs some, and a copy of all of
-    /// them takes many allocations. `look` must neither wait nor read metrics itself, because the
-    /// node stands still meanwhile.
+    /// Reads a few fields of the metrics. Every worker call needs some, and copying all of them
+    /// takes many allocations. `look` must not wait or read the metrics itself, because it blocks
+    /// the node.
     fn look_at_metrics<T>(&self, look: impl FnOnce(&RaftMetrics<TypeConfig>) -> T) -> T {
         let watched = self.raft.metrics();
         let metrics = watched.borrow_watched();
@@ -205,7 +205,7 @@ impl Handle {
         self.inner.age.read(term, self.read(State::age_ms))
     }
 
-    /// Returns the cluster's level, as far as it is applied here.
+    /// Returns the cluster's level in this replica's applied state.
     #[must_use]
     pub fn level(&self) -> Level {
         self.inner.shared.level()
@@ -216,7 +216,7 @@ impl Handle {
         look(&self.inner.shared.state())
     }
 
-    /// Returns the longest durations seen, of things that must be quick.
+    /// Returns the worst latencies seen.
     #[must_use]
     pub fn longest(&self) -> MaxLatencies {
         self.inner.shared.latency().longest()
@@ -229,16 +229,16 @@ impl Handle {
         self.inner.shared.events()
     }
 
-    /// Returns the current leadership, and follows its changes.
+    /// Returns a receiver that watches the current leadership.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.leadership.subscribe()
     }
 
     /// Returns how long ago a majority last confirmed this leader. Returns `None` if it does not
-    /// lead, was not confirmed yet, or has offered its leadership to another, who may be elected
-    /// before this leader's lease runs out. If the time exceeds the longest election timeout, this
-    /// leader must not serve.
+    /// lead, was not confirmed yet, or has offered its leadership to another master, which may be
+    /// elected before this leader's lease runs out. If the time exceeds the longest election
+    /// timeout, this leader must not serve.
     #[must_use]
     pub fn quorum_acked_ago(&self) -> Option<Duration> {
         self.inner.look_at_metrics(|metrics| {
@@ -260,8 +260,9 @@ impl Handle {
         })
     }
 
-    /// Returns true if there is a leader, as far as this replica can know: a majority confirmed
-    /// this leader, or this follower heard from its leader, within the longest election timeout.
+    /// Returns true if this replica knows of a live leader. Within the longest election timeout, a
+    /// leader must have been confirmed by a majority, and a follower must have heard from its
+    /// leader.
     ///
     /// openraft itself still names a dead leader while no other can be elected.
     #[must_use]
@@ -348,8 +349,8 @@ impl Handle {
             .max_by_key(|member| replication.get(&member.node_id.0).copied().flatten())
             .ok_or(TransferError::NoTarget { seat: to })?;
         let mut leadership = self.leadership();
-        // Set this before anybody can ask for votes, and never reset it: openraft proposes nothing
-        // more in this term, whether or not the target takes over.
+        // Set this before the target can ask for votes, and never reset it: openraft proposes
+        // nothing more in this term, whether or not the target takes over.
         self.inner
             .given_away
             .fetch_max(metrics.current_term, Ordering::AcqRel);
@@ -461,7 +462,7 @@ impl Handle {
         }
     }
 
-    /// Returns why the process must end, once there is a reason.
+    /// Returns a receiver that gets the reason once the process must end.
     #[must_use]
     pub fn fatal(&self) -> watch::Receiver<Option<FatalReason>> {
         self.inner.fatal.subscribe()

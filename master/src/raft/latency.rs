@@ -1,5 +1,5 @@
-//! Measures things that must be quick: snapshots, and the time between two messages of a follower's
-//! leader.
+//! Measures critical latencies: how long snapshots take, and the gaps between the leader's messages
+//! to a follower.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};

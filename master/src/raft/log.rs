@@ -101,9 +101,9 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         self.read(start..end).await
     }
 
-    /// Reads the entries that replication sends. If the first of them were purged in the meantime,
-    /// the rest must not be sent, because they would follow the wrong entry. If this returns
-    /// nothing, openraft sends a heartbeat and then a snapshot.
+    /// Reads the entries that replication sends. If the start of the range was purged in the
+    /// meantime, the rest must not be sent, because they would follow the wrong entry. If this
+    /// returns nothing, openraft sends a heartbeat and then a snapshot.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,

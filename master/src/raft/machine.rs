@@ -35,8 +35,8 @@ use crate::storage::{SnapshotStore, StoredSnapshot};
 const BATCH_ENTRIES_MAX: usize = 64;
 /// How many entries a slow subscriber may lag behind. After that it must rebuild from the state.
 const EVENT_BACKLOG: usize = 4_096;
-/// Maximum number of hash points kept for comparison. Replicas can compare if they are no further
-/// apart.
+/// Maximum number of hash points kept for comparison. Replicas can compare hashes only while their
+/// points overlap.
 const HASH_POINTS_MAX: usize = 64;
 
 /// What the state machine and the handles share.
@@ -79,12 +79,12 @@ impl Shared {
         &self.latency
     }
 
-    /// Returns the count of what a restart would apply again.
+    /// Returns the count of bytes that a restart would replay.
     pub fn replay(&self) -> &Replay {
         &self.replay
     }
 
-    /// Returns the cluster's level, as far as it is applied here.
+    /// Returns the cluster's level in this replica's applied state.
     pub fn level(&self) -> Level {
         Level(self.level.load(Ordering::Acquire))
     }
@@ -260,7 +260,7 @@ impl Machine {
         self.shared.level.store(state.level().0, Ordering::Release);
         drop(state);
         for events in happened {
-            // Sending fails on followers, where nobody listens.
+            // Sending fails on followers, which have no subscribers.
             let _ = self.shared.events.send(Arc::new(events));
         }
         point("apply-done")
@@ -379,7 +379,7 @@ pub struct Builder {
     /// `None` once the snapshot is built.
     state: Option<State>,
     meta: SnapshotMeta,
-    /// What was applied when the state was copied, see [`Replay::applied`].
+    /// The bytes applied when the state was copied; see [`Replay::applied`].
     covered: u64,
     shared: Arc<Shared>,
     snapshots: Arc<dyn SnapshotStore>,
@@ -398,13 +398,13 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let work = move || -> Result<Bytes, io::Error> {
             point("build-begin")?;
             let began = Instant::now();
-            // The state has grown a little since the last snapshot. A buffer that had to grow
-            // would take twice the memory for a moment.
+            // The state has grown a little since the last snapshot. Leave room for that, because
+            // growing the buffer would briefly double its memory.
             let last_bytes = shared.replay.snapshot_bytes();
             let expected_bytes = usize::try_from(last_bytes + last_bytes / 2).unwrap_or(0);
             let content = vivat_core::snapshot::encode_in(&state, expected_bytes);
-            // Free the copy before the slow part. What `apply` has written to since is in memory
-            // twice until then.
+            // Free the copy before the slow part. While it exists, everything that `apply` changes
+            // is in memory twice.
             drop(state);
             let stored = stored(&of_file, content.into());
             snapshots.save(&stored).map_err(io::Error::other)?;

@@ -1,7 +1,7 @@
 //! Reads Raft's membership, and changes it step by step.
 //!
 //! [`vivat_core::seats`] decides which step comes next, and the leader's loop takes it. Every step
-//! may be repeated, and a step without an answer may have been made. Steps must not run at the same
+//! may be repeated, and an unanswered step may have taken effect. Steps must not run at the same
 //! time, or openraft would be left between two memberships.
 
 use std::collections::BTreeSet;
@@ -81,7 +81,7 @@ impl Handle {
         answering.map(|(member, _)| member.node_id).collect()
     }
 
-    /// Returns what answers at an address, and whether it could take the seat.
+    /// Returns which master answers at an address, and whether it could take the seat.
     pub async fn look_at(&self, seat: Seat, address: &str, deadline: Duration) -> AtSeat {
         let Ok(found) = self.inner.peers.describe_at(address, deadline).await else {
             return AtSeat::Nobody;
@@ -112,7 +112,7 @@ impl Handle {
         }
     }
 
-    /// Returns true if a text is an address to which a connection can be made.
+    /// Returns true if a text is a valid `HOST:PORT` address.
     #[must_use]
     pub fn is_address(&self, text: &str) -> bool {
         let port = text.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
@@ -177,7 +177,7 @@ impl Handle {
             .await
     }
 
-    /// Gives a learner a vote, if one is named, and removes others from the membership.
+    /// Gives a learner a vote, if one is named, and removes the members in `retires`.
     ///
     /// # Errors
     ///
@@ -197,8 +197,8 @@ impl Handle {
         let (voters, learners) = (retired(true), retired(false));
         if joins.is_some() || !voters.is_empty() {
             let joins = joins.map(|node_id| node_id.0).into_iter().collect();
-            // Do not use `RemoveNodes` here: the old voters are needed until the new ones have
-            // decided. Voters that lose their vote leave with the second of the two entries.
+            // Do not use `RemoveNodes` here: the old voters are needed until the new membership is
+            // committed. Voters that lose their vote leave with the second of the two entries.
             let change = vec![Change::AddVoterIds(joins), Change::RemoveVoters(voters)];
             self.change(Change::Batch(change)).await?;
         }

@@ -4,9 +4,9 @@
 //! the process can disturb openraft, its transport and its server. The rest of the process uses a
 //! [`Handle`]. openraft is not named outside this folder.
 //!
-//! A replica stops at the first failure. A storage error, a stopped core, or a state that differs
-//! from two other replicas' is reported through [`Handle::fatal`], for which the process waits
-//! before it exits. After a restart it recovers from its disk or from its peers.
+//! A replica stops at the first failure. [`Handle::fatal`] reports a storage error, a stopped core,
+//! or a state that differs from two other replicas'. The process watches it and exits. After a
+//! restart it recovers from its disk or from its peers.
 
 mod age;
 pub mod api;

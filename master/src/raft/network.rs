@@ -4,7 +4,7 @@
 //! its own. Every failure is reported as `Unreachable`, after which openraft pauses before it tries
 //! again. Nothing here retries.
 //!
-//! A snapshot may take as long as its link needs. Its deadline limits only silence.
+//! A snapshot may take as long as its link needs. It times out only if the transfer stalls.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -40,8 +40,8 @@ use super::wire::{self, Target};
 type C = TypeConfig;
 type Failure = RPCError<C>;
 
-/// Shortest deadline for the end of a snapshot. The transport has taken all parts by then, but up
-/// to 1 MiB may still be on its way. At this deadline a link needs at least 9 KiB a second.
+/// Minimum time to wait for the answer to a snapshot. The transport has taken all parts by then,
+/// but up to 1 MiB may still be on its way. That requires a link of at least 9 KiB a second.
 const SNAPSHOT_END_MAX: Duration = Duration::from_secs(120);
 
 /// Creates connections to the other masters.
@@ -334,8 +334,8 @@ struct Inbound {
 }
 
 impl Inbound {
-    /// Returns an answer if openraft can use it. openraft relies on what a follower acknowledged,
-    /// so an answer that contradicts it becomes a failure.
+    /// Passes an answer on, unless it contradicts what the follower acknowledged. openraft relies
+    /// on acknowledgements, so such an answer becomes a failure.
     fn checked(&self, answer: StreamAppendResult<C>) -> Result<StreamAppendResult<C>, Failure> {
         let (following, term, node_id) = &self.follower;
         match &answer {

@@ -170,7 +170,6 @@ async fn end(runtime: Option<Runtime>) {
     }
 }
 
-/// What was found on the disk.
 struct Found {
     log: Arc<dyn LogStore>,
     snapshots: Arc<StartSnapshots>,
@@ -208,7 +207,7 @@ fn open_disk(seat: Seat, dir: PathBuf, disk: &dyn Disk) -> Result<Found, StartEr
     let last_index = last_index.max(snapshot_index.unwrap_or(0));
     let loss = raft_log.find_loss(snapshot_index);
     let loss = match loss.map_err(io("read the log's marks"))? {
-        None if initialized && identity.is_none() => Some("it has no identity beside it".into()),
+        None if initialized && identity.is_none() => Some("the identity file is missing".into()),
         found => found,
     };
     if let Some(problem) = loss {
@@ -251,7 +250,7 @@ async fn start(config: NodeConfig) -> Result<Handle, StartError> {
     let (asks, raft_address) = (Arc::clone(&local), config.raft_address);
     let caller = move || asks.caller(&raft_address);
     let peers = Arc::new(Peers::new(seat, config.peers.clone(), transport, caller));
-    // Listen before anything else, so that the peers' first questions do not meet a closed port.
+    // Listen before anything else, so that the peers' first calls do not hit a closed port.
     server::serve(
         config.raft_listener,
         Arc::clone(&local),
@@ -284,7 +283,6 @@ async fn start(config: NodeConfig) -> Result<Handle, StartError> {
     Ok(Handle { inner })
 }
 
-/// The parts from which Raft is built.
 struct Parts {
     identity: Identity,
     local: Arc<Local>,
@@ -372,7 +370,7 @@ async fn initialize(raft: &OurRaft, peers: &BTreeMap<Seat, String>) -> Result<()
         })
         .collect();
     match raft.initialize(members).await {
-        // There is no leader yet, so an election at once disturbs nobody.
+        // There is no leader yet, so an immediate election disrupts nothing.
         Ok(()) => raft
             .trigger()
             .elect(false)

@@ -3,12 +3,12 @@
 //!
 //! Masters that founded the cluster are reached at the address in this master's configuration, so
 //! that a cluster can be moved. Masters that joined later are reached at the address in the
-//! membership, which every master has in its log, so the configuration need not name them. If it
-//! does, with another address, that one is tried when the first does not answer.
+//! membership, which every master has in its log, so the configuration need not name them. If the
+//! configuration gives a different address, that address is the fallback.
 //!
-//! A master also announces its own address in every question to a peer. Peers use that address if
-//! the master never answered at the expected one. So a wrong entry in `--peers` does not keep a
-//! leader from a healthy follower.
+//! A master also announces its own address whenever it polls a peer. Peers use that address if the
+//! master never answered at the expected one. So a wrong entry in `--peers` does not cut a leader
+//! off from a healthy follower.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -26,7 +26,8 @@ use super::api::{Caller, PeerDescription};
 use super::bootstrap::is_founder;
 use super::wire;
 
-/// Timeout for connecting. A dead address may never refuse, a live one answers at once.
+/// Timeout for connecting. A dead address may never refuse the connection, and a live one answers
+/// at once.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long it takes to notice that a silent connection is dead.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
@@ -103,8 +104,8 @@ impl Peer {
         }
     }
 
-    /// Adds the announced address to the given ones, unless the master answers at one of these. The
-    /// address at which it last answered comes first.
+    /// Returns `told` plus the announced address, which is left out if the master answers at an
+    /// address in `told`. The address at which it last answered comes first.
     fn routes(&self, told: Vec<String>) -> Vec<String> {
         let mut routes = told;
         if let Some(announced) = &self.announced
@@ -127,8 +128,8 @@ impl Peer {
         Some(routes.swap_remove(turn))
     }
 
-    /// Records that the master answered at an address. Returns the expected address if that is
-    /// another one and the difference was not known yet.
+    /// Records that the master answered at an address. If that address is new and unexpected,
+    /// returns the expected one.
     fn found_at(&mut self, address: String) -> Option<String> {
         let is_news = self.found.as_ref() != Some(&address);
         let is_wrong = is_news && !self.told.contains(&address);
@@ -273,7 +274,7 @@ impl Peers {
                 if let Some(expected) = peer.found_at(address.clone()) {
                     tracing::warn!(
                         %seat, expected, announced = address,
-                        "a master is not where --peers has it; using the address that it announces"
+                        "a master is not at its --peers address; using the one that it announces"
                     );
                 }
             }

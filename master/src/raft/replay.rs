@@ -1,4 +1,4 @@
-//! Decides when a snapshot is due, by what a restart would apply again.
+//! Decides when a snapshot is due, based on how much a restart would replay.
 //!
 //! An entry may hold one command or hundreds. So the number of entries says little about how long a
 //! restart takes, and this module counts the bytes of their proposals. A snapshot is due when they
@@ -6,20 +6,20 @@
 //!
 //! This bounds what snapshots cost. If the state grows by at most one byte for each byte of the
 //! log, snapshots write at most five bytes for each byte of the log, however large the state is. At
-//! that rate three or four are taken until the state has doubled. The rule knows no clock, so
-//! simulations can repeat it.
+//! that rate, three or four snapshots are taken while the state doubles. The rule uses no clock, so
+//! it is deterministic in simulations.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A snapshot is due after one byte of proposals for this many bytes of the last snapshot.
+/// A snapshot is due when the proposals reach the last snapshot's size divided by this.
 const SNAPSHOT_BYTES_PER_BYTE: u64 = 4;
 
-/// Counts what a restart would apply again. Sizes are those of encoded proposals.
+/// Counts the bytes that a restart would replay. Sizes are those of encoded proposals.
 #[derive(Debug, Default)]
 pub struct Replay {
-    /// All that was applied since this process started.
+    /// The bytes applied since this process started.
     applied: AtomicU64,
-    /// The part of it that the newest snapshot on the disk covers.
+    /// How many of those bytes the newest snapshot on the disk covers.
     covered: AtomicU64,
     /// The size of that snapshot.
     snapshot_bytes: AtomicU64,
@@ -40,7 +40,8 @@ impl Replay {
     /// the state was copied for it.
     pub fn saved(&self, covered: u64, snapshot_bytes: u64) {
         self.snapshot_bytes.store(snapshot_bytes, Ordering::Release);
-        // A snapshot of another master may have been installed while an older one was written.
+        // A snapshot from another master may have been installed while an older one was being
+        // written.
         self.covered.fetch_max(covered, Ordering::AcqRel);
     }
 
@@ -49,7 +50,7 @@ impl Replay {
         self.snapshot_bytes.load(Ordering::Acquire)
     }
 
-    /// Returns true if a restart would apply so much again that another snapshot is worth its cost.
+    /// Returns true if a restart would replay so much that another snapshot is worth its cost.
     pub fn is_due(&self, bytes_min: u64) -> bool {
         let covered = self.covered.load(Ordering::Acquire);
         let again = self.applied().saturating_sub(covered);
@@ -70,7 +71,7 @@ mod tests {
         assert!(!replay.is_due(4 * MIB));
         replay.add(1);
         assert!(replay.is_due(4 * MIB));
-        // What was applied while the snapshot was written is not in it.
+        // The snapshot lacks proposals that were applied while it was being written.
         let covered = replay.applied();
         replay.add(MIB);
         assert!(replay.is_due(4 * MIB));

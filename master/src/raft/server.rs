@@ -1,7 +1,7 @@
 //! The answering side of Raft's network: gRPC services for the other masters.
 //!
 //! The server listens before Raft runs, because peers first ask how far this master has come in
-//! joining a cluster, and because the first votes would otherwise meet a closed port. Until Raft
+//! joining a cluster, and because the first votes would otherwise hit a closed port. Until Raft
 //! runs, its calls are answered with UNAVAILABLE.
 
 use std::io;

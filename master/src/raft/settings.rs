@@ -23,7 +23,8 @@ const BACKOFF: &str = "50ms 100ms 200ms ..500ms";
 pub struct Timing {
     /// The time between two heartbeats of a leader, and the deadline of an append.
     pub heartbeat_ms: u64,
-    /// The shortest time that a follower waits after its leader's lease before it asks for votes.
+    /// The minimum time that a follower waits, after its leader's lease has run out, before it asks
+    /// for votes.
     pub election_min_ms: u64,
     /// The longest such time, and the length of a leader's lease.
     pub election_max_ms: u64,
@@ -43,8 +44,7 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// Returns timeouts for masters with CPU cores of their own. A leader's death then costs half
-    /// the time.
+    /// Returns timeouts for masters with CPU cores of their own. Failover then takes half the time.
     #[must_use]
     pub fn fast() -> Self {
         Self {
@@ -107,7 +107,7 @@ impl RaftLimits {
         u64::from(self.in_flight_max) * 2
     }
 
-    /// Returns how many entries a purge must remove at least, because each purge is a separate
+    /// Returns the minimum number of entries that a purge removes, because each purge is a separate
     /// write.
     pub(super) fn purge_batch_entries(&self) -> u64 {
         PURGE_BATCH_ENTRIES.min(self.snapshot_interval_entries)

@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 
 use super::StorageError;
 
-/// The ending of a file that is being written. Leftovers can be removed.
+/// The extension of a file that is being written. Leftovers can be removed.
 pub const TEMPORARY_ENDING: &str = "tmp";
 
-/// Replaces the content of `path` with `parts`, one after the other. The names of the failpoints
-/// between the steps begin with `name`.
+/// Replaces the content of `path` with `parts`, one after the other. `name` is the prefix of the
+/// failpoints between the steps.
 ///
 /// # Errors
 ///

@@ -28,7 +28,7 @@ pub enum SyncMode {
 pub enum Loss {
     /// None of them.
     All,
-    /// The first of them. If the next one is an append, some of its first records survive as well.
+    /// The oldest few. If the next write is an append, its first few records survive as well.
     Behind {
         /// How many writes survive.
         writes: usize,
@@ -129,7 +129,7 @@ impl MemoryLog {
     }
 
     /// Makes only the oldest writes durable, at most `writes` of them. This models a sync that
-    /// began before the others were written.
+    /// began before the later writes.
     pub fn sync_first(&self, writes: usize) {
         let waiting: Vec<Done> = {
             let mut inner = self.inner();

@@ -63,7 +63,7 @@ pub trait LogStore: Send + Sync + 'static {
     /// Adds records after the last one, or after the last purged one.
     fn append(&self, records: Vec<Record>, done: Done);
 
-    /// Returns the records of a range that exist. Records may be missing only before the first and
+    /// Returns the existing records in a range. Records may be missing only before the first and
     /// after the last index of the log. Returns `None` if the disk must be read.
     fn read_cached(&self, range: Range<u64>) -> Option<Vec<Record>>;
 
@@ -94,8 +94,8 @@ pub trait LogStore: Send + Sync + 'static {
     /// Returns a value, if it was ever set.
     fn meta(&self, key: MetaKey) -> Option<Bytes>;
 
-    /// Returns the first index to keep, if at most `entries_max` of the newest records and
-    /// `bytes_max` bytes should stay, but at least `entries_min` records.
+    /// Returns the first index to keep. The newest records are kept, up to `entries_max` records
+    /// and `bytes_max` bytes, but never fewer than `entries_min`.
     fn keep_from(&self, entries_max: u64, bytes_max: u64, entries_min: u64) -> u64;
 
     /// Returns the error that stopped the store, once there is one.
@@ -177,7 +177,7 @@ pub enum StorageError {
         problem: String,
     },
     /// A newer program wrote the file and named the version that can read it.
-    #[error("{path} is of a later release: {}", newer_is_needed(.needs))]
+    #[error("{path} is from a newer release: {}", newer_is_needed(.needs))]
     Newer {
         /// The file.
         path: PathBuf,
@@ -198,7 +198,7 @@ pub enum StorageError {
         supported: u32,
     },
     /// The store has stopped after an earlier error.
-    #[error("the raft log has failed before")]
+    #[error("the raft log stopped after an earlier error")]
     Failed,
     /// The writer's thread panicked, because of a defect here or in the database.
     #[error("the writer of the raft log panicked")]

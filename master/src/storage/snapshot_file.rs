@@ -179,7 +179,7 @@ fn parse(path: &Path, index: u64, bytes: Bytes) -> Result<StoredSnapshot, Storag
         problem: problem.to_owned(),
     };
     if bytes.len() < HEADER_BYTES + CHECKSUM_BYTES || !bytes.starts_with(MAGIC) {
-        return Err(damaged("it does not begin like one"));
+        return Err(damaged("it has no snapshot header"));
     }
     let word =
         |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);

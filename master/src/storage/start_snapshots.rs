@@ -1,13 +1,13 @@
 //! Keeps the newest snapshot in memory while a master starts.
 //!
 //! A start needs it three times: to check the log against it, to restore the state, and to tell
-//! Raft which entries it covers. Otherwise each of them would read and check the whole file again.
+//! Raft which entries it covers. Otherwise each step would read and check the whole file again.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{SnapshotStore, StorageError, StoredSnapshot};
 
-/// The snapshots of a replica that starts. See the module.
+/// A snapshot store that caches the newest snapshot during a start. See the module.
 pub struct StartSnapshots {
     store: Arc<dyn SnapshotStore>,
     newest: Mutex<Option<StoredSnapshot>>,

@@ -267,7 +267,7 @@ fn parts_from_wire(parts: Vec<v1::PartBlocks>) -> Result<Vec<Vec<LocatedBlock>>,
     parts.into_iter().map(|part| collect(part.blocks)).collect()
 }
 
-/// Returns a map's work with its files only: one, or the list of several.
+/// Returns a `MapWork` with only its files set: `file` for one, `files` for several.
 fn files_to_wire(file: InputFile, combined: CombinedFiles) -> v1::MapWork {
     let CombinedFiles { more, of_round } = combined;
     let mut work = v1::MapWork {
@@ -338,7 +338,7 @@ fn work_to_wire(work: Work) -> (v1::assignment::Work, Broadcast) {
         Work::Close {
             parts,
             outputs,
-            // The attempt's id contains it.
+            // The attempt's id already contains the round.
             round: _,
             rounds_max,
             broadcast,

@@ -195,8 +195,8 @@ impl TryFrom<v1::JobFailure> for JobFailure {
     }
 }
 
-/// Converts a cause for people to read. If a newer release sent it, its text is kept, so that the
-/// failed job can still be listed with all others.
+/// Converts a cause for people to read. An unknown cause from a newer release keeps its text, so
+/// that the failed job can still be listed.
 fn told(cause: v1::FailureCause) -> FailureCause {
     let words = [cause.subject.clone(), cause.detail.clone()];
     FailureCause::try_from(cause).unwrap_or_else(|error| {

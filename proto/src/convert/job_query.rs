@@ -1,4 +1,4 @@
-//! Converts questions about lists of jobs.
+//! Converts queries for lists of jobs.
 
 use vivat_shared::job_query::{JobFilter, JobOrder, JobQuery};
 use vivat_shared::view::JobState;

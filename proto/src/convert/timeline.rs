@@ -18,7 +18,7 @@ pub(super) fn end_to_wire(end: Option<AttemptEnd>) -> v1::AttemptEnd {
 }
 
 /// Returns `None` for an attempt that hasn't ended. An unknown kind of end still means that the
-/// attempt ended, so it is read as a failure, which promises nothing.
+/// attempt ended, so it is read as a failure, the safest assumption.
 pub(super) fn end_from_wire(end: i32) -> Option<AttemptEnd> {
     match v1::AttemptEnd::try_from(end) {
         Ok(v1::AttemptEnd::Unspecified) => None,

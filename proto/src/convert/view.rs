@@ -248,7 +248,7 @@ pub fn shared_to_wire(with: Option<&SharedWith>) -> Vec<String> {
     with.map_or_else(Vec::new, SharedWith::names)
 }
 
-/// Converts those of them that may also change it.
+/// Converts the clients that may also change the shared item.
 #[must_use]
 pub fn changers_to_wire(with: Option<&SharedWith>) -> Vec<String> {
     with.map_or_else(Vec::new, SharedWith::changers)
@@ -283,7 +283,7 @@ fn names_from_wire(field: &'static str, names: &[String]) -> Result<BTreeSet<Nam
 #[must_use]
 pub fn worker_to_wire(view: WorkerView, host: String) -> v1::Worker {
     let stopped = view.state == WorkerState::Stopped;
-    // Clients of release 0.1.0 know no other word.
+    // Clients of release 0.1.0 do not know the state `stopped`.
     let state = if stopped {
         WorkerState::Lost
     } else {

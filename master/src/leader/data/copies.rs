@@ -1,8 +1,8 @@
 //! Copies blocks that have fewer holders than wanted.
 //!
 //! The target fetches the block from a holder, checks it and writes it durably, and then the leader
-//! records the copy in the directory. If anything fails, the block is still short and is found
-//! again at the next check.
+//! records the copy in the directory. If anything fails, the block still lacks a copy, and the next
+//! check finds it again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,11 +24,10 @@ use vivat_shared::limits::MESSAGE_BYTES_MAX;
 use super::super::Leader;
 use super::holder;
 
-/// Most copies at once. They share the workers' disks and network with jobs.
+/// Maximum number of concurrent copies. They share the workers' disks and network with jobs.
 const COPIES_MAX: usize = 8;
-/// Most copies at once to the same worker.
+/// Maximum number of concurrent copies to one worker.
 const COPIES_TO_ONE_MAX: usize = 2;
-/// Deadline for connecting to the target.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 /// Deadline for copying one block: 64 MiB at about 1 MiB a second.
 const COPY_DEADLINE: Duration = Duration::from_secs(60);

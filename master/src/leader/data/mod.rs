@@ -1,9 +1,9 @@
-//! The leader's part in storing datasets: it places new blocks, gives up datasets that nobody
-//! writes any more, and has blocks copied.
+//! The leader's part in storing datasets: it places new blocks, abandons idle unsealed datasets,
+//! and orders copies of blocks.
 //!
 //! The directory itself is replicated state. This module keeps only soft state: the free space that
 //! workers reported, when each open dataset was last written to, and which copies are in progress.
-//! A new leader gives every open dataset a full idle time again, and checks all blocks once.
+//! A new leader restarts the idle timer of every open dataset, and checks all blocks once.
 
 mod copies;
 mod reports;
@@ -24,15 +24,15 @@ use vivat_shared::view::WorkerLimit;
 use super::{Leader, LeaderError};
 pub use reports::BlockReport;
 
-/// An unsealed dataset is given up after nobody wrote to it for this long. A live client asks for
-/// places for its next blocks much more often.
+/// An unsealed dataset is abandoned after this long without a write. A live client requests
+/// pipelines for its next blocks much more often.
 pub const OPEN_IDLE: Duration = Duration::from_secs(60);
 /// How often the loop runs without being woken.
 const TICK: Duration = Duration::from_secs(1);
-/// How often all blocks are checked even if nothing changed: a copy that had no room may have some
-/// now.
+/// How often all blocks are checked even if nothing changed: a worker may now have room for a
+/// missing copy.
 const LOOK_AGAIN: Duration = Duration::from_secs(30);
-/// Shortest pause between two checks. With millions of blocks, each takes some milliseconds.
+/// Shortest pause between two checks. With millions of blocks, each takes a few milliseconds.
 const PAUSE: Duration = Duration::from_millis(100);
 /// How old a page of a worker's report may be when it arrives. If a block was recorded within this
 /// time, its absence from a page does not count.
@@ -60,7 +60,6 @@ struct Seen {
     limits: BTreeMap<WorkerId, WorkerLimit>,
     /// When an open dataset was last written to, or first seen by this leader.
     touched: BTreeMap<DatasetId, Instant>,
-    /// Copies in progress.
     copying: BTreeMap<BlockId, CopyOrder>,
     /// When a copy of any block of a dataset was last recorded by this leader.
     recorded: BTreeMap<DatasetId, Instant>,
@@ -68,11 +67,11 @@ struct Seen {
     began: Option<Instant>,
     /// True if something changed, so that blocks may need copies.
     dirty: bool,
-    /// Counts placements, so that each begins with another worker and load spreads.
+    /// Counts placements, so that each starts at a different worker, which spreads the load.
     turn: u64,
 }
 
-/// A request for places for the next blocks.
+/// A request for pipelines for the next blocks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlaceRequest {
     /// The dataset. The request counts as a write to it.
@@ -105,12 +104,12 @@ impl DatasetTracker {
         self.wake.notify_one();
     }
 
-    /// Records that copies of a dataset's blocks were just recorded.
+    /// Notes that copies of a dataset's blocks were just added to the directory.
     pub(super) fn note_recorded(&self, dataset: DatasetId) {
         self.seen().recorded.insert(dataset, Instant::now());
     }
 
-    /// Returns true if a report that arrives now may be older than what is recorded.
+    /// Returns true if a report that arrives now may predate the dataset's newest copies.
     pub(super) fn is_fresh(&self, dataset: DatasetId) -> bool {
         let is_young = |at: &Instant| at.elapsed() < PAGE_AGE_MAX;
         let mut seen = self.seen();
@@ -124,7 +123,7 @@ impl DatasetTracker {
     }
 }
 
-/// Does this work until leadership closes.
+/// Abandons idle datasets and copies blocks until leadership closes.
 pub(super) async fn run(leader: Arc<Leader>) {
     leader.data.look_at_all();
     let mut looked = Instant::now();
@@ -158,7 +157,7 @@ impl Leader {
         }
     }
 
-    /// Stores which of the limits set by its owner slows a worker down now, if any.
+    /// Stores which owner-set limit is throttling a worker now, if any.
     pub fn note_limit(&self, worker: WorkerId, limit: Option<WorkerLimit>) {
         let limits = &mut self.data.seen().limits;
         match limit {
@@ -193,7 +192,7 @@ impl Leader {
         self.data.seen().disks.clone()
     }
 
-    /// Records that somebody writes to an open dataset.
+    /// Records a write to an open dataset.
     pub fn touch(&self, dataset: DatasetId) {
         let mut seen = self.data.seen();
         seen.touched.insert(dataset, Instant::now());
@@ -248,7 +247,7 @@ impl Leader {
         })
     }
 
-    /// Gives up datasets that nobody writes any more.
+    /// Abandons open datasets that have been idle for too long.
     async fn give_up_idle(&self) {
         let open: Vec<DatasetId> = self.raft.read(|state| state.directory().open().collect());
         let idle: Vec<DatasetId> = {

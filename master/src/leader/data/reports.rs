@@ -7,13 +7,13 @@ use vivat_shared::ids::{BlockId, WorkerEpoch};
 
 use super::super::{Leader, LeaderError};
 
-/// Most blocks in one command. They fit a log entry easily.
+/// Maximum number of blocks in one command. They fit a log entry easily.
 const BLOCKS_PER_COMMAND: usize = 1_000;
 
 /// One page of the list of blocks on a worker's disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BlockReport {
-    /// The last block of the page before. This page lists the blocks after it.
+    /// The last block of the previous page. This page lists the blocks after it.
     pub after: Option<BlockId>,
     /// The blocks, in the order of their ids.
     pub blocks: Vec<BlockSummary>,
@@ -32,8 +32,8 @@ pub struct BlockOrders {
 
 impl Leader {
     /// Makes the directory match a worker's disk, and returns which blocks the worker may delete.
-    /// Both happen only after the log has the change, so that no copy is deleted on which the
-    /// directory relies (S15).
+    /// The worker is answered only after the change is committed, so it never deletes a copy that
+    /// the directory relies on (S15).
     ///
     /// # Errors
     ///

@@ -26,8 +26,8 @@ pub use self::waiting::Delivery;
 pub(super) use self::waiting::{Orders, PullEnd};
 use self::waiting::{Waiter, end};
 
-/// How much a lease grows with each worker that a new leader begins with. All of them connect at
-/// once, and a handshake takes about a millisecond of a core.
+/// A new leader extends every lease by this much for each known worker. All workers connect at
+/// once, and a handshake takes about a millisecond of CPU time.
 const CONNECTING: Duration = Duration::from_millis(2);
 
 /// The progress of a running attempt, as its worker reports it.
@@ -62,7 +62,7 @@ struct Session {
     waiter: Option<Waiter>,
     /// True once the worker has pulled. By then it has reported what its disk still holds.
     pulled: bool,
-    /// True after it was sent attempts, until it pulls again.
+    /// True from a delivery of attempts until the worker's next pull.
     expected: bool,
 }
 
@@ -102,14 +102,14 @@ pub(super) struct Sessions {
     /// When leases were last checked. Time after that, for example while this process was
     /// suspended, is not held against any worker.
     looked_at: Option<Instant>,
-    /// No lease runs out before this time. `None` if that must be found out. Leases are checked ten
-    /// times a second, and nearly always this says that there is nothing to do.
+    /// No lease runs out before this time. `None` if it must be recomputed. Leases are checked ten
+    /// times a second, and this lets nearly every check skip the scan.
     valid_until: Option<Instant>,
 }
 
 impl Sessions {
-    /// Creates an empty set of sessions. `lease` is the length of a lease. The leader knows nothing
-    /// of what attempts did before the cluster had the age `opened_age_ms`.
+    /// Creates an empty set of sessions. `lease` is the length of a lease. The leader knows no
+    /// progress of attempts from before the cluster age `opened_age_ms`.
     pub(super) fn new(lease: Duration, opened_age_ms: u64) -> Self {
         Self {
             lease,
@@ -135,8 +135,8 @@ impl Sessions {
         self.by_worker.iter().map(left).collect()
     }
 
-    /// Continues leases where they stood when this leader closed in the same term. Otherwise a
-    /// leader that closes and opens every second would never expire a dead worker.
+    /// Resumes leases with the time that was left when this leader closed earlier in the same term.
+    /// Otherwise a leader that closes and opens every second would never expire a dead worker.
     pub(super) fn resume_leases(&mut self, left: &LeasesLeft, now: Instant) {
         self.valid_until = None;
         for (&worker, &left) in left {
@@ -215,8 +215,8 @@ impl Sessions {
         }
     }
 
-    /// Believes an idle worker for at least this long, so that it may be silent. Returns false if
-    /// it may not, because attempts are on their way to it: its heartbeat has crossed them.
+    /// Extends an idle worker's lease to at least `until`, so that it can skip heartbeats. Returns
+    /// false if attempts are on their way to the worker, which its heartbeat could not know.
     pub(super) fn believe_until(&mut self, worker: WorkerEpoch, until: Instant) -> bool {
         match self.session_mut(worker) {
             Some(session) if !session.expected => {
@@ -227,8 +227,8 @@ impl Sessions {
         }
     }
 
-    /// Believes a worker no longer than an ordinary lease, because it was sent attempts. It pulls
-    /// again as soon as it has them. If it is gone, they must not wait for it.
+    /// Caps a worker's lease at the ordinary length, because it was sent attempts. A live worker
+    /// pulls again as soon as it has them, and a dead one must not hold them up.
     pub(super) fn expect_word(&mut self, worker: WorkerEpoch, now: Instant) {
         let lease_end = now + self.lease;
         if let Some(session) = self.session_mut(worker) {
@@ -253,7 +253,7 @@ impl Sessions {
         }
     }
 
-    /// Removes attempts whose reports the worker got an answer to.
+    /// Removes attempts whose reports were answered.
     pub(super) fn note_reported(&mut self, worker: WorkerEpoch, attempts: &[AttemptId]) {
         if let Some(session) = self.session_mut(worker) {
             for attempt in attempts {
@@ -264,7 +264,7 @@ impl Sessions {
         }
     }
 
-    /// Stores the progress of a worker's running attempts, at an age of the cluster.
+    /// Stores the progress of a worker's running attempts, as of the cluster age `age_ms`.
     pub(super) fn note_progress(
         &mut self,
         worker: WorkerEpoch,
@@ -357,7 +357,7 @@ impl Sessions {
             return Vec::new();
         }
         let mut expired = Vec::new();
-        // A lease that begins or is renewed later than now does not run out before this.
+        // No lease that begins or is renewed from now on runs out before this.
         let mut valid_until = now + self.lease;
         for (&worker, session) in &mut self.by_worker {
             if session.expiring {
@@ -386,7 +386,6 @@ impl Sessions {
         }
     }
 
-    /// Returns how many pulls wait.
     pub(super) fn waiting(&self) -> usize {
         self.by_worker
             .values()
@@ -394,7 +393,6 @@ impl Sessions {
             .count()
     }
 
-    /// Returns how many workers have a session.
     pub(super) fn len(&self) -> usize {
         self.by_worker.len()
     }

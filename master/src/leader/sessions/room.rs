@@ -1,4 +1,4 @@
-//! Free room of workers, and the attempts that they hold and have not started.
+//! The free capacity of workers, and the attempts queued on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use super::{Session, Sessions};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::leader) struct Holder {
     pub(in crate::leader) worker: WorkerEpoch,
-    /// Attempts that it holds, as it last reported, and that show no progress.
+    /// Attempts that it last reported as held and that show no progress.
     pub(in crate::leader) not_started: Vec<AttemptId>,
     /// True if some of its attempts run in a slot.
     pub(in crate::leader) is_busy: bool,
@@ -45,7 +45,7 @@ impl Session {
 }
 
 impl Sessions {
-    /// Returns true if some waiting pull has room for what there is to grant.
+    /// Returns true if some waiting pull has room for the kind of task that is ready.
     pub(in crate::leader) fn have_room(&self, demand: Demand) -> bool {
         let has_room = |session: &Session| {
             let seen = session.liveness();
@@ -83,7 +83,7 @@ impl Sessions {
         }
     }
 
-    /// Returns the same with the progress of attempts, which is needed to find stragglers.
+    /// Returns the same view plus the progress of attempts, which is needed to find stragglers.
     pub(in crate::leader) fn liveness_of_attempts(&self) -> LivenessView {
         let progress = self.by_worker.values().flat_map(|it| &it.progress);
         LivenessView {
@@ -93,8 +93,8 @@ impl Sessions {
         }
     }
 
-    /// Returns the attempts of any job that run in slots, as last reported by the workers that hold
-    /// attempts of these jobs.
+    /// Returns all attempts that were last reported as running on workers that hold attempts of
+    /// these jobs. The result includes attempts of other jobs.
     pub(in crate::leader) fn running_beside(&self, jobs: &BTreeSet<JobId>) -> BTreeSet<AttemptId> {
         let is_meant = |attempt: &AttemptId| jobs.contains(&attempt.job());
         let sessions = self.by_worker.values();

@@ -10,8 +10,8 @@ use vivat_shared::job::JobSpec;
 
 use super::Sessions;
 
-/// Most orders that wait for one worker's next pull. More are dropped, because the pull's list of
-/// held attempts leads to the same orders.
+/// Maximum number of orders queued for one worker's next pull. More are dropped, because the pull's
+/// list of held attempts leads to the same orders.
 const ORDERS_MAX: usize = 4_096;
 
 /// The answer to a pull.
@@ -128,8 +128,8 @@ impl Sessions {
         Some((waiter.number, waiter.held.clone()))
     }
 
-    /// Answers the pull with the assignments and all orders. Does nothing if another pull waits by
-    /// now, or if there is nothing to deliver.
+    /// Answers the pull with the assignments and all orders. Does nothing if a newer pull has
+    /// replaced it, or if there is nothing to deliver.
     pub(in crate::leader) fn deliver(
         &mut self,
         worker: WorkerEpoch,
@@ -150,7 +150,6 @@ impl Sessions {
         }
     }
 
-    /// Stores an order to kill an attempt.
     pub(in crate::leader) fn order_kill(&mut self, worker: WorkerEpoch, attempt: AttemptId) {
         if let Some(session) = self.session_mut(worker)
             && session.orders.kill.len() < ORDERS_MAX
@@ -159,7 +158,6 @@ impl Sessions {
         }
     }
 
-    /// Stores orders to hand attempts back.
     pub(in crate::leader) fn order_take_back(
         &mut self,
         worker: WorkerEpoch,

@@ -87,7 +87,7 @@ impl Local {
         *self.identity.borrow()
     }
 
-    /// Returns a receiver that follows changes of the identity.
+    /// Returns a receiver that watches the identity.
     pub fn watch_identity(&self) -> watch::Receiver<Option<Identity>> {
         self.identity.subscribe()
     }
@@ -124,7 +124,7 @@ impl Local {
         let written = written.await;
         match written {
             Ok(outcome) => outcome?,
-            // The runtime is ending, and nobody waits for this call any more.
+            // The runtime is ending, so the caller is gone.
             Err(_) => return Err(StorageError::Failed),
         }
         self.identity.send_replace(Some(identity));

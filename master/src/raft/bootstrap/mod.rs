@@ -29,12 +29,11 @@ pub mod local;
 
 pub use local::Local;
 
-/// The first pause between two rounds of questions. It is short, so that masters that start
-/// together do not wait for one another.
+/// The first pause between two polls of the peers. It is short, so that masters that start together
+/// do not wait for one another.
 const POLL_MIN: Duration = Duration::from_millis(20);
-/// The longest pause. It may be repeated for minutes, until a peer has been scheduled.
+/// The longest pause. Polling may go on for minutes while a peer waits to be started.
 const POLL_MAX: Duration = Duration::from_millis(500);
-/// Deadline for one answer.
 const ANSWER_DEADLINE: Duration = Duration::from_millis(1_000);
 /// Deadline for asking peers what this master has acknowledged. A peer that is down delays a start
 /// by at most this time.
@@ -47,7 +46,7 @@ const REMINDER: Duration = Duration::from_secs(5);
 /// that was restored from a backup and does not know who has joined since.
 const DRAWN_MIN: u64 = 1_000_000_000;
 /// The upper bound keeps ids short enough to read. The chance that two of a thousand masters draw
-/// the same id is about one in two thousand million.
+/// the same id is about one in two billion.
 const DRAWN_MAX: u64 = 1_000_000_000_000_000;
 
 /// Draws a random node id.
@@ -228,7 +227,7 @@ async fn wait_for_adoption(local: &Arc<Local>, peers: &Arc<Peers>) -> Result<Ide
             answers = describe_all(peers, ANSWER_DEADLINE) => Some(answers),
         };
         // Ask the peers first and check the identity afterwards: a founder may adopt this master
-        // and initialize Raft while the question is on its way.
+        // and initialize Raft while the request is in flight.
         if let Some(identity) = local.identity() {
             return Ok(identity);
         }
@@ -277,7 +276,7 @@ fn check_peers(local: &Local, peers: &Peers, answers: &Answers) -> Result<bool, 
         if answer.formation == Formation::Initialized {
             is_there = true;
             let raft = answer.raft.as_ref();
-            // One peer that says so is enough, because the others may not know it yet.
+            // One peer's permission is enough, because the other peers may lag behind.
             lets_join |= raft.is_some_and(|raft| raft.joining.contains_key(&local.seat()));
         }
     }
@@ -291,8 +290,7 @@ fn check_peers(local: &Local, peers: &Peers, answers: &Answers) -> Result<bool, 
 #[derive(Default)]
 struct Missing {
     seats: Vec<Seat>,
-    /// The peers that answer, but that this master does not trust, or that do not trust it. To wait
-    /// for them is no use.
+    /// The peers that answer but fail authentication in either direction. Waiting will not help.
     distrust: Vec<String>,
 }
 

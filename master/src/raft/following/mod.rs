@@ -1,11 +1,11 @@
 //! Records which voters follow the leader, and how much of the log each member has had on its disk.
 //!
-//! A leader reads both from Raft's replication progress. What members had on disk outlives the
-//! leader: masters exchange it once a second, and each keeps the highest index. A member that
+//! A leader reads both from Raft's replication progress. The acknowledged indexes outlive the
+//! leader: masters exchange them once a second, and each keeps the highest index. A member that
 //! returns with a shorter log runs on an older copy of its disk. It has lost entries that it had
 //! acknowledged, and perhaps a vote, so it must exit as if its disk were lost.
 //!
-//! Only committed entries count, because the next leader may truncate any other. This data is not
+//! Only committed entries count, because the next leader may truncate the rest. This data is not
 //! stored on disk, so it is gone after all masters were stopped at once.
 
 mod watch;
@@ -112,7 +112,7 @@ struct Follower {
     /// The index that was committed at `reached_at`. The follower must reach it in time.
     goal: u64,
     reached_at: Instant,
-    /// When it last lacked an entry that it had acknowledged.
+    /// When the follower last lacked an entry that it had acknowledged.
     disk_old_at: Option<Instant>,
 }
 
@@ -244,8 +244,8 @@ impl Known {
         }
     }
 
-    /// Remembers an acknowledged index, of members only. Node ids are never used again, so the map
-    /// stays small.
+    /// Remembers an acknowledged index if the node is a member. Node ids are never used again, so
+    /// the map stays small.
     fn remember(&mut self, node_id: NodeId, index: u64) {
         let members = &self.members;
         self.acknowledged.retain(|id, _| members.contains(id));

@@ -52,7 +52,7 @@ pub fn look(inner: &Inner, masters: &[(NodeId, PeerRaft)], told: &mut Told) {
     tell(inner, told);
 }
 
-/// Logs changes: of every voter if this master leads, and only of itself if it follows.
+/// Logs when voters stop or resume following. A leader logs every voter, a follower only itself.
 fn tell(inner: &Inner, told: &mut Told) {
     let own = inner.identity.node_id;
     let stragglers = inner.stragglers();
@@ -82,7 +82,7 @@ fn tell(inner: &Inner, told: &mut Told) {
         );
     }
     for node_id in told.stragglers.difference(&now) {
-        // A master that no longer leads knows nothing about the others.
+        // A master that no longer leads knows nothing about the other voters.
         if let Some(seat) = seat_of(*node_id).filter(|_| leads || *node_id == own) {
             tracing::info!(%seat, %node_id, "a master follows again");
         }
@@ -109,7 +109,7 @@ impl Inner {
         });
         let (_, mut stragglers) = reports.max_by_key(|(term, _)| *term).unwrap_or_default();
         // The leader also counts the time for which this master was stopped, so ignore its report
-        // at first.
+        // on this master just after a start.
         let life = self.following.started_at.elapsed();
         stragglers.retain(|it| it.node_id != own || life > self.following.straggler_after);
         stragglers

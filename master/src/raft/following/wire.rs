@@ -32,7 +32,7 @@ pub fn stragglers_to_proto(follows: &Follows) -> Vec<proto::Straggler> {
     stragglers.collect()
 }
 
-/// Converts both from their wire format.
+/// Converts acknowledged entries and stragglers from their wire format.
 pub fn follows_from_proto(
     acknowledged: Vec<proto::Acknowledged>,
     stragglers: Vec<proto::Straggler>,

@@ -38,7 +38,7 @@ pub fn cut(record: &Record) -> impl Iterator<Item = ([u8; KEY_BYTES], Vec<u8>)> 
         .map(|(value, chunk)| (key(record.index, chunk), value))
 }
 
-/// Joins chunks to records. It must get keys and values in order.
+/// Reassembles records from chunks. It must get keys and values in order.
 #[derive(Debug, Default)]
 pub struct Assembler {
     current: Option<Partial>,
@@ -72,7 +72,7 @@ impl Assembler {
         partial.finish().map(Some)
     }
 
-    /// Checks that no record is incomplete, after the last chunk.
+    /// Checks that the last chunk completed its record.
     ///
     /// # Errors
     ///
@@ -113,7 +113,7 @@ impl Partial {
 
     fn finish(self) -> Result<Record, String> {
         if self.bytes.len() != self.length || crc32c::crc32c(&self.bytes) != self.checksum {
-            return Err(format!("record {} has another checksum", self.index));
+            return Err(format!("record {} has a wrong checksum", self.index));
         }
         Ok(Record {
             index: self.index,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::super::Record;
 
-/// How many bytes of records may stay in memory although they are on the disk.
+/// How many bytes of records may stay cached after they are written to the disk.
 const TAIL_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The records of the log. See the module.

@@ -133,8 +133,8 @@ impl SledLog {
     }
 
     fn submit(&self, requests: &Option<SyncSender<Request>>, request: Request) {
-        // The writer empties the channel until this end is dropped. So it can only be gone after a
-        // panic, which its alarm has reported by then.
+        // The writer drains the channel until this end is dropped. So sending fails only if the
+        // writer panicked, and the panic has been reported by then.
         if let Some(requests) = requests
             && requests.send(request).is_err()
         {

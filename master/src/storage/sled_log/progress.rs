@@ -1,10 +1,10 @@
 //! Notices when the database has lost data.
 //!
 //! sled mistakes a damaged byte for the end of its log: it opens without an error, and everything
-//! later is gone, acknowledged or not. So every write stores its number in the database, together
-//! with what the database must contain after it. A small file beside the database, the guard,
-//! stores a number that was reached. The database is damaged if its newest number is below the
-//! guard's, or if it lacks what that write recorded.
+//! later is gone, acknowledged or not. So every write stores a sequence number in the database,
+//! together with what the database must contain after it. A small file beside the database, the
+//! guard, stores a number that the database is known to have reached. The database is damaged if
+//! its newest number is below the guard's, or if it lacks what that write recorded.
 //!
 //! The guard is written before a vote is acknowledged, because a forgotten vote can elect two
 //! leaders. For log entries it may lag by up to `GUARD_EVERY`, because another fsync for each
@@ -84,7 +84,7 @@ impl Progress {
     ) -> Option<String> {
         if self.number < guarded {
             return Some(format!(
-                "it ends at write {}, and write {guarded} was reached",
+                "it ends at write {}, but had already reached write {guarded}",
                 self.number
             ));
         }
@@ -95,7 +95,7 @@ impl Progress {
             return Some(format!("its purge mark is not {}", self.purged_next));
         }
         if vote.map_or(0, |vote| Self::checksum(vote)) != self.vote_checksum {
-            return Some("its vote is another one".to_owned());
+            return Some("its vote differs from the one last saved".to_owned());
         }
         None
     }
@@ -121,7 +121,7 @@ impl Guard {
         }
     }
 
-    /// Returns the number that was reached, or `None` if there is no guard.
+    /// Returns the highest write number known to have been reached, or `None` if there is no guard.
     pub fn load(directory: &Path) -> Result<Option<u64>, StorageError> {
         let path = directory.join(FILE);
         let Some(bytes) = durable_file::read(&path)? else {

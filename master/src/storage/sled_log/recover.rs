@@ -26,7 +26,7 @@ const DATA_FILE: &str = "db";
 
 /// The file in sled's directory that holds its settings.
 const CONFIGURATION_FILE: &str = "conf";
-/// The ending of a page-table snapshot that sled was writing when the process died.
+/// The suffix of a page-table snapshot that sled was writing when the process died.
 const UNFINISHED_ENDING: &str = ".generating";
 
 /// An open database and its content.

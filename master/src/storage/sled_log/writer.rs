@@ -7,9 +7,9 @@
 //! and every waiting caller gets an error.
 //!
 //! sled relies on its flush in another way, too: it overwrites a segment of its file once newer
-//! segments contain everything that was in it. These may not be on the disk until our sync, so a
-//! power cut may leave only the overwritten segment. sled leaves one whole segment in between
-//! before it does this, so we sync before that much is written.
+//! segments contain everything that was in it. The newer segments may not be on the disk until our
+//! sync, so a power cut may leave only the overwritten segment. sled first writes one more whole
+//! segment, so we sync before that much is written.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -51,7 +51,7 @@ pub enum Request {
     Purge { upto: u64, mark: Bytes },
     /// Write the vote.
     Vote { vote: Bytes, done: Done },
-    /// Write the hint which record was last committed. It is written after the records that it
+    /// Write the hint about the last committed record. It is written after the records that it
     /// refers to, but is not worth an fsync of its own.
     Committed { committed: Bytes },
 }
@@ -72,8 +72,8 @@ pub struct Writer {
     unsynced_bytes_max: usize,
 }
 
-/// Reports a panic of the thread at once. Otherwise a log to which nobody writes would have failed
-/// without anybody noticing.
+/// Reports a panic of the thread at once. Otherwise the failure would go unnoticed until the next
+/// write.
 struct ReportPanic(Arc<Shared>);
 
 impl Drop for ReportPanic {
@@ -273,7 +273,7 @@ impl Writer {
         point("committed-written")
     }
 
-    /// Increases the number of writes, and stores it together with the value that is written.
+    /// Increments the write number, and stores it in one batch with the given value.
     fn note(&mut self, value: Option<(&str, Vec<u8>)>) -> Result<(), StorageError> {
         self.progress.number += 1;
         let mut batch = Batch::default();
