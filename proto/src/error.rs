@@ -49,7 +49,7 @@ pub enum WireError {
         /// The value.
         value: u64,
     },
-    /// A text isn't a valid name.
+    /// A string isn't a valid name.
     #[error("field `{field}` is not a name: `{text}`")]
     NotAName {
         /// Its name in the proto file.
@@ -98,7 +98,7 @@ pub fn narrow<N: TryFrom<u32>>(value: u32, field: &'static str) -> Result<N, Wir
 ///
 /// # Errors
 ///
-/// Returns the first element's error.
+/// Returns the error of the first element that fails.
 pub fn collect<T, D>(values: Vec<T>) -> Result<Vec<D>, WireError>
 where
     D: TryFrom<T, Error = WireError>,

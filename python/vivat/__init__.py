@@ -8,18 +8,17 @@
     words = vivat.files("books/*.txt").flat_map(str.split)
     print(words.counts().top(10))
 
-Without a cluster, a job runs in a cluster of its own on this machine. `vivat.connect`, or the
-variable `VIVAT_CLUSTER`, names another one.
+By default, each job runs in a temporary cluster on this machine. To use an existing cluster, call
+`vivat.connect` or set `VIVAT_CLUSTER`.
 
-Names are imported when they are used: tasks on workers import this package, too, and need
-little of it.
+Names are imported lazily, because tasks on workers also import this package and need little of it.
 """
 
 from __future__ import annotations
 
 import importlib
 
-# `typing` takes longer to import than all else here.
+# `typing` takes longer to import than everything else here.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any

@@ -22,12 +22,12 @@ Name = Union[str, "os.PathLike[str]"]
 Inputs = Union[Name, Iterable[Name]]
 
 
-# Each page of the list of jobs takes a call of the command.
+# Page size for listing jobs. Each page costs one run of the command.
 _JOBS_LISTED = 1000
 
 
 class Cluster:
-    """A cluster, or none: then each job has one of its own on this machine while it runs."""
+    """A cluster. If none is configured, each job gets a temporary one on this machine."""
 
     def __init__(
         self,
@@ -55,11 +55,11 @@ class Cluster:
         progress: bool = True,
         **options: Any,
     ) -> Result:
-        """Runs a program, or a job file, to its end and returns the result.
+        """Runs a program or a job file, waits for it and returns the result.
 
-        `params` are those of the program (`vivat program show NAME`), `options` the flags of
-        `vivat run` with `_` for `-`: `reducers=2, split_size="64MiB"`. `output` keeps the result
-        in a directory, or as `vivat://NAME`. An interrupt cancels the job.
+        `params` are the program's parameters (`vivat program show NAME`). `options` are the flags
+        of `vivat run` with `_` for `-`: `reducers=2, split_size="64MiB"`. `output` saves the result
+        to a directory or to `vivat://NAME`. An interrupt cancels the job.
         """
         names = _names(inputs)
         words = ["run", os.fspath(program), *words_of(options), *words_of_parameters(params or {})]
@@ -97,17 +97,17 @@ class Cluster:
         python: str | None = None,
         **options: Any,
     ) -> Flow[str]:
-        """Returns the lines of files, for functions.
+        """Returns a flow over the lines of files.
 
-        `python` is the interpreter on the workers: by default this one if they are on this
-        machine, else `python3`. `options` are the flags of `vivat run`.
+        `python` is the interpreter on the workers: by default the current one if all workers are on
+        this machine, else `python3`. `options` are the flags of `vivat run`.
         """
         return self._flow(inputs, options, python, Plan())
 
     def rows(
         self, inputs: Inputs, *, python: str | None = None, **options: Any
     ) -> Flow[dict[str, str]]:
-        """Returns the rows of tables such as CSV files, for functions: dicts by column."""
+        """Returns a flow over the rows of tables such as CSV files. Each row is a dict."""
         return self._flow(inputs, options, python, Plan(reads_rows=True))
 
     def _flow(
@@ -119,9 +119,9 @@ class Cluster:
         return Flow(self, tuple(names), options, python, plan)
 
     def table_format(self, name: str) -> str:
-        """Returns how a table of this machine is written. Those elsewhere are taken for CSV."""
+        """Detects the format of a local table. Remote tables are assumed to be CSV."""
         is_elsewhere = "://" in name or name == "-"
-        # Looking into a large file takes time, and most tables are what their names say.
+        # Inspecting a large file takes time, and the extension is usually right.
         if is_elsewhere or name.lower().endswith((".csv", ".tsv")):
             return "csv"
         try:
@@ -129,7 +129,7 @@ class Cluster:
         except VivatError:
             # The job will say what is wrong with the input.
             return "csv"
-        # Nothing tells a table of one column from lines.
+        # A table with one column looks the same as plain text.
         return "csv" if found == "text" else found
 
     def job(self, job_id: str | None = None, *, key: str | None = None) -> Job:
@@ -145,7 +145,7 @@ class Cluster:
         return found
 
     def find(self, key: str) -> Job | None:
-        """Returns the job that was submitted with a key, or nothing."""
+        """Returns the job that was submitted with this key, or `None`."""
         found: dict[str, str] = {}
         seen = 0
         while page := self.jobs(**{"from": seen, "limit": _JOBS_LISTED}):
@@ -164,7 +164,7 @@ class Cluster:
         return next((Job(self._command, job_id) for job_id in found.values()), None)
 
     def jobs(self, **options: Any) -> list[dict[str, Any]]:
-        """Returns descriptions of jobs, the newest first. `options` are those of `job list`."""
+        """Returns descriptions of jobs, the newest first. `options` are `job list` flags."""
         return self._command.json("job", "list", *words_of(options))  # type: ignore[no-any-return]
 
     def workers(self) -> list[dict[str, Any]]:
@@ -193,7 +193,7 @@ class Cluster:
         self._command.json("data", "rm", name, "--yes")
 
     def hosts(self) -> set[str] | None:
-        """Returns the machines that the workers are on, or nothing if no cluster is named."""
+        """Returns the machines that the workers are on, or `None` if no cluster is configured."""
         try:
             workers = self.workers()
         except UsageError:
@@ -220,8 +220,8 @@ def connect(
 ) -> Cluster:
     """Returns the cluster at `HOST:PORT[,HOST:PORT...]`, and checks that it answers.
 
-    Without an address it is the one that `VIVAT_CLUSTER` or the config file names. `identity` is
-    the file that says who you are to a secured cluster.
+    Without an address, it uses the cluster named by `VIVAT_CLUSTER` or the config file. `identity`
+    is the file that identifies you to a secured cluster.
     """
     cluster = Cluster(address, identity=identity, context=context)
     cluster.status()

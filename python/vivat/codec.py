@@ -1,8 +1,8 @@
-"""How values of Python travel as lines between the tasks of a job, and back to the caller.
+"""Encodes Python values as lines, to pass between a job's tasks and back to the caller.
 
-Between map and reduce, a line is `KEY<TAB>VALUE`. A key that is a text of printable characters
-stands there as it is, and a whole number as its digits. Any other key is a text that is the same
-for equal keys, and the value carries the key itself. Everything else is pickled in base64.
+Between map and reduce, a line is `KEY<TAB>VALUE`. Printable string keys are written as they are,
+and integer values in decimal. Any other key is written as a canonical string, which is the same for
+equal keys; the value then carries the real key. Everything else is pickled and base64-encoded.
 
 Results come from machines that the caller may not trust. So they hold only plain values.
 """
@@ -19,11 +19,11 @@ from typing import Any
 from vivat import plain
 from vivat.keys import canonical
 
-# The first byte of keys that are no plain text.
+# Prefix of keys that are written as canonical strings.
 _MADE = b"\x01"
-# The first byte of values that have the key with them although it is a plain text.
+# Prefix of values that carry their key because it is an instance of a `str` subclass.
 _KEYED = b"="
-# Numbers that are pickled are longer than their digits.
+# Integers below this are written in decimal, which is shorter than a pickle.
 _DIGITS_MAX = 1 << 63
 
 
@@ -32,7 +32,7 @@ def pair_line(key: Any, value: Any) -> bytes:
     if type(key) is str and key.isprintable():
         shown = key.encode()
     elif isinstance(key, str) and key.isprintable():
-        # It comes together with equal texts, and stays of its class.
+        # A `str` subclass must group with equal strings and keep its class.
         return b"%b\t%b%b" % (str.encode(key), _KEYED, packed((key, value)))
     else:
         shown = _MADE + canonical(key).encode("utf-8", "backslashreplace")
@@ -60,7 +60,7 @@ def key_of(shown: bytes, value: bytes) -> Any:
 
 def value_of(shown: bytes, value: bytes) -> Any:
     """Returns the value of a line."""
-    # What is pickled begins with the byte 0x80, and so with a letter.
+    # A pickle begins with the byte 0x80, so its base64 begins with a letter.
     if value[:1].isalpha():
         found = unpacked(value)
         return found[1] if shown.startswith(_MADE) else found
@@ -72,7 +72,7 @@ def packed(value: Any) -> bytes:
     try:
         pickled = pickle.dumps(value, protocol=4)
     except (pickle.PicklingError, AttributeError, TypeError):
-        # Classes of a notebook have no module that others could import.
+        # Classes defined in a notebook have no importable module.
         import cloudpickle
 
         pickled = cloudpickle.dumps(value, protocol=4)
@@ -80,7 +80,7 @@ def packed(value: Any) -> bytes:
 
 
 def unpacked(line: bytes) -> Any:
-    """Returns the value of a line that another task of the same job made."""
+    """Decodes a line that another task of the same job wrote."""
     return pickle.loads(a2b_base64(line))
 
 
@@ -108,7 +108,7 @@ def gathered(lines: Iterable[bytes]) -> Any:
 
 
 def text_line(record: Any) -> bytes:
-    """Returns a record as people read it: the fields of a tuple with tabs between them."""
+    """Formats a record as a readable line. The fields of a tuple are separated by tabs."""
     fields = record if isinstance(record, tuple) else (record,)
     return ("\t".join(map(_field, fields)) + "\n").encode("utf-8", "surrogateescape")
 
@@ -122,7 +122,7 @@ def _field(value: Any) -> str:
 
 
 def _in_json(value: Any) -> Any:
-    # Numbers and arrays of NumPy are numbers and lists, and texts would be other values.
+    # Write NumPy scalars and arrays as JSON numbers and lists, not as strings.
     if hasattr(value, "tolist"):
         return value.tolist()
     return list(value) if isinstance(value, (set, frozenset)) else str(value)

@@ -1,4 +1,4 @@
-"""Runs the command `vivat`, on whose JSON this package is built."""
+"""Runs the `vivat` command. This package is built on its JSON output."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from vivat.errors import NotFound, VivatError, error_of
 
 # How long a command may clean up after an interrupt.
 _CLEANING_SECONDS = 10
-# Prints the id of the boot on macOS, where all processes see the same files.
+# Prints the boot id on macOS, where all processes see the same files.
 _MACOS_BOOT = ("/usr/sbin/sysctl", "-n", "kern.bootsessionuuid")
 
-# Takes a change of a job, as `vivat job watch -o ndjson` prints it.
+# A callback for job updates, in the form that `vivat job watch -o ndjson` prints it.
 Changes = Callable[[Mapping[str, Any]], None]
 
 
@@ -44,29 +44,29 @@ def binary() -> str:
 
 
 class Command:
-    """The command with the flags that say which cluster is meant."""
+    """The `vivat` command, with the flags that select the cluster."""
 
     def __init__(self, flags: Sequence[str] = ()):
         self._flags = list(flags)
 
     def text(self, *words: str, form: str = "table") -> str:
-        """Runs a command and returns what it prints for people, or as a job file."""
+        """Runs a command and returns its output: readable text, or a job file."""
         return self._finish(form, words).decode()
 
     def json(self, *words: str, changes: Changes | None = None) -> Any:
-        """Runs a command and returns its answer. `changes` gets the changes of the job."""
+        """Runs a command and returns its answer. `changes` is called with each job update."""
         said = self._finish("json", words, changes)
         return json.loads(said) if said.strip() else None
 
     @contextmanager
     def stream(self, *words: str) -> Iterator[IO[bytes]]:
-        """Runs a command and gives what it prints. Raises its error at the end."""
+        """Runs a command and yields its stdout. If the command fails, raises on exit."""
         said: list[bytes] = []
         with self._started("json", words) as process:
             assert process.stdout is not None and process.stderr is not None
             reader = _reader(process.stderr, said)
             yield process.stdout
-            # A reader that stops early closes the pipe, which is no error for the command.
+            # The caller may stop reading early. The command tolerates a closed pipe.
             process.stdout.close()
             reader.join()
         if process.returncode:
@@ -78,7 +78,7 @@ class Command:
         with self._started(form, words) as process:
             assert process.stdout is not None and process.stderr is not None
             reader = _reader(process.stdout, printed)
-            # This thread reads the changes: a notebook shows only what the thread of a cell draws.
+            # Read updates on this thread: a notebook only shows output from the cell's thread.
             for line in process.stderr:
                 if not line.startswith(b'{"at"'):
                     said += line.decode(errors="replace")
@@ -91,7 +91,7 @@ class Command:
 
     @contextmanager
     def _started(self, form: str, words: Sequence[str]) -> Iterator[subprocess.Popen[bytes]]:
-        """Starts a command and waits for its end."""
+        """Starts a command, and waits for it when the context exits."""
         process = subprocess.Popen(
             [binary(), *self._flags, "--print", form, *words],
             stdin=subprocess.DEVNULL,
@@ -110,7 +110,7 @@ class Command:
 
 
 def _reader(pipe: IO[bytes], said: list[bytes]) -> Thread:
-    """Starts a thread that reads all of a pipe, so that the command never waits for us."""
+    """Starts a thread that drains a pipe, so that the command never blocks on it."""
     thread = Thread(target=lambda: said.append(pipe.read()), daemon=True)
     thread.start()
     return thread
@@ -131,7 +131,7 @@ def _error(status: int, said: str, printed: bytes) -> VivatError:
     for line in reversed(said.splitlines()):
         if line.startswith('{"error"'):
             return error_of(json.loads(line)["error"], _job(printed))
-    # Commands whose answer is a text write their errors for people, too.
+    # Commands that print plain text also print their errors as plain text.
     message, _, hint = said.strip().removeprefix("error: ").partition("\n  hint: ")
     message = message or f"vivat ended with code {status}"
     return error_of({"code": "failed", "message": message, "hint": hint, "exit": status})
@@ -163,7 +163,7 @@ def words_of(options: Mapping[str, Any]) -> list[str]:
 def words_of_parameters(parameters: Mapping[str, Any]) -> list[str]:
     """Returns a program's parameters as flags. They have the names of `vivat program show`.
 
-    Those with a dot, such as `env.NAME`, may also be a dict: `{"env": {"NAME": "value"}}`.
+    Dotted names such as `env.NAME` may also be given as a dict: `{"env": {"NAME": "value"}}`.
     """
     words = []
     for name, value in parameters.items():
@@ -184,7 +184,7 @@ def words_of_parameters(parameters: Mapping[str, Any]) -> list[str]:
 
 
 def this_host() -> str | None:
-    """Returns what workers of this machine call it: its boot, and its view of the files."""
+    """Returns this machine's id as workers report it: boot id and mount namespace."""
     with suppress(OSError):
         boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
         return f"{boot}/{os.stat('/proc/self/ns/mnt').st_ino}"

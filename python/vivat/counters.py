@@ -10,7 +10,7 @@ _sums: Counter[tuple[str, str]] = Counter()
 
 
 def count(name: str, amount: int = 1, group: str = "python") -> None:
-    """Adds a whole number to a counter of the job: `Job.counters()` has its sum as `python.NAME`.
+    """Adds an integer to a job counter. `Job.counters()` reports the sum as `python.NAME`.
 
     Does nothing outside of a job.
     """
@@ -28,6 +28,6 @@ def report() -> None:
 
 
 def begin_line() -> None:
-    """Ends a line that a function has begun to print: a report has lines of its own."""
+    """Ends a partly printed line, because a report must start on a new line."""
     if getattr(sys.stderr, "is_open", False):
         print(file=sys.stderr)

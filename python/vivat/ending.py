@@ -1,8 +1,8 @@
-"""Tells a task that has finished from one whose process only ended.
+"""Distinguishes a task that finished from one whose process merely exited.
 
-The program `exec` takes exit code 0 for success, and any function can end a process with it: after
-`os._exit(0)` no exception is left to see. So a task runs in a child of the process that the worker
-started, and marks its end in a pipe. Without the mark, code 0 is a failure.
+The program `exec` treats exit code 0 as success. But any function can call `os._exit(0)`, which
+raises no exception. So the worker's command forks, the task runs in the child, and the child writes
+a mark to a pipe when it finishes. Without the mark, code 0 is a failure.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ _CUT_SHORT = (
 
 
 def begin() -> Callable[[], None]:
-    """Starts the process of the task and returns there. What it returns marks the end.
+    """Forks, and returns only in the child. Call the returned function when the task is done.
 
-    It must be called before there are threads, and before large modules are imported. The search
-    for garbage is off until the task has its functions, because it would find none.
+    It must be called before there are threads, and before large modules are imported. Garbage
+    collection is off until the task has loaded its functions, because there is no garbage yet.
     """
     gc.disable()
     heard, told = os.pipe()
@@ -49,7 +49,7 @@ def _show_exits() -> None:
     leave, task = os._exit, os.getpid()
 
     def shown(status: int) -> NoReturn:
-        # Children end as they like. In other threads nobody would see the exception.
+        # Child processes may exit freely. On another thread the exception would go unnoticed.
         if os.getpid() == task and threading.current_thread() is threading.main_thread():
             raise SystemExit(f"os._exit({status}) would end the task before its last record")
         leave(status)
@@ -58,7 +58,7 @@ def _show_exits() -> None:
 
 
 def _follow(task: int, heard: int) -> NoReturn:
-    """Waits for the task, and ends as it did."""
+    """Waits for the task, and exits with the same code or signal."""
     # The worker must notice when the task closes its input or output.
     nothing = os.open(os.devnull, os.O_RDWR)
     os.dup2(nothing, 0)
@@ -77,7 +77,7 @@ def _follow(task: int, heard: int) -> NoReturn:
 
 
 def _is_marked(heard: int) -> bool:
-    # Processes that the task has left may still hold the other end.
+    # Leftover processes of the task may still hold the pipe's write end.
     os.set_blocking(heard, False)
     try:
         return bool(os.read(heard, 1))

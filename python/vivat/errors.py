@@ -9,7 +9,7 @@ from typing import Any
 class VivatError(Exception):
     """Anything that vivat refuses or cannot do.
 
-    `code` is a word for programs, like `input-not-found`; `hint` says what to do about it;
+    `code` is a machine-readable name, like `input-not-found`; `hint` says what to do about it;
     `exit` is the exit code of the command line.
     """
 
@@ -66,7 +66,7 @@ class Cancelled(VivatError):
 
 
 class TimedOut(VivatError, TimeoutError):
-    """The time for waiting passed. The job lives on."""
+    """The wait timed out. The job keeps running."""
 
 
 _CLASSES: dict[int, type[VivatError]] = {
@@ -79,12 +79,12 @@ _CLASSES: dict[int, type[VivatError]] = {
     124: TimedOut,
 }
 
-# What the worker's side prints before the traceback of a function.
+# The marker that a task prints before the traceback of a function.
 TRACEBACK_MARK = "vivat: a function failed"
 
 
 def error_of(fields: Mapping[str, Any], job: Mapping[str, Any] | None = None) -> VivatError:
-    """Returns the exception for an error of the command line, and for the job that failed."""
+    """Builds the exception for a command-line error. `job` is the failed job, if any."""
     about = {"code": fields["code"], "hint": fields.get("hint", ""), "exit": fields["exit"]}
     failure = (job or {}).get("failure") or {}
     message = failure.get("message") or fields["message"]
@@ -93,7 +93,7 @@ def error_of(fields: Mapping[str, Any], job: Mapping[str, Any] | None = None) ->
     if mark:
         error = FunctionFailed(message, traceback=said.strip(), **about)
     else:
-        # A failed job tells more in its error than in its description.
+        # The command's error message says more than the job's description.
         default = JobFailed if job else VivatError
         error = _CLASSES.get(fields["exit"], default)(fields["message"], **about)
     if isinstance(error, JobFailed) and job:

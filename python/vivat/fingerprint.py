@@ -1,7 +1,7 @@
-"""Tells whether two submissions are the same job of functions.
+"""Detects whether two submissions of Python functions are the same job.
 
-The packed job itself cannot tell. Names of notebook cells, line numbers, the order of sets and
-the numbers that cloudpickle gives to classes change from one process to the next.
+Comparing the packed jobs does not work. Names of notebook cells, line numbers, the order of sets
+and the numbers that cloudpickle gives to classes change from one process to the next.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from vivat.packing import own_parts
 from vivat.pickling import Pickler
 from vivat.plan import Plan
 
-# What cloudpickle and Python note about functions and classes: where they stand, in which order
-# attributes were seen, and which modules were imported before.
+# Metadata that cloudpickle and Python record for functions and classes: where they are defined, in
+# which order attributes were seen, and which modules were imported before.
 _NOTES = {"__file__", "__firstlineno__", "__static_attributes__", "_cloudpickle_submodules"}
 
 
 def fingerprint(
     plan: Plan, inputs: Iterable[str], options: Mapping[str, Any], python: str | None
 ) -> str:
-    """Returns a text that is the same for equal functions, inputs and options.
+    """Returns a hash that is the same for equal functions, inputs and options.
 
     It also covers the user's modules, and the values of global variables that functions read.
     """
@@ -42,18 +42,18 @@ def fingerprint(
 
 
 class _Stable(Pickler):
-    """Writes what can be compared, and not be read again."""
+    """Writes deterministic pickles. They can be compared, but not loaded."""
 
     def persistent_id(self, thing: Any) -> Any:
         kind = type(thing)
         if kind is str:
-            # Whether two equal texts are one object is chance, and pickles show it.
+            # Equal strings may or may not be one object, and that would change the pickle.
             return thing.encode("utf-8", "surrogatepass")
         if kind in (set, frozenset):
             return kind.__name__, sorted(map(self._alone, thing))
         if kind is CodeType:
             self.note_imports(thing)
-            # Neither the name of the file nor the numbers of the lines.
+            # Leave out the file name and the line numbers.
             names = (thing.co_names, thing.co_varnames, thing.co_freevars, thing.co_cellvars)
             counts = (thing.co_argcount, thing.co_posonlyargcount, thing.co_kwonlyargcount)
             caught = getattr(thing, "co_exceptiontable", b"")

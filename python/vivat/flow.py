@@ -1,4 +1,4 @@
-"""Jobs of functions: records of files go through functions, and are brought together by key."""
+"""Jobs made of Python functions, which transform records and group them by key."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ if TYPE_CHECKING:
     from vivat.mapreduce import MapReduce
     from vivat.result import Result
 
-# Counts over less input are merged by one task: another would take longer to start than to merge.
+# Up to this input size, one reducer merges all counts. A second would not repay its startup time.
 _SMALL_BYTES = 4 << 20
-# Lets a task read several small files. It is a variable, because workers of earlier releases refuse
-# parameters that they do not know.
+# Lets a task read several small files. It is an environment variable, because workers of earlier
+# releases refuse parameters that they do not know.
 _READS_FRAMES = "env.VIVAT_READS_FRAMES"
-# Part of the names of the variables that describe the file of a task. A function that knows one
-# may look at it only once, so its tasks have one file each.
+# Matches the environment variables that describe a task's input file. A function may read such a
+# variable only once, so a job that mentions one gets one file per task.
 _OF_FILE = re.compile(rb"map[._]input")
 
 T = TypeVar("T")
@@ -49,7 +49,7 @@ def _itself(record: Any) -> Any:
 
 @dataclass(frozen=True)
 class Flow(Generic[T]):
-    """Records, and what is to be done with them. Nothing runs until a result is asked for.
+    """A lazy pipeline of operations on records. Nothing runs until you ask for a result.
 
     `collect`, `top`, `take`, `count` and `save` run the job and wait for it; `submit` only
     starts it.
@@ -73,21 +73,21 @@ class Flow(Generic[T]):
         return self._with(planned.Mapping(_called(function)))
 
     def filter(self, function: Callable[[T], Any] | None) -> Flow[T]:
-        """Keeps the records for which a function returns true; with `None`, those that are true."""
+        """Keeps the records for which a function returns true. `None` keeps truthy records."""
         return replace(
             self._with(planned.Filtering(function and _called(function))), _rank=self._rank
         )
 
     def flat_map(self, function: Callable[[T], Iterable[U]]) -> Flow[U]:
-        """Applies a function that returns any number of records for each."""
+        """Applies a function that turns each record into any number of records."""
         return self._with(planned.Flattening(_called(function)))
 
     def counts(self) -> Flow[tuple[T, int]]:
-        """Counts equal records: pairs of record and number."""
+        """Counts equal records. Produces `(record, count)` pairs."""
         return self._shuffled(shuffles.Counting())
 
     def key_by(self, function: Callable[[T], K]) -> KeyedFlow[K, T]:
-        """Gives each record a key, by which `reduce` and `group` bring them together."""
+        """Gives each record a key. `reduce` and `group` then combine records by that key."""
         return KeyedFlow(self, _called(function))
 
     def map_reduce(self, job: MapReduce | type[MapReduce]) -> Flow[Any]:
@@ -104,7 +104,7 @@ class Flow(Generic[T]):
 
     def count(self, **options: Any) -> int:
         """Runs the job and returns the number of records."""
-        # An input without lines has no tasks that could count them.
+        # An empty input has no tasks, so it produces no count.
         return self._values(sinks.Number(), options) or 0
 
     def take(self, number: int, **options: Any) -> list[T]:
@@ -128,7 +128,7 @@ class Flow(Generic[T]):
         """Starts the job and returns it without waiting. `Job.values()` returns its records.
 
         The same `key` gives the same job: later, or in another process, `Cluster.job(key=...)`
-        finds it. Other functions, inputs or options under the same key are a `Conflict`.
+        finds it. Reusing a key with different functions, inputs or options raises `Conflict`.
         """
         sink = sinks.Everything()
         options = {**self._options, **options}
@@ -137,15 +137,15 @@ class Flow(Generic[T]):
             with self._job_file(sink, keep=True, fingerprint=fingerprint) as file:
                 return self._cluster.submit(file, key=key, **options)
         except Conflict as error:
-            # The cluster knows best which job has the key: others may have the same key, too.
+            # Take the job id from the error, because other users' jobs may have the same key.
             known = re.search(r"\bjob-\d+\b", error.message.replace(f"`{key}`", ""))
             if error.code != "key-conflict" or known is None:
                 raise
-        # The files of a job have another place each time, which alone is no other job.
+        # The job's temporary files have a new path each time, so compare fingerprints instead.
         job = self._cluster.job(known[0])
         if job.fingerprint() != fingerprint:
             raise Conflict(
-                f"key {key!r} belongs to {job.id}, whose functions, inputs or options are others",
+                f"key {key!r} belongs to {job.id}, whose functions, inputs or options differ",
                 code="key-conflict",
                 hint=f"choose another key, or take the old job with job({job.id!r})",
                 exit=4,
@@ -179,7 +179,7 @@ class Flow(Generic[T]):
     def _job_file(
         self, sink: sinks.Sink, keep: bool, fingerprint: str | None = None
     ) -> Iterator[str]:
-        """Gives the name of a job file. Its directory is kept for jobs that nobody waits for."""
+        """Yields the path of a job file. `keep` leaves it on disk for a background job."""
         from vivat.packing import pack
 
         packed = pack(replace(self._plan, sink=sink))
@@ -194,7 +194,7 @@ class Flow(Generic[T]):
                 shutil.rmtree(directory, ignore_errors=True)
 
     def _write(self, directory: Path, packed: bytes, fingerprint: str | None) -> str:
-        # The commands of a task may be another user than this one.
+        # The commands of a task may run as a different user.
         directory.chmod(0o755)
         archive = directory / "job.zip"
         archive.write_bytes(packed)
@@ -216,16 +216,16 @@ class Flow(Generic[T]):
             f"side-files = {{ {_toml('job.zip')} = {_toml(str(archive))} }}",
         ]
         if self._plan.reads_rows:
-            # An option `format` wins over the job file. The others say how CSV is written.
+            # The option `format` overrides the job file. The other three options imply CSV.
             known = {"format", "delimiter", "quote", "skip_lines"}
             is_told = not known.isdisjoint(self._options)
             format = "csv" if is_told else self._cluster.table_format(self._inputs[0])
             text.append(f"format = {_toml(format)}")
         if hosts is None:
-            # There is no other worker on which a function could do better.
+            # There is only one worker, so a retry would not help.
             text.append("max-attempts = 1")
         if self._only_counts() and _are_small(self._inputs):
-            # An option of the user's own wins.
+            # The user's `reducers` option overrides this.
             text.append("reducers = 1")
         for step in range(max(1, len(self._plan.steps))):
             text += ["[[step]]", 'program = "exec"', "[step.params]", '"env.PYTHONHASHSEED" = "0"']
@@ -235,14 +235,14 @@ class Flow(Generic[T]):
         return "\n".join(text) + "\n"
 
     def _only_counts(self) -> bool:
-        """Returns true if no function runs in reduces, which may need all cores."""
+        """Returns true if the reduces only count. User functions there might need all cores."""
         steps = self._plan.steps
         counting = (isinstance(step.shuffle, shuffles.Counting) for step in steps)
         return bool(steps) and all(counting) and not any(step.operations for step in steps)
 
 
 def _are_small(inputs: Iterable[str]) -> bool:
-    """Returns true if all inputs are files of this machine, and small together."""
+    """Returns true if all inputs are local files and their total size is small."""
     total = 0
     for name in inputs:
         files = glob(name, recursive=True)
@@ -265,13 +265,13 @@ def _amount(number: int) -> int:
 
 
 def _toml(value: Any) -> str:
-    """Returns a text or a list of texts in TOML, which for these is JSON but for one character."""
+    """Formats a string or a list of strings as TOML. That equals JSON, except for DEL."""
     return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007F")
 
 
 @dataclass(frozen=True)
 class KeyedFlow(Generic[K, T]):
-    """Records with a key each."""
+    """Records that each have a key."""
 
     _flow: Flow[T]
     _key: Callable[[T], K]
@@ -282,23 +282,22 @@ class KeyedFlow(Generic[K, T]):
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:
-            needed = "call reduce(f), counts() or group() before"
+            needed = "call reduce(f), counts() or group() first"
             raise AttributeError(f"records with keys have no {name!r}: {needed}")
 
     def reduce(self, function: Callable[[T, T], T]) -> Flow[tuple[K, T]]:
-        """Folds the records of each key into one, two at a time: pairs of key and record.
+        """Folds the records of each key into one, two at a time. Produces `(key, record)`.
 
-        The function is called on parts of the records first, so it must not matter how they are
-        taken together.
+        The function must be associative, because subsets of the records are folded first.
         """
         return self._flow._shuffled(shuffles.Folding(self._key, _called(function)))
 
     def counts(self) -> Flow[tuple[K, int]]:
-        """Counts the records of each key: pairs of key and number."""
+        """Counts the records of each key. Produces `(key, count)` pairs."""
         return self._flow.map(self._key).counts()
 
     def group(self) -> Flow[tuple[K, list[T]]]:
-        """Collects the records of each key: pairs of key and list, in the order of the input."""
+        """Collects the records of each key, in input order. Produces `(key, list)` pairs."""
         key = self._key
         pairs = self._flow.map(lambda record: (key(record), record))
         return pairs._shuffled(shuffles.Grouping(shuffles.together))

@@ -1,4 +1,4 @@
-"""Makes data frames of text: of tables with a header, and of lines with tabs between fields."""
+"""Builds data frames from text: either a table with a header, or tab-separated lines."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ def to_pandas(text: str, is_table: bool, columns: Sequence[str] | None) -> panda
         return pandas.DataFrame(columns=list(columns or ()))
     form: dict[str, Any] = {}
     if not is_table:
-        # pandas counts the fields of the first line only, and takes a surplus for an index.
+        # pandas counts the fields of the first line only, and treats extra ones as an index.
         width = max(line.count("\t") for line in text.split("\n")) + 1
         names = [*(columns or ()), *range(len(columns or ()), width)]
         form = {"sep": "\t", "names": names, "header": None, "quoting": csv.QUOTE_NONE}
         form |= {"lineterminator": "\n", "skip_blank_lines": False}
     frame = pandas.read_csv(io.StringIO(text), **form)
-    # Among numbers, NA and the like are missing ones. Among texts they are words.
+    # "NA" and the like mean a missing value in a numeric column, but are words in a text column.
     words = [name for name in frame if _lacks_words(frame[name], is_table)]
     if words:
         form |= {"dtype": str, "keep_default_na": False, "na_values": [""]}
@@ -41,7 +41,7 @@ def _lacks_words(column: Any, is_table: bool) -> bool:
     from pandas.api.types import infer_dtype
 
     missing = column.isna()
-    # Of words, some may be True or False.
+    # A column of words may contain "True" and "False", which pandas parses as booleans.
     kinds = {"string"} if is_table else {"string", "boolean"}
     are_words = missing.any() and infer_dtype(column, skipna=True) in kinds
     return bool(are_words or missing.all())
@@ -53,7 +53,7 @@ def to_polars(text: str, is_table: bool, columns: Sequence[str] | None) -> polar
 
     if not text:
         return polars.DataFrame(schema=list(columns or ()))
-    # The type of a column is known only after all of its values.
+    # Infer each column's type from all of its values.
     form: dict[str, Any] = {"infer_schema_length": None}
     if is_table:
         return polars.read_csv(text.encode(), **form)

@@ -1,4 +1,4 @@
-"""A job in a cluster. It lives there, whether this process does or not."""
+"""A job in a cluster. It keeps running even if this process exits."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from vivat.errors import Conflict
 from vivat.progress import Progress
 from vivat.result import Result, format_in, writes_table
 
-# The parameter by which a job of functions is compared with another submission. Workers of every
-# release take it, because it only sets a variable.
+# The parameter that holds the job's fingerprint, for comparison with later submissions. Workers of
+# every release accept it, because it only sets an environment variable.
 FINGERPRINT = "env.VIVAT_FINGERPRINT"
 
 
@@ -27,11 +27,11 @@ class Job:
         return f"<vivat.Job {self.id}>"
 
     def describe(self) -> dict[str, Any]:
-        """Returns all that the cluster knows of it, as `vivat job show -o json` prints it."""
+        """Returns the job's full description, as `vivat job show -o json` prints it."""
         return self._command.json("job", "show", self.id)  # type: ignore[no-any-return]
 
     def fingerprint(self) -> str | None:
-        """Returns what tells its functions, inputs and options from others, if it has a key."""
+        """Returns the hash of the job's functions, inputs and options, if it has a key."""
         steps = self.describe().get("steps") or [{"parameters": {}}]
         found = steps[0]["parameters"].get(FINGERPRINT)
         return None if found is None else str(found)
@@ -42,9 +42,9 @@ class Job:
         return str(self.describe()["state"])
 
     def wait(self, timeout: float | None = None, progress: bool = True) -> Job:
-        """Waits for its end, `timeout` seconds at most. Raises an exception if it failed.
+        """Waits up to `timeout` seconds for the job to end. Raises an exception if it failed.
 
-        An interrupt ends the waiting, and the job lives on.
+        An interrupt stops the wait, but not the job.
         """
         limit = words_of({"timeout": timeout and f"{int(timeout * 1000)}ms"})
         with Progress(progress) as changes:
@@ -52,7 +52,7 @@ class Job:
         return self
 
     def result(self, timeout: float | None = None) -> Result:
-        """Waits for its end and returns what it wrote."""
+        """Waits for the job and returns its output."""
         job = self.wait(timeout).describe()
         return Result(self._parts, writes_table(job, self._format), job)
 
@@ -60,27 +60,27 @@ class Job:
         try:
             return format_in(self._command.text("job", "show", self.id, form="toml"))
         except Conflict:
-            # Masters of release 0.1.0 do not know it.
+            # Masters of release 0.1.0 do not report the format.
             return None
 
     def values(self, timeout: float | None = None) -> Any:
-        """Waits for its end and returns the records that its functions returned."""
+        """Waits for the job and returns the records that its functions returned."""
         return self.result(timeout).values()
 
     def cancel(self) -> None:
-        """Cancels it."""
+        """Cancels the job."""
         self._command.json("job", "cancel", self.id)
 
     def why(self) -> str:
-        """Says why it waits."""
+        """Explains why the job is waiting."""
         return "\n".join(self._command.json("job", "why", self.id)["lines"])
 
     def counters(self) -> Mapping[str, int]:
-        """Returns the sums over its tasks."""
+        """Returns the job's counters, summed over its tasks."""
         return self._command.json("job", "counters", self.id)  # type: ignore[no-any-return]
 
     def logs(self, task: str | None = None) -> str:
-        """Returns what its tasks wrote to standard error; of one task (`map-3`) if it is named."""
+        """Returns the standard error of all tasks, or of one `task` such as `map-3`."""
         return self._command.text("job", "logs", self.id, *words_of({"task": task}))
 
     @contextmanager

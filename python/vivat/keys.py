@@ -1,7 +1,7 @@
-"""Texts that are the same for equal keys, by which the shuffle brings them together.
+"""Canonical strings for keys. The shuffle groups by them, so equal keys need equal strings.
 
 Keys of different classes may be equal, as 1, 1.0 and `numpy.int64(1)` are, and each task sees only
-a part of them. So the text must come from the value, and not from the class or its `repr`.
+some of the keys. So the string must come from the value, and not from the class or its `repr`.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ _MICROSECOND = timedelta(microseconds=1)
 
 
 def canonical(key: Any) -> str:
-    """Returns a text that is the same for equal keys, and has no tabs and line ends."""
+    """Returns a string that is the same for equal keys and has no tabs or newlines."""
     if key is None:
         return "None"
     if type(key) is int:
         return f"{key:x}/1"
-    # Classes of texts have other forms of their own, such as `numpy.str_`.
+    # Subclasses of `str`, such as `numpy.str_`, have their own `repr`.
     if isinstance(key, str):
         return str.__repr__(key)
     if isinstance(key, bytes):
@@ -46,22 +46,22 @@ def _time(key: Any) -> str:
             return f"datetime {_moment(key.astimezone(timezone.utc).isoformat())}"
         return f"datetime {_moment(key.isoformat())}"
     if isinstance(key, timedelta):
-        # Those of pandas know parts of a microsecond.
+        # pandas timedeltas also have nanoseconds.
         return f"timedelta {key // _MICROSECOND} {getattr(key, 'nanoseconds', 0)}"
     return f"{'date' if isinstance(key, date) else 'time'} {key}"
 
 
 def _moment(text: str) -> str:
-    """Returns a date and time without zeros that some classes write and others do not."""
+    """Strips trailing zeros from the fractional seconds, because only some classes write them."""
     whole, point, part = text.partition(".")
-    # Behind the part of a second, only UTC may follow.
+    # Only the UTC offset can follow the fractional seconds.
     digits, zone, _ = part.partition("+")
     digits = digits.rstrip("0")
     return whole + (point + digits if digits else "") + (zone and "+00:00")
 
 
 def _numpy(key: Any) -> str:
-    """Returns the text of a single value of NumPy, which is that of the equal value of Python."""
+    """Returns the same string for a NumPy scalar as for the equal Python value."""
     kind = type(key).__name__
     if kind in ("datetime64", "timedelta64") and key != key:
         return "NaT"
@@ -94,7 +94,7 @@ def _object(key: Any) -> str:
     if parameters and parameters.eq and parameters.frozen:
         names = [name for name, field in key.__dataclass_fields__.items() if field.compare]
         return f"{_class(key)}{canonical(tuple(getattr(key, name) for name in names))}"
-    # Equal objects of these classes have equal texts.
+    # Equal objects of these classes have equal `str` forms.
     if any(isinstance(key, _loaded(*where)) for where in _BY_TEXT):
         return f"{type(key).__name__} {canonical(str(key))}"
     raise TypeError(
@@ -114,7 +114,7 @@ _BY_TEXT = (
 
 
 def _loaded(module: str, name: str) -> Any:
-    """Returns a class if its module is imported, as it is wherever there is an object of it."""
+    """Returns a class if its module is already imported. Otherwise no instance can exist."""
     return getattr(sys.modules.get(module), name, ())
 
 

@@ -9,7 +9,7 @@ from vivat.shuffles import Grouping
 
 
 class MapReduce:
-    """A job as Hadoop and mrjob have it, over the lines of files.
+    """A job in the style of Hadoop and mrjob, over the lines of files.
 
     class WordCount(vivat.MapReduce):
         def mapper(self, line):
@@ -36,5 +36,5 @@ class MapReduce:
         raise NotImplementedError(f"{type(self).__name__} has no reducer")
 
     def shuffle(self) -> Grouping:
-        """Returns how the pairs are brought together."""
+        """Returns the shuffle that groups the pairs."""
         return Grouping(self.reducer, self.combiner)

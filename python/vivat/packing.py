@@ -1,7 +1,7 @@
-"""Packs a job of functions into one file that the Python of a worker can run.
+"""Packs a job's functions into one file that a worker's Python can run.
 
-It has the functions, this package and cloudpickle as compiled modules, and the user's own modules
-with the files beside them. What is installed with pip does not go along: workers must have it.
+The file holds the functions, this package and cloudpickle as compiled modules, and the user's own
+modules with their data files. Packages installed with pip are left out: workers must have them.
 """
 
 from __future__ import annotations
@@ -42,10 +42,10 @@ from vivat.worker import main
 from zipimport import zipimporter
 main(zipimporter(sys.path[0]).get_data, finish)
 """
-# Larger files beside the user's modules are not sent, and no more than this in all.
+# Size limits for the data files beside the user's modules: per file, and in total.
 _FILE_BYTES_MAX = 4 << 20
 _FILES_BYTES_MAX = 32 << 20
-# The same functions give the same file.
+# A fixed timestamp makes the archive reproducible.
 _TIME = (1980, 1, 1, 0, 0, 0)
 
 
@@ -80,7 +80,7 @@ def pack(plan: Plan) -> bytes:
 
 
 def own_parts(names: Iterable[str]) -> tuple[dict[str, bytes], dict[str, dict[str, Any]]]:
-    """Returns the files of the user's modules that travel, and what was changed in modules."""
+    """Returns the user's module files to send, and the module constants changed since import."""
     own = dict(_own_modules(names))
     return {name: file.read_bytes() for name, file in own.items()}, dict(_changed(own))
 
@@ -100,10 +100,10 @@ def _libraries() -> dict[str, bytes]:
 
 
 def _own_modules(names: Iterable[str]) -> Iterator[tuple[str, Path]]:
-    """Yields the user's own modules: those named, and those that they import themselves.
+    """Yields the user's own modules: the named ones, and their transitive imports.
 
-    Each is its place below a directory of `sys.path`, and its file. What else a package has in its
-    directories comes along, because modules may read it.
+    Each item is a path relative to a `sys.path` entry, and the file. A package's other files are
+    included too, because its modules may read them.
     """
     waiting, seen = sorted(name for name in names if name != "__main__"), set()
     left = _FILES_BYTES_MAX
@@ -133,14 +133,14 @@ def _spec(name: str) -> ModuleSpec | None:
 
 @lru_cache(maxsize=1)
 def _installed() -> tuple[str, ...]:
-    """Returns the directories of what workers are expected to have."""
+    """Returns the directories of installed modules, which are not sent to workers."""
     paths = [sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib")]
     package = str(Path(__file__).parent)
     return tuple(os.path.realpath(path) for path in [*paths, site.getusersitepackages(), package])
 
 
 def is_own(module: str) -> bool:
-    """Returns true for modules of the user, which are neither Python's nor installed."""
+    """Returns true for the user's modules: neither standard library nor installed."""
     spec = _spec(module)
     return spec is not None and _is_own(spec)
 
@@ -148,7 +148,7 @@ def is_own(module: str) -> bool:
 def _is_own(spec: ModuleSpec) -> bool:
     if spec.origin and not spec.origin.endswith(".py"):
         return False
-    # A package without `__init__.py` is only its directories.
+    # A package without `__init__.py` has no origin, only directories.
     origins = [spec.origin] if spec.origin else spec.submodule_search_locations or ()
     paths = [os.path.realpath(origin) for origin in origins]
     installed = tuple(place + os.sep for place in _installed())
@@ -156,14 +156,14 @@ def _is_own(spec: ModuleSpec) -> bool:
 
 
 def _files(spec: ModuleSpec) -> Iterator[tuple[Path, str]]:
-    """Yields the files of a module or package, and their places."""
+    """Yields the files of a module or package, with their relative paths."""
     if not spec.submodule_search_locations:
         assert spec.origin is not None
         yield Path(spec.origin), Path(spec.origin).name
         return
     for top in spec.submodule_search_locations:
         for directory, inner, names in os.walk(top):
-            # Others are no packages. Some projects have a virtual environment among them.
+            # Skip hidden files, directories that cannot be packages, and virtual environments.
             names = [name for name in names if not name.startswith(".")]
             inner[:] = sorted({name for name in inner if name.isidentifier()} - {"__pycache__"})
             inner[:] = [name for name in inner if not Path(directory, name, "pyvenv.cfg").exists()]
@@ -174,11 +174,11 @@ def _files(spec: ModuleSpec) -> Iterator[tuple[Path, str]]:
 
 
 def _imported(text: bytes) -> Iterator[str]:
-    """Yields the names of the modules that a module imports, anywhere in its text."""
+    """Yields the names of the modules that a module imports, anywhere in its source."""
     try:
         tree = ast.parse(text)
     except (SyntaxError, ValueError):
-        # Templates and the like. If it is imported, that fails as it does here.
+        # Probably a template. Importing it would fail on the worker just as it does here.
         return
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
@@ -188,9 +188,9 @@ def _imported(text: bytes) -> Iterator[str]:
 
 
 def _changed(own: dict[str, Path]) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yields the modules whose constants were changed since they were imported, and the values.
+    """Yields the modules whose constants were changed after import, with the new values.
 
-    A notebook may have said `settings.LIMIT = 5`, and a worker would read what the file says.
+    A notebook may have run `settings.LIMIT = 5`, but a worker would see the value in the file.
     """
     for place, file in own.items():
         name = place.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
@@ -207,7 +207,7 @@ def _changed(own: dict[str, Path]) -> Iterator[tuple[str, dict[str, Any]]]:
 
 
 def _constants(text: bytes) -> Iterator[tuple[str, Any]]:
-    """Yields the variables that a module sets to a value that is written there."""
+    """Yields the variables that a module sets to a literal, with their values."""
     try:
         body = ast.parse(text).body
     except (SyntaxError, ValueError):
@@ -221,7 +221,7 @@ def _constants(text: bytes) -> Iterator[tuple[str, Any]]:
 
 
 def _is_simple(value: Any) -> bool:
-    """Returns true for texts, numbers, and lists and the like of them."""
+    """Returns true for strings, numbers, and built-in containers of them."""
     kind = type(value)
     if kind in (list, tuple, set, frozenset):
         return all(map(_is_simple, value))
@@ -236,7 +236,7 @@ def _place(spec: ModuleSpec) -> str:
 
 
 def _compiled(spec: ModuleSpec) -> bytes:
-    """Returns a module as Python keeps it in its caches, marked to be used without its text."""
+    """Returns a module as an unchecked `.pyc` file, which Python loads without the source."""
     code: CodeType = spec.loader.get_code(spec.name)  # type: ignore[union-attr]
     is_unchecked = (1).to_bytes(4, "little")
     return importlib.util.MAGIC_NUMBER + is_unchecked + bytes(8) + marshal.dumps(code)

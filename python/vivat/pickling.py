@@ -1,6 +1,7 @@
 """Pickles functions so that another process can run them, with cloudpickle.
 
-It adds what people have in notebooks and cloudpickle refuses, and names what cannot travel.
+It also handles common notebook objects that cloudpickle refuses. Errors name the object that cannot
+be sent.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from vivat.plain import is_importable
 
 
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
-    """Notes the modules that functions need, and the texts of functions that are sent."""
+    """Records the modules that functions need, and the source of the pickled functions."""
 
     def __init__(self, out: io.BytesIO):
         super().__init__(out, protocol=pickle.DEFAULT_PROTOCOL)
@@ -78,7 +79,7 @@ def _cached(function: Any, size: int | None, typed: bool) -> Any:
 
 
 def _dispatching(registry: dict[type, Any]) -> Any:
-    """Makes a function of `functools.singledispatch` again."""
+    """Rebuilds a `functools.singledispatch` function."""
     function = singledispatch(registry[object])
     for kind, implementation in registry.items():
         function.register(kind, implementation)
@@ -111,8 +112,8 @@ def refusal(error: Exception, functions: list[FunctionType]) -> _NotSent:
     return _NotSent(
         f"{about} cannot be sent to workers: {error}",
         code="not-sent",
-        hint="make connections and the like in a function of their own; with functools.cache it "
-        "makes them once for each task",
+        hint="open connections and the like in a separate function; with functools.cache it "
+        "runs once for each task",
         exit=2,
     )
 

@@ -1,7 +1,7 @@
-"""Pickles of plain values, which can be read without running code of whoever made them.
+"""Pickles of plain values, which can be loaded without running the sender's code.
 
-Plain are the values of Python's own types and of NumPy, times of pandas, and enums, data classes
-and named tuples of the user's own: these are not sent, but looked up by name where they are read.
+Plain values are Python's built-in types, NumPy values, pandas times, and the user's own enums, data
+classes and named tuples. The user's classes are not sent: the reader looks them up by name.
 """
 
 from __future__ import annotations
@@ -42,11 +42,11 @@ _PLAIN = {
 
 
 def dumps(value: Any) -> bytes:
-    """Returns a value as bytes. Whether it is plain is found out by the reader."""
+    """Pickles a value. Only the reader checks that it is plain."""
     try:
         return pickle.dumps(value, protocol=4)
     except (pickle.PicklingError, AttributeError, TypeError):
-        # Classes of a notebook have no module that this process could import.
+        # Classes defined in a notebook have no importable module.
         out = io.BytesIO()
     try:
         _ByName(out, protocol=4).dump(value)
@@ -101,7 +101,7 @@ def named(module: str, name: str) -> Any:
 
 
 def is_importable(thing: Any) -> bool:
-    """Returns true for what another process finds by its name, too."""
+    """Returns true if another process can import the object by name."""
     return thing.__module__ != "__main__" and _found(thing.__module__, thing.__qualname__) is thing
 
 
@@ -118,7 +118,7 @@ def _is_record(found: type) -> bool:
 
 
 def _is_own(module: str) -> bool:
-    """Returns true for modules of the user: what others do when an object is made is unknown."""
+    """Returns true for the user's modules. Constructors in other modules could do anything."""
     if module == "__main__":
         return True
     from vivat.packing import is_own

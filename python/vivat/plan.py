@@ -1,4 +1,4 @@
-"""A job of functions, as it is sent to workers."""
+"""The plan of a Python job, as it is sent to workers."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from vivat.sinks import Sink
 
 # Nothing changes these objects. They are not frozen, because each task would take longer to start.
 
-# Makes records of records, one at a time.
+# Lazily turns one stream of records into another.
 Operation = Callable[[Iterable[Any]], Iterable[Any]]
 
 
@@ -23,14 +23,14 @@ class Mapping:
     function: Callable[[Any], Any]
 
     def __call__(self, records: Iterable[Any]) -> Iterable[Any]:
-        # Not `map`: a StopIteration of the function would end it without an error.
+        # Avoid `map`: it would end silently if the function raised `StopIteration`.
         function = self.function
         return (function(record) for record in records)
 
 
 @dataclass(eq=False, repr=False)
 class Filtering:
-    """Keeps the records for which a function returns true, or which are true themselves."""
+    """Keeps the records for which a function returns true. `None` keeps truthy records."""
 
     function: Callable[[Any], Any] | None
 
@@ -41,7 +41,7 @@ class Filtering:
 
 @dataclass(eq=False, repr=False)
 class Flattening:
-    """Applies a function that returns any number of records for each."""
+    """Applies a function that turns each record into any number of records."""
 
     function: Callable[[Any], Iterable[Any]]
 
@@ -63,7 +63,7 @@ class Flattening:
 
 @dataclass(eq=False, repr=False)
 class Step:
-    """A shuffle, and what is done with the records that it makes."""
+    """A shuffle, and the operations on its output."""
 
     shuffle: Shuffle
     operations: tuple[Operation, ...] = ()
@@ -71,16 +71,16 @@ class Step:
 
 @dataclass(eq=False, repr=False)
 class Plan:
-    """What is done with the lines of the input, in which order."""
+    """The operations and steps to apply to the input, in order."""
 
     operations: tuple[Operation, ...] = ()
     steps: tuple[Step, ...] = ()
     sink: Sink | None = None
     # Whether records are rows of tables, not lines.
     reads_rows: bool = False
-    # Texts of notebook cells and scripts, by file name, for tracebacks.
+    # Source of notebook cells and scripts, by file name, for tracebacks.
     sources: dict[str, list[str]] = field(default_factory=dict)
-    # Classes of notebook cells and scripts, by name. Tasks refer to them in what they exchange.
+    # Classes of notebook cells and scripts, by name. Records passed between tasks refer to them.
     classes: dict[str, type] = field(default_factory=dict)
 
 

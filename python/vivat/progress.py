@@ -1,4 +1,4 @@
-"""Shows how far a job is: one line in a terminal, one that changes in a notebook."""
+"""Shows a job's progress as one updating line, in a terminal or a notebook."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _WIDTH = 30
 
 
 class Progress:
-    """Gives a function that takes the changes of a job."""
+    """A context manager that yields a callback for job updates."""
 
     def __init__(self, is_wanted: bool):
         self._draw = _drawing() if is_wanted else None
@@ -38,7 +38,7 @@ class Progress:
 
 
 def line_of(job: Mapping[str, Any]) -> str:
-    """Returns a line with a bar. Maps are its first two thirds."""
+    """Returns a line with a bar. The maps fill the first two thirds of the bar."""
     maps, reduces = job["map"], job["reduce"]
     shares = [tasks["completed"] / max(1, tasks["total"]) for tasks in (maps, reduces)]
     full = round(_WIDTH * (shares[0] * 2 + shares[1]) / 3)
@@ -47,14 +47,14 @@ def line_of(job: Mapping[str, Any]) -> str:
     tasks = f"{step}map {maps['completed']}/{maps['total']}"
     if reduces["total"]:
         tasks += f", reduce {reduces['completed']}/{reduces['total']}"
-    # The result or the exception tells more of a job that has ended.
+    # Once the job has ended, its result or exception says more than the reason.
     is_waiting = job["reason"] and job["state"] in ("queued", "running")
     reason = f", {job['reason']}" if is_waiting else ""
     return f"{job['job_id']} [{'=' * full}{' ' * (_WIDTH - full)}] {tasks}{reason}"
 
 
 def _drawing() -> Callable[[str], None] | None:
-    """Returns how a line is drawn, or nothing if nobody would see it."""
+    """Returns a function that draws the line, or `None` outside terminals and notebooks."""
     interactive = sys.modules.get("IPython")
     if interactive and type(interactive.get_ipython()).__name__ == "ZMQInteractiveShell":
         return _in_notebook()
@@ -64,7 +64,7 @@ def _drawing() -> Callable[[str], None] | None:
 
 
 def _in_terminal(line: str) -> None:
-    # Nothing could replace a line that wraps. Some terminals do not tell their width.
+    # A wrapped line cannot be overwritten. Some terminals do not report their width.
     columns = os.get_terminal_size(sys.stderr.fileno()).columns or len(line) + 1
     print(f"\r\x1b[K{line[: columns - 1]}", end="", file=sys.stderr, flush=True)
 
@@ -72,7 +72,7 @@ def _in_terminal(line: str) -> None:
 def _in_notebook() -> Callable[[str], None]:
     from IPython.display import display
 
-    # The place for the line appears with the first one.
+    # The first call creates the display handle.
     places: list[Any] = []
 
     def draw(line: str) -> None:

@@ -21,17 +21,17 @@ if TYPE_CHECKING:
 
 Source = Callable[[], AbstractContextManager[Iterable[bytes]]]
 
-# Programs whose result is always a table, and those that write one if they read one.
+# Programs that always write a table, and programs that do so only if their input is a table.
 _TABLE_PROGRAMS = {"group-by", "k-means", "linear-predict", "linear-regression"}
 _TEXT_OR_TABLE_PROGRAMS = {"join", "sort"}
 # Formats whose records have no named columns. All others are formats of tables.
 _PLAIN_FORMATS = {"text", "whole-file", "fixed"}
-# Parameters with which these programs read a table if no format is chosen.
+# Parameters that make `join` and `sort` read a table if no format is chosen.
 _OF_TABLES = {"where", "derive", "order-by", "limit-by", "csv-column", "left-columns"}
 
 
 class Result:
-    """What a job wrote. It is read from its place each time, not kept in memory.
+    """A job's output. It is read again on each access, not cached in memory.
 
     `job` describes the job, as `vivat job show -o json` prints it.
     """
@@ -68,7 +68,7 @@ class Result:
             return b"".join(lines).decode(errors="surrogateescape")
 
     def records(self) -> list[Any]:
-        """Returns the records: of a table dicts by column, else tuples of a line's fields."""
+        """Returns the records: a dict per row for a table, else a tuple of fields per line."""
         if self.is_table:
             return rows_of(self.text())
         return [tuple(line.split("\t")) for line in self.lines()]
@@ -79,7 +79,7 @@ class Result:
             return codec.gathered(line.encode() for line in self.lines())
         except (ValueError, UnpicklingError, EOFError) as error:
             raise UsageError(
-                "this is no result of functions, which alone has values",
+                "only the result of a job of Python functions has values",
                 code="usage",
                 hint="records() has the fields of its lines",
                 exit=2,
@@ -103,7 +103,7 @@ class Result:
         return frames.to_arrow(self._readable(), self.is_table, columns)
 
     def _readable(self) -> str:
-        """Returns the text with a sign for what is not UTF-8, which data frames cannot hold."""
+        """Returns the text with invalid UTF-8 replaced, because data frames cannot hold it."""
         with self._source() as lines:
             return b"".join(lines).decode(errors="replace")
 
@@ -123,7 +123,7 @@ def _parts(place: Path) -> Iterator[bytes]:
 def writes_table(job: Mapping[str, Any], format: Callable[[], str | None]) -> bool:
     """Returns true if a job's result is a table, with the columns' names in its first line.
 
-    `format` returns that of its input, if one was chosen. The name of a file decides nothing.
+    `format` returns the job's input format, if one was chosen. File names are ignored.
     """
     steps = job.get("steps") or [{"program": job["programs"][-1], "parameters": {}}]
     program, parameters = steps[-1]["program"], steps[-1]["parameters"]
@@ -134,11 +134,11 @@ def writes_table(job: Mapping[str, Any], format: Callable[[], str | None]) -> bo
     chosen = format()
     if not chosen:
         return not _OF_TABLES.isdisjoint(parameters)
-    # The length of records follows: `fixed:100`.
+    # The format may include a record length: `fixed:100`.
     return chosen.split(":")[0] not in _PLAIN_FORMATS
 
 
 def format_in(job_file: str) -> str | None:
-    """Returns the format of the input that a job file names."""
+    """Returns the input format that a job file sets."""
     found = re.search(r"""^format\s*=\s*["'](.*?)["']""", job_file, re.MULTILINE)
     return found[1] if found else None

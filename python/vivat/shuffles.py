@@ -1,7 +1,7 @@
-"""What happens between map and reduce: records are brought together by key.
+"""What happens between map and reduce: records are grouped by key.
 
-Each shuffle collects on the side of the maps what it can, so that little is sent. What it has
-collected leaves as pairs of key and value, and `merged` makes records from all values of a key.
+Each shuffle aggregates as much as it can on the map side, so that little is sent. `drain` emits the
+aggregates as key-value pairs, and `merged` turns all values of a key into records.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ Function = Callable[..., Any]
 
 
 class Shuffle(Protocol):
-    """How records are brought together."""
+    """A way to group records."""
 
     def add(self, records: Iterable[Any]) -> int:
         """Collects records, and returns how many keys and values are held in memory."""
@@ -69,10 +69,10 @@ class Folding:
 
 
 class Grouping:
-    """Brings all values of a key together. Records are pairs of key and value.
+    """Groups values by key. Records are pairs of key and value.
 
-    `combiner` may make fewer pairs of those that one map has of a key. `reducer` makes records
-    of a key and its values.
+    `combiner` may shrink one map's pairs for a key. `reducer` turns a key and its values into
+    records.
     """
 
     def __init__(self, reducer: Function, combiner: Function | None = None):

@@ -1,4 +1,4 @@
-"""What becomes of the last records of a task: lines of the job's result."""
+"""Sinks turn the records that a task produces into lines of output."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ class First:
 
 
 class Largest(Everything):
-    """Keeps the records that `rank` gives the largest values."""
+    """Keeps the records with the highest `rank`."""
 
     def __init__(self, number: int, rank: Callable[[Any], Any]):
         self._number = number

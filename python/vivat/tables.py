@@ -1,4 +1,4 @@
-"""Rows of tables as dicts by column."""
+"""Reads table rows as dicts keyed by column name."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from collections.abc import Iterable
 
 
 def rows_of(text: str) -> list[dict[str, str]]:
-    """Returns the rows of a table of CSV with a header."""
-    # The limit holds for the whole process, whose own tables it may protect.
+    """Returns the rows of a CSV table with a header."""
+    # The limit is process-wide and the application may rely on it, so restore it afterwards.
     limit = csv.field_size_limit(sys.maxsize)
     try:
         rows = csv.DictReader(io.StringIO(text, newline=""))
@@ -21,7 +21,7 @@ def rows_of(text: str) -> list[dict[str, str]]:
 
 
 def distinct(names: Iterable[str]) -> list[str]:
-    """Returns names without repetitions: the second column `a` is `a.1`, as pandas has it.
+    """Makes column names unique: a second column `a` becomes `a.1`, as in pandas.
 
     In a dict, columns of the same name would lose all values but the last.
     """

@@ -1,7 +1,7 @@
-"""Runs one task of a job of functions: `python JOB.zip map|reduce STEP`.
+"""Runs one task of a Python job: `python JOB.zip map|reduce STEP`.
 
-It is a command of the program `exec`: it reads lines on standard input and writes lines on
-standard output. What functions print goes to standard error, which is the log of the attempt.
+It is a command of the program `exec`: it reads lines on standard input and writes lines on standard
+output. Output of user functions goes to standard error, which is the log of the attempt.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ _TRACEBACK_BYTES_MAX = 2600
 _LINE_SHOWN = 300
 # The modules of this package that call functions of the user.
 _CALLERS = ("plan.py", "shuffles.py", "sinks.py", "worker.py")
-# The worker sets this variable if standard input has several files in frames: a line of JSON with
-# the variables of a file, then its bytes in pieces. The length of each piece is on a line before
-# it; 0 ends the file.
+# The worker sets this variable if standard input carries several files as frames. Each file is a
+# JSON line with its environment variables, then its bytes in chunks. Each chunk follows a line with
+# its length; length 0 ends the file.
 _FRAMES = "VIVAT_FRAMES"
 
 
@@ -55,7 +55,7 @@ def main(content: Callable[[str], bytes], finish: Callable[[], None]) -> None:
     source, out = _own_pipes()
     reading = Reading()
     own = marshal.loads(content("own"))
-    # The user knows a module by its own file, not by the copy.
+    # Tracebacks should show the module's original path, not the path of the copy.
     origins = {os.path.abspath(name): file for name, file in own.items()}
     try:
         _place(own, content)
@@ -63,15 +63,15 @@ def main(content: Callable[[str], bytes], finish: Callable[[], None]) -> None:
         for name, changed in marshal.loads(content("state")).items():
             with contextlib.suppress(ImportError):
                 _restore(vars(importlib.import_module(name)), changed)
-        # What is here by now stays until the end, so no search for garbage needs to look at it.
+        # Everything loaded so far lives until exit, so the garbage collector can skip it.
         gc.freeze()
         gc.enable()
         getattr(Task(plan, reading, source, out), role)(step)
     except BaseException as error:
         if os.getpid() != this:
-            # A function forked, and its child leaves. It must not write what the task writes.
+            # A function forked, and this is the child exiting. It must not write the task's output.
             os._exit(0 if isinstance(error, SystemExit) and not error.code else 1)
-        # Also SystemExit: a task that ends early with code 0 would lose records.
+        # This includes `SystemExit`: a task that ends early with code 0 would lose records.
         _tell(error, reading, origins)
         sys.exit(1)
     finally:
@@ -83,12 +83,12 @@ def main(content: Callable[[str], bytes], finish: Callable[[], None]) -> None:
 class Log(io.TextIOWrapper):
     """Standard output and error of functions. Lines appear in the log as they are printed."""
 
-    # Whether the last line has no end yet. A report must begin a line.
+    # Whether the last line is unterminated. A report must start on a new line.
     is_open = False
 
     def __init__(self) -> None:
         raw = os.fdopen(os.dup(2), "wb")
-        # Texts of a file that is not UTF-8 can be printed, too.
+        # Escape invalid UTF-8, so that functions can print lines from any file.
         super().__init__(raw, "utf-8", "backslashreplace", line_buffering=True)
 
     def write(self, text: str) -> int:
@@ -99,7 +99,7 @@ class Log(io.TextIOWrapper):
 def _own_pipes() -> tuple[IO[bytes], IO[bytes]]:
     """Returns the input and output of the task.
 
-    Functions, and commands that they start, can neither read the one nor print into the other.
+    User functions and their subprocesses can neither read this input nor write to this output.
     """
     source, out = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb", 1 << 16)
     nothing = os.open(os.devnull, os.O_RDONLY)
@@ -111,7 +111,7 @@ def _own_pipes() -> tuple[IO[bytes], IO[bytes]]:
 
 
 def _place(names: Iterable[str], content: Callable[[str], bytes]) -> None:
-    """Writes the user's modules to the working directory, where they find the files beside them."""
+    """Unpacks the user's modules and their data files into the working directory."""
     for name in names:
         # A side file of the job may have the same name, and wins.
         if not os.path.lexists(name):
@@ -123,7 +123,7 @@ def _place(names: Iterable[str], content: Callable[[str], bytes]) -> None:
 
 
 def _restore(variables: dict[str, Any], changed: Mapping[str, Any]) -> None:
-    """Gives the variables of a module the values that they have where the job was made."""
+    """Sets a module's variables to the values that they had in the submitting process."""
     for name, value in changed.items():
         old: Any = variables.get(name)
         if isinstance(value, (dict, set)) and type(old) is type(value):
@@ -137,7 +137,7 @@ def _restore(variables: dict[str, Any], changed: Mapping[str, Any]) -> None:
 
 
 class Reading:
-    """Knows what is being read, for the report of an error."""
+    """Tracks the current record or key, for error reports."""
 
     def __init__(self) -> None:
         self._batch: Sequence[Any] = ()
@@ -175,12 +175,12 @@ class Task:
         for name, lines in plan.sources.items():
             linecache.cache[name] = (sum(map(len, lines)), None, lines, name)
         for name, kind in plan.classes.items():
-            # cloudpickle forgets within what a class was defined.
+            # cloudpickle loses the qualified name of a class.
             kind.__qualname__ = name
             setattr(sys.modules["__main__"], name, kind)
 
     def map(self, step: int) -> None:
-        """Brings the records of a split to the shuffle, or to the result if there is none."""
+        """Maps a split and sends its records to the shuffle, or to the result if there is none."""
         batches: Iterable[Sequence[Any]]
         if self._plan.reads_rows and step == 0:
             batches = _rows(self._source)
@@ -210,7 +210,7 @@ class Task:
         self._out.writelines(itertools.starmap(codec.pair_line, pairs))
 
     def reduce(self, step: int) -> None:
-        """Makes records of the values of each key of a partition."""
+        """Reduces the values of each key in a partition to records."""
         this = self._plan.steps[step]
         sink = self._sink(step)
         keys = self._reading.keys(_groups(self._source))
@@ -224,14 +224,14 @@ class Task:
 
 
 def _pieces_of_files(source: IO[bytes]) -> Iterator[bytes]:
-    """Yields the input in pieces that end with a line. No piece has lines of two files."""
+    """Yields the input in chunks of whole lines. A chunk never spans two files."""
     if os.environ.pop(_FRAMES, None) is None:
         yield from _pieces(source.read)
         return
     import json
 
     while variables := source.readline():
-        # All records before this file are done, so functions find here what describes theirs.
+        # Earlier records are done, so the environment can now describe the next file.
         os.environ.update(json.loads(variables))
         yield from _pieces(lambda _: source.read(int(source.readline())))
 
@@ -250,7 +250,7 @@ def _pieces(read: Callable[[int], bytes]) -> Iterator[bytes]:
 
 
 def _texts_of_lines(lines: bytes) -> list[str]:
-    # `splitlines` would also split at characters that end no lines in files.
+    # `splitlines` would also split at characters that are not line ends in a file.
     return lines[:-1].decode("utf-8", "surrogateescape").split("\n")
 
 
@@ -259,7 +259,7 @@ def _records_of_lines(lines: bytes) -> list[Any]:
 
 
 def _rows(source: IO[bytes]) -> Iterator[list[dict[str, str]]]:
-    """Yields the rows of a table, which come without the names of its columns."""
+    """Yields a table's rows in batches. The input has no header line."""
     import csv
     import json
 
@@ -281,7 +281,7 @@ def _row(names: Sequence[str], row: list[str]) -> dict[str, str]:
 def _groups(lines: Iterable[bytes]) -> Iterator[tuple[Any, Iterator[Any]]]:
     """Yields each key with its values."""
     for _, group in itertools.groupby(codec.pairs(lines), itemgetter(0)):
-        # The first pair has the key, and a value as all others have.
+        # The first pair supplies the key. Put it back, because it also holds a value.
         first = next(group)
         pairs = itertools.chain((first,), group)  # noqa: B031
         yield codec.key_of(*first), itertools.starmap(codec.value_of, pairs)
@@ -291,7 +291,7 @@ def _shown(value: Any) -> str:
     try:
         text = repr(value)
     except Exception:
-        # The error to be told is another one.
+        # A failing `repr` must not hide the error that is being reported.
         text = f"of class {type(value).__name__}"
     return text if len(text) <= _RECORD_SHOWN else text[:_RECORD_SHOWN] + "..."
 
@@ -321,7 +321,7 @@ def _tell(error: BaseException, reading: Reading, origins: Mapping[str, str]) ->
 
 
 def _frames_of_user(stack: Sequence[traceback.FrameSummary]) -> list[traceback.FrameSummary]:
-    """Returns the frames that are not of this package, nor of a library through which it calls."""
+    """Drops the frames of this package and of libraries between it and the user's code."""
     package = os.path.dirname(main.__code__.co_filename)
     callers = {os.path.join(package, name) for name in _CALLERS}
     calls = [place for place, frame in enumerate(stack, 1) if frame.filename in callers]
@@ -346,7 +346,7 @@ def _advice(error: BaseException) -> str:
 
 
 def _shortened(text: str) -> str:
-    """Returns the begin and the end of a traceback: the user's function, and the error."""
+    """Returns the start and the end of a traceback: the user's function, and the error."""
     lines = text.splitlines()
     cut = [line if len(line) <= _LINE_SHOWN else f"{line[:_LINE_SHOWN]}..." for line in lines]
     data = "\n".join(cut).encode("utf-8", "backslashreplace")

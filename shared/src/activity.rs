@@ -3,8 +3,8 @@
 //! The log has two times for each attempt: when it was granted, and when its result was accepted.
 //! Workers are granted work in advance, so an attempt first waits for a slot. A slot runs one
 //! attempt at a time, and the attempts of a job begin in the order in which they were granted. So
-//! the time at which an attempt began to run follows from the ends of those before it. If other
-//! jobs used the same slots, their share counts as running time.
+//! the time at which an attempt began to run can be derived from the end times of earlier attempts.
+//! If other jobs used the same slots, their share counts as running time.
 
 mod moment;
 mod summary;
@@ -53,9 +53,9 @@ impl AttemptRun {
     }
 }
 
-/// Finds out when attempts ran, and in which slots. `slots` has the number of slots of each worker;
-/// a worker that is missing there has one. The result is sorted by worker, then by the time at
-/// which the attempts could run.
+/// Works out when attempts ran, and in which slots. `slots` has the number of slots of each worker;
+/// the default is one. The result is sorted by worker, then by the time at which the attempts could
+/// run.
 #[must_use]
 pub fn runs(spans: &[AttemptSpan], slots: &BTreeMap<WorkerId, u32>) -> Vec<AttemptRun> {
     let maps_done = maps_done(spans.iter().copied());
@@ -109,7 +109,8 @@ fn maps_done(spans: impl Iterator<Item = AttemptSpan>) -> BTreeMap<RoundId, u32>
     done
 }
 
-/// Gives an attempt the slot that is free first. `free` has the time at which each slot is free.
+/// Assigns an attempt to the slot that frees up first. `free` has the time at which each slot is
+/// free.
 fn place(
     span: &AttemptSpan,
     ready_ms: u32,
@@ -122,7 +123,7 @@ fn place(
     };
     match span.attempt.task.kind {
         TaskKind::Map | TaskKind::Reduce => {}
-        // These have a slot of their own, so that no job's end waits for another job.
+        // Control tasks have their own slot, so that no job's end waits for another job.
         TaskKind::Plan | TaskKind::Close | TaskKind::Commit | TaskKind::Notify => {
             return AttemptRun {
                 ran_from_ms: Some(span.began_ms),
@@ -162,12 +163,12 @@ pub struct WorkerActivity {
     pub attempts: u32,
     /// How long the longest of them ran, in milliseconds.
     pub longest_ms: u32,
-    /// How much of its slots the job used, in thousandths. The job's time is divided into equal
-    /// parts, each with a number here.
+    /// How much of its slots the job used, in thousandths. There is one number for each equal time
+    /// bucket.
     pub busy: Vec<u32>,
 }
 
-/// A job's timeline in short: as large for a million tasks as for a thousand.
+/// A summary of a job's timeline. Its size does not grow with the number of tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct JobSummary {
     /// Milliseconds from the job's submission to its end, or until now.
@@ -185,12 +186,12 @@ pub struct JobSummary {
     pub partition_bytes: Vec<u64>,
     /// Masters that became leader while the job ran.
     pub leaders: Vec<LeaderChange>,
-    /// What the job did at one moment, if somebody asked for that.
+    /// What the job did at one moment, if the request named one.
     pub moment: Option<JobMoment>,
 }
 
 impl JobSummary {
-    /// Summarises attempts. `columns` is the number of parts into which the time is divided.
+    /// Summarises attempts. `columns` is the number of time buckets.
     #[must_use]
     pub fn of(
         spans: &[AttemptSpan],

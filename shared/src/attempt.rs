@@ -27,10 +27,10 @@ pub struct InputFile {
     pub origin: InputOrigin,
     /// The header line of a CSV file, without its line end; at most
     /// [`crate::limits::CSV_HEADER_BYTES_MAX`]. The plan sets it if a split cannot find the columns
-    /// itself. That is so for a file that is cut and is in a dataset, at a URL or not CSV, for JSON
-    /// files that form one table, and for a later part without a header. It is also set if the file
-    /// belongs to a table with other columns. Then those come first, in the engine's own form.
-    /// Empty otherwise.
+    /// itself. This applies to a file with several splits that is in a dataset, at a URL or not
+    /// CSV. It also applies to JSON files that form one table, and to a later part without a
+    /// header. The header is also set if the file belongs to a table with different columns. The
+    /// table's columns then come first, in the engine's own form. Empty otherwise.
     pub header: Vec<u8>,
 }
 
@@ -60,8 +60,8 @@ pub enum InputOrigin {
 /// A slice of one input file. Its ends may fall inside a record: the reader starts at the first
 /// record that begins in the slice and reads its last record to the end.
 ///
-/// A split that is longer than its file covers several whole files: this one and those after it, up
-/// to the file of the next split.
+/// A split that is longer than its file covers several whole files: its own file and the following
+/// ones, up to the next split's file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SplitRange {
     /// Index in the round's list of files.
@@ -82,7 +82,7 @@ pub struct CombinedFiles {
 }
 
 impl CombinedFiles {
-    /// Returns all files of the task, of which `first` is the first.
+    /// Returns all files of the task, starting with `first`.
     pub fn after<'f>(&'f self, first: &'f InputFile) -> impl Iterator<Item = &'f InputFile> {
         std::iter::once(first).chain(&self.more)
     }
@@ -135,7 +135,7 @@ pub enum Work {
     Map {
         /// The file that contains the split.
         file: InputFile,
-        /// The files after it that the split covers, too.
+        /// Further files that the split covers.
         combined: CombinedFiles,
         /// The slice.
         split: SplitRange,
@@ -186,7 +186,7 @@ pub enum Work {
         /// The existing output that the plan found, to be replaced because of `overwrite`.
         replaces: Option<OutputIdentity>,
     },
-    /// Notify somebody that the job ended.
+    /// Send a notification that the job ended.
     Notify {
         /// The receiver.
         notify: Notify,
@@ -236,13 +236,13 @@ pub struct PlanChunk {
 /// Sums of an attempt, by name. Built-in names are in [`counters`].
 pub type Counters = BTreeMap<String, u64>;
 
-/// A figure about a round. Kept as the bits of an `f64`, so that replicas compare it exactly, even
-/// if it is NaN.
+/// A metric of a round. Kept as the bits of an `f64`, so that replicas compare it exactly, even if
+/// it is NaN.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Metric(u64);
 
 impl Metric {
-    /// Returns the figure.
+    /// Returns the value.
     #[must_use]
     pub fn value(self) -> f64 {
         f64::from_bits(self.0)
@@ -255,7 +255,7 @@ impl From<f64> for Metric {
     }
 }
 
-/// Figures of a round by name; at most [`crate::limits::METRICS_MAX`].
+/// Metrics of a round by name; at most [`crate::limits::METRICS_MAX`].
 pub type Metrics = BTreeMap<String, Metric>;
 
 /// The broadcast that a close produced for the next round.
@@ -305,7 +305,7 @@ pub enum Outcome {
         /// Sums.
         counters: Counters,
         /// Some of the skipped records, at most [`crate::limits::SKIPPED_RECORDS_MAX`]. A counter
-        /// has their number.
+        /// holds the total.
         skipped: Vec<SkippedRecord>,
         /// What it wrote to its standard error, if anything.
         log: Option<AttemptLog>,
@@ -328,7 +328,7 @@ pub enum Outcome {
     Closed {
         /// The broadcast for the next round.
         broadcast: ClosedBroadcast,
-        /// Figures about the round, for people.
+        /// Metrics of the round, for display.
         metrics: Metrics,
         /// Whether the step needs another round.
         again: bool,

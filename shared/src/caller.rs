@@ -45,7 +45,7 @@ impl From<Role> for Sort {
     }
 }
 
-/// Somebody, without their access level: `worker/attic`, `client/alice`.
+/// An identity without its access level: `worker/attic`, `client/alice`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Principal {
     /// The kind of identity. The name is unique within it.
@@ -89,7 +89,7 @@ impl FromStr for Principal {
     }
 }
 
-/// Somebody who showed a valid certificate. A person can have several keys with the same identity.
+/// The holder of a valid certificate. A person can have several keys with the same identity.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Holder {
     /// The identity in the certificate.
@@ -105,7 +105,7 @@ pub enum Caller {
     /// everything, and what it creates has no owner.
     #[default]
     Local,
-    /// Somebody with a valid certificate.
+    /// A caller with a valid certificate.
     Known(Identity),
 }
 
@@ -121,7 +121,7 @@ impl Caller {
         }
     }
 
-    /// Returns true if the caller may access everything, whoever owns it.
+    /// Returns true if the caller may access everything, regardless of owner.
     #[must_use]
     pub fn is_admin(&self) -> bool {
         match self {
@@ -134,7 +134,7 @@ impl Caller {
     }
 
     /// Returns true if the caller may access something that belongs to `owner`. Only admins may
-    /// access what has no owner.
+    /// access objects without an owner.
     #[must_use]
     pub fn may_have(&self, owner: Option<&Name>) -> bool {
         self.is_admin() || (owner.is_some() && self.owner() == owner)

@@ -1,8 +1,8 @@
 //! Why an attempt or a job failed.
 //!
-//! The variant decides what happens next: [`FailureCause::is_final`] tells whether another attempt
-//! could help, [`FailureCause::hint`] what a person can do, and the command line derives its exit
-//! code from it. No code looks at a cause's text.
+//! The variant decides what happens next: [`FailureCause::is_final`] says whether another attempt
+//! could help, and [`FailureCause::hint`] says what the user can do. The command line derives its
+//! exit code from the variant. No code looks at a cause's text.
 
 use std::fmt;
 
@@ -144,7 +144,7 @@ pub enum FailureCause {
     InputUnreachable {
         /// As the user wrote it.
         path: String,
-        /// Who didn't answer, and how often it was asked.
+        /// Which machine didn't answer, and how often it was asked.
         detail: String,
     },
     /// A command that the program should run doesn't exist.

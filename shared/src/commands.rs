@@ -1,5 +1,5 @@
-//! What the commands of jobs may do on a worker: the part of its settings that the program running
-//! them needs.
+//! What a job's commands may do on a worker. These are the worker settings that the `exec` program
+//! needs.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -54,7 +54,7 @@ impl FromStr for SandboxMode {
 pub const SANDBOX_LABEL: &str = "sandbox";
 /// The worker label that lists the sandbox parts its machine lacks, if any.
 pub const SANDBOX_MISSING_LABEL: &str = "sandbox-missing";
-/// The worker label that lists the programs that it runs. Workers that run all have none.
+/// The worker label that lists the programs that it runs. Absent if the worker runs every program.
 pub const PROGRAMS_LABEL: &str = "only-programs";
 /// Separates the programs in that label.
 pub const PROGRAMS_SEPARATOR: &str = ",";
@@ -80,7 +80,7 @@ pub fn refuses_commands(labels: &BTreeMap<String, String>) -> bool {
     let mode = labels.get(SANDBOX_LABEL).map(String::as_str);
     let missing = labels.get(SANDBOX_MISSING_LABEL);
     let is_required = |missing: &str| {
-        // Behind the part stands why it is missing.
+        // The part's name is followed by the reason why it is missing.
         let word = missing.split(' ').next();
         let mut required = SandboxPart::ALL.iter().filter(|part| part.is_required());
         required.any(|part| Some(part.word()) == word)
@@ -96,8 +96,8 @@ pub struct CommandRules {
     pub sandbox: SandboxMode,
     /// Whether commands that ask for network access get it.
     pub network: bool,
-    /// Files and directories that they may read, in addition to the system's and to what their job
-    /// brings along.
+    /// Files and directories that they may read, in addition to system files and the job's own
+    /// files.
     pub reads: Vec<PathBuf>,
     /// The worker's own directory. Commands can't access it, except for the files they are given.
     pub closed: Option<PathBuf>,
@@ -155,8 +155,9 @@ impl SandboxPart {
         }
     }
 
-    /// Returns true if [`SandboxMode::Require`] refuses commands without this part. Containers
-    /// rarely permit the protection of attributes, and a worker repairs its blocks without it.
+    /// Returns true if [`SandboxMode::Require`] refuses commands without this part. `Attributes` is
+    /// optional: containers rarely allow it, and a worker can repair its blocks if a command
+    /// changes their attributes.
     #[must_use]
     pub const fn is_required(self) -> bool {
         match self {

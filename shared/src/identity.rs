@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 const URI_PREFIX: &str = "spiffe://vivat/";
 /// Longest name, in bytes: what fits a DNS label.
 pub const NAME_BYTES_MAX: usize = 63;
-/// The client to which the datasets with ended jobs belong. Masters write them.
+/// The owner of the datasets in which masters store ended jobs.
 pub const JOBS_OWNER: &str = "vivat-jobs";
 
 /// A text that isn't an identity or a name.
@@ -26,8 +26,8 @@ pub struct ParseIdentityError {
     pub expected: &'static str,
 }
 
-/// A name that somebody chose: 1 to 63 of `a-z`, `0-9`, `-`, `_` and `.`, beginning with a letter
-/// or a digit. This makes it safe in paths, URIs and logs.
+/// A user-chosen name: 1 to 63 characters from `a-z`, `0-9`, `-`, `_` and `.`, beginning with a
+/// letter or a digit. This makes it safe in paths, URIs and logs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Name(String);
@@ -82,11 +82,11 @@ impl From<Name> for String {
 /// How much a client may do. Each level includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Access {
-    /// View the cluster, and what belongs to its own name.
+    /// View the cluster and the client's own objects.
     Read,
-    /// Submit jobs, write datasets and values, and cancel or remove its own.
+    /// Submit jobs, write datasets and values, and cancel or remove the client's own.
     Submit,
-    /// Everything, whoever owns it.
+    /// Do everything, regardless of owner.
     Admin,
 }
 
@@ -116,7 +116,7 @@ impl FromStr for Access {
     }
 }
 
-/// What somebody is to the cluster.
+/// A member's role in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Role {
     /// A replica of the control plane.
@@ -142,7 +142,7 @@ impl fmt::Display for Role {
 pub struct Identity {
     /// The role.
     pub role: Role,
-    /// The name. For a master it is the number from its `--id`, for a client the owner of what it
+    /// The name. A master's name is its `--id`. A client's name owns the objects that the client
     /// creates.
     pub name: Name,
 }

@@ -168,7 +168,7 @@ pub enum TaskKind {
     Close,
     /// Makes the job's output visible as a whole.
     Commit,
-    /// Notifies somebody that the job ended. A retried job ends more than once: the index says
+    /// Sends a notification that the job ended. A retried job ends more than once: the index says
     /// which end this is.
     Notify,
 }
@@ -339,7 +339,7 @@ impl FromStr for DatasetId {
 }
 
 /// A block of a dataset; `dataset-4.block-17` in text. All replicas of an id have the same bytes:
-/// other bytes need another index.
+/// different bytes need a different index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BlockId {
     /// The dataset.
@@ -373,8 +373,8 @@ impl FromStr for BlockId {
     }
 }
 
-/// A worker and its registration. Requests carry both, so that those of an old registration can be
-/// refused.
+/// A worker and its registration. Requests carry both, so that requests from an old registration
+/// can be refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct WorkerEpoch {
     /// The worker.

@@ -1,4 +1,4 @@
-//! Moves the names of inputs that don't fit a job's specification into a dataset.
+//! Moves a job's input names into a dataset if they don't fit in the specification.
 //!
 //! A specification is one entry of the replicated log, but a shell can expand a single `*` to a
 //! hundred thousand names. In that case the names are stored in a dataset that the job reads like
@@ -46,7 +46,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<InputPattern>, postcard::Error> {
 /// Returns the specification with the dataset `name` in place of the inputs.
 ///
 /// Two kinds of inputs stay in the specification. Datasets stay, because a plan gets their ids in
-/// this order. Of the files on one machine, one stays, because it decides where tasks run.
+/// this order. One file per machine stays too, because it decides where tasks run.
 #[must_use]
 pub fn apart(spec: &JobSpec, name: &str) -> JobSpec {
     let path = format!("{SCHEME}{name}");

@@ -42,7 +42,8 @@ pub enum Visibility {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InputPattern {
     /// An absolute path. `*`, `?` and `[...]` make it a glob, unless a file of exactly that name
-    /// exists. Or `vivat://NAME`, or a URL, see [`is_url`]; every worker can read these two.
+    /// exists. Or `vivat://NAME`, or a URL, see [`is_url`]; every worker can read datasets and
+    /// URLs.
     pub path: String,
     /// As the user wrote it. Programs that print file names print this form.
     pub display: String,
@@ -58,7 +59,7 @@ impl InputPattern {
     }
 }
 
-/// URL schemes for inputs, and those that outputs can use too.
+/// URL schemes for inputs, and the subset that outputs can use.
 const SCHEMES_READ: [&str; 5] = ["http://", "https://", "s3://", "gs://", "az://"];
 const SCHEMES_WRITTEN: [&str; 3] = ["s3://", "gs://", "az://"];
 
@@ -93,7 +94,7 @@ pub enum OutputLocation {
 }
 
 impl OutputLocation {
-    /// Returns the location for people. A dataset without a name gets that of `job`.
+    /// Returns the location for display. An unnamed dataset is named after `job`.
     #[must_use]
     pub fn display(&self, job: JobId) -> String {
         match self {
@@ -258,7 +259,7 @@ pub struct StepSpec {
 
 impl StepSpec {
     /// Returns how the bytes of its input are split into records, if the job's inputs have the
-    /// format `of_job`. What an earlier step wrote is read as lines, unless the parameters say that
+    /// format `of_job`. An earlier step's output is read as lines, unless the parameters say that
     /// it is a table.
     #[must_use]
     pub fn format(&self, of_job: InputFormat) -> InputFormat {
@@ -289,7 +290,7 @@ impl StepSpec {
 /// A complete job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec {
-    /// For people; need not be unique.
+    /// A display name; need not be unique.
     pub name: String,
     /// A comment for people to read.
     pub comment: String,
@@ -299,8 +300,8 @@ pub struct JobSpec {
     pub format: InputFormat,
     /// Bytes of one split, at least 1.
     pub split_bytes: u64,
-    /// At least one. The first step reads the inputs, a later one what its [`StepSpec::input`]
-    /// says.
+    /// At least one. The first step reads the inputs, and a later step reads its
+    /// [`StepSpec::input`].
     pub steps: Vec<StepSpec>,
     /// Where the last step's output goes.
     pub output: OutputLocation,
@@ -322,9 +323,9 @@ pub struct JobSpec {
     pub side_files: Vec<SideFile>,
     /// Whom to notify when the job ends.
     pub notify: Option<Notify>,
-    /// Where the input comes from, for people.
+    /// Free text that says where the input comes from.
     pub source: String,
-    /// How large the input is expected to be, for people.
+    /// The expected size of the input, for display only.
     pub size_hint_bytes: Option<u64>,
 }
 
@@ -339,7 +340,7 @@ pub struct SpecError {
 }
 
 impl JobSpec {
-    /// Returns a job without a name over lines of text, with the default settings. Set the fields
+    /// Returns an unnamed job that reads lines of text and has the default settings. Set the fields
     /// to change that:
     ///
     /// ```
@@ -431,7 +432,7 @@ impl JobSpec {
             {
                 return fail(
                     "step",
-                    "a step reads the job's input, or what one before it wrote".to_owned(),
+                    "a step must read the job's input or an earlier step's output".to_owned(),
                 );
             }
         }
@@ -548,7 +549,7 @@ fn check_side_files(files: &[SideFile]) -> Result<(), SpecError> {
             ));
         }
         if !names.insert(&file.name) {
-            return fail(format!("`{}` is there twice", file.name));
+            return fail(format!("`{}` is listed twice", file.name));
         }
         check_input(&file.location)?;
     }

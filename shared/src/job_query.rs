@@ -1,4 +1,4 @@
-//! Which jobs somebody wants to see, and in which order.
+//! Filters and sort orders for lists of jobs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,7 +15,7 @@ pub struct JobFilter {
     pub owner: String,
     /// A program of one of its steps; empty for all.
     pub program: String,
-    /// A part of its id, name, comment, source or output, in upper or lower case; empty for all.
+    /// A case-insensitive substring of its id, name, comment, source or output; empty for all.
     pub text: String,
     /// Submitted at this time or later, in milliseconds since 1970.
     pub since_ms: Option<u64>,
@@ -41,7 +41,7 @@ pub enum JobOrder {
     Duration,
     /// The number of maps of the current or last round.
     Maps,
-    /// The number of its reduces.
+    /// The number of reduces of the current or last round.
     Reduces,
     /// The number of tasks that are granted to workers now.
     Granted,
@@ -61,7 +61,7 @@ impl JobOrder {
         Self::Granted,
     ];
 
-    /// The word on the command line and in addresses.
+    /// The word on the command line and in URLs.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -103,7 +103,7 @@ impl FromStr for JobOrder {
 pub struct JobQuery {
     /// Which jobs.
     pub filter: JobFilter,
-    /// What they are sorted by. Jobs that are equal in this are sorted by submission.
+    /// What they are sorted by. Ties are sorted by submission.
     pub order: JobOrder,
     /// The smallest or oldest first.
     pub ascending: bool,

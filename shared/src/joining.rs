@@ -1,7 +1,8 @@
 //! What the log keeps of tokens and passwords for joining the cluster, and why a join is refused.
 //!
-//! The log never contains a secret. For a token it has the SHA-256 of 128 random bits, which nobody
-//! can reverse. For the party's password it has the output of argon2id.
+//! The log never contains a token's secret or a password. For a token it has the SHA-256 of 128
+//! random bits, which can't be reversed. For the party's password it has the argon2id key, which is
+//! enough to join.
 
 use std::fmt;
 use std::str::FromStr;
@@ -122,8 +123,8 @@ pub enum JoinRefusal {
     /// The party has a list of invited names, and this one isn't on it.
     #[error("the name is not invited")]
     NotInvited,
-    /// Too many tried to join recently.
-    #[error("too many try to join: try again in a minute")]
+    /// There were too many tries to join recently.
+    #[error("too many tries to join: try again in a minute")]
     TooManyTries,
 }
 

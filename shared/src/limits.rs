@@ -25,7 +25,7 @@ pub const PATH_BYTES_MAX: usize = 4_096;
 pub const JOB_KEY_BYTES_MAX: usize = 128;
 /// Input patterns of one job.
 pub const INPUTS_MAX: usize = 4_096;
-/// Distinct counters of one attempt, and so of one job's sums.
+/// Distinct counters in one attempt, and in one job's sums.
 pub const COUNTERS_MAX: usize = 128;
 /// Times that a task may be lost with its worker before its job fails.
 pub const LOSSES_MAX: u8 = 20;
@@ -33,8 +33,8 @@ pub const LOSSES_MAX: u8 = 20;
 pub const CRASHES_MAX: u8 = 3;
 /// A gRPC message, in both directions.
 pub const MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Attempts per slot that a worker may hold in addition to the running ones. This is enough for the
-/// slots to stay busy until the next log entry with grants is on disk.
+/// Attempts per slot that a worker may hold in addition to the running ones. This keeps the slots
+/// busy until the next log entry with grants is on disk.
 pub const PREFETCH_PER_SLOT_MAX: u32 = 256;
 /// Slots of one worker.
 pub const SLOTS_MAX: u32 = 1_024;
@@ -47,8 +47,8 @@ pub const RECORD_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// Unpacked data up to this size may always be held in memory as a whole. Every slot has this much
 /// memory anyway.
 pub const UNPACKED_BYTES_FREE: u64 = 64 * 1024 * 1024;
-/// Larger unpacked data may have at most this many times the bytes that it was unpacked from.
-/// Ordinary text can be packed even better, but text is read as a stream of lines.
+/// Maximum compression ratio for larger data that is held in memory. Ordinary text can compress
+/// even better, but text is streamed line by line.
 pub const UNPACKED_RATIO_MAX: u64 = 100;
 /// A name of a dataset or a value.
 pub const DATASET_NAME_BYTES_MAX: usize = 200;
@@ -75,7 +75,7 @@ pub const ROUNDS_SHOWN_MAX: usize = 1_000;
 pub const BROADCAST_INLINE_BYTES_MAX: usize = 32 * 1024;
 /// A broadcast that is stored in blocks. Every task of a round reads all of it.
 pub const BROADCAST_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// Blocks in one `close` or `commit` attempt: those of all partitions of a round. One message
+/// Blocks in one `close` or `commit` attempt, summed over all partitions of a round. One message
 /// carries all their addresses.
 pub const CLOSE_BLOCKS_MAX: usize = 20_000;
 /// The status line in which an attempt says what it is doing. The rest is cut off.
@@ -88,14 +88,14 @@ pub const METRICS_MAX: usize = 64;
 pub const SKIPPED_RECORDS_MAX: usize = 16;
 /// The part of a skipped record that is kept.
 pub const SKIPPED_BYTES_MAX: usize = 256;
-/// Path and problem of a skipped record, each.
+/// The path of a skipped record, and likewise its problem.
 pub const SKIPPED_TEXT_BYTES_MAX: usize = 512;
 /// Side files of one job.
 pub const SIDE_FILES_MAX: usize = 64;
 /// Sorted runs that one merge reads at once. Each is an open file. More runs need several passes.
 pub const MERGE_RUNS_MAX: usize = 256;
-/// Workers from which a worker fetches segments at once. All its reduces share one stream for each
-/// of them. Other workers wait for their turn.
+/// Workers from which a worker fetches segments at once. Its reduces share one stream per source
+/// worker. Other workers wait for their turn.
 pub const FETCH_STREAMS_MAX: usize = 8;
 /// Streams of segments that a worker serves at once. Further clients are told to try again later.
 /// Idle streams don't count.
@@ -107,7 +107,7 @@ pub const FETCH_ORDER_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// Bytes that were requested from one worker and haven't arrived. Above this, nothing more is
 /// requested from it.
 pub const FETCH_AHEAD_BYTES_MAX: u64 = 32 * 1024 * 1024;
-/// Bytes after which a stream gives its turn to others.
+/// Bytes after which a stream yields its turn to other streams.
 pub const FETCH_TURN_BYTES: u64 = 128 * 1024 * 1024;
 /// The header line of a CSV file in a plan. It must fit [`PLAN_CHUNK_BYTES_MAX`] together with the
 /// file's paths.
@@ -124,10 +124,10 @@ pub const LOGS_OF_OTHERS_MAX: usize = 256;
 pub const NOTIFY_COMMAND_BYTES_MAX: usize = 4_096;
 /// Attempts to deliver the notification of a job's end.
 pub const NOTIFY_TRIES_MAX: u32 = 100;
-/// `comment` and `source` of a job, each.
+/// The `comment` of a job, and likewise its `source`.
 pub const JOB_TEXT_BYTES_MAX: usize = 4_096;
 
-/// Returns true if this many unpacked bytes may be held in memory as a whole. This protects from
+/// Returns true if this many unpacked bytes may be held in memory as a whole. This guards against
 /// decompression bombs, in addition to the fixed limits.
 #[must_use]
 pub const fn may_unpack(packed_bytes: u64, unpacked_bytes: u64) -> bool {
@@ -140,5 +140,5 @@ pub const SUBMISSION_BYTES_MAX: usize = 12 * 1024;
 pub const SUBMISSION_INPUTS_MAX: usize = 64;
 /// People with whom one dataset or job is shared. Every master keeps their names in memory.
 pub const SHARED_PEOPLE_MAX: usize = 32;
-/// One text of a submission.
+/// One string in a submission.
 pub const SUBMISSION_TEXT_BYTES_MAX: usize = 1_024;

@@ -1,9 +1,9 @@
-//! Standard error of attempts: the full text is stored in blocks, and the last part of a failed
-//! attempt's output also in the log.
+//! Standard error of attempts. The full text is stored in blocks. The tail of a failed attempt's
+//! output is also kept in the Raft log.
 //!
 //! The blocks of a job's logs belong to one hidden dataset. Its id is computed from the job's id,
-//! so an attempt can write before the log has any record of the dataset. It is deleted when the job
-//! is forgotten.
+//! so an attempt can write before the Raft log has any record of the dataset. It is deleted when
+//! the job is forgotten.
 
 use serde::{Deserialize, Serialize};
 
@@ -60,12 +60,12 @@ pub fn log_block(attempt: AttemptId, number: u16) -> BlockId {
     }
 }
 
-/// The number of the block under which a worker serves the log of an attempt that still runs.
-/// Workers store a log in one block, with the number 0.
+/// The block number under which a worker serves a running attempt's log. Workers store a log in one
+/// block, with the number 0.
 const RUNNING: u16 = 7;
 
-/// Returns the id under which a worker serves the end of what a running attempt has written so far.
-/// No block with this id is ever stored.
+/// Returns the id under which a worker serves the tail of a running attempt's log. No block with
+/// this id is ever stored.
 #[must_use]
 pub fn running_log_block(attempt: AttemptId) -> BlockId {
     log_block(attempt, RUNNING)

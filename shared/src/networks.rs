@@ -7,7 +7,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
-/// The worker label that lists these networks. Workers that let jobs reach all don't have it.
+/// The worker label that lists these networks. Absent if jobs may reach every network.
 pub const NETWORKS_LABEL: &str = "url-networks";
 
 const ANY: &str = "any";
@@ -15,11 +15,11 @@ const PUBLIC: &str = "public";
 const NONE: &str = "none";
 const SEPARATOR: &str = ",";
 
-/// Begins the IPv6 addresses that gateways translate to IPv4.
+/// The NAT64 prefix. Gateways translate these IPv6 addresses to IPv4.
 const TRANSLATED: [u16; 6] = [0x64, 0xff9b, 0, 0, 0, 0];
 
-/// What is not public: loopback, private, link-local, unique-local, shared, reserved and multicast
-/// addresses, and tunnels, whose addresses contain others.
+/// Non-public networks: loopback, private, link-local, unique-local, shared, reserved and multicast
+/// addresses, and tunnel addresses, which embed other addresses.
 const INTERNAL: [Network; 15] = [
     Network::v4([0, 0], 8),
     Network::v4([10, 0], 8),
@@ -31,7 +31,7 @@ const INTERNAL: [Network; 15] = [
     Network::v4([192, 168], 16),
     Network::v4([198, 18], 15),
     Network::v4([224, 0], 3),
-    // Public addresses are those of 2000::/3.
+    // Public IPv6 addresses are in 2000::/3.
     Network::v6(0, 3),
     Network::v6(0x4000, 2),
     Network::v6(0x8000, 1),
@@ -48,7 +48,6 @@ struct Network {
 }
 
 impl Network {
-    /// Returns the network of an address that begins with these bytes.
     const fn v4([first, second]: [u8; 2], bits: u8) -> Self {
         Self {
             address: IpAddr::V4(Ipv4Addr::new(first, second, 0, 0)),
@@ -56,7 +55,6 @@ impl Network {
         }
     }
 
-    /// Returns the network of an address that begins with this group.
     const fn v6(first: u16, bits: u8) -> Self {
         Self {
             address: IpAddr::V6(Ipv6Addr::new(first, 0, 0, 0, 0, 0, 0, 0)),
@@ -70,7 +68,6 @@ impl Network {
     }
 }
 
-/// Returns the first bits of an address.
 fn leading_bits(address: IpAddr, bits: u8) -> u128 {
     let all = match address {
         IpAddr::V4(address) => u128::from(u32::from(address)) << 96,
@@ -102,7 +99,6 @@ impl fmt::Display for Network {
     }
 }
 
-/// An entry of the list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Entry {
     Any,
@@ -162,7 +158,7 @@ impl Networks {
     }
 
     /// Returns true if a URL may lead to one of the networks, as far as the URL alone shows. Only a
-    /// worker can look up the names of hosts. So it may refuse a URL that this lets pass.
+    /// worker can resolve host names, so a worker may still refuse a URL that passes this check.
     #[must_use]
     pub fn may_have(&self, url: &str) -> bool {
         !self.are_none() && address_of(url).is_none_or(|address| self.have(address))
@@ -221,7 +217,7 @@ impl FromStr for Networks {
     }
 }
 
-/// Joins lists to one.
+/// Concatenates lists.
 impl FromIterator<Networks> for Networks {
     fn from_iter<I: IntoIterator<Item = Networks>>(lists: I) -> Self {
         Self(lists.into_iter().flat_map(|list| list.0).collect())

@@ -1,6 +1,6 @@
 //! Checks whether a caller may call a method, by the rules in [`table`].
 //!
-//! Nobody may call a method without a rule.
+//! A method that has no rule is refused for every caller.
 
 pub mod table;
 
@@ -21,7 +21,7 @@ pub enum Refused {
     /// The caller has a certificate, but not the required role.
     #[error("this needs the role {needed}")]
     WrongRole {
-        /// The role with the fewest rights that suffices.
+        /// The least privileged role that may call the method.
         needed: &'static str,
     },
     /// The method has no rule.
@@ -29,8 +29,7 @@ pub enum Refused {
     NoRule,
 }
 
-/// Returns who may call a method, given as the path of its requests. Returns `None` if it has no
-/// rule.
+/// Returns who may call the method at this request path, or `None` if the method has no rule.
 #[must_use]
 pub fn of(path: &str) -> Option<&'static [Who]> {
     let (service, method) = path.strip_prefix('/')?.split_once('/')?;
@@ -91,7 +90,7 @@ fn is_for_clients(who: Who) -> bool {
     }
 }
 
-/// Returns the name of a role, as identities contain it.
+/// Returns the name of a role, as it is spelled in identities.
 fn word(who: Who) -> &'static str {
     match who {
         Who::Anyone => "any",

@@ -1,7 +1,7 @@
 //! The table of who may call which method.
 //!
-//! The build reads it too, and fails if a method has no rule, or if a rule has no method. Owners of
-//! jobs and data are checked elsewhere, where the state is.
+//! The build reads it too, and fails if a method has no rule, or if a rule has no method. Ownership
+//! of jobs and data is checked elsewhere, because that check needs the state.
 
 /// Kinds of callers. An admin may call everything that a submitter may call, and a submitter
 /// everything that a reader may call.

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-/// An endless sequence of pauses. Each is a random part, at least half, of a value that doubles up
-/// to a maximum. [`Backoff::evenly`] delays the doubling.
+/// An endless sequence of pauses. Each is a random 50 to 100 % of a base value, which doubles up to
+/// a maximum. [`Backoff::evenly`] delays the doubling.
 #[derive(Debug, Clone)]
 pub struct Backoff {
     min: Duration,

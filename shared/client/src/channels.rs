@@ -11,7 +11,7 @@ use vivat_identity::Dialled;
 
 use crate::options::ClientOptions;
 
-/// A channel, with a number that identifies it among its replacements.
+/// A channel, with a generation number that distinguishes it from its replacements.
 #[derive(Debug, Clone)]
 pub(crate) struct Built {
     pub(crate) channel: Channel,
@@ -24,7 +24,7 @@ struct Pool {
     generation: u64,
 }
 
-/// Channels by endpoint (`HOST:PORT`), either all to masters or all to workers.
+/// Channels by endpoint (`HOST:PORT`). One pool serves either masters or workers, never both.
 #[derive(Debug)]
 pub(crate) struct Channels {
     dialled: Dialled,
@@ -42,7 +42,7 @@ impl Channels {
     }
 
     /// Returns the channel to an endpoint, which connects at its first request. Returns `None` if
-    /// the text isn't an endpoint.
+    /// `endpoint` can't be parsed.
     pub(crate) fn get(&self, endpoint: &str) -> Option<Built> {
         let mut pool = self.lock();
         if let Some(built) = pool.built.get(endpoint) {

@@ -1,4 +1,4 @@
-//! The leader's requests about the cluster, with domain types.
+//! Requests to the leader about the cluster, using domain types.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -101,7 +101,7 @@ pub struct ClusterView {
     pub workers_lost: u32,
     /// Number of workers that get no new attempts.
     pub workers_draining: u32,
-    /// Number of workers that are gone and were drained before.
+    /// Number of workers that were drained before they disconnected.
     pub workers_stopped: u32,
     /// Number of jobs without any attempt yet.
     pub jobs_queued: u32,
@@ -113,7 +113,7 @@ pub struct ClusterView {
     pub answered_by: Seat,
     /// True if the master that answered is the leader and serves requests.
     pub serving: bool,
-    /// The format level in which masters may write, because all of them can read it.
+    /// The format level that masters may write. Every master can read it.
     pub level: u32,
     /// The last terms in which a master led, newest first.
     pub elections: Vec<Election>,
@@ -126,9 +126,9 @@ pub struct NodeView {
     pub worker: WorkerView,
     /// Its machine.
     pub host: HostIdentity,
-    /// What others still need from it.
+    /// What the cluster still needs from it.
     pub drain: DrainView,
-    /// The owner's limit that slows it down now.
+    /// Which of its owner's limits throttles it now.
     pub held_by: Option<WorkerLimit>,
     /// The name in its certificate; empty if it runs without one.
     pub name: String,
@@ -145,11 +145,11 @@ pub struct DrainView {
     pub blocks_only_here: u64,
     /// Number of segments that a job still needs.
     pub segments_needed: u64,
-    /// True if it is draining and nobody needs it any more, so it may be stopped.
+    /// True if it is draining and no longer needed, so it may be stopped.
     pub may_go: bool,
     /// Disk space in bytes that its blocks may use; 0 if unknown.
     pub disk_bytes: u64,
-    /// Disk space in bytes that they use.
+    /// Disk space in bytes that its blocks use.
     pub disk_used_bytes: u64,
 }
 
@@ -164,7 +164,7 @@ pub struct NoopCommit {
 
 impl LeaderClient {
     /// Returns the cluster as seen by any master, leader or not. A master that knows no leader may
-    /// be cut off from the others, so its answer is used only if no other master answers with more.
+    /// be cut off from the others, so its answer is used only if no reachable master knows one.
     ///
     /// # Errors
     ///
@@ -188,7 +188,7 @@ impl LeaderClient {
         Ok(view)
     }
 
-    /// Returns the registered workers, and those that were lost last.
+    /// Returns the registered workers, and the most recently lost ones.
     ///
     /// # Errors
     ///
@@ -197,8 +197,8 @@ impl LeaderClient {
         self.workers(v1::ListWorkersRequest::default()).await
     }
 
-    /// Like [`LeaderClient::list_workers`], for those who ask again and again: what others need is
-    /// counted only for draining workers, because that takes long in a large cluster.
+    /// Like [`LeaderClient::list_workers`], but cheap enough for polling. Needed blocks and
+    /// segments are counted only for draining workers, because counting is slow in a large cluster.
     ///
     /// # Errors
     ///
@@ -236,8 +236,7 @@ impl LeaderClient {
         Ok(Seat(answer.leader_seat))
     }
 
-    /// Lets a master with an empty disk replace one that is lost, at the same address or another
-    /// one.
+    /// Lets a master with an empty disk replace a lost master, at the same or a new address.
     ///
     /// # Errors
     ///
@@ -271,7 +270,7 @@ impl LeaderClient {
     /// # Errors
     ///
     /// The same as [`LeaderClient::call`]. Refused if the master isn't being replaced, or if the
-    /// new one votes already.
+    /// new master is already a voter.
     pub async fn cancel_replacement(&self, seat: Seat) -> Result<(), ClientError> {
         let cancelled = self.call_leader(|channel, timeout| async move {
             let request = timed(v1::CancelReplacementRequest { seat: seat.0 }, timeout);
@@ -303,7 +302,7 @@ impl LeaderClient {
         Ok(())
     }
 
-    /// Removes a master, or cancels the joining of a new one.
+    /// Removes a master, or cancels a pending join.
     ///
     /// # Errors
     ///
@@ -366,12 +365,13 @@ impl LeaderClient {
         Ok(())
     }
 
-    /// Removes a worker that isn't connected from the list, and frees its name.
+    /// Removes a disconnected worker from the list, and frees its name.
     ///
     /// # Errors
     ///
     /// The same as [`LeaderClient::call`]. The leader may refuse with `UnknownWorker`. It refuses
-    /// if the worker is connected, or if only it has some blocks and `with_blocks` is not set.
+    /// if the worker is connected, or if it holds the only copy of a block and `with_blocks` is not
+    /// set.
     pub async fn remove_worker(
         &self,
         worker: WorkerId,

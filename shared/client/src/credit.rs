@@ -1,4 +1,4 @@
-//! The leader's request about what members gave and used, with domain types.
+//! Asks the leader what members contributed and used. Returns domain types.
 
 use vivat_proto::v1;
 use vivat_shared::caller::Principal;
@@ -10,22 +10,21 @@ use crate::leader::LeaderClient;
 /// Number of members in one page.
 const CREDITS_LISTED: u32 = 500;
 
-/// What a worker gave to the cluster, or what a client used of it.
+/// What a worker gave to the cluster, or what a client consumed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreditView {
     /// The worker or client.
     pub who: Principal,
     /// For how long attempts ran, in milliseconds.
     pub ran_ms: u64,
-    /// The bytes of input that they read and of output that they wrote.
+    /// Bytes that the attempts read as input and wrote as output.
     pub bytes: u64,
-    /// Whether it is a worker that is connected.
+    /// Whether the member is a connected worker.
     pub is_connected: bool,
     /// Whether its requests are refused.
     pub shut_out: bool,
 }
 
-/// Returns the credit in a message, or `None` if it doesn't name a member.
 fn credit_view(credit: &v1::Credit) -> Option<CreditView> {
     Some(CreditView {
         who: credit.member.parse().ok()?,

@@ -18,12 +18,12 @@ pub enum ClientError {
         tried: Vec<String>,
         /// How long the client tried.
         waited: Duration,
-        /// Why a master and this client don't trust each other, or else the error of the master
-        /// that was asked last.
+        /// The trust error between a master and this client, if there was one. Otherwise the error
+        /// from the last master that was asked.
         #[source]
         last: Option<Box<Status>>,
     },
-    /// The leader refused the request, either finally or because it was busy until the time ran
+    /// The leader refused the request, either for good or because it was busy until the time ran
     /// out. [`ClientError::detail`] returns the typed reason.
     #[error("{}", .0.message())]
     Refused(Box<Status>),
@@ -87,8 +87,8 @@ impl ClientError {
         }
     }
 
-    /// Returns why a master and this client don't trust each other, if no leader answered and this
-    /// may be the reason.
+    /// Returns the trust error between a master and this client, if it may explain why no leader
+    /// answered.
     #[must_use]
     pub fn distrust(&self) -> Option<&str> {
         match self {
@@ -99,8 +99,8 @@ impl ClientError {
         }
     }
 
-    /// Says what the leader lacks, if it runs a release that doesn't know the request. On a secured
-    /// cluster, such a leader answers that nobody may send this request, without a typed reason.
+    /// Replaces the error with one that names `lack`, if the leader is too old to know the request.
+    /// On a secured cluster, such a leader answers `PERMISSION_DENIED` without a typed reason.
     pub(crate) fn or_too_old(self, lack: &str) -> Self {
         let is_unknown = match &self {
             Self::Refused(status) => {
@@ -115,8 +115,8 @@ impl ClientError {
         Self::too_old(lack)
     }
 
-    /// Creates an error for a leader that is too old. It has the same code as the refusal of a
-    /// newer leader while another master is too old.
+    /// Creates an error for a leader that is too old. A newer leader refuses with the same code
+    /// while another master is too old.
     pub(crate) fn too_old(lack: &str) -> Self {
         Self::Refused(Box::new(Status::failed_precondition(format!(
             "the leader runs release 0.1.0, which {lack}: upgrade all masters, then try again"
@@ -131,8 +131,8 @@ impl ClientError {
     }
 }
 
-/// Returns true if a try failed because the two sides don't trust each other. A master that could
-/// be asked gives this code only in a final answer.
+/// Returns true if a try failed because the two sides don't trust each other. When a master itself
+/// sends this code, the answer is final, so the two cases don't mix.
 pub(crate) fn is_distrust(status: &Status) -> bool {
     status.code() == Code::PermissionDenied
 }
@@ -152,7 +152,7 @@ pub(crate) enum TryOutcome {
     Final,
 }
 
-/// Decides by the type of a status, never by its text.
+/// Classifies a status by its detail and code, never by its text.
 pub(crate) fn judge(status: &Status) -> TryOutcome {
     if let Some(kind) = detail_of(status) {
         return match kind {
@@ -183,8 +183,8 @@ pub(crate) fn judge(status: &Status) -> TryOutcome {
             | Kind::NotAdmitted(_) => TryOutcome::Final,
         };
     }
-    // A status that this process created for a broken connection has a source. One that a server
-    // sent has none.
+    // A status has a source if this process created it for a broken connection. A status from a
+    // server has none.
     if std::error::Error::source(status).is_some() {
         return match (refusal(status), status.code()) {
             (Some(why), _) => TryOutcome::Barred(why),

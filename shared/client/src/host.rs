@@ -7,12 +7,12 @@ use std::sync::OnceLock;
 
 use vivat_shared::job::HostIdentity;
 
-/// The program of macOS that prints properties of the kernel.
+/// The macOS tool that prints kernel properties.
 const SYSCTL: &str = "/usr/sbin/sysctl";
 
-/// Returns boot id and mount namespace of this process. Two processes with the same identity see
-/// the same files at the same paths. If the system doesn't provide these, the identity is random,
-/// so that a plain path is never mistaken for one on another machine.
+/// Returns the boot id and mount namespace of this process. Two processes with the same identity
+/// see the same files at the same paths. If the system doesn't provide these, the identity is
+/// random, so that a plain path is never mistaken for one on another machine.
 #[must_use]
 pub fn identity() -> HostIdentity {
     static IDENTITY: OnceLock<HostIdentity> = OnceLock::new();
@@ -36,7 +36,7 @@ fn read() -> Option<HostIdentity> {
     Some(HostIdentity(format!("{boot}/{mounts}")))
 }
 
-/// Returns the id of the boot on macOS, where all processes see the same files.
+/// Returns the boot id on macOS, where all processes see the same files.
 fn boot_told_by(sysctl: &str) -> Option<HostIdentity> {
     let told = Command::new(sysctl)
         .args(["-n", "kern.bootsessionuuid"])

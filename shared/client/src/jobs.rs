@@ -1,4 +1,4 @@
-//! The leader's requests about jobs, with domain types.
+//! Requests to the leader about jobs, using domain types.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use crate::leader::LeaderClient;
 pub struct Submitted {
     /// The job.
     pub job: JobId,
-    /// False if an earlier request used the same key. The job is then the one of that request.
+    /// False if an earlier request used the same key. `job` is then the job that it created.
     pub created: bool,
 }
 
@@ -41,7 +41,7 @@ pub struct JobPage {
 /// Ended jobs that the masters keep because no dataset has them yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnstoredJobs {
-    /// How many they are.
+    /// Number of jobs.
     pub count: u32,
     /// The one that ended first.
     pub oldest: JobId,
@@ -147,8 +147,7 @@ impl LeaderClient {
     ///
     /// # Errors
     ///
-    /// The same as [`LeaderClient::call`]. A leader that is too old to filter or sort counts as one
-    /// that refuses.
+    /// The same as [`LeaderClient::call`]. Also refused if the leader is too old to filter or sort.
     pub async fn find_jobs(&self, query: &JobQuery) -> Result<JobPage, ClientError> {
         let message = v1::ListJobsRequest::from(query.clone());
         let answer = self
@@ -175,9 +174,9 @@ impl LeaderClient {
         })
     }
 
-    /// Asks whether there is a leader, at the lowest cost for it. Returns the last log entry that
-    /// it has applied, which grows with everything that the masters decide; 0 if the leader is too
-    /// old to tell.
+    /// Returns the index of the last log entry that the leader has applied, or 0 if the leader is
+    /// too old to report it. The index grows with every decision of the masters. This is the
+    /// cheapest way to check that there is a leader.
     ///
     /// # Errors
     ///
@@ -186,7 +185,7 @@ impl LeaderClient {
         let answer = self
             .call_leader(|channel, timeout| async move {
                 let message = v1::ListJobsRequest {
-                    // For leaders that return jobs.
+                    // Older leaders ignore `only_index` and return jobs.
                     limit: 1,
                     only_index: true,
                     ..v1::ListJobsRequest::default()
@@ -198,8 +197,8 @@ impl LeaderClient {
         Ok(answer.applied_index)
     }
 
-    /// Returns how a job used its workers. `columns` is the number of parts into which its time is
-    /// divided, `slowest` the number of attempts to name.
+    /// Returns how a job used its workers. `columns` is the number of time buckets, and `slowest`
+    /// the number of slowest attempts to list.
     ///
     /// # Errors
     ///
@@ -213,8 +212,8 @@ impl LeaderClient {
         self.summary(job, columns, slowest, None).await
     }
 
-    /// Returns what a job did at a moment, which is given in milliseconds since its submission, and
-    /// a summary without details.
+    /// Returns a brief summary of a job, and what the job was doing `at_ms` milliseconds after its
+    /// submission.
     ///
     /// # Errors
     ///
@@ -253,8 +252,8 @@ impl LeaderClient {
         answer.try_into().map_err(ClientError::bad_answer)
     }
 
-    /// Returns at most `limit` attempts that had been granted and hadn't ended at a time, which is
-    /// given in milliseconds since the job's submission. The flag says whether there are more.
+    /// Returns at most `limit` attempts that had been granted and hadn't ended `at_ms` milliseconds
+    /// after the job's submission. The flag says whether there are more.
     ///
     /// # Errors
     ///
@@ -331,8 +330,8 @@ impl LeaderClient {
         Ok(answer.step)
     }
 
-    /// Returns the attempts of a job that failed or left a log, in the order in which they ended,
-    /// with the locations of their full texts.
+    /// Returns a job's attempts that failed or left a log, in the order in which they ended, with
+    /// the locations of their full texts.
     ///
     /// # Errors
     ///
@@ -400,13 +399,13 @@ impl LeaderClient {
     }
 
     /// Returns which worker ran which attempt of a job and when, and which masters led meanwhile.
-    /// Old jobs may have lost a part of this.
+    /// For old jobs the timeline may be incomplete.
     ///
     /// # Errors
     ///
     /// The same as [`LeaderClient::call`]. The leader may refuse with `UnknownJob`.
     pub async fn timeline(&self, job: JobId) -> Result<Timeline, ClientError> {
-        // Collected by attempt, because the positions of a running job shift between two pages.
+        // Deduplicate by attempt, because positions shift between pages while the job runs.
         let mut spans = BTreeMap::new();
         let mut from = 0_u32;
         loop {
@@ -445,7 +444,6 @@ pub(crate) fn timed<T>(message: T, timeout: std::time::Duration) -> Request<T> {
     request
 }
 
-/// Converts a job from an answer that must have one.
 pub(crate) fn view(job: Option<v1::Job>) -> Result<JobView, ClientError> {
     job.ok_or_else(|| ClientError::bad_answer("the job is missing"))?
         .try_into()

@@ -22,8 +22,8 @@ use crate::error::{ClientError, TryOutcome, is_distrust, judge};
 use crate::leadership::LeaderView;
 use crate::options::ClientOptions;
 
-/// Number of masters that are remembered in addition to the configured ones. This is enough for a
-/// large cluster, but a server that lies can't make a round endless.
+/// Number of masters that are remembered in addition to the configured ones. The limit is enough
+/// for a large cluster, and keeps a lying server from making a round endless.
 const LEARNT_MAX: usize = 16;
 
 /// Number of short pauses at the start of a search. After a leadership transfer there is a new
@@ -59,8 +59,8 @@ enum TryError {
 }
 
 impl LeaderClient {
-    /// Creates a client for the masters at these endpoints, each `HOST:PORT`. Some of the cluster's
-    /// masters are enough. Doesn't connect yet.
+    /// Creates a client for the masters at these endpoints, each `HOST:PORT`. The list need not
+    /// include every master. Doesn't connect yet.
     #[must_use]
     pub fn new(endpoints: Vec<String>, options: ClientOptions) -> Self {
         let mut configured: Vec<String> = Vec::with_capacity(endpoints.len());
@@ -158,14 +158,14 @@ impl LeaderClient {
                 }
                 Err(TryError::NoAnswer(status)) => {
                     last = Some(Box::new(status));
-                    // The last try may have too little time for an answer. Its silence does not
-                    // mean that a leader that was busy is gone.
+                    // The last try may have too little time for an answer. A timeout then does not
+                    // mean that the busy leader is gone.
                     busy = busy.filter(|_| is_short);
                 }
                 Err(TryError::Again(status)) => busy = Some(Box::new(status)),
             }
             let left = deadline.saturating_duration_since(Instant::now());
-            // Pause longer for a busy leader than while there is none.
+            // Back off longer from a busy leader than during the search for a leader.
             let pauses = if busy.is_some() {
                 &mut backoff
             } else {
@@ -178,7 +178,7 @@ impl LeaderClient {
                     || ClientError::NoLeader {
                         tried: self.endpoints(),
                         waited: began.elapsed(),
-                        // Silence may have many causes; this one needs another identity.
+                        // Prefer the trust error: it tells the user to use another identity.
                         last: distrust.or(last),
                     },
                     ClientError::Refused,
@@ -366,8 +366,8 @@ impl LeaderClient {
         });
     }
 
-    /// Records that an endpoint isn't the leader. This changes the known leader only if the
-    /// endpoint was believed to be it.
+    /// Records that an endpoint isn't the leader. Clears the known leader only if it is this
+    /// endpoint.
     pub(crate) fn saw_no_leader(&self, endpoint: &str, term: u64) {
         self.inner.leadership.send_if_modified(|view| {
             let newer = term > view.term;

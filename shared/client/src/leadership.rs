@@ -12,7 +12,7 @@ pub struct LeaderView {
     pub endpoint: Option<String>,
     /// The highest known term; 0 if none is known.
     pub term: u64,
-    /// Since when no master has answered as the leader; `None` if one does.
+    /// When the client noticed that it has no leader; `None` while a leader answers.
     pub none_since: Option<Instant>,
 }
 

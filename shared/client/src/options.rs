@@ -7,13 +7,14 @@ use vivat_ground::Transport;
 /// Settings of a [`crate::LeaderClient`]. The defaults suit everything except tests.
 #[derive(Debug, Clone)]
 pub struct ClientOptions {
-    /// Time limit for connecting to a master. It is short, because a dead address may not answer at
-    /// all while another master is the leader.
+    /// Time limit for connecting to a master. It is short, because a dead address may never answer,
+    /// and another master may be the leader.
     pub connect_timeout: Duration,
     /// First pause before a busy leader is asked again. When no leader was found, the first pause
     /// is a quarter of this.
     pub backoff_min: Duration,
-    /// Longest pause in both cases. When a leader dies, a new one may be found this much later.
+    /// Maximum pause, both for a busy leader and for a missing one. When a leader dies, a new one
+    /// may be found this much later.
     pub backoff_max: Duration,
     /// How often an open connection is checked with a ping, even if it is idle.
     pub keepalive_interval: Duration,

@@ -1,4 +1,4 @@
-//! The leader's requests about who else may read and change datasets and jobs.
+//! Requests to the leader about who else may read and change datasets and jobs.
 
 use vivat_proto::convert::view::{changers_to_wire, shared_to_wire};
 use vivat_proto::v1;
@@ -14,7 +14,7 @@ use crate::leader::LeaderClient;
 const LACK: &str = "cannot share anything";
 
 impl LeaderClient {
-    /// Says who else may read a dataset, and who may change it. `None` ends the sharing.
+    /// Sets who else may read a dataset, and who may change it. `None` ends the sharing.
     /// Idempotent.
     ///
     /// # Errors
@@ -40,12 +40,12 @@ impl LeaderClient {
         Ok(())
     }
 
-    /// Says who else may see a job, its logs and the datasets that it writes, and who may cancel
+    /// Sets who else may see a job, its logs and the datasets that it writes, and who may cancel
     /// and retry it. `None` ends the sharing. Idempotent.
     ///
     /// # Errors
     ///
-    /// The same as [`LeaderClient::share_dataset`], with `UnknownJob` for `UnknownDataset`.
+    /// The same as [`LeaderClient::share_dataset`], with `UnknownJob` instead of `UnknownDataset`.
     pub async fn share_job(
         &self,
         job: JobId,

@@ -62,8 +62,8 @@ impl JobWatch {
         }
     }
 
-    /// Returns the next change. The first one, and the first after a change of the leader, is the
-    /// job's current state. Returns `None` after the final state.
+    /// Returns the next change. The first call returns the job's current state, and so does the
+    /// first call after the leader changes. Returns `None` after the final state.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! Named points at which a test lets a process die, fail or wait.
+//! Named points at which a test makes a process die, fail or wait.
 //!
 //! Points are placed between the steps of a durable operation: write, sync, rename, acknowledge.
 //! Without debug assertions, as in a release, they compile to nothing.
@@ -16,7 +16,7 @@
 //! `wait` lasts until the file has no order for the point any more.
 //!
 //! Every order that was carried out adds a line to a second file, named like the first with
-//! `.struck` appended. Tests must check it, or they don't know whether the fault happened.
+//! `.struck` appended. Tests must check that file to know whether the fault happened.
 
 #[cfg(debug_assertions)]
 mod orders;

@@ -11,9 +11,8 @@ use std::time::Duration;
 use rustix::io::Errno;
 use rustix::process::{Signal, getpid, kill_process};
 
-/// The environment variable that names the file of orders.
 const VARIABLE: &str = "VIVAT_FAILPOINTS";
-/// The time between two looks at the file by a process that waits.
+/// How often a waiting process polls the file.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// What happens to the process at the point.
@@ -31,7 +30,7 @@ enum Action {
 /// Which passes of a point an order applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Passes {
-    /// All passes of this process after this many.
+    /// Every pass in this process, except that this many are let through first.
     After(u64),
     /// A single pass, over all processes.
     Once,
@@ -135,7 +134,7 @@ fn parse<'a>(line: &'a str, order: &str) -> Option<FailpointOrder<'a>> {
     })
 }
 
-/// Counts the passes of an ordered point in this process, from 1.
+/// Counts this process's passes of a point that has an order, from 1.
 fn count(name: &str) -> u64 {
     static PASSES: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
     let mut passes = PASSES.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! The wall clock, for people and for times that are stored. It may jump, so correctness must never
+//! The wall clock, for display and for stored timestamps. It may jump, so correctness must never
 //! depend on it.
 
 use std::fmt;

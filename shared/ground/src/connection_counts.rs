@@ -9,8 +9,8 @@ use vivat_shared::identity::Identity;
 
 use crate::peer::{Peer, Standing};
 
-/// Maximum number of connections of one identity at a listener. A worker needs a few, a program
-/// with many clients hundreds.
+/// Maximum number of connections of one identity at a listener. A worker needs a few, but a program
+/// with many clients needs hundreds.
 const KNOWN_MAX: usize = 1_024;
 /// Maximum number of connections without a certificate from one address.
 const STRANGERS_FROM_ONE_MAX: usize = 64;
@@ -38,7 +38,7 @@ pub(crate) struct Member {
 }
 
 impl ConnectionCounts {
-    /// Counts a connection. Returns `None` if the peer already has as many as it may have.
+    /// Counts a connection. Returns `None` if the peer is already at its limit.
     pub(crate) fn enter(&self, peer: &Peer) -> Option<Member> {
         let parties = match &peer.standing {
             Standing::Local => Vec::new(),

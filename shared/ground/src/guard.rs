@@ -1,4 +1,4 @@
-//! Checks every request by its caller before the service sees it.
+//! Authorises every request before the service sees it.
 //!
 //! On a connection without TLS, every request is allowed, because such a listener is only on
 //! loopback. A request without a [`Peer`] is treated as if it had no certificate.
@@ -45,8 +45,8 @@ pub fn address(extensions: &Extensions) -> Option<IpAddr> {
     peer.address.map(|address| address.ip())
 }
 
-/// A layer that checks requests before a service. The function gets the request's path, and the
-/// caller's identity and key if it has a certificate.
+/// A layer that checks requests before they reach a service. The function gets the request's path,
+/// and the caller's identity and key if it has a certificate.
 #[derive(Debug, Clone)]
 pub struct Guard<J>(pub J);
 

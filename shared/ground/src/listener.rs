@@ -1,4 +1,4 @@
-//! Connections that others make to this process.
+//! Incoming connections.
 
 mod tls_accept;
 
@@ -30,7 +30,7 @@ pub enum Listener {
     Tcp(TcpListener),
     /// A listener on another network, in simulations.
     Other {
-        /// `HOST:PORT`, under which others reach it.
+        /// The `HOST:PORT` at which other processes reach it.
         address: String,
         /// The accepted connections.
         accepted: BoxStream<'static, io::Result<Box<dyn Stream>>>,
@@ -105,8 +105,8 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    /// Closes connections whose owner `may_stay` refuses. This takes effect at the next read or
-    /// write, with up to a second of delay.
+    /// Closes a connection once `may_stay` returns false for its caller. This takes effect at the
+    /// next read or write, with up to a second of delay.
     #[must_use]
     pub fn attended(self, may_stay: impl Fn(&Holder) -> bool + Send + Sync + 'static) -> Self {
         Self {
@@ -183,7 +183,7 @@ pub enum Connection {
     Other(Box<dyn Stream>),
     /// Over TLS.
     Tls(Box<TlsConnection>),
-    /// Any of these with a limited rate.
+    /// Any other variant, with a rate limit.
     Throttled(Box<Throttled<Self>>),
 }
 

@@ -53,7 +53,8 @@ impl Throttle {
         std::mem::take(&mut self.lock().waited)
     }
 
-    /// Counts transferred bytes. Returns until when the connection must wait, if it must.
+    /// Counts transferred bytes. Returns the time at which the connection may continue, or `None`
+    /// if it need not wait.
     fn pay(&self, bytes: usize) -> Option<Instant> {
         let now = Instant::now();
         let mut account = self.lock();

@@ -16,8 +16,8 @@ use vivat_identity::{Dialled, FirstSeen, Keyring, Spoken};
 use crate::throttle::Throttle;
 use dial::Dialer;
 
-/// Additional time for a TLS handshake, beyond the endpoint's connect timeout. A dead address
-/// should be given up early, but not a busy machine.
+/// Additional time for a TLS handshake, beyond the endpoint's connect timeout. Connecting to a dead
+/// address should fail fast, but a busy machine needs time.
 const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// A connection's two directions.
@@ -51,7 +51,7 @@ enum Security {
 }
 
 impl Transport {
-    /// Uses another network than the machine's.
+    /// Uses this network instead of the machine's.
     #[must_use]
     pub fn over(network: Arc<dyn Network>) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! What certificates say: whose they are and how long they are valid. And their fingerprints.
+//! Reads a certificate's identity and validity, and computes its fingerprint.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -13,8 +13,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use crate::digest::sha256;
 use crate::error::IdentityError;
 
-/// Part of a certificate's life by which its start is backdated, because the clocks of machines
-/// differ.
+/// A certificate's start is backdated by its lifetime divided by this, to allow for clock skew.
 const BACKDATED_PART: u32 = 24;
 
 /// The time during which a certificate is valid.
@@ -30,7 +29,7 @@ impl Validity {
     /// Default validity of certificates.
     pub const LIFE_DEFAULT: Duration = Duration::from_secs(24 * 3_600);
     /// Validity of an authority's certificate: longer than the machines last. No other certificate
-    /// is of use for longer.
+    /// can usefully outlive it.
     pub const LIFE_MAX: Duration = Duration::from_secs(20 * 365 * 24 * 3_600);
 
     /// Returns a validity that begins a little before now and ends `life` from now.

@@ -18,7 +18,7 @@ use crate::error::IdentityError;
 const COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 const JOINER: &[u8] = b"vivat joiner";
 
-/// The key derived from a password. Whoever has it can join.
+/// The key derived from a password. The key alone is enough to join.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct PasswordKey(pub [u8; 32]);
 
@@ -49,7 +49,8 @@ impl fmt::Debug for PasswordKey {
 pub struct Greeting(Spake2<Ed25519Group>);
 
 impl Greeting {
-    /// Returns the state and the joiner's message to a master with this authority.
+    /// Starts an exchange with a master of this authority. Returns the state and the message to
+    /// send.
     #[must_use]
     pub fn begin(key: &PasswordKey, authority: Fingerprint) -> (Self, Vec<u8>) {
         let (state, message) = Spake2::start_a(
@@ -120,7 +121,7 @@ pub enum Side {
 pub struct Common(hmac::Key);
 
 impl Common {
-    /// Returns a proof over `content` that this side knows the secret.
+    /// Returns a proof that this side knows the secret. The proof covers `content`.
     #[must_use]
     pub fn prove(&self, side: Side, content: &[u8]) -> Vec<u8> {
         hmac::sign(&self.0, &of_side(side, content))
@@ -135,7 +136,7 @@ impl Common {
     }
 }
 
-/// Adds the side to the proven bytes, so that nobody can send a side its own proof back.
+/// Prefixes the content with the side, so that an attacker can't reflect a proof to its sender.
 fn of_side(side: Side, content: &[u8]) -> Vec<u8> {
     let side = match side {
         Side::Joiner => 0,
@@ -178,8 +179,8 @@ mod tests {
         let key = PasswordKey([3; 32]);
         for message in [&b""[..], b"A", &[0xff; 33], &[b'A'; 33]] {
             let answered = answer(&key, Fingerprint([1; 32]), message);
-            // Any 32 bytes may be a valid point. Other messages, and those of the master's own
-            // side, aren't.
+            // Any 32 bytes may be a valid point. Messages of another length, or marked as the
+            // master's, are invalid.
             assert!(answered.is_err() || message.len() == 33, "{message:?}");
         }
     }

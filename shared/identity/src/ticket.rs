@@ -1,15 +1,14 @@
-//! Tickets, with which clients and workers may read or write the blocks of a dataset, and workers
-//! fetch the segments of a job. A master signs them, and every worker can check them without asking
-//! a master.
+//! Tickets let clients and workers read or write a dataset's blocks, and let workers fetch a job's
+//! segments. A master signs them, and every worker can check them without asking a master.
 //!
 //! ```text
 //! expiry time (8 bytes, milliseconds since 1970), signature
 //! ```
 //!
-//! The signature also covers the owner, the dataset and the right, or the worker and the job. The
-//! worker that checks the ticket takes these from the request, so the ticket is valid for nothing
-//! else. Only its owner can use it to read or fetch. A ticket to write is also accepted from the
-//! workers that pass the owner's block on.
+//! For blocks, the signature also covers the owner, the dataset and the right. For segments, it
+//! covers the worker and the job. The checking worker takes these values from the request, so the
+//! ticket is valid for nothing else. Only its owner can use a ticket to read or fetch. A write
+//! ticket is also accepted from workers that forward the owner's block.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -92,8 +91,8 @@ impl Ticket<'_> {
         check(shown, self.purpose(), &self.content(), keyring)
     }
 
-    /// Returns the purpose that is signed with the ticket. It tells these signatures apart from
-    /// others of the authority, and a client's tickets from those of a worker with the same name.
+    /// Returns the purpose that is signed with the ticket. The purpose separates tickets from the
+    /// authority's other signatures. It also separates a client from a worker with the same name.
     fn purpose(&self) -> &'static str {
         match self.owner.sort {
             Sort::Client => "ticket",
@@ -102,8 +101,8 @@ impl Ticket<'_> {
         }
     }
 
-    /// Returns what is signed with the expiry time. The name comes last, because everything before
-    /// it has a fixed length.
+    /// Returns the bytes that are signed along with the expiry time. The name comes last, because
+    /// everything before it has a fixed length.
     fn content(&self) -> Vec<u8> {
         let right = match self.right {
             BlockRight::Read => 0,
@@ -115,8 +114,8 @@ impl Ticket<'_> {
     }
 }
 
-/// The contents of a ticket with which a worker fetches the segments of a job from other workers,
-/// without its expiry time.
+/// The contents of a segment ticket, without its expiry time. The ticket lets a worker fetch a
+/// job's segments from other workers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentTicket<'a> {
     /// The name of the worker that it was issued to.

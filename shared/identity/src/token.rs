@@ -72,7 +72,7 @@ pub struct JoinToken {
     pub masters: Vec<String>,
 }
 
-/// A text that isn't a token. Errors don't quote it, because it may be most of a valid one.
+/// A text that isn't a token. Errors don't quote it, because it may contain most of a valid token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ParseTokenError {
     /// It doesn't begin like a token.

@@ -30,7 +30,7 @@ pub trait Host: Debug {
         let _ = text;
     }
 
-    /// Returns what the commands that the program runs are allowed to do.
+    /// Returns the rules for commands that the program runs.
     fn rules(&self) -> &CommandRules {
         &DEFAULT_RULES
     }
@@ -55,8 +55,7 @@ impl Host for Nobody {
 pub struct Attempt<'t> {
     /// A directory for this attempt alone. The program deletes what it creates there.
     pub scratch: &'t Path,
-    /// Tells whether to stop. The engine checks it between records; a program that waits for
-    /// something has to check it itself.
+    /// The stop signal. The engine checks it between records; a program that blocks must poll it.
     pub stop: &'t dyn StopSignal,
     /// The process that runs the attempt.
     pub host: &'t dyn Host,

@@ -18,8 +18,8 @@ use crate::error::ProgramError;
 pub struct CloseContext<'t> {
     /// The round, from 0.
     pub round: u32,
-    /// Maximum number of rounds that the step may have, at least 1. In the last one the step ends
-    /// even if the program asks for another.
+    /// Maximum number of rounds that the step may have, at least 1. After the last round, the step
+    /// ends even if the program asks for another.
     pub rounds_max: u32,
     /// Partitions of the round, at least 1.
     pub partitions: u32,
@@ -141,7 +141,7 @@ impl<'p> Parts<'p> {
         }
     }
 
-    /// Opens the next part. What was not read of the previous one is skipped.
+    /// Opens the next part. Any unread bytes of the previous part are skipped.
     ///
     /// # Errors
     ///

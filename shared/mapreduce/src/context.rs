@@ -88,8 +88,8 @@ pub struct MapContext<'t> {
 }
 
 impl MapContext<'_> {
-    /// Returns true if the mapper gets several files, one after another. Then this describes the
-    /// first of them, and the split is as long as all of them.
+    /// Returns true if the mapper gets several files, one after another. The context then describes
+    /// the first file, and `split_bytes` covers all files.
     #[must_use]
     pub fn joins_files(&self) -> bool {
         self.split_bytes > self.file_bytes

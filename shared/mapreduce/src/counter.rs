@@ -39,7 +39,7 @@ pub struct Counter {
 }
 
 impl Counter {
-    /// Adds `amount`; the sum stays at `u64::MAX` once it gets there.
+    /// Adds `amount`; the sum saturates at `u64::MAX`.
     #[inline]
     pub fn add(&self, amount: u64) {
         self.sum.set(self.sum.get().saturating_add(amount));
@@ -93,8 +93,9 @@ impl CounterSet {
     ///
     /// # Errors
     ///
-    /// Returns an error if the name is empty or longer than [`limits::NAME_BYTES_MAX`], or if the
-    /// task has as many counters as [`limits::COUNTERS_MAX`] allows beside the built-in ones.
+    /// Returns an error if the name is empty or longer than [`limits::NAME_BYTES_MAX`], or if there
+    /// are too many counters. The limit is [`limits::COUNTERS_MAX`], minus a reserve for built-in
+    /// counters.
     pub fn counter(&self, name: &str) -> Result<Counter, CounterError> {
         if name.is_empty() || name.len() > limits::NAME_BYTES_MAX {
             return Err(CounterError::BadName {
@@ -149,5 +150,4 @@ impl CounterSet {
 
 /// Counters reserved for the names in [`vivat_shared::attempt::counters`].
 const BUILT_IN_COUNTERS_MAX: usize = 32;
-/// Counters that one task of a program may have.
 const USER_COUNTERS_MAX: usize = limits::COUNTERS_MAX - BUILT_IN_COUNTERS_MAX;

@@ -1,11 +1,11 @@
-//! CSV: finds the ends of records and takes out their fields.
+//! CSV: finds the ends of records and extracts their fields.
 //!
 //! Commas separate fields; line ends (`\n`, `\r\n` or `\r`) separate records. Empty lines are
 //! skipped, and so are lines that hold only commas and whitespace. A field that begins with a quote
 //! ends at the next quote that isn't doubled, and may contain commas and line ends. A doubled quote
 //! inside it stands for one quote. A quote anywhere else is an ordinary character. The `csv` crate
-//! reads in the same way, and its core unquotes the fields here. There is one difference: text
-//! after a closing quote is refused, where the crate would add it to the field.
+//! follows the same rules, and this module uses `csv-core` to unquote fields. There is one
+//! difference: text after a closing quote is refused, where the crate would add it to the field.
 //!
 //! Spreadsheets leave out the commas of empty cells at the end of a row, or write more commas than
 //! there are columns. Both are corrected.

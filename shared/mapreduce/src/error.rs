@@ -77,7 +77,7 @@ impl ProgramError {
     /// reports that instead.
     #[expect(
         clippy::needless_pass_by_value,
-        reason = "it is named where a function of an error is wanted"
+        reason = "callers pass it to `map_err`"
     )]
     #[must_use]
     pub fn part(error: std::io::Error) -> Self {

@@ -1,14 +1,14 @@
 //! How to write a program, with examples that run.
 //!
 //! Each example runs in a [`Rehearsal`](crate::Rehearsal), as it would in its author's tests; a
-//! cluster gives the same bytes. How to build a binary with a program of your own is shown in
-//! `data/examples/own-program`.
+//! cluster gives the same bytes. `data/examples/own-program` shows how to build a binary with your
+//! own program.
 //!
 //! # A mapper, a reducer
 //!
 //! Each map task makes a mapper, which sees the task's records one after the other. Each partition
-//! makes a reducer, which sees the keys in order, with their values. Both take what they need to
-//! know about the job from the context.
+//! makes a reducer, which sees the keys in order, with their values. Both get the job's details
+//! from their context.
 //!
 //! ```
 //! use vivat_mapreduce::{Rehearsal, prelude::*};
@@ -48,7 +48,7 @@
 //!     ) -> Result<(), ProgramError> {
 //!         // An error with an offset tells the user the file and the line.
 //!         let line = std::str::from_utf8(record.bytes)
-//!             .map_err(|_| ProgramError::at(record.offset, "the line is no UTF-8"))?;
+//!             .map_err(|_| ProgramError::at(record.offset, "the line is not UTF-8"))?;
 //!         if line.contains(self.word) {
 //!             emit.emit(self.file, 1);
 //!         }
@@ -86,7 +86,7 @@
 //! [`Combiner::Merge`](crate::Combiner) folds the values of a key into one as they are emitted:
 //! sums, maxima, minima. If one value is not enough, [`Combiner::Combine`](crate::Combiner) runs a
 //! function over the values of a key whenever records are written. Both must be exactly
-//! associative, because it depends on memory which values are combined first.
+//! associative, because the available memory decides which values are combined first.
 //!
 //! ```
 //! # use vivat_mapreduce::{Rehearsal, prelude::*};
@@ -172,8 +172,8 @@
 //! # A partitioner
 //!
 //! By default, the hash of a key decides its partition. A program can choose otherwise: by a part
-//! of the key, so that related records are reduced together, or by ranges, so that all parts in
-//! order are sorted as a whole ([`Ranges`](crate::Ranges)).
+//! of the key, so that related records are reduced together, or by ranges, so that the concatenated
+//! parts are sorted ([`Ranges`](crate::Ranges)).
 //!
 //! ```
 //! # use vivat_mapreduce::{Rehearsal, prelude::*};
@@ -235,8 +235,8 @@
 //! # CSV and counters
 //!
 //! For CSV, a task knows the header, and a [`CsvRow`](crate::CsvRow) splits a record into its
-//! fields. Look a counter up once; adding to it is cheap then. Users see its sum while the job
-//! runs. Each task counts once, however many attempts it took.
+//! fields. Look a counter up once; after that, adding to it is cheap. Users see its sum while the
+//! job runs. Each task counts once, however many attempts it took.
 //!
 //! ```
 //! use vivat_mapreduce::{Framing, Rehearsal, prelude::*};

@@ -11,7 +11,7 @@
 //! | `i64` | big-endian with the sign bit inverted |
 //! | tuple | its components one after another |
 //!
-//! In a tuple, bytes and strings have each `00` written as `00 FF`, and end with `00 01`.
+//! Inside a tuple, bytes and strings escape each `00` as `00 FF`, and end with `00 01`.
 
 use std::borrow::Cow;
 

@@ -7,7 +7,6 @@
 use std::fmt;
 use std::io::{self, Write};
 
-/// Size of the buffer.
 const BUFFER_BYTES: usize = 256 * 1024;
 
 /// The output of one reduce task.

@@ -40,7 +40,7 @@ impl<'a> EncodedKey<'a> {
         self.hash.unwrap_or_else(|| xxh3_64(self.bytes))
     }
 
-    /// Returns the default partition among `partitions`, which is at least 1.
+    /// Returns the key's default partition. `partitions` is at least 1.
     #[must_use]
     #[expect(
         clippy::cast_possible_truncation,

@@ -54,39 +54,39 @@ pub trait Program: Send + Sync + 'static {
     /// of a table may then be read as empty.
     const NAMES_ITS_COLUMNS: bool = false;
 
-    /// Whether the mappers implement [`Mapper::map_row`]. Tables whose fields are known without
-    /// parsing, such as those of Parquet, then reach them row by row. If the program also names its
-    /// columns, it sees only those that it may use.
+    /// Whether the mappers implement [`Mapper::map_row`]. If so, formats whose fields need no
+    /// parsing, such as Parquet, reach the mappers row by row. If the program also sets
+    /// [`Self::NAMES_ITS_COLUMNS`], it sees only the named columns.
     const TAKES_ROWS: bool = false;
 
     /// Whether the program implements [`Program::close`]. If it does not, the command line refuses
     /// a step with several rounds.
     const CLOSES: bool = false;
 
-    /// Whether one task may map several small files, one after another, if a job has thousands.
-    /// Each file gets a mapper of its own either way. Set this to false if small files take long.
+    /// Whether one task may map several small files in turn, if a job has thousands of them. Each
+    /// file still gets its own mapper. Set this to false if even a small file is slow to map.
     const COMBINES_FILES: bool = true;
 
-    /// Returns true if one mapper may map several small files of lines, one after another. That
-    /// saves time if a mapper takes long to start. [`Mapper::begin_file`] tells it where each file
-    /// begins. It gets a file of its own all the same if there are few, or on older workers.
+    /// Returns true if one mapper may map several small text files in turn. That saves time if a
+    /// mapper is slow to start. [`Mapper::begin_file`] marks the start of each file. If there are
+    /// few files, or the workers are older, each file still gets its own mapper.
     fn joins_files(&self) -> bool {
         false
     }
 
     /// Returns the number of the table that a file belongs to, if the program reads several files
     /// as one table. `display` is the file's name as the user typed it. The files of a table may
-    /// have different columns: the program then sees those of all, matched by name, and empty
-    /// fields where a file lacks one. By default, each file has its own columns.
+    /// have different columns: the program then sees the union of the columns, matched by name, and
+    /// empty fields where a file lacks one. By default, each file has its own columns.
     fn table_of(&self, display: &str) -> Option<u32> {
         let _ = display;
         None
     }
 
-    /// Returns the names of further columns that would change how the program reads a table with
-    /// this header. Case is ignored. The list is empty if no further column can change that. Then a
-    /// plan need not read all JSON lines of a file to find the others. Returns `None` if any column
-    /// may matter, as by default. Other programs also set [`Self::NAMES_ITS_COLUMNS`].
+    /// Returns the column names that would change how the program reads a table if they were added
+    /// to this header. Case is ignored. If the list is empty, the plan need not scan a whole JSON
+    /// lines file for more columns. The default is `None`, which means that any column may matter.
+    /// A program that returns a list also sets [`Self::NAMES_ITS_COLUMNS`].
     fn names_that_matter(&self, header: &CsvHeader) -> Option<Vec<String>> {
         let _ = header;
         None
@@ -225,9 +225,9 @@ pub trait Mapper<K: Key, V: Value> {
         Ok(records)
     }
 
-    /// Maps a row, for [`Program::TAKES_ROWS`]. It must do the same as if the row were a record of
-    /// CSV. After an error, the engine starts the task again with records, which have a place in
-    /// their file that can be named.
+    /// Maps a row, for [`Program::TAKES_ROWS`]. It must treat the row exactly like a CSV record.
+    /// After an error, the engine restarts the task with records, because an error message can name
+    /// a record's position in the file.
     ///
     /// # Errors
     ///
@@ -262,16 +262,16 @@ pub trait Emit<K: Key, V: Value> {
     /// Emits one record.
     fn emit(&mut self, key: K::View<'_>, value: V::View<'_>);
 
-    /// Emits a value that a program with [`Combiner::Merge`] has merged itself from those of
-    /// several records. Users see how many records were emitted, and each of these counts.
+    /// Emits a value that the mapper has already merged from `records` records, for programs with
+    /// [`Combiner::Merge`]. All of these records count as emitted in the job's counters.
     #[inline]
     fn emit_merged(&mut self, key: K::View<'_>, value: V::View<'_>, records: u64) {
         let _ = records;
         self.emit(key, value);
     }
 
-    /// Returns true if the task has failed and emitting is pointless. A program whose output may be
-    /// endless checks it. False does not mean that everything went well.
+    /// Returns true if the task has failed and emitting is pointless. A program that could emit
+    /// forever should check this. False does not mean that everything went well.
     fn has_failed(&self) -> bool {
         false
     }

@@ -1,5 +1,5 @@
-//! Partitions by range: every key of a partition sorts before every key of the next one, so all
-//! parts in order are sorted as a whole.
+//! Partitions by range: every key of a partition sorts before every key of the next one, so the
+//! concatenated parts are sorted.
 //!
 //! The cut points are sent as a broadcast and searched in place. Making [`Ranges`] from the bytes
 //! is free, so a partitioner does it for every key. A task checks the bytes once when it starts,

@@ -149,8 +149,8 @@ impl Rehearsal {
         Self { partitions, ..self }
     }
 
-    /// Runs the combiner whenever a map task has emitted that many records. In the engine this
-    /// depends on memory, so the result must be the same for every number.
+    /// Runs the combiner whenever a map task has emitted this many records. In the engine the
+    /// number depends on memory, so the result must be the same for every number.
     #[must_use]
     pub fn combine_every(self, records: usize) -> Self {
         let combine_every = records.max(1);
@@ -345,8 +345,7 @@ impl StopSignal for Never {
     }
 }
 
-/// What one map task emitted, by partition: `open` since the last run of the combiner, `done`
-/// before.
+/// The output of one map task, by partition. `done` has been through the combiner; `open` has not.
 struct Emitted<'c, P> {
     program: &'c P,
     context: &'c MapContext<'c>,
@@ -425,7 +424,6 @@ impl<V: Value> EmitValue<V> for Fewer {
     }
 }
 
-/// Encoded values, read one after the other.
 struct Slices<'p> {
     left: std::slice::Iter<'p, Pair>,
 }

@@ -25,14 +25,14 @@ impl Window {
         self.0.is_ascii()
     }
 
-    /// Returns the bytes that equal `byte`.
+    /// Returns a mask of the bytes that equal `byte`.
     #[inline]
     #[must_use]
     pub fn equal(&self, byte: u8) -> u64 {
         self.0.equal(byte)
     }
 
-    /// Returns the bytes from `first` to `last`, which must be ASCII.
+    /// Returns a mask of the bytes in `first..=last`. Both bounds must be ASCII.
     #[inline]
     #[must_use]
     pub fn between(&self, first: u8, last: u8) -> u64 {
@@ -40,7 +40,7 @@ impl Window {
         self.0.between(0, first, last)
     }
 
-    /// Returns the ASCII letters, lower and upper case.
+    /// Returns a mask of the ASCII letters, lower and upper case.
     #[inline]
     #[must_use]
     pub fn letters(&self) -> u64 {

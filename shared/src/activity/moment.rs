@@ -7,10 +7,9 @@ use super::AttemptRun;
 use crate::ids::WorkerId;
 use crate::timeline::{AttemptEnd, AttemptSpan};
 
-/// Attempts on workers that are listed.
+/// Maximum length of `held`.
 const HELD_MAX: usize = 1_000;
-/// Attempts without a result that are listed. Twice as many are collected before the older half is
-/// dropped.
+/// Maximum length of `mishaps`. Twice as many are collected before the older half is dropped.
 const MISHAPS_MAX: usize = 1_000;
 
 /// A job at one moment.
@@ -18,7 +17,7 @@ const MISHAPS_MAX: usize = 1_000;
 pub struct JobMoment {
     /// The moment, in milliseconds since the job's submission.
     pub at_ms: u32,
-    /// How many attempts each worker had, sorted by worker. Those that had none are left out.
+    /// How many attempts each worker had, sorted by worker. Idle workers are left out.
     pub workers: Vec<HeldAttempts>,
     /// Attempts whose result was accepted by then.
     pub accepted: u32,
@@ -28,9 +27,9 @@ pub struct JobMoment {
     pub killed: u32,
     /// Attempts whose worker had vanished.
     pub lost: u32,
-    /// The first of the attempts that workers had, sorted by worker.
+    /// Attempts that workers held, sorted by worker. A long list is truncated.
     pub held: Vec<AttemptRun>,
-    /// The last attempts that had ended without a result, the last one first.
+    /// The most recent attempts that had ended without a result, newest first.
     pub mishaps: Vec<AttemptSpan>,
 }
 
@@ -97,7 +96,7 @@ impl JobMoment {
         }
     }
 
-    /// Returns the whole, after the last attempt.
+    /// Finishes the moment. Call it after adding the last attempt.
     pub(super) fn finished(mut self) -> Self {
         self.sort_mishaps();
         self

@@ -1,7 +1,7 @@
 //! Summarises the attempts of a job.
 //!
-//! A job may have millions of attempts. So each takes 20 bytes here, the attempts of one worker
-//! after another are placed in its slots, and only what the summary needs of them is kept.
+//! A job may have millions of attempts. So each takes only 20 bytes here. Attempts are assigned to
+//! slots one worker at a time, and only the data that the summary needs is kept.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,10 +12,10 @@ use super::{
 use crate::ids::{AttemptId, RoundId, TaskId, TaskKind, WorkerId};
 use crate::timeline::{AttemptEnd, AttemptSpan};
 
-/// How many more attempts than asked for are collected before the quickest of them are dropped.
+/// How many extra attempts `Slowest` collects before it drops the quickest.
 const SPARE: usize = 1_024;
 
-/// The attempts of a job in little memory, to be summarised.
+/// A compact list of a job's attempts, to be summarised.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AttemptTimes {
     /// The rounds, in the order in which attempts named them.
@@ -23,11 +23,10 @@ pub struct AttemptTimes {
     workers: Vec<(WorkerId, Vec<Row>)>,
     /// Where each worker is in `workers`.
     places: BTreeMap<WorkerId, usize>,
-    /// Where the worker of the last attempt is. Workers get many attempts at once.
+    /// Cached index of the last attempt's worker. Workers get many attempts in a row.
     last: usize,
 }
 
-/// One attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Row {
     began_ms: u32,
@@ -115,9 +114,9 @@ impl AttemptTimes {
         })
     }
 
-    /// Summarises the attempts. `slots` has the number of slots of each worker; a worker that is
-    /// missing there has one. `columns` is the number of parts into which the time until `end_ms`
-    /// is divided, `slowest` the number of attempts to name.
+    /// Summarises the attempts. `slots` has the number of slots of each worker; the default is one.
+    /// `columns` is the number of time buckets up to `end_ms`, and `slowest` the number of slowest
+    /// attempts to list.
     #[must_use]
     pub fn summary(
         self,
@@ -129,7 +128,7 @@ impl AttemptTimes {
         self.summary_at(slots, end_ms, columns, slowest, None)
     }
 
-    /// The same, with what the job did at a moment, if `at_ms` names one.
+    /// Like [`Self::summary`], but also describes the moment `at_ms`, if it is given.
     #[must_use]
     pub fn summary_at(
         self,
@@ -196,12 +195,11 @@ fn median(times: &mut [u32]) -> u32 {
     }
 }
 
-/// The attempts that ran longest.
 struct Slowest {
     runs: Vec<AttemptRun>,
     count: usize,
     end_ms: u32,
-    /// Enough attempts ran for at least this time.
+    /// Shorter attempts are ignored, because `count` others ran at least this long.
     floor_ms: u32,
 }
 
@@ -228,7 +226,7 @@ impl Slowest {
         }
     }
 
-    /// Returns them, the longest first.
+    /// Returns the attempts, longest first.
     fn into_sorted(mut self) -> Vec<AttemptRun> {
         self.runs.sort_unstable_by_key(by_time(self.end_ms));
         self.runs.truncate(self.count);
@@ -240,7 +238,7 @@ fn by_time(end_ms: u32) -> impl Fn(&AttemptRun) -> (Reverse<u32>, AttemptId) {
     move |run| (Reverse(run.ran_ms(end_ms)), run.span.attempt)
 }
 
-/// How much of a worker's slots was used in each part of the time.
+/// How much of a worker's slots was used in each time bucket.
 struct Usage {
     end_ms: u32,
     width_ms: u64,

@@ -1,4 +1,4 @@
-//! Names of counters: Vivat's own, and those that user commands count, which have a group.
+//! Names of counters: Vivat's built-in counters, and the grouped counters of user commands.
 //!
 //! Sums only grow, on the wire and in the log. If a command subtracts from a counter, the amount is
 //! added to a second counter, named by [`taken_off`]. [`settled`] combines the two; show its result
@@ -10,9 +10,9 @@ use super::Counters;
 
 /// Bytes of input that maps read.
 pub const MAP_INPUT_BYTES: &str = "map.input.bytes";
-/// The part of them read from blocks on the worker's own disk.
+/// Input bytes read from blocks on the worker's own disk.
 pub const MAP_INPUT_LOCAL_BYTES: &str = "map.input.local.bytes";
-/// The part of them read from blocks on other workers.
+/// Input bytes read from blocks on other workers.
 pub const MAP_INPUT_REMOTE_BYTES: &str = "map.input.remote.bytes";
 /// Records that maps read.
 pub const MAP_INPUT_RECORDS: &str = "map.input.records";
@@ -22,9 +22,9 @@ pub const MAP_OUTPUT_RECORDS: &str = "map.output.records";
 pub const MAP_OUTPUT_BYTES: &str = "map.output.bytes";
 /// Sorted runs written because the buffer was full.
 pub const MAP_SPILLS: &str = "map.spills";
-/// Records in those runs.
+/// Records in spilled runs.
 pub const MAP_SPILLED_RECORDS: &str = "map.spilled.records";
-/// Bytes of those runs and of merge passes, compressed.
+/// Bytes of spilled runs and of merge passes, compressed.
 pub const MAP_SPILLED_BYTES: &str = "map.spilled.bytes";
 /// Extra merge passes, because there were too many runs for one merge.
 pub const MAP_MERGE_PASSES: &str = "map.merge.passes";
@@ -34,9 +34,9 @@ pub const MAP_ELAPSED_US: &str = "map.elapsed.us";
 pub const MAP_CPU_US: &str = "map.cpu.us";
 /// Bytes of segments fetched by reduces.
 pub const SHUFFLE_BYTES: &str = "shuffle.bytes";
-/// The part of them read from the map attempt's file on the same worker.
+/// Shuffle bytes read from the map attempt's file on the same worker.
 pub const SHUFFLE_LOCAL_BYTES: &str = "shuffle.local.bytes";
-/// The part of them fetched from other workers.
+/// Shuffle bytes fetched from other workers.
 pub const SHUFFLE_REMOTE_BYTES: &str = "shuffle.remote.bytes";
 /// The part of the remote bytes that went to disk because memory was short.
 pub const SHUFFLE_SPILLED_BYTES: &str = "shuffle.spilled.bytes";
@@ -45,9 +45,9 @@ pub const SHUFFLE_SPILLED_BYTES: &str = "shuffle.spilled.bytes";
 pub const SHUFFLE_ELAPSED_US: &str = "shuffle.elapsed.us";
 /// Extra merge passes, because there were too many segments for one merge.
 pub const REDUCE_MERGE_PASSES: &str = "reduce.merge.passes";
-/// Records written by these passes.
+/// Records written by the reduces' extra merge passes.
 pub const REDUCE_SPILLED_RECORDS: &str = "reduce.spilled.records";
-/// Bytes written by these passes, compressed.
+/// Bytes written by the reduces' extra merge passes, compressed.
 pub const REDUCE_SPILLED_BYTES: &str = "reduce.spilled.bytes";
 /// Microseconds that reduces took, by the wall clock, without fetching.
 pub const REDUCE_ELAPSED_US: &str = "reduce.elapsed.us";
@@ -64,7 +64,7 @@ pub const REDUCE_OUTPUT_BYTES: &str = "reduce.output.bytes";
 /// Bad records that maps and reduces skipped.
 pub const MAP_RECORDS_SKIPPED: &str = "map.records.skipped";
 
-/// The first parts of the names above. User groups with these names are escaped.
+/// The prefixes of the built-in names. User groups with these names are escaped.
 const OWN: [&str; 3] = ["map", "shuffle", "reduce"];
 
 /// Prefix of the counters that hold subtracted amounts. No name made by [`grouped`] begins with it.
@@ -114,8 +114,7 @@ pub fn grouped(group: &str, name: &str) -> String {
     grouped
 }
 
-/// Returns group and name of a user's counter, or `None` for Vivat's own and for those without a
-/// group.
+/// Returns the group and name of a user's counter, or `None` for built-in and ungrouped counters.
 #[must_use]
 pub fn group_of(counter: &str) -> Option<(String, &str)> {
     let mut group = String::new();

@@ -24,8 +24,8 @@ pub(crate) struct Appender {
     pub(crate) dataset: DatasetId,
     pub(crate) placer: Arc<Placer>,
     pub(crate) progress: Arc<SendProgress>,
-    /// After this time without a request for the dataset, the leader gives it up. Keep-alive
-    /// requests are sent more often.
+    /// The leader abandons the dataset after this long without a request. Keep-alive requests are
+    /// sent more often.
     pub(crate) idle: Duration,
     pub(crate) queue: mpsc::Receiver<Placed>,
 }

@@ -24,7 +24,7 @@ use super::workers::Workers;
 use crate::error::ClientError;
 use crate::leader::LeaderClient;
 
-/// The request for the blocks on a worker's disk, as the rules name it.
+/// The path of the method that lists a worker's blocks, for looking up its access rule.
 const LIST_HELD_BLOCKS: &str = "/vivat.v1.BlockService/ListHeldBlocks";
 /// Pause before the second comparison. Most writes in progress are done by then.
 const LOOK_PAUSE: Duration = Duration::from_secs(2);
@@ -39,7 +39,7 @@ pub enum DifferenceKind {
     Missing,
     /// The bytes of a copy have changed.
     Damaged,
-    /// The worker has other contents under the same block id.
+    /// The worker has different contents under the same block id.
     Differing,
     /// A worker has a copy that the directory doesn't list.
     Unknown,
@@ -95,8 +95,8 @@ pub struct Audit {
     pub bytes: u64,
     /// The differences, sorted by kind.
     pub differences: Vec<Difference>,
-    /// For each worker, the copies of datasets that the cluster has forgotten. They are among the
-    /// differences too.
+    /// For each worker, the copies of datasets that the cluster has forgotten. These copies are
+    /// also listed in `differences`.
     pub forgotten: BTreeMap<WorkerId, HeldCopies>,
 }
 
@@ -238,8 +238,7 @@ impl Auditor<'_> {
         Ok(there.map(holder).collect())
     }
 
-    /// Lists the blocks on a worker's disk; only those of one dataset if a single dataset is
-    /// compared.
+    /// Lists the blocks on a worker's disk. If a single dataset is audited, lists only its blocks.
     pub(super) async fn disk(
         &self,
         holder: &Holder,
@@ -314,7 +313,8 @@ impl Auditor<'_> {
     }
 
     /// Returns true if blocks of this dataset may be on disks although the directory does not list
-    /// them: those of a dataset that is being written, and the logs of a job that still exists.
+    /// them. That holds for a dataset that is being written, and for the logs of a job that still
+    /// exists.
     async fn is_accounted_for(&self, dataset: DatasetId) -> Result<bool, DataError> {
         if let Some(job) = job_of_log_dataset(dataset) {
             return match self.client.get_job(job).await {
@@ -330,7 +330,7 @@ impl Auditor<'_> {
         }
     }
 
-    /// Lets every worker read its copies.
+    /// Asks every worker to verify its copies.
     async fn verify(&self, directory: &Directory) -> (Audit, BTreeSet<Difference>) {
         let mut by_holder: BTreeMap<WorkerId, (Holder, Vec<&Expected>)> = BTreeMap::new();
         for expected in directory.values() {
@@ -383,7 +383,7 @@ impl Auditor<'_> {
                         copies += 1;
                         bytes += summary.bytes;
                     }
-                    // If the worker has other contents, the comparison of the lists finds it.
+                    // If the worker has different contents, the comparison of the lists finds it.
                     Some(_) => {}
                     None => found.push(Difference {
                         kind: DifferenceKind::Damaged,
@@ -399,7 +399,6 @@ impl Auditor<'_> {
     }
 }
 
-/// Compares one block with the disks.
 fn compare(
     expected: &Expected,
     disks: &BTreeMap<WorkerId, Disk>,

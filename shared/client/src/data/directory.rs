@@ -1,4 +1,4 @@
-//! The leader's requests about datasets, with domain types.
+//! Requests to the leader about datasets, using domain types.
 
 use std::collections::HashMap;
 
@@ -46,7 +46,7 @@ pub struct DatasetView {
     pub files: u64,
     /// Number of its blocks.
     pub blocks: u32,
-    /// Number of blocks after those of the files, which contain the list of files.
+    /// Number of blocks that hold the list of files. They follow the data blocks.
     pub list_blocks: u32,
     /// When its writing began, in milliseconds since 1970.
     pub created_at_ms: u64,
@@ -63,8 +63,8 @@ pub struct DatasetView {
     pub shared_with: Option<SharedWith>,
     /// Copies of its blocks that are being made now.
     pub copying: Vec<BlockCopy>,
-    /// Copies that its blocks still lack, including those that are being made. Copies on draining
-    /// workers do not count, and lost blocks cannot be copied.
+    /// Copies that its blocks still lack, including copies in progress. Copies on draining workers
+    /// do not count, and lost blocks cannot be copied.
     pub missing_copies: u64,
     /// Size of the missing copies in bytes.
     pub missing_bytes: u64,
@@ -99,7 +99,7 @@ pub struct BlockView {
 pub struct Opened {
     /// The dataset's id.
     pub dataset: DatasetId,
-    /// Milliseconds without a request after which the leader gives the dataset up.
+    /// Milliseconds without a request after which the leader abandons the dataset.
     pub idle_ms: u64,
     /// Whether an earlier request with the same key has completed it already.
     pub is_sealed: bool,
@@ -110,7 +110,7 @@ pub struct Opened {
 /// The contents of a completed dataset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sealed {
-    /// Number of blocks, including those of the list of files.
+    /// Number of blocks, including the blocks that hold the list of files.
     pub blocks: u32,
     /// How many of the last blocks contain the list of files. If 0, `files` is the list.
     pub list_blocks: u32,
@@ -139,9 +139,9 @@ pub(crate) struct Placed {
     /// The ticket with which a client writes the blocks; empty if the cluster runs without
     /// certificates.
     pub(crate) ticket: Bytes,
-    /// The tickets with which these workers read blocks from others, to copy them.
+    /// Each worker's ticket for reading a block from another worker in order to copy it.
     pub(crate) copy_tickets: HashMap<WorkerId, Bytes>,
-    /// The tickets with which these workers pass blocks on.
+    /// Each worker's ticket for forwarding blocks to the next hop.
     pub(crate) write_tickets: HashMap<WorkerId, Bytes>,
 }
 
@@ -180,7 +180,6 @@ impl LeaderClient {
         })
     }
 
-    /// Returns pipelines for the next blocks.
     pub(crate) async fn place_blocks(&self, places: &Places<'_>) -> Result<Placed, ClientError> {
         let request = v1::PlaceBlocksRequest {
             dataset: places.dataset.0,
@@ -215,7 +214,7 @@ impl LeaderClient {
         })
     }
 
-    /// Records blocks from a position on. Returns the number of blocks recorded so far.
+    /// Records blocks starting at position `first`. Returns the number of blocks recorded so far.
     pub(crate) async fn append_blocks(
         &self,
         dataset: DatasetId,
@@ -267,7 +266,7 @@ impl LeaderClient {
         Ok(answer.short_blocks)
     }
 
-    /// Gives up a dataset that isn't complete. Idempotent.
+    /// Abandons an incomplete dataset. Idempotent.
     ///
     /// # Errors
     ///
@@ -383,7 +382,7 @@ impl LeaderClient {
         })
     }
 
-    /// Returns all blocks of a dataset in order. Those of its list of files come last.
+    /// Returns all blocks of a dataset in order. The blocks that hold its list of files come last.
     ///
     /// # Errors
     ///

@@ -17,7 +17,7 @@ pub enum DataError {
     /// The leader refused, or there is none.
     #[error(transparent)]
     Leader(#[from] ClientError),
-    /// No worker could deliver the block. The error names those that were asked, with their
+    /// No worker could deliver the block. The error names the workers that were asked, with their
     /// answers. It is temporary if a worker with the block may come back.
     #[error(
         "block {position} of dataset `{dataset}` ({block}) cannot be read: {}",
@@ -131,7 +131,7 @@ pub enum BlockProblem {
         /// The worker's message.
         said: String,
     },
-    /// The worker has other contents under this block id.
+    /// The worker has different contents under this block id.
     #[error(
         "has another block under that name ({} bytes, checksum {:08x})", found.bytes, found.crc32c
     )]
@@ -139,7 +139,7 @@ pub enum BlockProblem {
         /// What the worker has.
         found: BlockSummary,
     },
-    /// The data changed on the way.
+    /// The data was corrupted in transit.
     #[error("sent bytes that do not match their checksum")]
     Corrupt,
     /// The worker's disk is full.
@@ -166,7 +166,7 @@ impl BlockProblem {
                 Kind::BlockDamaged(_) => return Self::Damaged { said },
                 Kind::OtherWorker(_) => return Self::OtherWorker,
                 Kind::NoRoom(_) => return Self::NoRoom { said },
-                // Workers don't send these about blocks. The status code decides.
+                // Workers never send these details for blocks. The status code decides.
                 Kind::NotLeader(_)
                 | Kind::StaleEpoch(_)
                 | Kind::KeyConflict(_)
@@ -190,7 +190,7 @@ impl BlockProblem {
                 | Kind::NotAdmitted(_) => {}
             }
         }
-        // A status that this process created for a broken connection has a source.
+        // A status has a source if this process created it for a broken connection.
         if std::error::Error::source(status).is_some() {
             return Self::Unreachable {
                 said: innermost(status),

@@ -1,9 +1,9 @@
 //! Reads one block from any worker that has it.
 //!
-//! Every message is checked against its checksum, and the whole block against the directory's. If a
-//! worker fails in the middle, the next one continues at the byte that was reached. An error of one
-//! worker says nothing about the other replicas: the block is unreadable only if no worker is left
-//! that could have it.
+//! Every message is checked against its checksum, and the whole block against the checksum in the
+//! directory. If a worker fails in the middle, the next one continues at the byte that was reached.
+//! One worker's error says nothing about the other replicas: the block is unreadable only if no
+//! worker is left that could have it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -25,8 +25,8 @@ use crate::leader::LeaderClient;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time limit for each further message.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long workers that don't answer are asked again. This is longer than a lease, so the leader
-/// has stopped listing dead workers by then.
+/// How long to retry workers that don't answer. This is longer than a lease, so the leader has
+/// stopped listing dead workers by then.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A block that is being read.
@@ -47,7 +47,7 @@ pub struct BlockFetch {
     /// Number of bytes received so far, and their checksum.
     offset: u64,
     crc32c: u32,
-    /// Since when no worker has delivered anything.
+    /// When the retries began. Cleared whenever data arrives.
     dry_since: Option<Instant>,
     backoff: Backoff,
 }
@@ -95,7 +95,7 @@ impl BlockFetch {
     /// # Errors
     ///
     /// Returns [`DataError::Unreadable`] if no worker is left, and [`DataError::Leader`] if the
-    /// leader can't be asked for others.
+    /// leader can't be asked for more holders.
     pub async fn next(&mut self) -> Result<Option<Bytes>, DataError> {
         loop {
             if self.offset == self.summary.bytes {
@@ -167,7 +167,7 @@ impl BlockFetch {
         Ok((open, message.data))
     }
 
-    /// Opens a stream from the next worker. If all were asked, asks the leader for others.
+    /// Opens a stream from the next worker. If none is left, asks the leader for holders again.
     async fn turn_to_next(&mut self) -> Result<(), DataError> {
         let Some(holder) = self.queue.pop_front() else {
             return self.look_again().await;
@@ -235,8 +235,8 @@ impl BlockFetch {
         Ok(())
     }
 
-    /// Queues all workers that have the block. Each block begins with another one, to spread the
-    /// load.
+    /// Queues all workers that have the block. The first worker rotates from block to block, to
+    /// spread the load.
     fn ask_all(&mut self, block: BlockView) {
         self.lost_holders = block.lost_holders;
         self.ticket = block.ticket;

@@ -1,12 +1,12 @@
-//! The list of a dataset's files. A short list is stored in the log, a long one in blocks after
-//! those of the files.
+//! The list of a dataset's files. A short list is stored in the log, a long one in extra blocks
+//! after the data.
 
 use prost::Message;
 use vivat_proto::v1;
 use vivat_shared::dataset::DatasetFile;
 use vivat_shared::limits::FILES_LISTED_MAX;
 
-/// Largest list in the log, because the list shares its log entry with other commands.
+/// Maximum size of a list in the log. The list shares its log entry with other commands.
 const LISTED_BYTES_MAX: usize = 16 * 1024;
 
 /// Encodes a list that is stored in blocks.

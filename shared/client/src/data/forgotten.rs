@@ -1,6 +1,6 @@
-//! Datasets that the cluster has forgotten, because they were made after the backup from which it
-//! was restored. Nobody can read them, but their blocks stay on the workers' disks until somebody
-//! removes them.
+//! Forgotten datasets. A cluster that is restored from a backup forgets the datasets that were
+//! created after the backup. They can't be read, but their blocks stay on the workers' disks until
+//! an admin removes them.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -51,7 +51,7 @@ pub async fn find_forgotten(
         workers,
         only: None,
     };
-    // Refuses who is no admin, also if there is nothing to find.
+    // Called first, so that non-admins are refused even if there is nothing to find.
     let holders = auditor.registered().await?;
     let ranges = client.forgotten_datasets().await?;
     let mut found = Forgotten {
@@ -72,7 +72,6 @@ pub async fn find_forgotten(
     Ok(found)
 }
 
-/// Returns true if a dataset is in one of the ranges.
 pub(super) fn is_forgotten(ranges: &[RangeInclusive<DatasetId>], dataset: DatasetId) -> bool {
     ranges.iter().any(|range| range.contains(&dataset))
 }
@@ -92,8 +91,8 @@ pub(super) fn add_forgotten<'a>(
 }
 
 impl LeaderClient {
-    /// Returns the ids that datasets may have had which the cluster has forgotten. Leaders of
-    /// release 0.1.0 don't report them.
+    /// Returns the id ranges that may contain forgotten datasets. Leaders of release 0.1.0 don't
+    /// report them.
     ///
     /// # Errors
     ///

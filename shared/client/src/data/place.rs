@@ -41,14 +41,14 @@ struct Known {
     ticket: Bytes,
     copy_tickets: HashMap<WorkerId, Bytes>,
     write_tickets: HashMap<WorkerId, Bytes>,
-    /// What the leader said when it last knew no worker for a block.
+    /// The leader's refusal, if it last found no worker with room for a block.
     no_room: Option<Box<Status>>,
 }
 
 /// The tickets with which a client lets a worker copy a block.
 #[derive(Debug)]
 pub(crate) struct CopyTickets {
-    /// The client's ticket, with which it has the copy written.
+    /// The client's ticket, which authorises writing the copy.
     pub(crate) write: Bytes,
     /// The worker's ticket, with which it reads the block from another worker.
     pub(crate) read: Bytes,
@@ -92,7 +92,7 @@ impl Placer {
     ) -> Result<Option<Vec<Holder>>, ClientError> {
         let asked = self.ask(ASKED, self.block_bytes, avoid).await?;
         if asked.is_empty() && bytes < self.block_bytes {
-            // No worker has room for a block of full size. The last one is usually smaller.
+            // No worker has room for a block of full size. The last block is usually smaller.
             return Ok(self.ask(1, bytes, avoid).await?.pop());
         }
         let mut known = self.lock();
@@ -100,12 +100,12 @@ impl Placer {
         Ok(known.pipelines.pop_front())
     }
 
-    /// Returns why the leader last knew no worker for a block.
+    /// Returns the leader's refusal, if it last found no worker with room for a block.
     pub(crate) fn no_room(&self) -> Option<ClientError> {
         self.lock().no_room.clone().map(ClientError::Refused)
     }
 
-    /// Returns a worker for another copy of a block of this size that `holders` already have.
+    /// Returns a worker outside `holders` that can take another copy of a block of this size.
     pub(crate) async fn another(
         &self,
         holders: &[Holder],
@@ -120,7 +120,6 @@ impl Placer {
         Ok(others.next())
     }
 
-    /// Avoids a worker for a while, because it failed.
     pub(crate) fn avoid(&self, worker: WorkerId) {
         let mut known = self.lock();
         known.avoided.insert(worker, Instant::now());
@@ -143,8 +142,8 @@ impl Placer {
         }
     }
 
-    /// Returns the tickets with which the workers of a pipeline pass a block on, in their order.
-    /// Empty if the leader has issued none.
+    /// Returns the tickets that the workers of a pipeline use to forward a block, in order. Empty
+    /// if the leader has issued none.
     pub(crate) fn write_tickets(&self, hops: &[Holder]) -> Vec<Bytes> {
         let known = self.lock();
         let passing_on = hops.iter().take(hops.len().saturating_sub(1));
@@ -152,8 +151,8 @@ impl Placer {
         tickets.collect::<Option<_>>().unwrap_or_default()
     }
 
-    /// Tells the leader that the dataset is still being written. Forgets the pipelines, because
-    /// their tickets may end before there is another block.
+    /// Tells the leader that the dataset is still being written. Drops the cached pipelines,
+    /// because their tickets may expire before the next block.
     pub(crate) async fn keep_alive(&self) -> Result<(), ClientError> {
         self.lock().pipelines.clear();
         self.ask(1, self.block_bytes, &[]).await?;

@@ -15,7 +15,7 @@ use super::files::decode_files;
 use super::workers::Workers;
 use crate::leader::LeaderClient;
 
-/// Number of messages read ahead: some MiB, so that reading and writing overlap.
+/// Number of messages read ahead: a few MiB, so that reading and writing overlap.
 const READ_AHEAD: usize = 32;
 
 /// The bytes of a dataset's blocks, one block after the other.
@@ -109,7 +109,7 @@ struct Reading {
 impl Reading {
     async fn run(self, blocks: Range<u32>) {
         if let Err(error) = self.read(blocks).await {
-            // Sending fails if the consumer is gone. Then nobody needs the error.
+            // Sending fails if the consumer is gone. The error is not needed then.
             let _gone = self.sender.send(Err(error)).await;
         }
     }

@@ -3,8 +3,8 @@
 //! A block stays in memory until enough workers have confirmed it. What happens if a worker fails
 //! depends on its place in the pipeline:
 //!
-//! * If it is the first one, nobody knows who has the block. The block is sent again under the same
-//!   id. This is harmless, because the same id always means the same bytes.
+//! * If it is the first one, any worker may or may not have the block. The block is resent under
+//!   the same id. This is harmless, because the same id always means the same bytes.
 //! * If it is a later one, another worker fetches the block from one that has it.
 //! * If there is no other worker, the block is recorded with the copies that it has. The leader
 //!   adds the missing ones when it can.
@@ -32,23 +32,23 @@ use super::workers::Workers;
 use crate::backoff::Backoff;
 use crate::leader::LeaderClient;
 
-/// Bytes of blocks in transfer: two blocks of the default size.
+/// Maximum bytes in flight: two blocks of the default size.
 const FLIGHT_BYTES: u64 = 128 * 1024 * 1024;
-/// Number of blocks in transfer, however small they are.
+/// Maximum number of blocks in flight, however small they are.
 const FLIGHT_BLOCKS: u64 = 8;
 /// Number of data bytes in one message.
 const MESSAGE_BYTES: usize = 512 * 1024;
-/// A worker that accepts no data for this long, or doesn't confirm a complete block, is given up.
+/// A write fails if the worker accepts no data, or doesn't confirm a complete block, for this long.
 /// If its machine is gone, the connection's keep-alive notices earlier.
 const STALL: Duration = Duration::from_secs(60);
 /// How long a block is offered to workers before writing fails, in milliseconds. This is longer
 /// than a lease.
 const RETRY_MS: usize = 30_000;
-/// Tests that wait for the failure set this to less.
+/// The environment variable with which tests shorten `RETRY_MS`.
 const RETRY_SET_BY_TESTS: &str = "VIVAT_BLOCK_RETRY_MS";
-/// Number of workers that are asked for a missing copy before the leader has to add it.
+/// Number of workers to ask for a missing copy before leaving it to the leader.
 const COPIES_TRIED: u32 = 3;
-/// Number of blocks that wait to be recorded. This is more than can be in transfer.
+/// Capacity of the queue of blocks to record. It exceeds the number of blocks in flight.
 const APPEND_QUEUE: usize = 64;
 
 /// The bytes of a block, in the pieces in which they arrived.
@@ -267,7 +267,7 @@ impl BlockSender {
     ) -> Result<(), DataError> {
         match landed {
             Ok(Ok(())) => Ok(()),
-            // The appender has ended and receives nothing more. It knows why.
+            // The appender has stopped. Its result holds the real error.
             Ok(Err(DataError::GivenUp)) => Err(match self.appended().await {
                 Ok(_) => DataError::GivenUp,
                 Err(error) => error,
@@ -318,7 +318,7 @@ impl Shared {
             let Some(target) = self.placer.another(&holders, summary.bytes).await? else {
                 break;
             };
-            // Takes another source each time, because any of them may be failing.
+            // Rotates through the sources, because any of them may be failing.
             let source = &holders[tried as usize % holders.len()];
             let tickets = self.placer.copy_tickets(target.worker);
             let copied = self.workers.copy_block(source, &target, summary, tickets);
@@ -362,7 +362,7 @@ impl Shared {
                 }
             }
             if began.elapsed() >= Duration::from_millis(retry_ms) {
-                // If no worker could be asked, the leader knows why.
+                // If no worker could be asked, report the leader's reason.
                 let no_room = self.placer.no_room().filter(|_| asked.is_empty());
                 if let Some(no_room) = no_room {
                     return Err(no_room.into());

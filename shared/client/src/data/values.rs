@@ -1,4 +1,4 @@
-//! The leader's requests about named values, with domain types.
+//! Requests to the leader about named values, using domain types.
 
 use bytes::Bytes;
 use vivat_proto::convert::view::owner_from_wire;
@@ -41,8 +41,8 @@ pub struct ValueView {
 
 impl LeaderClient {
     /// Writes a value and returns its new version. With `expect_version` it writes only if the
-    /// value has that version, or if there is none for 0. Every try sends the same key, so a try
-    /// whose answer was lost doesn't write twice.
+    /// value has that version; 0 means that it must not exist yet. Every try sends the same key, so
+    /// a try whose answer was lost doesn't write twice.
     ///
     /// # Errors
     ///

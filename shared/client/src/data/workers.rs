@@ -69,8 +69,8 @@ impl Workers {
         }
     }
 
-    /// Creates a client for the workers of the cluster that `client` is connected to. Asks the
-    /// first master that answers for its id.
+    /// Creates a client for the workers of the cluster that `client` is connected to. Gets the
+    /// cluster id from the first master that answers.
     ///
     /// # Errors
     ///
@@ -107,7 +107,7 @@ impl Workers {
         })
     }
 
-    /// Lets a worker fetch a block from another one and store it.
+    /// Asks a worker to fetch a block from another one and store it.
     pub(crate) async fn copy_block(
         &self,
         from: &Holder,
@@ -158,7 +158,7 @@ impl Workers {
         ))
     }
 
-    /// Lets a worker read blocks completely. Returns for each what it is or what is wrong with it.
+    /// Asks a worker to read blocks in full. Returns a summary or a problem for each block.
     pub(crate) async fn verify(
         &self,
         holder: &Holder,
@@ -178,7 +178,6 @@ impl Workers {
     }
 }
 
-/// An answer that this version can't read.
 fn unread(error: impl fmt::Display) -> BlockProblem {
     BlockProblem::Refused {
         said: format!("an answer that cannot be read: {error}"),

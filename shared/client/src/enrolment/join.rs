@@ -22,8 +22,8 @@ use crate::jobs::timed;
 use crate::leader::LeaderClient;
 use crate::options::ClientOptions;
 
-/// Number of times that the exchange is started. A new leader doesn't know the exchanges of the
-/// last one.
+/// Maximum number of tries at the exchange. A new leader doesn't know exchanges that the previous
+/// leader began.
 const EXCHANGES_MAX: usize = 3;
 
 /// The result of joining.
@@ -33,14 +33,14 @@ pub struct Joined {
     pub credential: Credential,
     /// The authority with its private key, as PEM text. Only masters get it. This text is secret.
     pub authority: Option<String>,
-    /// Other keys of the same member that are still valid. A lost one should be revoked.
+    /// Other keys of the same member that are still valid. A lost key should be revoked.
     pub other_keys: Vec<Digest>,
 }
 
 /// Why joining failed.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// Nobody answered, or the leader refused.
+    /// No leader answered, or the leader refused.
     #[error(transparent)]
     Call(#[from] ClientError),
     /// A key or a certificate couldn't be created or used.
@@ -77,7 +77,7 @@ pub async fn join_by_token(
         })
         .await?;
     let authority = String::from_utf8(answer.authority.to_vec())
-        .map_err(|_| ClientError::bad_answer("the authority is no text"))?;
+        .map_err(|_| ClientError::bad_answer("the authority isn't UTF-8"))?;
     let credentials = answer.credentials.unwrap_or_default();
     Ok(Joined {
         other_keys: digests(&credentials.other_keys),
@@ -109,7 +109,7 @@ pub async fn join_by_password(
         .salt;
     let salt = salt[..]
         .try_into()
-        .map_err(|_| ClientError::bad_answer("the salt has another length"))?;
+        .map_err(|_| ClientError::bad_answer("the salt has the wrong length"))?;
     let key = PasswordKey::derive(password, &salt)?;
     let request = pending.request()?;
     for _ in 1..EXCHANGES_MAX {

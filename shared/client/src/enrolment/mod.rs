@@ -36,11 +36,11 @@ pub fn enrolment_service(channel: Channel) -> EnrolmentServiceClient<Channel> {
 /// The settings of a new token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewToken {
-    /// The role of those that join with it.
+    /// The role that it grants.
     pub role: Role,
     /// The only name that may join, or `None` for any.
     pub name: Option<Name>,
-    /// How many may join with it.
+    /// How many times it can be used.
     pub uses: u32,
     /// How long it is valid.
     pub ttl: Duration,
@@ -51,11 +51,11 @@ pub struct NewToken {
 pub struct TokenView {
     /// The token's id.
     pub token: TokenId,
-    /// The role of those that join with it: `worker`, `client/submit`.
+    /// The role that it grants: `worker`, `client/submit`.
     pub role: String,
     /// The only name that may join; empty for any.
     pub name: String,
-    /// How many may still join with it.
+    /// How many uses are left.
     pub uses_left: u32,
     /// How long it is valid.
     pub lasts: Duration,
@@ -105,7 +105,6 @@ fn key_view(known: v1::MemberKey) -> Option<KeyView> {
     })
 }
 
-/// Returns the digest in a message, or `None` if it has another length.
 fn digest(bytes: &[u8]) -> Option<Digest> {
     <[u8; 32]>::try_from(bytes).ok().map(Digest)
 }
@@ -218,7 +217,7 @@ impl LeaderClient {
         Ok(())
     }
 
-    /// Returns the invited names, or `None` if nobody can join by password.
+    /// Returns the invited names, or `None` if joining by password is disabled.
     ///
     /// # Errors
     ///
@@ -278,7 +277,7 @@ impl LeaderClient {
         Ok(())
     }
 
-    /// Returns everybody who has joined or changed anything.
+    /// Returns every member that has joined or has made a change.
     ///
     /// # Errors
     ///

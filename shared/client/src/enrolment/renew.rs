@@ -16,7 +16,7 @@ use crate::options::ClientOptions;
 
 /// Longest pause between two checks of the clock, and between two tries.
 const LOOK: Duration = Duration::from_secs(10);
-/// Smallest number of checks during a certificate's life.
+/// Minimum number of checks during a certificate's life.
 const LOOKS_PER_LIFE: u32 = 50;
 
 /// Requests a new certificate for the same name and key. If the old certificate has expired, it
@@ -88,7 +88,7 @@ pub async fn keep_renewed(
                 }
             }
         }
-        // Sleeps in steps, because somebody may set the wall clock in the meantime.
+        // Sleeps in steps, because the wall clock may change in the meantime.
         tokio::time::sleep(LOOK.min(validity.life() / LOOKS_PER_LIFE)).await;
     }
 }

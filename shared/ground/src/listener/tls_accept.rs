@@ -2,8 +2,8 @@
 //!
 //! A slow caller must not hold up others. So every handshake runs in a task of its own, with a
 //! deadline. The number of handshakes is limited, and when the limit is reached, a slow one is
-//! aborted for the next caller. The number of accepted connections per caller is limited too, and a
-//! connection without a certificate is closed after a short time in any case.
+//! aborted to make room for the next caller. The number of accepted connections per caller is
+//! limited too, and a connection without a certificate is closed after a short time in any case.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -130,7 +130,7 @@ async fn accept(
     }
 }
 
-/// Logs why a handshake failed. Operators want to know of refused callers, but not of broken
+/// Logs why a handshake failed. Operators care about refused callers, but not about broken
 /// connections.
 fn log_failure(address: Option<SocketAddr>, error: &io::Error) {
     match refusal(error) {
@@ -311,8 +311,8 @@ impl TlsConnection {
         &self.peer
     }
 
-    /// From now on, closes the connection as soon as `may_stay` refuses the caller. Requests are
-    /// only checked when they begin, and may run for a long time.
+    /// From now on, closes the connection as soon as `may_stay` refuses the caller. This is needed
+    /// because a request is authorised only when it begins, and may run for a long time.
     pub(crate) fn check_regularly(&mut self, may_stay: MayStay) {
         self.may_stay = Some(may_stay);
     }

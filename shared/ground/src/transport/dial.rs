@@ -25,14 +25,12 @@ type Failure = Box<dyn Error + Send + Sync>;
 /// their name.
 const NAME: &str = "vivat";
 
-/// Makes the connections of a channel.
 pub(crate) struct Dialer {
     way: Way,
     tls: Option<Arc<ClientConfig>>,
     throttle: Option<Throttle>,
 }
 
-/// The network that is used.
 enum Way {
     Tcp(HttpConnector),
     Other(Arc<dyn Network>),

@@ -14,7 +14,7 @@ pub struct CsvHeader {
     names: Vec<Vec<u8>>,
     /// Offset in the file at which the records begin.
     pub end: u64,
-    /// Whether flags that say how CSV is written could lead to other names.
+    /// Whether CSV dialect flags such as `--delimiter` could change the names.
     has_flags: bool,
 }
 
@@ -51,7 +51,7 @@ impl CsvHeader {
                 None => return Err(unclosed(record.offset)),
             },
         };
-        // Old databases and people write blanks around names.
+        // Old databases and people write spaces around names.
         let names = row
             .read(record, columns)?
             .iter()
@@ -64,8 +64,8 @@ impl CsvHeader {
         }))
     }
 
-    /// Lets errors about missing columns propose flags that say how CSV is written, if they have an
-    /// effect. They have none on other formats, and none on what a step of the job wrote.
+    /// Lets errors about missing columns suggest CSV dialect flags, if such flags apply. They don't
+    /// apply to other formats, or to the output of an earlier step.
     #[must_use]
     pub fn read_as(self, reading: &Reading) -> Self {
         Self {
@@ -92,8 +92,8 @@ impl CsvHeader {
         self.names.iter().any(|other| other == name.as_bytes())
     }
 
-    /// Returns those of the names that have other capitals than their columns. Another column could
-    /// have exactly such a name. Returns `None` if a name has no column.
+    /// Returns the names that match a column only if case is ignored. A further column could still
+    /// match such a name exactly. Returns `None` if a name matches no column.
     #[must_use]
     pub fn unsettled<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Option<Vec<String>> {
         let others = names.into_iter().filter(|name| !self.has(name));
@@ -114,7 +114,7 @@ impl CsvHeader {
         };
         let mut found = of(&|other| other == name.as_bytes());
         if found.is_empty() {
-            // Users do not remember whether a name has capitals.
+            // Fall back to ignoring case, because users rarely remember it.
             let lower = name.to_lowercase();
             found = of(&|other| String::from_utf8_lossy(other).to_lowercase() == lower);
         }
@@ -146,7 +146,7 @@ impl CsvHeader {
     }
 }
 
-/// The most columns that a message names.
+/// Maximum number of column names in an error message.
 const SHOWN_NAMES_MAX: usize = 100;
 
 #[cfg(test)]

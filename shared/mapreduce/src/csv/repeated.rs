@@ -1,7 +1,7 @@
 //! Finds headers that are repeated among the records of a table, and leaves them out.
 //!
-//! Tables that were joined with `cat` have such records. They are left out before a program gets a
-//! record, so programs need not look for them, and all of them count the same records.
+//! Tables that were joined with `cat` have such records. The headers are dropped before the program
+//! sees them, so no program needs to look for them, and all programs count the same records.
 
 use memchr::memmem::Finder;
 use vivat_shared::passed_over::PassedOver;
@@ -16,8 +16,8 @@ use crate::record::{Block, Record};
 #[derive(Debug)]
 pub struct RepeatedHeaders<'h> {
     names: &'h [Vec<u8>],
-    /// Finds a text that every repeated header has. Few blocks have it, and only these are read
-    /// record by record.
+    /// Searches for a substring that every repeated header contains. Only the few blocks with a
+    /// match are read record by record.
     part: Finder<'h>,
     row: CsvRow,
     tally: Tally,
@@ -31,7 +31,7 @@ impl<'h> RepeatedHeaders<'h> {
         Self::counting(header, context.passed_over(PassedOver::RepeatedHeader))
     }
 
-    /// Does the same for a file that no map reads as its input, such as a side file. `tally` counts
+    /// Like [`Self::of`], for a file that is not a map's input, such as a side file. `tally` counts
     /// the headers.
     #[must_use]
     pub fn counting(header: &'h CsvHeader, tally: Tally) -> Option<Self> {
@@ -39,7 +39,7 @@ impl<'h> RepeatedHeaders<'h> {
         if names.len() < 2 {
             return None;
         }
-        // A quote in a name is doubled in the file, so the text between two quotes is searched.
+        // A quote in a name is doubled in the file, so search for a piece without quotes.
         let parts = names
             .iter()
             .flat_map(|name| name.split(|byte| *byte == b'"'));
@@ -52,7 +52,8 @@ impl<'h> RepeatedHeaders<'h> {
         })
     }
 
-    /// Calls `pass` with blocks of all other records, in order. Returns the sum of its results.
+    /// Calls `pass` with each run of records between headers, in order. Returns the sum of its
+    /// results.
     ///
     /// # Errors
     ///
@@ -90,7 +91,7 @@ impl<'h> RepeatedHeaders<'h> {
         Ok(records)
     }
 
-    /// Returns whether the text is somewhere in a block as a whole field, or between quotes.
+    /// Returns whether the substring occurs in a block as a whole field, or between quotes.
     fn may_be_in(&self, block: &[u8]) -> bool {
         let is_end = |byte: &u8| matches!(byte, b',' | b'"') || byte.is_ascii_whitespace();
         let part_bytes = self.part.needle().len();
@@ -105,7 +106,7 @@ impl<'h> RepeatedHeaders<'h> {
         // A record that cannot be read is left to the program, which says what is wrong with it.
         let read = self.row.read(record, names.len());
         read.is_ok_and(|fields| {
-            // The names have no blanks around them.
+            // The names have no spaces around them.
             (0..names.len()).all(|column| fields.get(column).trim_ascii() == names[column])
         })
     }
