@@ -1,7 +1,7 @@
 //! Notifications of a job's end: whom to notify, and with which event.
 //!
 //! An event is delivered at least once. Its id is the same in every delivery, so a receiver that
-//! must not act twice can recognise repetitions.
+//! must not act twice can detect duplicates.
 
 use std::fmt;
 
@@ -77,10 +77,10 @@ impl fmt::Display for Notify {
     }
 }
 
-/// One end of one job: a job that is retried ends more than once.
+/// Identifies one ending of a job. A job that is retried ends more than once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EventId {
-    /// The cluster; other clusters have a job of the same number.
+    /// The cluster, because job numbers are unique only within a cluster.
     pub cluster: ClusterId,
     /// The job.
     pub job: JobId,
@@ -126,7 +126,7 @@ pub enum NotifyState {
         /// Number of tries.
         tries: u32,
     },
-    /// Nobody accepted it, and there will be no more tries.
+    /// Every try failed, and there will be no more.
     GivenUp {
         /// Number of tries.
         tries: u32,

@@ -1,7 +1,7 @@
 //! Reasons why maps skipped or corrected records, for the report at the end of a job.
 //!
-//! The number of such records travels as a counter, and the first few among the attempt's skipped
-//! records, so that masters of every release keep both.
+//! A counter has the number of such records, and the first few are reported as skipped records of
+//! the attempt. Masters of every release keep both.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ pub enum PassedOver {
     ShortRow,
     /// The row repeats the header.
     RepeatedHeader,
-    /// The value by which records are sorted isn't a number.
+    /// The record's sort key isn't a number.
     NoNumber,
     /// The line contains bytes that aren't UTF-8.
     NoUtf8,
@@ -62,8 +62,8 @@ impl PassedOver {
         self.counter().trim_start_matches(COUNTERS)
     }
 
-    /// Returns the reason for a skipped record from its `problem` text, or `None` if it was skipped
-    /// for another reason.
+    /// Returns the reason that a skipped record's `problem` text names, or `None` for any other
+    /// text.
     #[must_use]
     pub fn of_problem(problem: &str) -> Option<Self> {
         Self::ALL

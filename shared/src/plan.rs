@@ -6,9 +6,9 @@
 
 use crate::attempt::PlanChunk;
 
-/// Continues `running`, a CRC-32C that starts at 0, with the next chunk in its canonical encoding
-/// (postcard). Returns the number of encoded bytes, which [`crate::limits::PLAN_CHUNK_BYTES_MAX`]
-/// limits.
+/// Adds the next chunk to `running`, a CRC-32C that starts at 0. The chunk is summed in its
+/// canonical encoding (postcard). Returns the number of encoded bytes, which
+/// [`crate::limits::PLAN_CHUNK_BYTES_MAX`] limits.
 pub fn checksum(running: &mut u32, chunk: &PlanChunk) -> usize {
     let bytes = postcard::to_stdvec(chunk)
         .expect("strings, integers and vectors of known length always encode");

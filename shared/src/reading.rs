@@ -1,5 +1,5 @@
-//! How to read an input, as far as the user specifies it. What the file itself shows (a byte order
-//! mark, compression, an unambiguous delimiter) needs no setting.
+//! The user's settings for reading an input. A byte order mark, compression and an unambiguous
+//! delimiter are detected, and need no setting.
 //!
 //! These settings travel among the parameters of each step that reads the job's input, under names
 //! that no program uses. So masters of every release pass them on, and a worker that doesn't know a
@@ -55,8 +55,9 @@ impl TableFormat {
         found.map_or("csv", |(name, _)| name)
     }
 
-    /// Returns the split size for this format, given the split size for text. Parquet gets smaller
-    /// splits, because it is compressed and its tasks would otherwise have several times the work.
+    /// Returns the split size for this format, given the split size for text. Parquet is
+    /// compressed, so it gets smaller splits. Otherwise its tasks would have several times the
+    /// work.
     #[must_use]
     pub fn split_bytes(self, of_text: u64) -> u64 {
         match self {
@@ -91,7 +92,7 @@ pub struct Reading {
     pub comment: Option<Sign>,
     /// The pattern of a log's lines, if it isn't the log of a web server.
     pub log_pattern: Option<String>,
-    /// All parameters of the program, if it uses only columns that they name. The other columns
+    /// The values of the program's parameters, if it uses only columns named there. Other columns
     /// then need not be read. This isn't a user's setting and isn't sent with the job.
     pub mentions: Option<String>,
     /// Whether the job may skip bad records. Lines that cannot be read are then left out and
@@ -168,7 +169,7 @@ const COMMENT: &str = "input.comment-lines";
 const LOG_PATTERN: &str = "input.log-pattern";
 
 impl Reading {
-    /// Says that the program uses only columns that these parameters name.
+    /// Records that the program uses only the columns named in these parameters.
     pub fn mention(&mut self, parameters: &BTreeMap<String, String>) {
         let texts: Vec<&str> = parameters.values().map(String::as_str).collect();
         self.mentions = Some(texts.join("\n").to_lowercase());

@@ -1,9 +1,9 @@
-//! Settings of a worker that others should know, as labels of the worker. Programs, files and the
-//! sandbox have labels of their own, see [`crate::commands`] and [`crate::files`].
+//! The settings that a worker publishes as labels. Programs, files and the sandbox have labels of
+//! their own, see [`crate::commands`] and [`crate::files`].
 //!
 //! Workers of release 0.1.0 have none of these labels.
 
-/// How the names of these labels begin, so that they differ from those that owners choose.
+/// Prefix of these labels' names, which keeps them apart from labels that owners choose.
 pub const PREFIX: &str = "setting.";
 /// The hours in which the worker takes work, by its own clock. Missing if it always does.
 pub const HOURS_LABEL: &str = "setting.hours";
@@ -15,8 +15,8 @@ pub const BANDWIDTH_LABEL: &str = "setting.bandwidth";
 pub const COMMAND_NETWORK_LABEL: &str = "setting.command-network";
 /// Maximum bytes of memory of one command.
 pub const COMMAND_MEMORY_LABEL: &str = "setting.command-memory";
-/// More files that commands may read, written like [`crate::files::OpenFiles`]. Missing if there
-/// are none, or too many for a label.
+/// Extra files that commands may read, in the format of [`crate::files::OpenFiles`]. Missing if
+/// there are none, or too many for a label.
 pub const COMMAND_READS_LABEL: &str = "setting.command-reads";
 
 /// The value of a setting that is on.

@@ -1,4 +1,4 @@
-//! With whom an owner shares a dataset or a job, and who of them may also change it.
+//! Who may read a shared dataset or job, and who may also change it.
 //!
 //! Users, scripts and messages write this as two lists: names of clients, or `all` for every
 //! client. Empty lists mean that it isn't shared. A client whose name is `all` can't be named
@@ -59,7 +59,7 @@ impl Clients {
 pub struct SharedWith {
     /// 1 to [`SHARED_PEOPLE_MAX`] clients, or all.
     readers: Clients,
-    /// Those of the readers that may change it too. `None` if it is shared for reading only.
+    /// The readers that may also change it. `None` if it is shared read-only.
     changers: Option<Clients>,
 }
 
@@ -101,7 +101,7 @@ impl SharedWith {
         changers.is_some_and(|changers| changers.include(client))
     }
 
-    /// Checks the number of people. Those who may change it are among them.
+    /// Checks the number of readers, which includes everyone who may change it.
     ///
     /// # Errors
     ///

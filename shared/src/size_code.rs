@@ -1,8 +1,9 @@
 //! Sizes of segments in one byte, on a log scale.
 //!
-//! A round keeps maps x partitions sizes for as long as it runs, so one byte each keeps a million
-//! tasks small. The scale is the one that Spark uses for its compressed map status: with base 1.1,
-//! a size is known to within 10 %. Zero stays exact, because a reducer skips empty segments.
+//! A running round stores a size for each pair of map and partition. One byte per size keeps the
+//! state small, even for a million tasks. The scale is the one that Spark uses for its compressed
+//! map status: with base 1.1, a size is known to within 10 %. Zero stays exact, because a reducer
+//! skips empty segments.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +19,7 @@ impl SizeCode {
     /// The code of an empty segment.
     pub const EMPTY: Self = Self(0);
 
-    /// Encodes a size in bytes. All sizes from 35 GB have the largest code.
+    /// Encodes a size in bytes. Sizes of 35 GB or more get the largest code.
     #[must_use]
     #[expect(
         clippy::cast_possible_truncation,

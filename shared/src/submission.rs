@@ -1,4 +1,4 @@
-//! A job as the user typed it, for people. The specification has the resolved form.
+//! A job as the user typed it, for display. The specification has the resolved form.
 
 use std::collections::BTreeMap;
 

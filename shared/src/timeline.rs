@@ -8,7 +8,7 @@ use crate::ids::{AttemptId, Seat, WorkerId};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AttemptEnd {
-    /// Its outcome became that of its task.
+    /// Its outcome was accepted as the task's outcome.
     Accepted,
     /// It returned an error.
     Failed,
@@ -58,7 +58,7 @@ pub struct Election {
 pub struct Timeline {
     /// Sorted by attempt.
     pub attempts: Vec<AttemptSpan>,
-    /// In order, without the leader that accepted the submission.
+    /// In order. Excludes the leader that accepted the submission.
     pub leaders: Vec<LeaderChange>,
 }
 
@@ -72,7 +72,7 @@ pub struct AttemptSpan {
     pub worker: WorkerId,
     /// When it was granted.
     pub began_ms: u32,
-    /// When its outcome was accepted; `None` while it runs.
+    /// When it ended; `None` while it runs.
     pub ended_ms: Option<u32>,
     /// How it ended; `None` while it runs.
     pub end: Option<AttemptEnd>,

@@ -113,7 +113,7 @@ pub enum WaitReason {
     AllDraining,
     /// Every slot is busy, and attempts of other jobs come first.
     SlotsBusy,
-    /// The task failed on every worker that could run it, or crashed it.
+    /// The task failed on, or crashed, every worker that could run it.
     WorkersExcluded,
     /// The job's input is only on workers that were lost a moment ago.
     InputAway,
@@ -144,7 +144,7 @@ impl WaitReason {
     pub fn hint(&self) -> &'static str {
         match self {
             Self::NoWorkers => {
-                "start a worker; `vivat node list` tells which ones are lost, and why"
+                "start a worker; `vivat node list` shows which ones are lost, and why"
             }
             Self::NoWorkerSeesPaths => {
                 "start a worker on the job's machine, or store the input with `vivat data put` and \
@@ -156,10 +156,10 @@ impl WaitReason {
             Self::SlotsBusy => "it begins as soon as a slot is free; more workers have more slots",
             Self::WorkersExcluded => {
                 "the task failed on the workers that have a free slot, and waits for another one: \
-                 `vivat job logs` tells why"
+                 `vivat job logs` shows why"
             }
             Self::InputAway => {
-                "start the workers again that have the input: `vivat node list` shows the lost ones"
+                "restart the workers that have the input: `vivat node list` shows the lost ones"
             }
             Self::OutsideHours => {
                 "`vivat node show WORKER` shows the hours of a worker; or start one that works now"
@@ -211,11 +211,11 @@ pub struct AttemptStatus {
 pub struct JobView {
     /// The client that owns it; `None` if the cluster runs without certificates.
     pub owner: Option<Name>,
-    /// The other clients that may see it; `None` if there are none, and in the views of others.
+    /// The other clients that may see it; `None` if there are none, or if `for_others` hid them.
     pub shared_with: Option<SharedWith>,
     /// The job.
     pub job_id: JobId,
-    /// The key under which it was submitted. Nobody can submit another job with the same key.
+    /// The key under which it was submitted. No other job can have the same key.
     pub key: String,
     /// Its name.
     pub name: String,
@@ -264,23 +264,23 @@ pub struct JobView {
     pub skipped: Vec<SkippedRecord>,
     /// How often it was retried.
     pub retries: u32,
-    /// Whether somebody was notified of its end; `None` if nobody is to be notified.
+    /// The state of the notification of its end; `None` if none was requested.
     pub notify: Option<NotifyState>,
-    /// Status lines of its attempts, as far as workers have reported them to this leader; at most
+    /// Status lines that workers have reported to this leader for the job's attempts; at most
     /// [`crate::limits::STATUSES_SHOWN_MAX`].
     pub statuses: Vec<AttemptStatus>,
     /// A comment for people to read.
     pub comment: String,
     /// Where the input comes from, for people.
     pub source: String,
-    /// What the user typed, or else what follows from the specification. In a list of jobs it only
-    /// has `submitted_by`.
+    /// What the user typed, or a reconstruction from the specification. In a list of jobs only
+    /// `submitted_by` is set.
     pub submission: Submission,
 }
 
 impl JobView {
-    /// Removes what only the owner should know: with whom the job is shared, and the state of the
-    /// notification, because errors may contain an address with a secret.
+    /// Removes what only the owner should see: who the job is shared with, and the state of the
+    /// notification, whose errors may contain a URL with a secret.
     #[must_use]
     pub fn for_others(self) -> Self {
         Self {
@@ -301,7 +301,7 @@ pub enum WorkerState {
     Draining,
     /// Its lease expired.
     Lost,
-    /// It is gone, and was drained before: nothing was lost with it.
+    /// It was drained and then stopped, so nothing was lost.
     Stopped,
 }
 
@@ -327,7 +327,7 @@ impl WorkerState {
     }
 }
 
-/// A limit, set by the worker's owner, that slows the worker down now.
+/// A limit that the worker's owner set and that currently slows the worker down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WorkerLimit {
     /// The worker is outside its working hours.

@@ -69,7 +69,7 @@ pub(crate) fn run<P: Program>(
     })
 }
 
-/// Keeps the first error, and returns one for the program.
+/// Stores the first error, and returns an I/O error to give to the program.
 fn note(trouble: &Trouble, number: usize, error: InputError) -> io::Error {
     let told = io::Error::other(error.to_string());
     trouble.borrow_mut().get_or_insert((number, error));

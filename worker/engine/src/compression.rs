@@ -1,4 +1,4 @@
-//! How inputs are compressed. The first bytes of a file show that, whatever its name is.
+//! Detects how an input is compressed from its first bytes, whatever its name is.
 
 use std::fmt;
 
@@ -35,8 +35,8 @@ impl Compression {
 
     /// Recognizes the compression by the first bytes of a file.
     ///
-    /// If they are unknown, the name decides, unless the file is text. A file that only its name
-    /// tells is damaged or cut short, and decompressing it reports that.
+    /// If they match no format, the extension decides, unless the file is text. A file that is
+    /// recognized only by its extension is damaged or truncated, and the decoder will report that.
     pub(crate) fn of(front: &[u8], name: &str) -> Option<Self> {
         let by_bytes = match front {
             [0x1F, 0x8B, 8, flags, ..] if flags & 0xE0 == 0 => Some(Self::Gzip),
@@ -78,7 +78,7 @@ fn named(name: &str) -> Option<Compression> {
         .map(|(found, ..)| *found)
 }
 
-/// Returns true if the bytes are UTF-8 without control characters that text does not have. The last
+/// Returns true if the bytes are UTF-8 and contain no unusual control characters. The last
 /// character may be incomplete.
 fn is_text(front: &[u8]) -> bool {
     let valid = match str::from_utf8(front) {

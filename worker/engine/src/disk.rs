@@ -17,7 +17,7 @@ use rustix::io::Errno;
 /// `1 / RESERVE_SHARE` of a worker's disk stays free, so that the worker can still write its own
 /// state and log when there is no room for spills and segments.
 const RESERVE_SHARE: u64 = 100;
-/// Directories that are open at once while a tree is deleted.
+/// Maximum number of directories that are open at once while a tree is deleted.
 const DEPTH_MAX: u32 = 32;
 /// The reserve is never larger than this, because a large disk needs no more.
 const RESERVE_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -53,8 +53,8 @@ fn free_bytes(disk: &StatVfs) -> u64 {
     disk.f_bavail.saturating_mul(disk.f_frsize)
 }
 
-/// Describes directory, disk and free space for messages: `/a/b (on the disk at /a, 0 of 8 MiB
-/// free)`. Leaves out what cannot be found out.
+/// Describes directory, disk and free space for messages:
+/// `/a/b (on the disk at /a, 0 of 8 MiB free)`. Leaves out any part that is unknown.
 #[must_use]
 pub fn describe(dir: &Path) -> String {
     let shown = dir.display();

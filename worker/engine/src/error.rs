@@ -37,7 +37,7 @@ pub enum EngineError {
         /// What is wrong.
         problem: InputProblem,
     },
-    /// The server or worker that has the input does not deliver it at the moment.
+    /// The server or worker that has the input is currently unreachable.
     #[error("input {display} is out of reach: {detail}")]
     InputUnreachable {
         /// The file as the user wrote it.
@@ -63,8 +63,8 @@ pub enum EngineError {
         bytes_max: usize,
         /// The input as the user wrote it; empty until it is known.
         display: String,
-        /// Offset of the first record that it was made from, if known. Small records are mapped in
-        /// groups of some KiB, so the record at fault may come after it.
+        /// Offset of the input record that produced it, if known. Small records are mapped in
+        /// groups of a few KiB, so the record at fault may come after this offset.
         offset: Option<u64>,
     },
     /// The program sent a key to a partition that does not exist.
@@ -187,7 +187,7 @@ pub enum InputProblem {
         /// The limit.
         bytes_max: usize,
     },
-    /// A record of compressed data is far larger than the compressed bytes that were read for it.
+    /// A decompressed record is far larger than the compressed bytes that it came from.
     RecordUnpacked {
         /// Where it begins.
         offset: u64,

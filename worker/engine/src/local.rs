@@ -85,9 +85,9 @@ pub fn run_after(
     Ok(sums)
 }
 
-/// Runs a step that closes its rounds: repeats rounds over the same inputs until the program wants
-/// no other, at most `rounds_max` times. Returns the result of each round. `output` gets the parts
-/// of the last one.
+/// Runs a step that closes its rounds: repeats rounds over the same inputs until the program is
+/// done, at most `rounds_max` times. Returns the result of each round. `output` gets the parts of
+/// the last one.
 ///
 /// # Errors
 ///
@@ -208,7 +208,7 @@ fn cut_as(files: &mut [InputFile], options: &LocalOptions) -> Result<Vec<SplitRa
     }
 }
 
-/// Adds the columns of their tables to files of JSON lines.
+/// Gives each JSON lines file the columns of its table.
 fn find_json_columns(
     program: &dyn Executable,
     files: &mut [InputFile],
@@ -246,7 +246,7 @@ fn find_json_columns(
     Ok(())
 }
 
-/// Adds the columns of their tables to files that have others.
+/// Gives a file the columns of its table if its own columns differ.
 fn unite(
     program: &dyn Executable,
     files: &mut [InputFile],
@@ -274,7 +274,7 @@ fn unite(
     Ok(())
 }
 
-/// Cuts CSV files at line ends that are ends of records.
+/// Cuts CSV files at the ends of records.
 fn cut_csv(
     files: &mut [InputFile],
     reading: &Reading,

@@ -163,7 +163,8 @@ impl<R: Read> Merge<R> {
         let mut node = usize::midpoint(player.run, self.readers.len());
         while node > 0 {
             let other = self.tree[node];
-            // Who wins is random for most data. A branch would be mispredicted half of the time.
+            // The winner is random for most data, so a branch would be mispredicted half of the
+            // time.
             let other_wins = self.precedes(other, winner);
             self.tree[node] = select_unpredictable(other_wins, winner, other);
             winner = select_unpredictable(other_wins, other, winner);
@@ -369,8 +370,8 @@ mod tests {
         (records, SegmentReader::of_partition(range, 0))
     }
 
-    /// Returns keys that are equal, empty, padded with zeros, long, or have the prefix that stands
-    /// for the end of a run.
+    /// Returns keys that are equal, empty, padded with zeros, long, or have the prefix that marks
+    /// an exhausted run.
     fn keys() -> Vec<Vec<u8>> {
         let mut keys = vec![Vec::new(), vec![0], vec![0; 8], vec![0; 9]];
         keys.extend([

@@ -47,7 +47,6 @@ impl Origin {
     }
 }
 
-/// A run that must be merged.
 struct Run {
     input: RunInput,
     /// Memory for reading it.

@@ -1,4 +1,4 @@
-//! Makes an [`Executable`] of a program. Code outside does not know the program's types.
+//! Wraps a program as an [`Executable`], which hides the program's types from callers.
 
 use std::sync::Arc;
 

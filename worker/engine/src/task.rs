@@ -71,8 +71,8 @@ pub trait Executable: Send + Sync {
         false
     }
 
-    /// Returns the names of columns that would make a difference to the step if they came after
-    /// those of `file`, as [`Program::names_that_matter`](vivat_mapreduce::Program) does.
+    /// Returns the names of further columns that would change how the step reads a table with the
+    /// header `file`. See [`Program::names_that_matter`](vivat_mapreduce::Program).
     fn names_that_matter(&self, file: &CsvHeader) -> Option<Vec<String>> {
         let _ = file;
         None
@@ -159,7 +159,7 @@ pub struct MapTask<'t> {
     pub file: &'t InputFile,
     /// The files to map after it, each of them whole, if the round combines small files.
     pub combined: &'t CombinedFiles,
-    /// Opens them.
+    /// Opens the input files.
     pub input: &'t dyn InputOpener,
     /// The split. Its `file` is the file's index in the round.
     pub range: SplitRange,
@@ -172,13 +172,13 @@ pub struct MapTask<'t> {
     /// Number of partitions, at least 1.
     pub partitions: u32,
     /// Where the segment file goes. It is written to this path with `.tmp` added, and then renamed.
-    /// A map without output writes a file of empty runs.
+    /// A map without output writes no file.
     pub segment_path: &'t Path,
     /// An existing directory for spills, used by this attempt only. The engine deletes what it
     /// creates there.
     pub scratch: &'t Path,
     /// Bytes that collected records and the merge of their runs may take. Read buffers (about 1
-    /// MiB) and a few copies of the largest record come on top.
+    /// MiB) and a few copies of the largest record are extra.
     pub memory_bytes: usize,
     /// How the segment and the spills are compressed.
     pub compression: SegmentCompression,
@@ -300,7 +300,7 @@ pub struct ReduceTask<'t> {
     pub output: &'t mut (dyn Write + 't),
     /// An existing directory for merge passes, used by this attempt only.
     pub scratch: &'t Path,
-    /// Bytes that merging may take. They decide how many sources are merged at once, at most 256.
+    /// Memory for merging, in bytes. It decides how many sources are merged at once, at most 256.
     pub memory_bytes: usize,
     /// How merge passes are compressed.
     pub compression: SegmentCompression,
@@ -363,7 +363,7 @@ impl fmt::Debug for ClosePart<'_> {
 pub struct CloseTask<'t> {
     /// The round, from 0.
     pub round: u32,
-    /// Rounds that the step may have.
+    /// Maximum number of rounds of the step.
     pub rounds_max: u32,
     /// The parts of all partitions, in order. The engine takes them out of the vector.
     pub parts: Vec<ClosePart<'t>>,

@@ -115,8 +115,7 @@ pub fn hidden() -> &'static [ProgramEntry] {
 }
 
 /// Returns the steps that run in place of a step of a job. They depend on the format of the job's
-/// input. Most programs are a single step: the given one. So is a program that is not in the
-/// catalogue.
+/// input. Most programs, and any that is not in the catalogue, expand to the given step alone.
 ///
 /// # Errors
 ///
@@ -132,15 +131,14 @@ pub fn expand(step: &StepSpec, format: InputFormat) -> Result<Vec<StepSpec>, Par
     }
 }
 
-/// Checks the parameters of the program. Those that say how the input is read are not its own.
+/// Checks the program's parameters. Ignores the settings for reading the input.
 fn checked(entry: &ProgramEntry, step: &StepSpec) -> Result<Parameters, ParameterError> {
     let mut own = step.parameters.clone();
     own.retain(|name, _| !name.starts_with(PREFIX));
     validate_parameters(entry, &own)
 }
 
-/// Returns whether the parameters of a step ask a question about a table. Then its input must be a
-/// table.
+/// Returns true if the parameters of a step refer to columns, so that its input must be a table.
 #[must_use]
 pub fn asks_a_table(step: &StepSpec) -> bool {
     const OF_TABLES: [&str; 5] = ["where", "derive", "columns", "csv-column", "left-columns"];

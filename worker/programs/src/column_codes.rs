@@ -49,7 +49,7 @@ const CODES_MAX: usize = 1_000_000;
 /// Maximum total size of these texts.
 const CODES_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Returns the step and, before it, one that finds the texts of these columns.
+/// Returns the step, preceded by a step that builds the code book for these columns.
 pub(crate) fn with_codes(step: StepSpec, columns: &[&str]) -> Vec<StepSpec> {
     if columns.is_empty() {
         return vec![step];
@@ -57,8 +57,8 @@ pub(crate) fn with_codes(step: StepSpec, columns: &[&str]) -> Vec<StepSpec> {
     let mut parameters = step.parameters.clone();
     let mut kept = vec![WHERE.name, MISSING.name, MULTILINE.name, TABLE_OF_STEP];
     if parameters.get(WHERE.name).is_some_and(|it| !it.is_empty()) {
-        // `where` may use derived columns. Without it, `derive` is left out, because workers of
-        // 0.1.0 know neither parameter.
+        // `where` may use derived columns. Without `where`, `derive` is left out, because workers
+        // of 0.1.0 know neither parameter.
         kept.push(DERIVE.name);
     }
     parameters.retain(|name, _| kept.contains(&name.as_str()));
@@ -161,8 +161,8 @@ impl Room {
             return Ok(());
         }
         Err(ProgramError::new(format!(
-            "the columns whose texts become numbers have more than {CODES_MAX} different \
-             texts, or {CODES_BYTES_MAX} bytes of them: are they categories?"
+            "the columns to encode as numbers have more than {CODES_MAX} distinct \
+             values or {CODES_BYTES_MAX} bytes: check that they hold categories"
         )))
     }
 }

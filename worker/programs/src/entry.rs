@@ -1,4 +1,4 @@
-//! What the catalogue knows of a program, and the check of the parameters that users give it.
+//! A program's entry in the catalogue, and the check of the parameters that users give it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,8 +27,8 @@ pub fn built(program: impl Program) -> Built {
     Ok(Box::new(Runner::new(program)))
 }
 
-/// Writes what all parts of a job's output must contain, one after another. Takes the parameters,
-/// the inputs in order, the number of reducers and the output.
+/// Writes the expected output of a job: all its parts, concatenated. Takes the parameters, the
+/// inputs in order, the number of reducers and the output.
 pub type Oracle = fn(&Parameters, &[OracleInput], u32, &mut dyn Write) -> io::Result<()>;
 
 /// An oracle that also takes the job's side files.
@@ -50,7 +50,7 @@ pub enum Steps {
     Several(Expand),
 }
 
-/// An input format without its numbers.
+/// An input format without its record length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
     /// Lines of text.
@@ -227,7 +227,7 @@ pub fn validate_parameters(
     })
 }
 
-/// Returns what to do in place of ordering a result that has no order or no names of columns.
+/// Returns advice if the user tries to order or limit a result that has no named columns.
 fn unordered(entry: &ProgramEntry, name: &str) -> Option<&'static str> {
     let reads_tables = entry.accepts(InputFormat::Csv);
     let is_asked = matches!(name, "order-by" | "limit" | "limit-by");

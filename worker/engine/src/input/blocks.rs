@@ -3,8 +3,8 @@
 //! The rule for lines: a split begins after the first line end in it, except at the start of the
 //! file. It ends with the first line end at or after its end. Both limits are found by the same
 //! search, and the end of one split is the beginning of the next. So every line belongs to exactly
-//! one split, whatever the length of the splits. If a line is longer than its split, the splits
-//! within it are empty.
+//! one split, whatever the length of the splits. A split that lies entirely within one line is
+//! empty.
 
 use memchr::{memchr, memrchr};
 use vivat_mapreduce::{Block, CsvScanner, Framing};
@@ -15,13 +15,13 @@ use vivat_shared::limits::{RECORD_BYTES_MAX, may_unpack};
 use super::Input;
 use crate::error::{EngineError, InputProblem};
 
-/// How many bytes of whole CSV records are returned at a time, at most.
+/// Maximum bytes of whole CSV records that are returned at a time.
 const CSV_BLOCK_BYTES: usize = 64 * 1024;
-/// Longest CSV record. An unmatched quote makes one record of everything after it, and this limit
-/// finds it before memory is full.
+/// Longest CSV record. An unmatched quote turns the rest of the file into one record, and this
+/// limit catches that before memory runs out.
 const CSV_RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Bytes of one read, and of the buffer unless a record is longer. The data must still be in a near
-/// CPU cache when the program reads it, together with the program's own data.
+/// Size of one read, and of the buffer unless a record is longer. The buffer must fit into a fast
+/// CPU cache together with the program's own data.
 const READ_BYTES: usize = 256 * 1024;
 /// Bytes to read after a split's end, to find the end of its last line.
 const OVERSHOOT_BYTES: u64 = 16 * 1024;
@@ -34,7 +34,7 @@ impl<'t> Input<'t> {
         format: InputFormat,
         header_bytes: u64,
     ) -> Result<Blocks<'_, 't>, EngineError> {
-        // The reader may have nothing but this split.
+        // If the reader holds only this split, its offsets start at 0.
         let offset = if self.is_split { 0 } else { range.offset };
         self.blocks_at(SplitRange { offset, ..range }, format, header_bytes)
     }
@@ -119,7 +119,7 @@ impl<'t> Input<'t> {
 #[derive(Debug)]
 pub(crate) struct Blocks<'i, 't> {
     input: &'i mut Input<'t>,
-    /// Length of the file, if it is known before its end.
+    /// Length of the file, if it is known in advance.
     bytes: Option<u64>,
     framing: Framing,
     /// First byte of the split.
@@ -138,7 +138,7 @@ pub(crate) struct Blocks<'i, 't> {
     skipping: bool,
     /// Bytes of a byte order mark or a header that must still be skipped.
     lead: usize,
-    /// For CSV: has scanned everything before `searched`.
+    /// For CSV: the scanner's state after the bytes before `searched`.
     scanner: CsvScanner,
     done: bool,
 }
@@ -186,7 +186,7 @@ impl Blocks<'_, '_> {
     fn whole_csv(&mut self) -> Option<usize> {
         let base = self.read_at - self.filled as u64;
         let end_in_buffer = usize::try_from(self.end - base.min(self.end)).unwrap_or(usize::MAX);
-        // The plan cuts at line ends that are ends of records, so quotes do not matter here.
+        // The plan cuts only at the ends of records, so quotes do not matter here.
         let last = self.buffer.get(end_in_buffer.max(self.start)..self.filled);
         let last = last.and_then(|behind| memchr(b'\n', behind));
         let stop = last.map(|found| end_in_buffer.max(self.start) + found + 1);
@@ -320,8 +320,7 @@ impl Blocks<'_, '_> {
         let left = self.filled - self.start;
         if self.start > 0 {
             self.buffer.copy_within(self.start..self.filled, 0);
-            // `searched` is not used for fixed records and whole files, and may be behind `start`
-            // for them.
+            // Fixed records and whole files do not use `searched`, so it may be less than `start`.
             self.searched = self.searched.saturating_sub(self.start);
             self.filled = left;
             self.start = 0;
@@ -345,7 +344,7 @@ impl Blocks<'_, '_> {
             }));
         }
         if self.buffer.is_empty() {
-            // For a small split, clearing a large buffer would cost more than it saves.
+            // For a small split, zeroing a large buffer would cost more than it saves.
             let needed = self.end.saturating_sub(self.offset);
             let needed = needed.saturating_add(OVERSHOOT_BYTES);
             let needed = usize::try_from(needed).unwrap_or(usize::MAX);

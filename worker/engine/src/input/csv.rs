@@ -1,4 +1,4 @@
-//! The header of CSV files, the places where they are cut into splits, and their line numbers.
+//! Reads the headers of CSV files, and finds where to cut the files into splits.
 //!
 //! A CSV split follows the rule for lines: it begins after the first line end at or after its first
 //! byte, and ends with the first line end at or after its end. So the plan puts each cut *on* the
@@ -36,19 +36,20 @@ pub fn csv_header(
         let header = read_header(file, opener, reading)?;
         return Ok(header.map(|(header, _)| header.read_as(reading)));
     }
-    // The planned header has no line end. The one in the file is skipped later, as an empty line.
+    // The planned header has no line end. The file's own line end is skipped later, as an empty
+    // line.
     let header = planned_header(file).map_err(|error| super::of_input(&file.display, error))?;
     Ok(Some(header.read_as(reading)))
 }
 
-/// First byte of a header that the plan adds to a file without one. Such a file is a later part of
-/// a table, and only the first part has the header. Older workers cannot parse this header, so they
-/// fail the task instead of mistaking it for the file's own.
+/// Marks a header that the plan borrows from another file. Only the first part of a table has a
+/// header, so the later parts borrow it. Older workers cannot parse a marked header, so they fail
+/// the task instead of mistaking it for the file's own.
 const OF_ANOTHER_FILE: u8 = b'"';
 /// Replaces quotes in such a header.
 const QUOTE: u8 = 1;
 
-/// Encodes the header of another file, as the plan adds it to a file without one.
+/// Encodes a header that the plan lends to a file without one.
 #[must_use]
 pub fn header_of_another_file(line: &[u8]) -> Vec<u8> {
     let hidden = line.iter().map(|byte| match byte {
@@ -169,8 +170,8 @@ fn read_header(
 }
 
 /// Returns the places where a CSV file is cut into splits of `split_bytes` or a little more, in
-/// rising order. Reads the file once, and calls `stopped` between reads. If that returns true, the
-/// result is incomplete and must not be used.
+/// ascending order. Reads the file once, and calls `stopped` between reads. If that returns true,
+/// the result is incomplete and must not be used.
 ///
 /// # Errors
 ///

@@ -17,12 +17,13 @@ use crate::error::EngineError;
 
 /// How many different values of a column are kept as examples.
 const EXAMPLES_MAX: usize = 3;
-/// Examples longer than this are left out while there are others.
+/// Longer values are not used as examples, unless there is no example yet.
 const EXAMPLE_BYTES: usize = 40;
-/// How many parts of a result are opened to tell what it is.
+/// Maximum number of parts that are opened to detect the kind of a result.
 const PARTS_MAX: usize = 64;
 
-/// The encoding of text that is not UTF-8, unless its first bytes or the user name it.
+/// The encoding that is reported for text that is not UTF-8, if neither its first bytes nor the
+/// user name one.
 pub const UNKNOWN_ENCODING: &str = "unknown";
 
 /// The kind of a job's result, found from all of its parts. A part alone may be too short to tell,
@@ -86,11 +87,11 @@ pub struct Description {
 /// A number of records.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Count {
-    /// How many were looked at. Everything about columns comes from these.
+    /// How many were sampled. The description of the columns is based on this sample.
     pub seen: u64,
     /// How many there are.
     pub all: u64,
-    /// `all` was not counted, but follows from the size of those that were seen.
+    /// `all` is extrapolated from the size of the sample, not counted.
     pub is_estimate: bool,
 }
 
@@ -156,7 +157,7 @@ impl ColumnDescription {
             self.missing += 1;
             return;
         }
-        // A column that is text stays text, so most text columns cost nothing here.
+        // Once a column is text it stays text, so its other values need no check.
         if !is_typed && self.kind != Some(ValueKind::Text) {
             let kind = ValueKind::of(value);
             self.kind = Some(self.kind.map_or(kind, |before| before.and(kind)));
@@ -203,8 +204,7 @@ pub fn describe(
         Err(error) => error.error_len().is_none(),
     };
     let is_plain = compressions.is_empty() && encoding.is_none();
-    // A file on this machine can be read as if it were shorter, because readers accept a file that
-    // has grown.
+    // A local file can be read as if it were shorter, because readers accept a file that has grown.
     let is_cut =
         is_plain && file.bytes > bytes_max && matches!(file.origin, InputOrigin::FileSystem { .. });
     let seen = InputFile {
@@ -238,12 +238,12 @@ pub fn describe(
     drop(front);
     let reading = Reading {
         table: described.table,
-        // A single row of a part must not decide how it is written.
+        // Do not guess the dialect from a part, which may have a single row.
         as_is: reading.as_is || (is_plain && result == Some(ResultKind::Table)),
         ..reading.clone()
     };
-    // For text in another encoding, it is not known how many bytes of the file a record takes,
-    // unless the file is compressed.
+    // Text in another encoding is read to its end, because the position in the file is unknown
+    // after conversion. Compressed files do report their position.
     let is_read_to_end = is_cut || (encoding.is_some() && described.compressions.is_empty());
     let bytes_max = if is_read_to_end { u64::MAX } else { bytes_max };
     let looked = look(&seen, opener, &reading, bytes_max, &mut described)?;
@@ -251,7 +251,8 @@ pub fn describe(
     Ok(described)
 }
 
-/// Finds the format of a text from its first bytes, if the user does not name another than CSV.
+/// Detects the format of a text from its first bytes. Used unless the user names a format other
+/// than CSV.
 fn find_format(
     described: &mut Description,
     file: &InputFile,
@@ -313,7 +314,7 @@ fn of_parquet(
     Ok(described)
 }
 
-/// Reads records and adds what they show. Returns how many bytes of the file they take.
+/// Reads records and adds them to the description. Returns how many bytes of the file they take.
 fn look(
     file: &InputFile,
     opener: &dyn InputOpener,
@@ -376,7 +377,8 @@ fn look(
     Ok(read.unwrap_or(at.min(file.bytes)))
 }
 
-/// Returns a file of JSON lines with the columns of the records in its first bytes.
+/// Returns the entry of a JSON lines file with a header added. The columns come from the records in
+/// the first `bytes_max` bytes.
 fn with_first_columns(
     file: &InputFile,
     opener: &dyn InputOpener,

@@ -75,13 +75,13 @@ fn modified_ns(metadata: &Metadata) -> i64 {
 ///
 /// The plan records the size and the modification time. When a file grows, it gets longer, its time
 /// never goes back, and its old content stays. To check that, a task compares both ends of the old
-/// content when it is done. If a longer file has replaced the planned one, its creation time shows
-/// that, on file systems that have one. Two changes between plan and task are not noticed: the file
-/// was emptied and written again in place, beyond its old size; or a longer file from before the
-/// plan was moved there.
+/// content when it is done. The creation time, if the file system records it, reveals that a longer
+/// file has replaced the planned one. Two changes between plan and task go unnoticed: truncating
+/// the file and rewriting it beyond its old size, and replacing it with a longer file that is older
+/// than the plan.
 ///
 /// The planned size may end within the last line. The line is then read to its end, or as far as it
-/// has been written by now, because nobody wrote half a line as a record.
+/// has been written by now, because half a line is not a record.
 #[derive(Debug, Clone)]
 pub(super) struct LocalFile {
     file: Arc<File>,
@@ -92,8 +92,7 @@ pub(super) struct LocalFile {
     length: u64,
     /// Both ends of the planned content, as they were when the task began.
     sample: Arc<[u8]>,
-    /// The metadata from when it was opened, for the first check. `None` after that, and once
-    /// something was read.
+    /// The metadata at the time of opening, for the first check. The first check or read clears it.
     found: Option<Metadata>,
 }
 

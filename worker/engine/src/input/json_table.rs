@@ -1,9 +1,9 @@
 //! Finds the columns of JSON lines for a plan. Several files may be one table.
 //!
 //! Only the records show the columns, so a plan reads them, in parts and with several threads. It
-//! stops as soon as the program has all columns that it uses. If another column would still matter
-//! because of its name, the rest is only searched for that name. The result does not depend on the
-//! number of threads.
+//! stops as soon as it has found all columns that the program uses. If only a column with a certain
+//! name could still matter, it searches the rest for that name alone. The result does not depend on
+//! the number of threads.
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
@@ -27,7 +27,7 @@ use crate::error::{EngineError, InputProblem};
 pub struct ColumnSearch<'t> {
     /// How the input is read, and which columns the program mentions.
     pub reading: &'t Reading,
-    /// How many threads may read a file of this machine.
+    /// How many threads may read a local file.
     pub threads: usize,
     /// How much a thread reads at a time.
     pub part_bytes: u64,
@@ -39,12 +39,13 @@ pub struct ColumnSearch<'t> {
 }
 
 impl ColumnSearch<'_> {
-    /// A size of parts for which neither the start of a thread nor the last part takes long.
+    /// A part size that is large enough to pay for starting a thread, and small enough that the
+    /// last part finishes soon.
     pub const PART_BYTES: u64 = 4 * 1024 * 1024;
 }
 
-/// Returns the numbers of the files of each table. A file that `table_of` puts into no table is one
-/// of its own.
+/// Groups the files' indexes by table. A file for which `table_of` returns `None` is a table of its
+/// own.
 #[must_use]
 pub fn json_tables<'f>(
     displays: impl Iterator<Item = &'f str>,
@@ -64,15 +65,15 @@ pub fn json_tables<'f>(
 pub struct JsonTable {
     names: Vec<String>,
     known: HashSet<String>,
-    /// Objects with names of their own, such as users, have more columns than fit in a plan.
+    /// The columns do not fit in a plan. That happens if keys are data, such as user names.
     is_too_wide: bool,
-    /// The other columns that would make a difference. `None`: all may.
+    /// The columns that are not found yet and would matter. `None` if any column may matter.
     missed: Option<NameSearch>,
 }
 
 impl JsonTable {
-    /// Adds the columns of the next file, unless the program has all that it uses, or there are too
-    /// many for a plan. A file may be added again after an error.
+    /// Adds the columns of the next file. Does nothing if all columns that the program uses are
+    /// found, or if there are too many for a plan. A file may be added again after an error.
     ///
     /// # Errors
     ///
@@ -129,8 +130,9 @@ impl JsonTable {
                 let shown = shown.map_err(|error| failed(moved(error, 0, lines)))?;
                 lines += shown.lines;
                 next = start.saturating_add(search.part_bytes.max(1));
-                // The other parts of the round were searched for columns that no longer matter, or
-                // not for all that do. With their columns, the result would depend on `threads`.
+                // The set of wanted columns has changed, so discard the other parts of this batch.
+                // They were searched for the old set, and would make the result depend on
+                // `threads`.
                 if self.learn(shown.columns, search) {
                     break;
                 }
@@ -144,7 +146,7 @@ impl JsonTable {
         Ok(())
     }
 
-    /// Adds columns. Returns true if that changes which others make a difference.
+    /// Adds columns. Returns true if that changes which columns are still wanted.
     fn learn(&mut self, names: Vec<String>, search: ColumnSearch<'_>) -> bool {
         let before = self.names.len();
         for name in names {
@@ -176,15 +178,15 @@ impl JsonTable {
     }
 
     /// Returns the header that the plan gives to all files of the table. Returns `None` if there
-    /// are no columns, or too many for a plan: each file is then planned for itself.
+    /// are no columns, or too many for a plan: each file is then planned separately.
     #[must_use]
     pub fn header(&self) -> Option<Vec<u8>> {
         (!self.names.is_empty() && !self.is_too_wide).then(|| self.line())
     }
 }
 
-/// Reads the parts that begin at `starts`, each in a thread of its own. If only some columns are
-/// `missed`, parts without them show none.
+/// Reads the parts that begin at `starts`, each in a thread of its own. If `missed` is given, a
+/// part without any of those names reports no columns.
 fn read_parts(
     file: &InputFile,
     opener: &dyn InputOpener,
@@ -240,7 +242,7 @@ fn open_part(
     SplitLines::new(reader, part)
 }
 
-/// Adds the bytes and lines before a part to the place of a bad record in it.
+/// Converts the position of a bad record from relative to its part to relative to the file.
 fn moved(error: InputError, bytes: u64, lines: u64) -> InputError {
     match error {
         InputError::Problem(InputProblem::BadRecord {
@@ -343,7 +345,7 @@ mod tests {
     fn records_are_read_again_only_where_a_column_may_have_the_name() {
         let early = "{\"URL\":1,\"x\":2}\n{\"y\":1}\n".repeat(9);
         for shape in [(1, 8), (4, 8)] {
-            // What is no JSON is left to the maps.
+            // Lines that are not JSON are left for the maps to report.
             let broken = format!("{early}no\n{early}");
             assert_eq!(found(&[&broken], "url", shape).unwrap(), "URL,x");
             let late = format!("{early}no\n{early}{{\"url\":3,\"z\":4}}\nno\n");

@@ -1,10 +1,10 @@
-//! The file that a slot read last. It stays open for the next task, which usually reads the same
-//! one.
+//! Caches the file that a slot read last. It stays open for the next task, which usually reads the
+//! same file.
 //!
 //! The splits of a large job may be small, and then finding, checking and opening the file takes
-//! longer than reading the split. For a file that is kept, one look at its path replaces all that:
-//! it shows whether the path still leads to this file, and whether its content, owner or
-//! permissions have changed.
+//! longer than reading the split. For a cached file, one `stat` of its path replaces all that. It
+//! shows whether the path still leads to this file, and whether its content, owner or permissions
+//! have changed.
 
 use std::fs::{self, File, Metadata};
 use std::os::unix::fs::MetadataExt;
@@ -16,12 +16,12 @@ use vivat_shared::attempt::InputFile;
 use super::file::{LocalFile, LocalFiles};
 use super::reader::{InputError, InputOpener, InputReader};
 
-/// How long a file is kept. After that it is checked and opened again, because two changes that
-/// follow each other within a few milliseconds may leave the same times.
+/// How long a file is cached. After that it is checked and opened again, because two changes within
+/// a few milliseconds may leave the same timestamps.
 const AGE_MAX: Duration = Duration::from_secs(1);
 
-/// Keeps the last file open that its owner has checked. Opens all other files at their paths, and
-/// keeps none of them.
+/// Keeps open the last file that the caller has checked. Opens all other files by path, and does
+/// not cache them.
 #[derive(Debug)]
 pub struct KeptFile {
     kept: Mutex<Option<Kept>>,
@@ -44,9 +44,9 @@ struct Kept {
     /// Its metadata when it was kept.
     found: Metadata,
     since: Instant,
-    /// What the last task found when it began to read the file.
+    /// The reader as the last task opened it, for reuse.
     begun: Option<LocalFile>,
-    /// The path was looked at for this task, which has not opened the file yet.
+    /// The path was checked for the current task, which has not opened the file yet.
     is_looked_at: bool,
 }
 
@@ -67,7 +67,7 @@ impl KeptFile {
         false
     }
 
-    /// Keeps a file that the caller has checked, and to which the path leads.
+    /// Caches `file`. The caller must have checked it, and `path` must lead to it.
     pub fn keep(&self, path: &str, file: File) {
         // Without metadata it is not kept, and the task opens it at its path.
         *self.lock() = file.metadata().ok().map(|found| Kept {
@@ -107,8 +107,8 @@ impl InputOpener for KeptFile {
 }
 
 impl Kept {
-    /// Begins to read the file. It has not changed since the last task began, so what that task
-    /// found is still true.
+    /// Returns a reader. The file has not changed since the last task began, so that task's reader
+    /// can be reused.
     fn begin(&mut self, planned: &InputFile) -> Result<LocalFile, InputError> {
         if let Some(begun) = self.begun.as_ref().filter(|begun| begun.is_of(planned)) {
             return Ok(begun.clone());
@@ -119,8 +119,8 @@ impl Kept {
     }
 }
 
-/// Returns true if both are of the same file, and it has not changed. The time of the last change
-/// of its metadata covers access lists too.
+/// Returns true if both describe the same, unchanged file. Comparing `ctime` also catches changes
+/// to access control lists.
 fn is_same(before: &Metadata, now: &Metadata) -> bool {
     let marks = |found: &Metadata| {
         let file = (found.dev(), found.ino(), found.len());
@@ -140,7 +140,7 @@ mod tests {
 
     use super::*;
 
-    /// Keeps the file at a path, as a task does that has checked it.
+    /// Caches the file at a path, as a task does after checking it.
     fn kept(path: &Path) -> (KeptFile, InputFile) {
         let planned = LocalFiles::describe(path, "input").unwrap();
         let kept = KeptFile {
@@ -172,7 +172,7 @@ mod tests {
             assert!(kept.is_still_at(&planned.path));
         }
         let files = Arc::clone(&kept.lock().as_ref().unwrap().file);
-        // This one, that of `Kept`, and that of what the last task found.
+        // One reference here, one in `Kept::file`, and one in `Kept::begun`.
         assert_eq!(Arc::strong_count(&files), 3);
         kept.close();
         assert_eq!(Arc::strong_count(&files), 1);

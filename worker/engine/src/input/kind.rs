@@ -15,9 +15,9 @@ pub enum ValueKind {
     Float,
     /// Days.
     Date,
-    /// Times of the day, or moments.
+    /// Times of day, or timestamps.
     Time,
-    /// Lists, and other values that have parts.
+    /// Lists and other nested values.
     Json,
 }
 

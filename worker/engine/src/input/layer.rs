@@ -19,11 +19,11 @@ use crate::error::InputProblem;
 pub(super) struct Layer {
     below: Below,
     code: Box<dyn Read + Send>,
-    /// Converts an error of the code to the problem that it shows in the input.
+    /// Converts an error of the decoder (`code`) to a problem of the input.
     problem: Box<dyn Fn(&io::Error) -> InputProblem + Send>,
     /// True if the bytes below are compressed.
     unpacks: bool,
-    /// Lines that the code passed over, if it counts them.
+    /// Lines that the decoder skipped, if it counts them.
     other_lines: Option<Arc<OtherLines>>,
     /// Lines that cannot be read, if the job may skip them.
     bad_lines: Option<Arc<BadLines>>,
@@ -59,7 +59,7 @@ impl Layer {
         }
     }
 
-    /// Makes a layer of code that rewrites text. `begins` is put in front of its output.
+    /// Makes a layer from a [`Rewrite`]. `begins` is put in front of its output.
     pub fn rewritten(
         below: Below,
         begins: Vec<u8>,
@@ -75,7 +75,6 @@ impl Layer {
         Self::new(below, made, problem)
     }
 
-    /// Marks the layer as one that decompresses.
     pub fn that_unpacks(self) -> Self {
         Self {
             unpacks: true,
@@ -83,7 +82,7 @@ impl Layer {
         }
     }
 
-    /// Sets the counter for lines that the code passes over.
+    /// Sets the counter for lines that the decoder skips.
     pub fn with_other_lines(self, lines: Arc<OtherLines>) -> Self {
         Self {
             other_lines: Some(lines),
@@ -91,7 +90,7 @@ impl Layer {
         }
     }
 
-    /// Sets the list for lines that the code cannot read.
+    /// Sets the list for lines that the decoder cannot read.
     pub fn with_bad_lines(self, lines: Arc<BadLines>) -> Self {
         Self {
             bad_lines: Some(lines),
@@ -130,7 +129,7 @@ impl InputReader for Layer {
         if offset != self.position {
             return Err(InputError::Io(io::ErrorKind::NotSeekable.into()));
         }
-        // The code returns small pieces, but the engine wants large blocks.
+        // The decoder returns small pieces, but the engine wants large blocks.
         let mut filled = 0;
         while filled < buffer.len() && !self.ended {
             match self.code.read(&mut buffer[filled..]) {
@@ -174,7 +173,7 @@ impl<C: Rewrite> Read for Made<C> {
     }
 }
 
-/// Converts an error of code that only passes on errors of the reader below.
+/// Converts an error of a decoder that cannot fail itself, and only passes on errors from below.
 pub(super) fn unexpected(error: &io::Error) -> InputProblem {
     InputProblem::BadRecord {
         offset: 0,
@@ -183,7 +182,7 @@ pub(super) fn unexpected(error: &io::Error) -> InputProblem {
     }
 }
 
-/// The bytes of a reader in order, for code that needs [`Read`].
+/// Adapts a reader to [`Read`], for decoders.
 #[derive(Debug, Clone)]
 pub(super) struct Below(Arc<Mutex<Source>>);
 
@@ -191,7 +190,7 @@ pub(super) struct Below(Arc<Mutex<Source>>);
 struct Source {
     reader: Box<dyn InputReader>,
     position: u64,
-    /// The reader's error is kept here until the code has returned.
+    /// The reader's error is kept here until the decoder has returned.
     failed: Option<InputError>,
 }
 
@@ -204,14 +203,13 @@ impl Below {
         })))
     }
 
-    /// Returns why the code failed: because of the reader below, or because of the bytes
-    /// themselves.
+    /// Returns why the decoder failed: the error of the reader below if there was one, else
+    /// `problem`.
     pub fn error(&self, problem: impl FnOnce() -> InputProblem) -> InputError {
         let failed = self.lock().failed.take();
         failed.unwrap_or_else(|| InputError::Problem(problem()))
     }
 
-    /// Returns the length of the bytes, if it is known.
     pub fn length(&self) -> Option<u64> {
         self.lock().reader.length()
     }
@@ -221,7 +219,7 @@ impl Below {
         self.lock().reader.check()
     }
 
-    /// Reads at any offset, for code that does not read in order.
+    /// Reads at any offset, for decoders that do not read in order.
     pub fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut source = self.lock();
         let read = source.reader.read_at(buffer, offset);
@@ -229,13 +227,13 @@ impl Below {
     }
 
     fn lock(&self) -> MutexGuard<'_, Source> {
-        // If the code panics, the attempt ends, and this lock with it.
+        // A panic in the decoder ends the attempt, so poisoning does not matter.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Source {
-    /// Keeps an error for [`Below::error`], and returns one for the code.
+    /// Stores an error for [`Below::error`], and returns a placeholder for the decoder.
     fn fail(&mut self, failed: InputError) -> io::Error {
         self.failed = Some(failed);
         io::Error::other("the input below failed")
@@ -273,7 +271,8 @@ impl Read for Below {
     }
 }
 
-/// A reader whose first bytes were read for inspection. They are kept, so that they are read once.
+/// A reader whose first bytes were read for inspection. They are buffered, so they are read only
+/// once.
 #[derive(Debug)]
 pub(super) struct PeekedReader {
     front: Vec<u8>,

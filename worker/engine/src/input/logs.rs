@@ -1,5 +1,5 @@
-//! Reads logs as tables. Lines of web servers' logs of any known format get the same columns; a
-//! pattern of the user names its own.
+//! Reads logs as tables. All known formats of web server logs get the same columns. A user's
+//! pattern defines its own.
 
 use std::borrow::Cow;
 use std::io;
@@ -16,7 +16,7 @@ use crate::log::{
     Columns, Field, JsonLine, LogLine, LogPattern, NOTHING, PatternError, Times, wants_columns,
 };
 
-/// Begins a line of the W3C's format that names the columns.
+/// Prefix of the line that names the columns in the W3C's format.
 const NAMES: &[u8] = b"#Fields:";
 const READ_BYTES: usize = 1024 * 1024;
 
@@ -41,8 +41,8 @@ impl OtherLines {
     }
 }
 
-/// Returns the header of the table. For a split of a log in the W3C's format, a second line follows
-/// that names the log's own columns.
+/// Returns the header of the table. For a log in the W3C's format, `planned_header` appends a
+/// second line with the log's own columns.
 pub(super) fn log_header(pattern: Option<&str>) -> Result<Vec<u8>, InputProblem> {
     Ok(match pattern {
         Some(pattern) => header(parsed(pattern)?.names()),
@@ -119,10 +119,10 @@ fn problem(error: &io::Error) -> InputProblem {
     }
 }
 
-/// A line of the W3C's format, whose columns are named in another split.
+/// A line in the W3C's format whose `#Fields` line is in another split.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "a line before it says what the columns of this log are, but not at the beginning of the file: \
+    "the #Fields line that names the columns of this log is not at the beginning of the file: \
      read it in one piece, with a --split-size that is larger than the file"
 )]
 struct NoColumns {
@@ -231,8 +231,8 @@ fn write<C: AsRef<[u8]>>(
     end_row(start, text);
 }
 
-/// Returns the text without the backslashes with which servers write quotes and control characters.
-/// Escaped bytes that are not UTF-8, as in some attacks, stay as the server wrote them.
+/// Decodes the backslash escapes that servers use for quotes and control characters. If the result
+/// is not UTF-8, as in some attacks, the text stays as the server wrote it.
 fn unescaped(cell: &[u8]) -> Cow<'_, [u8]> {
     let mut text = Vec::with_capacity(cell.len());
     let mut rest = cell;
@@ -262,8 +262,8 @@ fn hex(digit: u8) -> Option<u8> {
     u8::try_from(digit).ok()
 }
 
-/// Returns what the plan must say about a log that is cut: its header, or `None` if the log must be
-/// read as a whole because its columns change. Only the W3C's format needs to be read for that.
+/// Returns the header that the plan needs to split a log, or `None` if the log's columns change and
+/// it must be read whole. Only a log in the W3C's format is read to its end.
 pub(super) fn planned_header(
     mut log: Box<dyn InputReader>,
     stopped: &dyn Fn() -> bool,

@@ -68,7 +68,7 @@ pub use united::{UnitedTables, columns_of_table};
 
 /// How many bytes of a text are inspected to detect its form.
 const FRONT_BYTES: usize = 4 * 1024;
-/// The same for a table. It is more, because its header and its delimiter must be found.
+/// The same for a table, which needs more to find its header and delimiter.
 const TABLE_FRONT_BYTES: usize = 64 * 1024;
 /// A compressed file of at least this size keeps one task busy for a while.
 const UNSPLIT_BYTES: u64 = 64 * 1024 * 1024;
@@ -86,7 +86,8 @@ pub struct InputOptions<'t> {
 }
 
 impl InputOptions<'_> {
-    /// Returns true if the input is a table that becomes CSV only while it is read, and in splits.
+    /// Returns true if the input is a table that is converted to CSV split by split while it is
+    /// read.
     fn is_converted(self) -> bool {
         let is_other = self.reading.table != TableFormat::Csv;
         self.format == InputFormat::Csv && is_other && !self.reading.as_is
@@ -105,7 +106,7 @@ pub(crate) struct Input<'t> {
     planned: &'t InputFile,
     /// Bytes of a byte order mark at the beginning.
     mark: usize,
-    /// The reader has the records of one split alone, and nothing before them.
+    /// The reader holds only the records of one split, starting at offset 0.
     is_split: bool,
 }
 
@@ -321,8 +322,8 @@ fn front_bytes(format: InputFormat) -> usize {
     }
 }
 
-/// Returns the reader with the layers that its first bytes require, and the length of the byte
-/// order mark that is still in front.
+/// Returns the reader with the layers that its first bytes require, and the length of a byte order
+/// mark that must still be skipped.
 fn layers(
     reader: Box<dyn InputReader>,
     planned: &InputFile,
@@ -364,7 +365,7 @@ fn layers(
     Ok((Box::new(text), mark))
 }
 
-/// Returns the reader without its layers of compression, and which they were.
+/// Returns a reader of the decompressed bytes, and the compressions that it removes.
 fn unpacked(
     mut reader: Box<dyn InputReader>,
     mut name: &str,
@@ -400,7 +401,7 @@ fn as_csv(
     })
 }
 
-/// Converts a table of lines that is not CSV. `start` is where the first line begins in the file.
+/// Converts a log or JSON lines to CSV. `start` is the file offset of the first line.
 fn of_lines(
     lines: Box<dyn InputReader>,
     planned: &InputFile,

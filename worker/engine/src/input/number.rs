@@ -1,15 +1,15 @@
 //! Numbers with a decimal comma, or with separators between groups of digits.
 
-/// Separators between groups of three digits, besides the comma or point that is not the decimal
+/// Separators between groups of three digits. A comma or point is one too, unless it is the decimal
 /// separator.
 const BETWEEN: [&str; 4] = [" ", "'", "\u{A0}", "\u{202F}"];
 
 /// Symbols that may surround a number, and spaces between them and the number. They are kept.
 const AROUND: [char; 7] = ['$', '€', '£', '¥', '%', ' ', '\u{A0}'];
 
-/// Returns the number with a decimal point and without digit groups: with a decimal comma,
-/// `-1.234,5` becomes `-1234.5`, and with a decimal point, `-1,234.5` does. Returns `None` if the
-/// text needs no change or is not a number, such as a version or an address.
+/// Returns the number with a decimal point and without digit groups. For example, `-1.234,5`
+/// (decimal comma) and `-1,234.5` (decimal point) both become `-1234.5`. Returns `None` if the text
+/// needs no change or is not a number, such as a version or an address.
 pub(super) fn with_point(text: &[u8], decimal: char) -> Option<String> {
     let other = if decimal == ',' { "." } else { "," };
     let text = str::from_utf8(text).ok()?.trim();

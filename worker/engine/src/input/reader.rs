@@ -19,9 +19,9 @@ pub trait InputOpener: fmt::Debug + Sync {
 }
 
 /// An open input. It is read from start to end, except for what a split skips. Each call reads
-/// about 256 KiB, so dynamic calls are cheap enough.
+/// about 256 KiB, so dynamic dispatch is cheap enough.
 pub trait InputReader: fmt::Debug + Send {
-    /// Returns the length of the whole file, or `None` if only reading to the end shows it.
+    /// Returns the length of the whole file, or `None` if it is not known in advance.
     fn length(&self) -> Option<u64>;
 
     /// Returns how many compressed bytes were read so far, or `None` if the file is not compressed.
@@ -37,7 +37,7 @@ pub trait InputReader: fmt::Debug + Send {
     }
 
     /// Returns how many records were left out because they cannot be read, and the first of them,
-    /// without the file's name. There are some only if the job may skip records.
+    /// without the file's name. The count is 0 unless the job may skip records.
     fn bad_records(&self) -> (u64, Vec<SkippedRecord>) {
         (0, Vec::new())
     }

@@ -10,7 +10,7 @@ use crate::log::{Columns, LogLine};
 /// How many lines are inspected.
 const LINES_MAX: usize = 20;
 
-/// Returns the format of a text if it is a table of lines that are no CSV.
+/// Returns the format of a text if it is JSON lines or a log.
 pub(super) fn format_of(front: &[u8]) -> Option<TableFormat> {
     if json::begins_array(front) {
         return Some(TableFormat::JsonLines);

@@ -1,14 +1,14 @@
 //! Chooses rows by the values of single columns, so that their other columns need not be read.
 //!
-//! The condition of a question is a list of parts that must all hold. It is tested from its
-//! beginning as far as each part uses a single column. A row is left out only if the whole
-//! condition would leave it out, too: after a part gives an error, the later parts are not tested.
+//! A condition is a list of parts that must all hold. The parts are tested in order, up to the
+//! first one that does not use a single column. A row is left out only if the whole condition would
+//! leave it out, too: after a part gives an error, the later parts are not tested.
 
 use std::fmt;
 
 use super::kind::ValueKind;
 
-/// What a condition says about a row, as far as it was tested.
+/// The result of the parts of a condition that were tested so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Answer {
     /// It holds.
@@ -17,13 +17,13 @@ pub enum Answer {
     Missing,
     /// It does not hold.
     No,
-    /// Only the whole condition tells. This part of it may be an error.
+    /// Only the whole condition can decide, because this part may be an error.
     Unclear,
 }
 
 impl Answer {
-    /// Returns what this answer and that of the next part say together. Both must hold, and the
-    /// next part is not computed if this one does not hold or is an error.
+    /// Combines this answer with the answer of the next part. Both must hold. The next part is
+    /// ignored if this one is `No` or `Unclear`.
     #[inline]
     pub(super) fn and(self, next: Self) -> Self {
         match self >= Self::No {
@@ -32,8 +32,8 @@ impl Answer {
         }
     }
 
-    /// Returns what the answer of all tests says: `Yes`, `No` or `Unclear`. `is_whole` says whether
-    /// the condition has no other parts.
+    /// Returns the final answer after all tests: `Yes`, `No` or `Unclear`. `is_whole` is true if
+    /// the tests are the whole condition.
     #[inline]
     pub(super) fn at_end(self, is_whole: bool) -> Self {
         match (self, is_whole) {
@@ -49,12 +49,12 @@ pub trait ColumnTest {
     /// Returns the index of the column.
     fn column(&self) -> usize;
 
-    /// Returns what the part says about a row with this field.
+    /// Evaluates the part for a row with this field.
     fn answer(&self, field: &[u8]) -> Answer;
 
     /// Returns whether the part may hold for a column with values of this kind. `ends` are the
-    /// least and the greatest of them, if these are known. Returns `None` if the part may be an
-    /// error for one of them.
+    /// column's minimum and maximum, if known. Returns `None` if the part may be an error for some
+    /// value.
     fn may_hold(&self, kind: ValueKind, ends: Option<[&[u8]; 2]>) -> Option<bool> {
         let _ = (kind, ends);
         None

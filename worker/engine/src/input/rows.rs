@@ -16,7 +16,8 @@ pub(super) const PIECE_BYTES: usize = 32 * 1024;
 /// Reads lines, one after another.
 pub(super) struct Lines {
     source: BufReader<Below>,
-    /// The length of the line if all of it is in the buffer of `source`. Otherwise `line` has it.
+    /// The length of the line if it lies entirely in the buffer of `source`. Otherwise 0, and the
+    /// line is in `line`.
     buffered: usize,
     line: Vec<u8>,
     number: u64,

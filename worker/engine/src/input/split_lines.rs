@@ -9,9 +9,9 @@ use super::reader::{InputError, InputReader};
 /// Bytes of one read when searching for the end of a line.
 const PROBE_BYTES: usize = 16 * 1024;
 
-/// A reader of the lines that belong to a split. The rule is that of all splits of lines: a split
-/// begins after the first line end at or after its first byte, unless it begins the file, and ends
-/// after the first line end at or after its end.
+/// Reads the lines that belong to a split, by the usual rule. A split begins after the first line
+/// end at or after its first byte, unless it begins the file. It ends after the first line end at
+/// or after its end.
 #[derive(Debug)]
 pub(super) struct SplitLines {
     reader: Box<dyn InputReader>,

@@ -92,8 +92,8 @@ impl Dialect {
     }
 
     /// Returns the delimiter. It must occur in the header and in at least half of the records. If
-    /// several do, the one that gives every record as many fields as the header wins, and a comma
-    /// wins over others.
+    /// several qualify, the winner must give every record as many fields as the header. A comma
+    /// breaks a tie.
     fn guess(&self, table: &[u8]) -> Result<u8, InputProblem> {
         let widths = DELIMITERS.map(|delimiter| (delimiter, self.widths(table, delimiter)));
         let separates = |widths: &Vec<usize>| {
@@ -170,8 +170,8 @@ impl Dialect {
     }
 }
 
-/// Returns the delimiter of a text if it is a table: if `is_named` or the user's settings say so,
-/// or if nearly all of its records have as many fields as the first one, and several.
+/// Returns the delimiter of a text if it is a table. It is one if `is_named` or the user's settings
+/// say so, or if it has several columns and nearly all records are as wide as the first.
 pub(super) fn delimiter_of(
     front: &[u8],
     reading: &Reading,
@@ -371,7 +371,6 @@ impl Rewriting {
         Some(end + 1)
     }
 
-    /// Adds bytes to the field.
     fn add(&mut self, bytes: &[u8]) {
         if self.is_open {
             write_quoted(bytes, &mut self.text);

@@ -16,7 +16,7 @@ use crate::error::{EngineError, InputProblem};
 /// How a table is divided.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TablePlan {
-    /// Every split needs it.
+    /// The header, which every split needs.
     pub header: Vec<u8>,
     /// Where the file may be cut. `None` allows any place, because each split begins and ends with
     /// a line.
@@ -24,8 +24,8 @@ pub struct TablePlan {
 }
 
 /// Returns how to divide a table that is not CSV into splits of this size, or `None` if it must be
-/// read as a whole. Reads JSON lines to the end, because only all records show the columns, unless
-/// the file has its columns already: see [`JsonTable`](super::JsonTable).
+/// read as a whole. JSON lines are read to the end, because any record may add a column. That is
+/// skipped if the file already has its columns: see [`JsonTable`](super::JsonTable).
 ///
 /// # Errors
 ///
@@ -80,8 +80,8 @@ pub(crate) fn with_columns(
     }))
 }
 
-/// Returns the columns of a table in any format, or `None` if it has no records. Reads no row,
-/// unless only the rows show the columns.
+/// Returns the columns of a table in any format, or `None` if it has no records. Reads rows only
+/// for JSON lines, which have no header.
 ///
 /// # Errors
 ///
@@ -140,9 +140,9 @@ pub(super) fn json_columns(
     Ok(shown.columns)
 }
 
-/// Returns the number of the line, from 1, at `offset` of the table that a split is read as. For
-/// Parquet this is the number of the row. It is only for messages, so the result is `None` if the
-/// file cannot be read again.
+/// Returns the line number, from 1, for an `offset` in the CSV that a split is read as. For Parquet
+/// this is the row number. It is only for messages, so the result is `None` if the file cannot be
+/// read again.
 #[must_use]
 pub fn csv_line_of(
     file: &InputFile,
@@ -151,7 +151,7 @@ pub fn csv_line_of(
     split: Range<u64>,
     offset: u64,
 ) -> Option<u64> {
-    // Whether the job may skip bad lines makes no difference to where the others are.
+    // Skipping bad lines does not change the positions of the other lines.
     let reading = &Reading {
         skips_bad: true,
         ..reading.clone()
@@ -208,7 +208,7 @@ fn count_in(
     Some(sum)
 }
 
-/// Returns how many lines end before the first one of a split.
+/// Returns the number of lines before a split's first line.
 fn lines_before(file: &InputFile, opener: &dyn InputOpener, start: u64) -> Option<u64> {
     let mut reader = opener.open(file).ok()?;
     let mut buffer = vec![0; READ_BYTES];

@@ -27,7 +27,7 @@ pub(super) fn refuse_foreign(front: &[u8]) -> Result<(), InputProblem> {
         (b"7z\xBC\xAF\x27\x1C", "a 7-Zip archive", ARCHIVE),
         (b"Rar!\x1A\x07", "a RAR archive", ARCHIVE),
         (b"LZIP\x01", "an lzip file", "unpack it with lzip -d"),
-        (b"\x1F\x9D", "a file of compress", "unpack it with gzip -d"),
+        (b"\x1F\x9D", "a .Z file", "unpack it with gzip -d"),
         (
             b"\xD0\xCF\x11\xE0\xA1\xB1",
             "an old Excel or Word file",
@@ -51,7 +51,7 @@ pub(super) fn refuse_foreign(front: &[u8]) -> Result<(), InputProblem> {
         (
             b"%PDF-",
             "a PDF document",
-            "take its text out with pdftotext",
+            "extract its text with pdftotext",
         ),
         (
             b"\xFF\xFE\0\0",
@@ -112,10 +112,10 @@ pub(super) fn encoding_of(
 /// A text must have this many characters before UTF-16 is recognized without a mark.
 const UTF_16_UNITS_MIN: usize = 8;
 
-/// Recognizes UTF-16 without a byte order mark. All characters must be in an alphabet, and many
-/// must have a zero as their higher byte: Latin letters, digits, spaces and line ends. Other texts,
-/// read as pairs of bytes, look like Chinese characters, so UTF-16 with those is recognized only by
-/// its mark.
+/// Recognizes UTF-16 without a byte order mark. All characters must belong to an alphabetic script,
+/// and many must have a high byte of zero, as Latin letters, digits, spaces and line ends do. Text
+/// in other encodings looks like Chinese when it is read as UTF-16, so Chinese UTF-16 is recognized
+/// only by its mark.
 fn utf_16_without_mark(front: &[u8]) -> Option<&'static Encoding> {
     let (units, _) = front.as_chunks::<2>();
     if units.len() < UTF_16_UNITS_MIN {
@@ -157,7 +157,7 @@ impl Rewrite for Decoding {
     fn next(&mut self, text: &mut Vec<u8>) -> io::Result<bool> {
         let packed = self.source.fill_buf()?;
         let is_last = packed.is_empty();
-        // One byte becomes at most three. What was left over from the last piece comes on top.
+        // One byte becomes at most three. Add room for bytes left over from the last piece.
         text.resize(3 * (packed.len() + 16), 0);
         let (result, read, written, _) = self.decoder.decode_to_utf8(packed, text, is_last);
         text.truncate(written);

@@ -1,7 +1,7 @@
 //! Reads files with different columns as one table.
 //!
-//! Monthly exports get new columns over the years, and some files have theirs in another order. A
-//! program that sorts or joins such files sees the columns of all of them, matched by name: those
+//! Monthly exports get new columns over the years, and some files order their columns differently.
+//! A program that sorts or joins such files sees the columns of all of them, matched by name: those
 //! of the first file in their order, then new ones. Columns that a file lacks are empty there.
 //!
 //! Only a plan knows all files, so it reads their headers and adds the columns of the table to each
@@ -20,8 +20,8 @@ use super::rows::write_row;
 use super::written_row;
 use crate::error::{EngineError, InputProblem};
 
-/// Begins a header that has the columns of the table before those of the file. Workers that do not
-/// know it read a quote that is never closed, and fail the task instead of misreading the file.
+/// Marks a header that holds the table's columns, followed by the file's own. Older workers see an
+/// unclosed quote, and fail the task instead of misreading the file.
 const MARK: &[u8] = b"\"\"\"";
 /// Separates the table's columns from the file's own header.
 const BETWEEN: u8 = 2;
@@ -75,8 +75,8 @@ impl UnitedTables {
     /// # Errors
     ///
     /// Returns an error if the columns differ so much from those of other files that this is surely
-    /// a mistake, or if they cannot be matched. But a program that names its columns reads such a
-    /// file as before, and fails only if the file lacks one of them.
+    /// a mistake, or if they cannot be matched. If `names_its_columns` is set, there is no error:
+    /// the program reads the file unchanged, and fails only if a column that it needs is missing.
     pub fn add_for(
         &mut self,
         names_its_columns: bool,
@@ -127,9 +127,9 @@ impl UnitedTables {
         self.files.values().filter_map(added).sum()
     }
 
-    /// Returns the header that the plan must have for a file, given the one that it has so far.
-    /// Returns `None` if the file has the columns of its table. If the header would be too long,
-    /// the file is read as it is, and programs that need the same columns refuse it.
+    /// Returns the header to store in the plan for a file whose own header is `own`. Returns `None`
+    /// if the file has the columns of its table. If the header would be too long, the file is read
+    /// as it is, and programs that need the same columns refuse it.
     #[must_use]
     pub fn header_of(&self, number: usize, own: &[u8]) -> Option<Vec<u8>> {
         let (table, form) = self.files.get(&number)?;
@@ -160,7 +160,7 @@ impl Table {
         }
     }
 
-    /// Adds the columns of a file. Returns an error that says why they cannot belong to the table.
+    /// Adds the columns of a file. If they cannot belong to the table, the error says why.
     fn learn(&mut self, names: &[Vec<u8>]) -> Result<Form, String> {
         let own: HashSet<String> = names.iter().map(|name| key(name)).collect();
         let is_new = |name: &&Vec<u8>| !self.keys.contains(&key(name));
@@ -233,7 +233,7 @@ pub(crate) fn own_and_table(file: &InputFile) -> Option<(InputFile, CsvHeader)> 
     Some((own, table))
 }
 
-/// Returns whether a table has columns that a file lacks and that `is_needed`.
+/// Returns true if the file lacks a column of the table for which `is_needed` is true.
 pub(crate) fn lacks(own: &CsvHeader, table: &CsvHeader, is_needed: impl Fn(&str) -> bool) -> bool {
     let own: HashSet<String> = own.names().iter().map(|name| key(name)).collect();
     let mut names = table.names().iter();
@@ -245,7 +245,7 @@ pub(crate) struct UnitedRows {
     row: CsvRow,
     /// Number of columns in the file.
     columns: usize,
-    /// Where the file has each column of the table.
+    /// For each column of the table, its index in the file.
     places: Vec<Option<usize>>,
     line: Vec<u8>,
 }
@@ -265,8 +265,8 @@ impl UnitedRows {
         }
     }
 
-    /// Calls `pass` with each row of a block. It has the offset of the row in the file. Returns the
-    /// number of rows.
+    /// Calls `pass` with each rewritten row of a block. Rows keep their offsets in the file.
+    /// Returns the number of rows.
     pub fn each(
         &mut self,
         block: &Block<'_>,

@@ -1,8 +1,8 @@
 //! Decompresses inputs. They are read as a whole, from start to end.
 //!
-//! A file may consist of several compressed files, as `cat` joins them. Only a window of the text
-//! is in memory, so the text may be any number of times larger than the file. Only a single record
-//! may not: see [`InputReader::packed`].
+//! A file may consist of several compressed files, joined with `cat`. Only a window of the text is
+//! in memory, so the text may be any number of times larger than the file. The ratio is limited
+//! only for a single record: see [`InputReader::packed`].
 
 use std::io::{self, BufRead, BufReader, Read};
 

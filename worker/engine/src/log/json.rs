@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::line::url_of;
 use super::{Field, NOTHING};
 
-/// JSON pointers to the fields. The first one that has a text is used.
+/// JSON pointers to the fields. The first pointer that finds a value is used.
 const ADDRESSES: [&str; 2] = ["/request/uri", "/request_uri"];
 /// Paths with or without a query.
 const PATHS: [&str; 5] = ["/uri", "/url", "/path", "/RequestPath", "/request"];
@@ -162,7 +162,7 @@ impl JsonLine {
     }
 }
 
-/// Removes the port from a client's address, because each connection has another one.
+/// Removes the port from a client's address, because it differs for each connection.
 fn without_port(client: Cow<'_, str>) -> Cow<'_, str> {
     match client.parse::<SocketAddr>() {
         Ok(address) => address.ip().to_string().into(),

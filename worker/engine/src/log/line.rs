@@ -158,8 +158,8 @@ fn without_protocol(text: &[u8]) -> &[u8] {
     &text[..protocol_at.unwrap_or(text.len())]
 }
 
-/// Returns the client at the end of some words. If there is a list of addresses, the client is the
-/// first one and proxies follow it.
+/// Returns the client, which is the last word. If the words end with a list of addresses, the
+/// client is the first address, and the others are proxies.
 fn last_host(words: &[u8]) -> Option<&[u8]> {
     let mut words = words.rsplit(|byte| *byte == b' ');
     let last = words.next().filter(|word| !word.is_empty())?;

@@ -13,9 +13,9 @@ pub enum PatternError {
     NoField,
 }
 
-/// The pattern of a log's lines. In a text like `$time [$level] $message`, as nginx has it, each
-/// name stands for a field. One that a letter follows is in braces: `${ms}ms`. A regular expression
-/// with named groups is a pattern, too.
+/// The pattern of a log's lines. In an nginx-style template like `$time [$level] $message`, each
+/// name stands for a field. A name needs braces if a letter follows it: `${ms}ms`. A regular
+/// expression with named groups is a pattern, too.
 #[derive(Debug)]
 pub struct LogPattern {
     regex: Regex,
@@ -68,7 +68,7 @@ impl LogPattern {
     }
 }
 
-/// Returns the regular expression for a text with names.
+/// Converts a template to a regular expression.
 fn expression(pattern: &str) -> String {
     let mut expression = "^".to_owned();
     let mut rest = pattern;

@@ -11,7 +11,7 @@ const COMMON: &str = "%d/%b/%Y:%H:%M:%S %z";
 /// Converts times to UTC, in a form of RFC 3339 that sorts as text: `2026-11-21T16:48:21+00:00`.
 /// With `Z` at their end, times with a fraction of a second would come before those without.
 ///
-/// Remembers the last time, because many lines of a log come within the same second.
+/// Caches the last conversion, because many lines of a log come within the same second.
 #[derive(Debug, Default)]
 pub struct Times {
     last: Vec<u8>,

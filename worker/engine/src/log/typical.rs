@@ -1,8 +1,8 @@
-//! Finds the address in a typical line of an access log.
+//! The fast path that finds the address in a typical line of an access log.
 //!
-//! [`LogLine`](super::LogLine) reads every line, and each of its searches waits for the one before.
-//! Here all bytes of two windows are compared at once. Whatever is unusual is left to `LogLine`,
-//! and whatever is found is what it would find.
+//! [`LogLine`](super::LogLine) can parse any line, but each of its searches depends on the previous
+//! one. This module compares all bytes of two windows at once. It leaves unusual lines to
+//! `LogLine`, and otherwise gives the same result.
 
 use std::ops::Range;
 
@@ -19,7 +19,8 @@ const PROTOCOL: &[u8; 6] = b" HTTP/";
 const VERSION_BYTES: usize = 3;
 
 /// Returns where the address of the request is in a line, or `None` if the line is not a typical
-/// one. The line is the first `bytes` bytes of `text`; what follows is read, but changes nothing.
+/// one. The line is the first `bytes` bytes of `text`; later bytes may be read, but do not affect
+/// the result.
 #[inline]
 #[must_use]
 pub fn typical_url(text: &[u8], bytes: usize) -> Option<Range<usize>> {
@@ -97,9 +98,9 @@ fn status_and_size(text: &[u8]) -> Option<usize> {
 fn leading_digits(text: [u8; 8]) -> usize {
     /// The high bit of every byte.
     const HIGHS: u64 = 0x8080_8080_8080_8080;
-    // This turns digits into 0 to 9, and no other byte into one of these.
+    // This maps digits to 0 to 9, and all other bytes to larger values.
     let from_zero = u64::from_le_bytes(text) ^ 0x3030_3030_3030_3030;
-    // The sum sets the high bit of a byte that is larger than 9, and carries nothing.
+    // The sum sets the high bit of each byte above 9, and never carries into the next byte.
     let others = ((from_zero & !HIGHS) + 0x7676_7676_7676_7676) | from_zero;
     (others & HIGHS).trailing_zeros() as usize / 8
 }
@@ -142,7 +143,7 @@ mod tests {
         }
     }
 
-    /// Makes changes to a line: where, how many bytes are left out, and what stands there instead.
+    /// Generates edits to a line: the offset, how many bytes to remove, and the byte to insert.
     fn changes() -> impl Strategy<Value = Vec<(usize, usize, u8)>> {
         let bytes = prop::sample::select(&b" \"\\]['-/.0a\t\r\x80"[..]);
         prop::collection::vec((0..90_usize, 0..3_usize, bytes), 0..4)

@@ -1,6 +1,6 @@
 //! The sort buffer, for programs that do not merge values.
 //!
-//! Records are stored one after another in the order of emission. What is sorted is an index with
+//! Records are stored one after another in the order of emission. Only an index is sorted, with
 //! sixteen bytes for each record, see [`super::order`]. An entry ends with the record's offset in
 //! the buffer, so that records with equal keys stay in their order.
 
@@ -17,8 +17,8 @@ use crate::segment::VALUE_BYTES_MAX;
 /// Bytes before each record: key length and value length.
 const RECORD_HEADER_BYTES: usize = 8;
 
-/// Space beyond the size at which the buffer counts as full. A record of up to this many bytes
-/// never makes the buffer grow, which would take twice its memory.
+/// Headroom above the size at which the buffer counts as full. A record up to this size never
+/// forces the buffer to grow, which would double its memory.
 const ROOM_BYTES: usize = 64 * 1024;
 
 /// Collects records to be sorted.

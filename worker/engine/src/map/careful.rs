@@ -92,7 +92,7 @@ impl Trouble {
         }
     }
 
-    /// Ends the task with this error. A panic is resumed, and caught where all panics of tasks are.
+    /// Ends the task with this error. A panic is resumed, so the usual handler catches it.
     fn end<T>(self, offset: Option<u64>) -> Result<T, EngineError> {
         match self {
             Self::Error(source) => Err(EngineError::Program {
@@ -255,7 +255,7 @@ impl Skips {
         }
     }
 
-    /// Adds a record. Returns the error if that is above the limit.
+    /// Adds a record. Returns `trouble` if no more records may be skipped.
     fn add(&mut self, offset: u64, bytes: &[u8], trouble: Trouble) -> Result<(), Trouble> {
         if self.offsets.len() as u64 >= self.skipped_max {
             return Err(trouble);

@@ -50,7 +50,6 @@ trait Gather<P: Program>: Emit<P::Key, P::Value> {
     fn finish(self) -> Result<Gathered, EngineError>;
 }
 
-/// The result of collecting.
 #[derive(Debug, Default)]
 struct Gathered {
     stored_bytes: Vec<u64>,
@@ -251,7 +250,7 @@ fn context<'t>(
 /// Adds the line number to an error about a record of a table. If the program raised the error, it
 /// becomes an input error.
 fn in_csv(task: &MapTask<'_>, reading: &Reading, error: EngineError) -> EngineError {
-    // The reader of a later split does not know the lines before it.
+    // The reader of a later split does not know how many lines came before it.
     let is_later_json = reading.table == TableFormat::JsonLines && task.range.offset > 0;
     let (display, offset, detail) = match (task.format, error) {
         (
@@ -293,7 +292,6 @@ fn split_of(task: &MapTask<'_>) -> Range<u64> {
     task.range.offset..task.range.offset.saturating_add(task.range.bytes)
 }
 
-/// Opens the input for the task's split.
 fn open<'t>(task: &MapTask<'t>, reading: &Reading) -> Result<Input<'t>, EngineError> {
     let options = InputOptions {
         format: task.format,

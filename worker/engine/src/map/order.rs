@@ -6,10 +6,11 @@
 //! keys only if these eight bytes are equal. It then skips their common prefix and compares the
 //! next eight bytes.
 //!
-//! Measured against a sort that compares partition, prefix and then whole keys, with 32 MiB of
-//! records on one thread: 0.7 of its time for random keys, 0.4 for words, and 0.6 for a whole map
-//! over URLs with a common prefix. A first pass by the keys' first sixteen bits saved another tenth
-//! for random keys. But it needs memory for a second index, which is better used for longer runs.
+//! The baseline is a sort that compares partition, prefix and then whole keys. With 32 MiB of
+//! records on one thread, this sort takes 0.7 of the baseline's time for random keys, 0.4 for
+//! words, and 0.6 for a whole map over URLs with a common prefix. A first pass by the keys' first
+//! sixteen bits saved another tenth for random keys. But it needs memory for a second index, which
+//! is better used for longer runs.
 
 use crate::merge::key_prefix;
 
@@ -141,8 +142,8 @@ fn common_bytes(a: &[u8], b: &[u8]) -> usize {
 mod tests {
     use super::*;
 
-    /// Returns keys with common prefixes of every length, keys that end within those, and keys with
-    /// zeros where shorter ones are padded.
+    /// Returns keys with common prefixes of every length, keys that end within a prefix, and keys
+    /// whose zeros look like padding.
     fn keys() -> Vec<Vec<u8>> {
         let mut keys = vec![Vec::new(), vec![0], vec![0; 8], vec![0; 9], vec![255; 40]];
         for length in 0..40_u8 {

@@ -7,7 +7,7 @@ use vivat_shared::limits::{SKIPPED_RECORDS_MAX, SKIPPED_TEXT_BYTES_MAX};
 use super::Gathered;
 use crate::task::{MapReport, MapTask};
 
-/// What mapping one file or several came to, apart from the output.
+/// The totals of mapping one or more files, apart from the output.
 #[derive(Debug, Default)]
 pub(super) struct Mapped {
     pub bytes: u64,

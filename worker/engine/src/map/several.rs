@@ -1,6 +1,6 @@
 //! Maps several small files in one task, which writes one segment file.
 //!
-//! Each file gets a mapper and numbers of its own, so a program sees what it would see if each file
+//! Each file gets its own mapper and split number, so a program sees what it would see if each file
 //! had a task. Only a program that [joins files](Program::joins_files) has one mapper for all.
 
 use vivat_mapreduce::{Blame, Combiner, CounterSet, Mapper, Program, ProgramError};
@@ -181,8 +181,8 @@ fn one<P: Program, G: Gather<P>>(
     Ok(())
 }
 
-/// Numbers the splits of a round that combines files as if each file were a split of its own: the
-/// numbers differ and keep the order of the input.
+/// In a round that combines files, numbers each file as if it were a split of its own. The numbers
+/// are unique and follow the order of the input.
 pub(super) fn numbered<'t>(task: &MapTask<'t>) -> MapTask<'t> {
     let files = task.combined.of_round;
     MapTask {

@@ -29,7 +29,7 @@ pub(super) struct Spills {
     compression: SegmentCompression,
     /// Memory for collected records.
     pub memory_bytes: usize,
-    /// Memory for a merge while records are collected, and after that.
+    /// Memory for a merge: while records are still collected, and after the last one.
     merge_bytes: (usize, usize),
     runs: Vec<SpilledRun>,
     /// How many files were created. Used for their names.
@@ -48,7 +48,6 @@ struct SpilledRun {
     level: u32,
 }
 
-/// Totals of spilling.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct SpillSums {
     /// Runs written because memory was full.
@@ -77,7 +76,6 @@ impl Spills {
         }
     }
 
-    /// Returns true if nothing was spilled yet.
     pub fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }

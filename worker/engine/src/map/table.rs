@@ -2,9 +2,9 @@
 //!
 //! The table holds an entry for each key, and long keys are stored in an arena. A record whose key
 //! is already known costs a hash, a comparison and the program's merge. Keys of up to fifteen bytes
-//! are stored in the entry, in two words that include the length. That keeps entries small, and the
-//! table soon outgrows the near CPU caches. The partition is computed when a run is written: once
-//! for each key, not for each record.
+//! are stored in the entry, in two words that include the length. That keeps entries small, which
+//! matters because the table soon outgrows the fast CPU caches. The partition is computed when a
+//! run is written: once for each key, not for each record.
 
 use std::ops::Range;
 
@@ -19,24 +19,24 @@ use crate::error::EngineError;
 use crate::merge::key_prefix;
 use crate::segment::VALUE_BYTES_MAX;
 
-/// Keys up to this many bytes fit into two words. The last byte of those is the length.
+/// Keys up to this many bytes fit into two words. The last byte holds the length.
 const SHORT_BYTES: usize = 15;
 /// Stored instead of the length for long keys.
 const LONG: u64 = 0xFF << LENGTH_SHIFT;
 const LENGTH_SHIFT: u32 = 56;
-/// How many bits of a long key's place say where it begins. The 25 bits above them are its length,
-/// which is at most [`KEY_BYTES_MAX`].
+/// A long key's place in the arena has this many bits for its offset. The 25 bits above them hold
+/// its length, which is at most [`KEY_BYTES_MAX`].
 const START_BITS: u32 = 31;
 const START_MAX: u64 = (1 << START_BITS) - 1;
 /// How much of a text is read at once for a short key.
 const FRONT_BYTES: usize = SHORT_BYTES + 1;
-/// How many short keys are collected before they are looked up, one right after another. The
-/// processor can then wait for several memory accesses at a time. The result is the same as with
-/// immediate lookups, but if the table is not in a near cache, it takes a third of the time.
+/// How many short keys are looked up in one batch. Batching lets the processor overlap memory
+/// accesses. The result is the same as with immediate lookups, but it takes a third of the time if
+/// the table does not fit into a fast cache.
 const PENDING_MAX: usize = 128;
 
-/// What a key is looked up by. A short key is stored with all its bytes, padded with zeros, and its
-/// length. A long key is stored as its hash, and [`LONG`] with its place among the long keys.
+/// The form in which a key is looked up. For a short key: its bytes, padded with zeros, and its
+/// length. For a long key: its hash, and [`LONG`] with its place in the arena.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Probe([u64; 2]);
 
@@ -126,8 +126,8 @@ struct Entry<V> {
     value: V,
 }
 
-/// The long keys, one after another. A probe has the whole place of its key, because reading a list
-/// of places first would be another wait for memory.
+/// The long keys, one after another. A probe holds its key's offset and length, because a separate
+/// list of offsets would cost another cache miss.
 #[derive(Default)]
 struct Arena {
     bytes: Vec<u8>,
@@ -191,7 +191,7 @@ pub(super) struct MergeTable<'t, P: Program> {
     place: Place<'t, P>,
     spills: Spills,
     entries: HashTable<Entry<P::Value>>,
-    /// Records that were emitted after all that are in the table.
+    /// Records that wait for the next batch of lookups. They are newer than all in the table.
     pending: Vec<(Probe, P::Value)>,
     arena: Arena,
     /// Bytes that values have allocated outside their entries.

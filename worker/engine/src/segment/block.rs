@@ -10,8 +10,8 @@ pub(super) const BLOCK_HEADER_BYTES: usize = 24;
 /// Stored bytes of the block that ends a run.
 pub(super) const END_BYTES: usize = 16;
 const CHECKED_BYTES: usize = 20;
-/// How many raw bytes one stored byte of a compressed block can stand for, at most. This is the
-/// limit of lz4. A header that claims more is wrong, and no memory is allocated for it.
+/// The maximum ratio of raw to stored bytes in a compressed block. This is the limit of lz4. A
+/// header that claims more is wrong, and no memory is allocated for it.
 const PACKED_RATIO_MAX: usize = 255;
 
 /// What the stored bytes of a block are.
@@ -91,7 +91,7 @@ impl BlockHeader {
     }
 }
 
-/// Returns true if readers allocate memory for a compressed block of these sizes.
+/// Returns true if these sizes of a compressed block are plausible, so readers may allocate for it.
 pub(super) fn is_believed(stored: usize, raw: usize) -> bool {
     raw <= stored.saturating_mul(PACKED_RATIO_MAX) && may_unpack(stored as u64, raw as u64)
 }

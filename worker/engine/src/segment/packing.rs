@@ -64,13 +64,13 @@ impl FromStr for SegmentCompression {
     }
 }
 
-/// Level of Zstandard. Every higher one costs more time than it saves on any network.
+/// Level of Zstandard. Higher levels cost more time than they save on any network.
 const ZSTD_LEVEL: i32 = 1;
 /// A block is stored compressed if that saves at least `1 / WORTHWHILE_PART` of its size. Saving
 /// less is not worth the reader's time.
 const WORTHWHILE_PART: usize = 16;
-/// After a block that was not worth compressing, the next one is stored without trying. After each
-/// further one, twice as many are, up to this limit.
+/// After a block that was not worth compressing, the next block is stored without trying. This
+/// backoff doubles after each further failure, up to this many blocks.
 const UNTRIED_MAX: u32 = 32;
 
 /// Compresses the blocks of one file.

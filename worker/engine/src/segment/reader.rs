@@ -1,7 +1,7 @@
 //! Reads the bytes of one run, wherever they come from.
 //!
 //! Nothing is used before its checksum is verified: the records of a block are parsed only after
-//! the check of header and stored bytes. Memory is allocated only for bytes that have arrived.
+//! its header and stored bytes are checked. Memory is allocated only for bytes that have arrived.
 
 use std::io::{self, Read};
 use std::ops::Range;

@@ -6,7 +6,7 @@
 
 use super::block::{BLOCK_HEADER_BYTES, BlockHeader};
 
-/// Returns the stored and raw bytes of the run's largest block. `read_at` fills a buffer from an
+/// Returns the stored plus raw size of the run's largest block. `read_at` fills a buffer from an
 /// offset in the run, or returns false if it cannot.
 pub(crate) fn reader_bytes(
     run_bytes: u64,

@@ -85,7 +85,7 @@ impl SegmentWriter {
         self
     }
 
-    /// Adds a record. Partitions must ascend, and keys within a partition.
+    /// Adds a record. Records must be sorted by partition, then by key.
     ///
     /// # Errors
     ///

@@ -34,7 +34,7 @@ pub(super) fn write(
 fn write_value(stored: Stored, value: &[u8], line: &mut Vec<u8>) {
     let is_plain = match stored {
         Stored::Integer | Stored::Decimal { .. } | Stored::Float => {
-            // `.5` and `NaN` are numbers, but not of JSON.
+            // `.5` and `NaN` are numbers, but not valid JSON.
             serde_json::from_slice::<serde::de::IgnoredAny>(value).is_ok()
         }
         Stored::Boolean => {

@@ -21,7 +21,7 @@ use crate::input::{
     Input, InputOptions, LocalFiles, csv_header, csv_header_line, header_of_another_file,
 };
 
-/// A format for results that are tables, beside CSV.
+/// A format other than CSV for results that are tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TableOutput {
     /// One JSON object per line.
@@ -30,7 +30,7 @@ pub enum TableOutput {
     Parquet,
 }
 
-/// Writes the parts of a table, of which the first one has the header, in another format.
+/// Converts the parts of a table to another format. The first part has the header.
 ///
 /// # Errors
 ///

@@ -27,7 +27,6 @@ const WIDE_BYTES: i32 = 16;
 
 type File<'o> = SerializedFileWriter<&'o mut (dyn Write + Send)>;
 
-/// Writes all rows.
 pub(super) fn write(
     table: &Table,
     columns: Vec<(String, Found)>,
@@ -233,7 +232,7 @@ fn push<T>(values: &mut Vec<T>, value: Option<T>) -> bool {
     is_there
 }
 
-/// Returns a decimal number without its point, with `scale` digits after it.
+/// Returns a decimal number multiplied by 10 to the power of `scale`.
 fn unscaled(text: &str, scale: usize) -> Option<i128> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     format!("{whole}{fraction:0<scale$}").parse().ok()

@@ -1,4 +1,4 @@
-//! The types of a result's columns, as far as its values show them.
+//! Infers the types of a result's columns from their values.
 
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime};
@@ -87,13 +87,12 @@ impl Found {
     }
 }
 
-/// Parses a date.
 pub(super) fn day(value: &[u8]) -> Option<Date> {
     str::from_utf8(value).ok()?.parse().ok()
 }
 
-/// Returns the microseconds since 1970, and whether the text names a zone. Returns `None` for times
-/// of the day, and for times with more digits.
+/// Returns the microseconds since 1970, and whether the text names a zone. Returns `None` for a
+/// time without a date, or one that is finer than a microsecond.
 pub(super) fn microseconds(value: &[u8]) -> Option<(i64, bool)> {
     let text = str::from_utf8(value).ok()?;
     let whole =

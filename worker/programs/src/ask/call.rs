@@ -15,7 +15,6 @@ use crate::table::number::Number;
 
 type Result<T> = std::result::Result<T, ProgramError>;
 
-/// Returns the value, or a missing one.
 fn or_missing<'v, T>(value: Option<T>, of: impl FnOnce(T) -> Value<'v>) -> Value<'v> {
     value.map_or(Value::Missing, of)
 }
@@ -70,7 +69,7 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
                 match size_of(value.text().trim_ascii()) {
                     Some(size) => Ok(Value::Number(size)),
                     None if matches!(value.number(self.missing), Ok(None)) => Ok(Value::Missing),
-                    None => Err(self.refused(&all[0], &value, "is no size like 1.5K or 20 MiB")),
+                    None => Err(self.refused(&all[0], &value, "is not a size like 1.5K or 2 MiB")),
                 }
             }
             _ => self.of_time(function, all),
@@ -115,7 +114,7 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
         }
     }
 
-    /// Reads a time in the form that the second argument names.
+    /// Parses a time in the format that the second argument gives.
     fn in_form(&self, node: &'r Node, form: &'r Node) -> Result<Value<'r>> {
         let (value, Node::Text(form)) = (self.value(node)?, form) else {
             return Ok(Value::Missing);
@@ -156,8 +155,8 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
         };
         let moment = Moment::read(&text);
         let refused = || {
-            let what = "is no date or time like 2026-11-21, 21.11.2026 or 2026-11-21 16:48; for \
-                        others name the form: strptime(COLUMN, '%m/%d/%Y')";
+            let what = "is not a date or time like 2026-11-21, 21.11.2026 or 2026-11-21 16:48; for \
+                        other formats use strptime(COLUMN, '%m/%d/%Y')";
             self.refused(node, &value, what)
         };
         moment.map(Some).ok_or_else(refused)

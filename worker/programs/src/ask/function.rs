@@ -2,7 +2,6 @@
 
 use crate::parameters::edits;
 
-/// A function in an expression.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Function {
     Abs,
@@ -122,7 +121,7 @@ impl Function {
         Err(format!("`{name}` takes {wanted} arguments, not {given}"))
     }
 
-    /// Returns true if numeric formulas, as models store them, know the function.
+    /// Returns true if the numeric formulas that models store support this function.
     pub(super) fn is_of_formulas(self) -> bool {
         matches!(
             self,

@@ -4,14 +4,14 @@
 //! again on every worker. Its columns are found once for each file; then a row costs no allocation
 //! unless a function makes a new text.
 //!
-//! A new function is a line in `function.rs`, its computation in `call.rs`, and the same by simple
-//! means in `oracle/value.rs`.
+//! A new function needs a line in `function.rs`, an implementation in `call.rs`, and a simple
+//! second implementation in `oracle/value.rs`.
 //!
-//! The engine passes a program only the rows that fulfil `where`, with the columns of `derive`
+//! The engine passes a program only the rows that match `where`, with the columns of `derive`
 //! (`view.rs`). Where it can, it tests single columns before it reads the others (`parts.rs`). A
 //! program over tables gets these parameters with a line in its `ENTRY` and one in its `build`.
-//! Order and limit are a `sort` behind the program, as a step of its own. A program that reads
-//! several files as one table says so in `Program::table_of`.
+//! Order and limit run as a separate `sort` step after the program. A program that reads several
+//! files as one table says so in `Program::table_of`.
 
 mod call;
 mod evaluate;
@@ -53,7 +53,7 @@ pub(crate) const HAVING: ParameterSpec = text(
 pub(crate) const ORDER_BY: ParameterSpec = text(
     "order-by",
     Some(""),
-    "list of columns or expressions to order the result by; behind each may stand desc, numeric, \
+    "list of columns or expressions to order the result by; each may end in desc, numeric, \
      human or ignore-case",
 );
 pub(crate) const LIMIT: ParameterSpec = ParameterSpec {
@@ -63,7 +63,7 @@ pub(crate) const LIMIT: ParameterSpec = ParameterSpec {
         max: 1_000_000_000,
     },
     default: Some("0"),
-    help: "the most rows of the result; 0: all",
+    help: "maximum number of rows in the result; 0: all",
 };
 pub(crate) const LIMIT_BY: ParameterSpec = text(
     "limit-by",
@@ -88,7 +88,7 @@ impl Expression {
     /// Returns what is wrong, with a mark at the place.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
-        // A text without signs may be a single name, which then needs no quotes.
+        // A text without operators may be a single name, which then needs no quotes.
         let is_name = !text.is_empty() && !text.contains(|it| "+-*/%^(){}\"'<>=!|,~".contains(it));
         match parse::parse(text) {
             Ok((node, names)) => Ok(Self {
@@ -101,7 +101,7 @@ impl Expression {
         }
     }
 
-    /// Returns the value of a column, whatever is in its name.
+    /// Returns an expression for a column, whatever characters its name has.
     pub(crate) fn of_column(column: &str) -> Self {
         Self {
             node: Node::Column(0),
@@ -113,7 +113,7 @@ impl Expression {
         }
     }
 
-    /// Returns a value that is missing wherever this condition does not hold.
+    /// Returns an expression that is `value` where this condition holds, and missing elsewhere.
     pub(crate) fn choosing(mut self, mut value: Self) -> Self {
         let own = self.names.len();
         value.node.each_column(&mut |column| *column += own);
@@ -139,8 +139,8 @@ impl Expression {
         self.names.iter().map(|name| name.text.as_str())
     }
 
-    /// Replaces names by the expressions that they stand for. Of several with one name, the last
-    /// counts.
+    /// Replaces names with the expressions that they stand for. If a name is defined twice, the
+    /// last definition wins.
     pub(crate) fn with(mut self, known: &[(String, Self)]) -> Self {
         let find = |name: &Name| known.iter().rfind(|(known, _)| *known == name.text);
         if !self.names.iter().any(|name| find(name).is_some()) {
@@ -159,7 +159,7 @@ impl Expression {
                 let mut inner = expression.node.clone();
                 let first = names.len();
                 inner.each_column(&mut |column| *column += first);
-                // A mark would point into another expression.
+                // These names have no position in this expression's text, so errors get no mark.
                 names.extend(expression.names.iter().map(|name| Name {
                     text: name.text.clone(),
                     at: usize::MAX,
@@ -198,8 +198,8 @@ impl Expression {
         places.collect()
     }
 
-    /// Returns the names of columns that would make a difference behind those of `header`. Returns
-    /// `None` while a column is missing.
+    /// Returns the names of further columns that would change how this is read with `header`.
+    /// Returns `None` while a column is missing.
     pub(crate) fn names_that_matter(&self, header: &CsvHeader) -> Option<Vec<String>> {
         let mut names = header.unsettled(self.columns())?;
         let numbers = self.numbers_like_columns().into_iter();
@@ -207,8 +207,8 @@ impl Expression {
         Some(names)
     }
 
-    /// Returns the numbers that may be meant as columns, and their places. Some tables have a
-    /// column for each year.
+    /// Returns the numbers that the user may have meant as column names, with their positions. Some
+    /// tables have a column for each year.
     fn numbers_like_columns(&self) -> Vec<(usize, &str)> {
         const DIGITS_OF_YEAR: usize = 4;
         let mut numbers = Vec::new();
@@ -229,7 +229,7 @@ impl Expression {
                 let mut what =
                     format!("`{text}` is a number here: write {{{text}}} for the column");
                 if !self.names.is_empty() {
-                    // As in `year > 2025`, the number may be meant.
+                    // The user may really mean the number, as in `year > 2025`.
                     what.push_str(&format!(", or {text}.0 for the number"));
                 }
                 return Err(ProgramError::at(
@@ -264,7 +264,7 @@ impl Expression {
                 }
                 None => error.detail,
             };
-            // The error names the file and its first line, and no other worker would find more.
+            // Offset 0 makes this an input error at the file's first line. A retry would not help.
             ProgramError::at(
                 0,
                 match before {
@@ -275,8 +275,8 @@ impl Expression {
         })
     }
 
-    /// Returns whether a row fulfils this condition, which it does not if that depends on a missing
-    /// value. `places` are those of [`Self::places`].
+    /// Returns whether a row matches this condition. It does not match if the result depends on a
+    /// missing value. `places` comes from [`Self::places`].
     #[inline]
     pub(crate) fn holds<'r, F: Fields<'r>>(
         &'r self,
@@ -288,7 +288,7 @@ impl Expression {
         Ok(row.truth(&self.node)? == Some(true))
     }
 
-    /// Returns the value for a row. `places` are those of [`Self::places`].
+    /// Returns the value for a row. `places` comes from [`Self::places`].
     #[inline]
     pub(crate) fn value<'r, F: Fields<'r>>(
         &'r self,
@@ -328,7 +328,7 @@ fn nearest(name: &str, header: &CsvHeader) -> Option<String> {
     let lower = name.to_lowercase();
     let names = header.names().iter();
     let names: Vec<_> = names.map(|name| String::from_utf8_lossy(name)).collect();
-    // Without quotes, `user-agent` is a difference.
+    // Without quotes, `user-agent` is parsed as a subtraction.
     let is_whole = |known: &str| {
         let rest = known.to_lowercase();
         let rest = rest.strip_prefix(&lower).map(str::to_owned);
@@ -361,7 +361,7 @@ pub(crate) fn condition(
         .map_err(|what| parameters.error(name, what))
 }
 
-/// Splits a text at a word that stands outside of quotes and brackets.
+/// Splits a text at a word that is outside quotes and brackets.
 pub(crate) fn parted<'t>(text: &'t str, word: &str) -> (&'t str, Option<&'t str>) {
     for blank in names::blanks(text) {
         let rest = text[blank..].trim_start();
@@ -387,8 +387,9 @@ pub(crate) fn derived(list: &str) -> Result<Vec<(String, Expression)>, String> {
     Ok(all)
 }
 
-/// Returns the columns that a condition may use. Programs with numeric formulas know some that are
-/// no expressions, such as `abs x + 1`. A condition that uses one finds no column of that name.
+/// Returns the derived columns that a condition may use. Some numeric formulas, such as
+/// `abs x + 1`, are not valid expressions. A condition that uses such a column fails because the
+/// column is not found.
 fn known(list: &str) -> Vec<(String, Expression)> {
     let mut all: Vec<(String, Expression)> = Vec::new();
     let definitions = items(list).into_iter();

@@ -13,7 +13,7 @@ pub(crate) enum Node {
     Column(usize),
     Number(Number),
     Text(Vec<u8>),
-    /// A text that values are compared with, and the time that it is.
+    /// A constant text in a comparison, and the time that it was parsed as.
     Time(Vec<u8>, Moment),
     Truth(bool),
     Missing,
@@ -25,7 +25,7 @@ pub(crate) enum Node {
     Or(Box<Node>, Box<Node>),
     Negative(Box<Node>),
     Sum(Sign, Box<Node>, Box<Node>),
-    /// Two texts, one after the other.
+    /// The concatenation of two texts.
     Joined(Box<Node>, Box<Node>),
     Compare(Relation, Box<Node>, Box<Node>),
     /// True if the first value equals one of the others.
@@ -77,7 +77,7 @@ impl Relation {
 }
 
 impl Node {
-    /// Returns the parts of which this one is made.
+    /// Returns the children of this node.
     pub(crate) fn parts_mut(&mut self) -> Vec<&mut Self> {
         match self {
             Self::Column(_)
@@ -140,7 +140,8 @@ impl Node {
         }
     }
 
-    /// Returns true if this uses only what numeric formulas know: numbers, columns and arithmetic.
+    /// Returns true if this uses only what numeric formulas support: numbers, columns and
+    /// arithmetic.
     pub(crate) fn is_formula(&self) -> bool {
         match self {
             Self::Column(_) | Self::Number(_) => true,

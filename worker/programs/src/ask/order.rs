@@ -45,7 +45,7 @@ pub(crate) struct OrderKey {
     pub(crate) is_descending: bool,
 }
 
-/// Parses a list of expressions. Words behind each say how it is sorted.
+/// Parses a list of expressions. Keywords after each one say how it is sorted.
 pub(crate) fn parse(list: &str) -> Result<Vec<OrderKey>, String> {
     items(list).into_iter().map(OrderKey::parse).collect()
 }
@@ -156,7 +156,7 @@ impl FoundKey {
     }
 }
 
-/// Returns the length of the first ascending values in an encoded key.
+/// Returns how many bytes the first `values` values of an encoded key take. None may be `desc`.
 pub(crate) fn encoded_bytes(key: &[u8], values: usize) -> usize {
     let mut rest = key;
     for _ in 0..values {

@@ -27,7 +27,7 @@ const RESERVED: [&str; 12] = [
     "and", "or", "not", "in", "like", "ilike", "between", "is", "null", "true", "false", "matches",
 ];
 
-/// A name in an expression, and where it first stands.
+/// A name in an expression, and where it first occurs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Name {
     pub(crate) text: String,
@@ -70,7 +70,7 @@ impl<'t> Parser<'t> {
 
     fn take(&mut self) -> Token<'t> {
         let token = self.tokens[self.next].1.clone();
-        // The last token marks the end. It is returned again and again.
+        // The last token marks the end. The cursor never moves past it.
         self.next = (self.next + 1).min(self.tokens.len() - 1);
         token
     }
@@ -243,7 +243,7 @@ impl<'t> Parser<'t> {
         Ok(read_once(bound))
     }
 
-    /// Parses the pattern behind `like`, `ilike` or `matches`.
+    /// Parses the pattern after `like`, `ilike` or `matches`.
     fn pattern(&mut self, word: &str) -> Result<Regex, Mistake> {
         let at = self.next;
         let Token::Text(pattern) = self.take() else {
@@ -259,7 +259,7 @@ impl<'t> Parser<'t> {
             self.next = at;
             let error = error.to_string();
             let reason = error.lines().last().unwrap_or_default();
-            self.mistake(format!("this is no regular expression: {reason}"))
+            self.mistake(format!("invalid regular expression: {reason}"))
         })
     }
 
@@ -302,7 +302,7 @@ impl<'t> Parser<'t> {
                 Some(number) => Ok(Node::Number(number)),
                 None => {
                     self.next = at;
-                    let what = format!("`{text}` is no number; a name like this needs quotes");
+                    let what = format!("`{text}` is not a number; a name like this needs quotes");
                     Err(self.mistake(what))
                 }
             },
@@ -363,7 +363,7 @@ impl<'t> Parser<'t> {
     }
 }
 
-/// Reads a constant time now, so that it is not read again for each row.
+/// Parses a constant time once, instead of for each row.
 fn read_once(node: Node) -> Node {
     match node {
         Node::Text(text) => match Moment::written(&text) {

@@ -2,9 +2,9 @@
 //!
 //! A time is read as people and programs write it: `2026-11-21`, `2026-11-21T16:48:21.5+01:00`,
 //! `21.11.2026`, `20261121`, `21/Nov/2026:16:48:21 +0000` as in access logs, and seconds or
-//! milliseconds since 1970. For others, users name the form. A time keeps the clock that it was
-//! written with. With a time zone, it is converted to the clock there; a time without an offset is
-//! then taken as UTC.
+//! milliseconds since 1970. Other formats need `strptime`. A time keeps the wall-clock time that it
+//! was written with. If a function gets a time zone, the time is converted to that zone; a time
+//! without an offset then counts as UTC.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -95,7 +95,7 @@ pub(super) fn prepare(function: Function, arguments: &mut [Node]) -> Result<(), 
         return Err("a time zone is a name in single quotes: 'Europe/Berlin'".to_owned());
     };
     let name = String::from_utf8_lossy(name).into_owned();
-    // The data in the program is the same on every worker, unlike that of their systems.
+    // The bundled database is the same on every worker, unlike the system's database.
     let zone = TimeZoneDatabase::bundled().get(&name);
     let zone = zone.map_err(|_| {
         format!("there is no time zone `{name}`; names are like 'Europe/Berlin' or 'UTC'")
@@ -104,7 +104,7 @@ pub(super) fn prepare(function: Function, arguments: &mut [Node]) -> Result<(), 
     Ok(())
 }
 
-/// Checks that a form of times is constant and names a whole date.
+/// Checks that a time format is constant and includes day, month and year.
 fn check_form(form: &Node) -> Result<(), String> {
     let is_whole = |form: &[u8]| {
         let written = BrokenDownTime::from(Timestamp::UNIX_EPOCH).to_string(form);
@@ -113,7 +113,7 @@ fn check_form(form: &Node) -> Result<(), String> {
     match form {
         Node::Text(form) if is_whole(form) => Ok(()),
         _ => Err(
-            "`strptime` takes a form with day, month and year second: '%m/%d/%Y', '%d/%m/%y' or \
+            "`strptime` needs a format with day, month and year: '%m/%d/%Y', '%d/%m/%y' or \
              '%m/%d/%Y %I:%M %p'"
                 .to_owned(),
         ),
@@ -131,8 +131,8 @@ pub(super) fn of_form(text: &[u8], form: &[u8]) -> Option<String> {
     Some(shown(clock) + &offset.unwrap_or_default())
 }
 
-/// Returns the text that a field is ordered by. Dates, clocks and both are written in a form that
-/// sorts by time, see [`time_key`]. `order-by`, `min` and `max` share this, so they agree.
+/// Returns the text that a field is ordered by. Dates and times are written in a form that sorts by
+/// time, see [`time_key`]. `order-by`, `min` and `max` share this, so they agree.
 pub(crate) fn sorted_text(text: &[u8]) -> Cow<'_, [u8]> {
     if sorts_by_time(text) {
         return Cow::Borrowed(text);
@@ -155,8 +155,8 @@ fn sorts_by_time(text: &[u8]) -> bool {
     is_whole && text.iter().zip(FORM).all(is_of_form) && !text.ends_with(b" 00:00:00")
 }
 
-/// Returns a text that sorts by time, if this is a date, a clock or both. A time without an offset
-/// counts as UTC, so that all times have one order.
+/// Returns a text that sorts by time, if this is a date, a time of day or both. A time without an
+/// offset counts as UTC, so that all times have one order.
 pub(crate) fn time_key(text: &[u8]) -> Option<String> {
     let text = text.trim_ascii();
     if let Some(moment) = Moment::written(text) {
@@ -250,7 +250,7 @@ impl Moment {
             date.day(),
             time.0,
             time.1,
-            // A leap second is counted to the minute that it ends.
+            // A leap second counts as second 59 of its minute.
             time.2.min(59),
             time.3,
         );
@@ -265,20 +265,20 @@ impl Moment {
         offset.to_timestamp(self.clock).ok()
     }
 
-    /// Returns the order in time. Without an offset on both sides, the clocks are compared.
+    /// Compares two times. Unless both have an offset, their wall-clock times are compared.
     pub(crate) fn compare(self, other: Self) -> Ordering {
         let both = self.offset.and(other.offset);
         let times = both.and_then(|_| self.timestamp().zip(other.timestamp()));
         times.map_or_else(|| self.clock.cmp(&other.clock), |(a, b)| a.cmp(&b))
     }
 
-    /// Returns the seconds since 1970, with a part of a second in nanoseconds.
+    /// Returns the seconds since 1970, and the fraction in nanoseconds.
     pub(super) fn since_1970(self) -> Option<(i64, i32)> {
         let time = self.timestamp()?;
         Some((time.as_second(), time.subsec_nanosecond()))
     }
 
-    /// Returns the clock in a time zone, or the clock as it was written.
+    /// Returns the wall-clock time in a time zone, or as it was written if there is no zone.
     pub(super) fn clock(self, zone: Option<&TimeZone>) -> Option<DateTime> {
         match zone {
             None => Some(self.clock),
@@ -287,7 +287,7 @@ impl Moment {
     }
 }
 
-/// Rounds a time down, and writes it. Days and larger units have no clock.
+/// Rounds a time down, and writes it. Days and larger units have no time of day.
 pub(super) fn truncated(time: DateTime, unit: Unit) -> Option<String> {
     let date = time.date();
     let month_first = |month: i8| Date::new(date.year(), month, 1).ok();
@@ -367,8 +367,8 @@ fn date_of(text: &[u8]) -> Option<(YearMonthDay, &[u8])> {
         let (day, rest) = leading(rest.strip_prefix(&[*separator])?, 2)?;
         return Some(((first, month, day), rest));
     }
-    // A day before a month that is a number has a point behind it. In `3/4/2026` it is unknown
-    // which one is the day.
+    // A numeric month may follow the day only after a point. In `3/4/2026`, either number could be
+    // the day.
     let (month, rest) = match separator {
         b'.' => leading(rest, 2)?,
         b'/' | b'-' | b' ' => month_of(rest)?,
@@ -423,7 +423,7 @@ fn clock_of(text: &[u8]) -> Option<(ClockTime, &[u8])> {
     Some(((hour, minute, second, part), rest))
 }
 
-/// Reads what follows a clock: nothing, `Z`, or an offset such as `+01:00`, `+0100` or `+01`.
+/// Reads what follows a time of day: nothing, `Z`, or an offset such as `+01:00`, `+0100` or `+01`.
 /// Returns `None` for anything else.
 #[inline]
 fn offset_of(text: &[u8]) -> Option<Option<Offset>> {

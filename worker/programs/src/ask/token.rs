@@ -39,7 +39,7 @@ impl Mistake {
     }
 }
 
-/// Signs, the longer ones first.
+/// Operators and punctuation, longest first.
 const SIGNS: [&str; 21] = [
     "||", "==", "!=", "<>", "<=", ">=", "=~", "!~", "=", "<", ">", "(", ")", ",", "+", "-", "*",
     "/", "%", "^", ";",

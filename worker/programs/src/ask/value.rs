@@ -46,7 +46,7 @@ impl<'v> Value<'v> {
         }
     }
 
-    /// Returns the exact number that the value is or that its text shows.
+    /// Returns the value as an exact number, parsing it if it is text.
     pub(crate) fn number(&self, missing: &Missing) -> Result<Option<Number>, ()> {
         match self {
             Self::Missing => Ok(None),
@@ -63,7 +63,7 @@ impl<'v> Value<'v> {
     ///
     /// # Errors
     ///
-    /// Returns an error if the order of a text and a number is asked for, or of a time and a date
+    /// Returns an error when ordering a text against a number, or a time against an ambiguous date
     /// like `3/4/2026`.
     pub(crate) fn compare(
         &self,
@@ -89,15 +89,16 @@ impl<'v> Value<'v> {
             (a, b) if a.is_text() && b.is_text() => a.compare_texts(b, missing, is_of_equality),
             (a, b) => match (a.number(missing), b.number(missing)) {
                 (Ok(a), Ok(b)) => Ok(a.zip(b).map(|(a, b)| a.compare(b))),
-                // A text that is no number differs from every number.
+                // A text that is not a number differs from every number.
                 _ if is_of_equality => Ok(Some(Ordering::Less)),
                 _ => Err(()),
             },
         }
     }
 
-    /// Compares a double with a decimal number without writing its digits. These decide only if it
-    /// is the nearest double, for which this returns `None`, as for all other values.
+    /// The fast path for comparing a double with a decimal number. Returns `None` if the decimal
+    /// rounds to this double, because then the digits must decide. Also returns `None` for other
+    /// types.
     fn clear_order(&self, other: &Self) -> Option<Ordering> {
         let order = match (self, other) {
             (Self::Double(a), Self::Number(b)) => a.partial_cmp(&b.to_double()),
@@ -111,7 +112,7 @@ impl<'v> Value<'v> {
         matches!(self, Self::Text(_) | Self::Time(..) | Self::Field(_))
     }
 
-    /// Returns the time that a text is.
+    /// Parses the value as a time.
     fn time(&self) -> Option<Moment> {
         match self {
             Self::Time(_, time) => Some(*time),
@@ -119,7 +120,8 @@ impl<'v> Value<'v> {
         }
     }
 
-    /// Compares two texts: two fields as numbers if they are numbers, others as times if both are.
+    /// Compares two texts: as numbers if both are numeric fields, as times if both are times, and
+    /// otherwise as bytes.
     fn compare_texts(
         &self,
         other: &Self,

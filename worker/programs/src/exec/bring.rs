@@ -19,7 +19,7 @@ const SCRIPT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Adds the files that the commands of these steps need to the job's side files, a list of names
 /// and paths. Changes the commands to use those names. Relative paths are resolved in `directory`.
 pub fn bring_scripts(steps: &mut [StepSpec], files: &mut Vec<(String, PathBuf)>, directory: &Path) {
-    // A word that is the name of a side file given by the user means that file.
+    // If a word names a side file that the user gave, it refers to that file.
     let given: Vec<String> = files.iter().map(|(name, _)| name.clone()).collect();
     for step in steps.iter_mut().filter(|step| step.program == NAME) {
         let is_shell = step.parameters.get("shell").is_some_and(|it| it == "true");
@@ -46,7 +46,7 @@ fn bring(
     let mut words = typed.clone();
     for word in words.iter_mut().filter(|word| is_script(word)) {
         let path = directory.join(word.as_str());
-        // A shell script in the command is not changed.
+        // A shell command is never rewritten, so skip scripts that would need another name.
         let is_fixed = is_shell && (word.contains('/') || files.iter().any(|it| it.0 == *word));
         if !is_fixed && !given.contains(word) && path.is_file() {
             *word = named(&path, last_part(word), files);
@@ -55,8 +55,8 @@ fn bring(
     (words != typed).then(|| serde_json::json!(words).to_string())
 }
 
-/// Returns the name of a file among the side files. It is the file's own name, unless another file
-/// has that.
+/// Returns the name of a file among the side files, and adds it if necessary. The file keeps its
+/// own name, unless that is taken.
 fn named(path: &Path, own: &str, files: &mut Vec<(String, PathBuf)>) -> String {
     if let Some((name, _)) = files.iter().find(|(_, other)| other == path) {
         return name.clone();
@@ -94,7 +94,8 @@ fn bring_modules(files: &mut Vec<(String, PathBuf)>) {
     }
 }
 
-/// Returns the modules that a Python script imports. Of a module in a package, returns the package.
+/// Returns the modules that a Python script imports. For a module in a package, returns the
+/// package.
 fn imported(text: &str) -> Vec<&str> {
     let mut modules = Vec::new();
     for line in text.lines() {

@@ -2,8 +2,8 @@
 //!
 //! One thread does everything: it writes the command's input, reads its output and its standard
 //! error, whichever is ready, and checks whether the attempt was told to stop. So a command can
-//! never block the task for good, whether it prints without reading, reads without printing, or
-//! does neither.
+//! never block the task forever, whether it prints without reading, reads without printing, or does
+//! neither.
 //!
 //! A command may stop reading early. The rest of its input is dropped.
 
@@ -100,8 +100,8 @@ fn probe(confinement: Confinement) -> io::Result<Vec<MissingPart>> {
     }
 }
 
-/// Returns true if this machine can protect the attributes of files from commands. Tries it once in
-/// a process of its own, because a process in which it fails should not become a command.
+/// Returns true if this machine can protect the attributes of files from commands. Probes once in a
+/// separate process, because a failed try leaves a process unfit to run a command.
 pub(super) fn can_protect_attributes(confinement: &Confinement) -> bool {
     static CAN: OnceLock<bool> = OnceLock::new();
     if let Some(can) = CAN.get() {
@@ -117,7 +117,7 @@ pub(super) fn can_protect_attributes(confinement: &Confinement) -> bool {
 /// Receives a line that the command printed, without its line end.
 pub(super) type Sink<'s> = dyn FnMut(&[u8]) -> Result<(), ProgramError> + 's;
 
-/// What is specific to one command. The rest is the same for all commands of the step.
+/// The settings of one command. Those that all commands of the step share are in `settings`.
 pub(super) struct Start<'s, 't> {
     pub settings: &'t Settings,
     pub role: Role,
@@ -275,7 +275,7 @@ impl<'t> Child<'t> {
         }
     }
 
-    /// Writes as much as fits. Returns false if nothing does.
+    /// Writes as much as fits. Returns false if the pipe is full.
     fn write(&mut self, data: &mut &[u8]) -> Result<bool, ProgramError> {
         let Some(input) = &self.input else {
             return Ok(true);

@@ -9,7 +9,6 @@ use super::key;
 /// How many bytes are collected before the combiner runs.
 const GATHERED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// The collected lines.
 #[derive(Debug, Default)]
 pub(super) struct Gathered {
     bytes: Vec<u8>,

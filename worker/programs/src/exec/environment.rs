@@ -115,7 +115,6 @@ pub(super) fn of_file(settings: &Settings, file: &MapContext<'_>) -> String {
     format!("{}\n", serde_json::json!(all))
 }
 
-/// Returns the environment for a reduce task.
 pub(super) fn of_reduce(
     settings: &Settings,
     context: &ReduceContext<'_>,
@@ -132,7 +131,7 @@ pub(super) fn of_reduce(
     declared(settings, directory, all)
 }
 
-/// Returns the environment for a command that tells of a job's end.
+/// Returns the environment for a command that notifies of a job's end.
 pub(super) fn of_notice(settings: &Settings, directory: &WorkDir) -> Environment {
     declared(settings, directory, of_all(directory))
 }

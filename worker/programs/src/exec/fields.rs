@@ -44,8 +44,8 @@ pub(super) struct FieldOrder {
 }
 
 impl Fields {
-    /// Parses any number of `-kFIELD[.BYTE][nr][,FIELD[.BYTE][nr]]`. `-n` and `-r` apply to those
-    /// that have no letters of their own.
+    /// Parses any number of `-kFIELD[.BYTE][nr][,FIELD[.BYTE][nr]]`. `-n` and `-r` apply to each
+    /// `-k` that has no letters of its own.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut parts = Vec::new();
         let mut common = FieldOrder::default();

@@ -9,7 +9,7 @@ pub(super) const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Why reading lines stopped.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum LineError {
-    /// One is longer than [`LINE_BYTES_MAX`].
+    /// A line is longer than [`LINE_BYTES_MAX`].
     TooLong,
     /// The receiver of the lines returned an error.
     Refused(ProgramError),

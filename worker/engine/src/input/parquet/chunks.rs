@@ -15,18 +15,18 @@ const ROWS_AT_ONCE: usize = 1024;
 /// Opens the row groups of a split, one after another.
 pub(super) struct Chunks {
     reader: SerializedFileReader<Source>,
-    /// The row groups that are still to be read, and which of their rows.
+    /// The remaining row groups, each with the range of rows to read.
     groups: std::vec::IntoIter<(usize, Range<u64>)>,
-    /// How the columns without parts are read, if they are.
+    /// The form of each leaf column, or `None` if the column is not read.
     forms: Vec<Option<Form>>,
-    /// The current row group: a reader for each column without parts.
+    /// A reader for each leaf column of the current row group.
     pub leaves: Vec<Leaf>,
-    /// Rows of it that are still to be read.
+    /// Rows left to read in the current row group.
     left: usize,
 }
 
 impl Chunks {
-    /// `groups` are the row groups that have rows in the split, and which these are.
+    /// `groups` are the split's row groups, each with its range of rows in the split.
     pub fn new(reader: SerializedFileReader<Source>, groups: Vec<(usize, Range<u64>)>) -> Self {
         let schema = reader.metadata().file_metadata().schema_descr();
         Self {
@@ -38,7 +38,7 @@ impl Chunks {
         }
     }
 
-    /// Lets a column be read. `form` is how its values are written, unless they have parts.
+    /// Marks a column as needed. Its values are written in `form`, or as JSON if they are nested.
     pub fn need(&mut self, column: &Column, form: Form) {
         let form = match column.part.leaf() {
             Some(_) => form,
@@ -80,7 +80,7 @@ impl Chunks {
         Ok(())
     }
 
-    /// Returns how many rows of the group are to be read next. They then count as read.
+    /// Returns the number of rows in the next batch, and counts them as read.
     pub fn take_rows(&mut self) -> usize {
         let rows = self.left.min(ROWS_AT_ONCE);
         self.left -= rows;

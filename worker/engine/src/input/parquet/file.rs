@@ -12,7 +12,7 @@ use super::super::layer::Below;
 /// short.
 const BUFFER_BYTES: usize = 1024;
 
-/// An input that the library reads wherever it wants.
+/// An input with random access, for the library.
 pub(super) struct Source {
     below: Below,
     bytes: u64,

@@ -7,7 +7,6 @@ use std::ops::Range;
 
 use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
 
-/// A row group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Group {
     bytes: Range<u64>,
@@ -15,8 +14,8 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Returns where a group is. Damaged metadata may name a place behind the end of the file. Then
-    /// the group is in the file's last byte.
+    /// Locates a group. If damaged metadata puts it past the end of the file, it is placed in the
+    /// file's last byte.
     pub fn new(group: &RowGroupMetaData, file_bytes: u64) -> Self {
         let chunks = group.columns().iter().map(ColumnChunkMetaData::byte_range);
         let ends = chunks
@@ -48,7 +47,7 @@ impl Group {
         self.rows_before(split.start)..self.rows_before(split.end)
     }
 
-    /// Returns into how many splits of about this size the group is cut.
+    /// Returns how many splits of about this size the group is cut into.
     fn pieces(&self, split_bytes: u64) -> u64 {
         let bytes = self.bytes.end - self.bytes.start;
         let is_more = bytes % split_bytes > split_bytes / 2;

@@ -1,7 +1,7 @@
 //! Reads the values of one column of a row group as text.
 //!
-//! A value becomes text when it is asked for. If the column has a dictionary, each of its entries
-//! becomes text once, and a row has the number of its entry.
+//! Values are converted to text lazily. If the column has a dictionary, each entry is converted
+//! once, and each row holds the index of its entry.
 
 use std::sync::Arc;
 
@@ -37,23 +37,25 @@ pub(super) enum Form {
 pub(super) struct Leaf {
     column: ColumnDescPtr,
     writer: Writer,
-    /// Reads the pages whose values are numbers of entries of the dictionary.
+    /// Reads the dictionary-encoded pages.
     coded: Option<Coded>,
-    /// Reads all other pages. Both are `None` if the program does not need the column.
+    /// Reads all other pages. This and `coded` are both `None` if the program does not need the
+    /// column.
     values: Option<Box<dyn Values>>,
     /// The texts of the dictionary's entries.
     entries: Texts,
-    /// The levels of the current values. Columns without missing values or lists lack some.
+    /// The levels of the current values. `defined` is empty if no value can be missing, and
+    /// `repeated` is empty if the column has no lists.
     defined: Vec<i16>,
     repeated: Vec<i16>,
-    /// The entries that the first of the current values are. The others are in `values`.
+    /// Dictionary indexes of the batch's leading values. The remaining values are in `values`.
     numbers: Vec<i32>,
-    /// How many rows must be left out before the next ones are read.
+    /// How many rows to skip before the next read.
     behind: usize,
     /// Indexes of the next value among the levels, and of the next value that is not missing.
     place: usize,
     value: usize,
-    /// The text of the last value that was no entry.
+    /// The text of the last value that did not come from the dictionary.
     text: Vec<u8>,
 }
 
@@ -86,10 +88,10 @@ trait Values: Send {
     /// Forgets the values that were read.
     fn clear(&mut self);
 
-    /// Reads the values of up to so many rows. Returns how many rows there were.
+    /// Reads the values of up to `rows` rows. Returns how many rows it read.
     fn read(&mut self, rows: usize, levels: Levels<'_>) -> Result<usize>;
 
-    /// Leaves out up to so many rows. Returns how many there were.
+    /// Skips up to `rows` rows. Returns how many it skipped.
     fn skip(&mut self, rows: usize) -> Result<usize>;
 
     /// Writes one of the values that were read.
@@ -147,11 +149,11 @@ impl Leaf {
         }
     }
 
-    /// Makes a column of the pages of its chunk.
+    /// Makes a column that reads the pages of its chunk.
     pub fn new(column: ColumnDescPtr, mut pages: Box<dyn PageReader>, form: Form) -> Result<Self> {
         let mut leaf = Self::unread(column);
         leaf.writer.form = form;
-        // Lists are read with their levels, in one way only.
+        // Nested columns do not use the fast path for dictionaries.
         let is_coded =
             form != Form::Json && pages.peek_next_page()?.is_some_and(|page| page.is_dict);
         let dictionary = match is_coded {
@@ -176,7 +178,7 @@ impl Leaf {
         self.writer.meaning
     }
 
-    /// Reads the values of so many rows.
+    /// Reads the values of the next `rows` rows.
     pub fn fill(&mut self, rows: usize) -> Result<()> {
         let behind = std::mem::take(&mut self.behind);
         if behind > 0 {
@@ -192,14 +194,14 @@ impl Leaf {
         self.pass(rows, Self::read)
     }
 
-    /// Leaves out so many rows. That happens only before others are read, and then at once, so that
-    /// whole pages are not even unpacked.
+    /// Skips `rows` rows. Skips add up and are applied at the next read, so that whole pages need
+    /// not be decompressed.
     pub fn skip(&mut self, rows: usize) {
         self.behind += rows;
     }
 
-    /// Reads or leaves out rows. Programs stop using a dictionary that becomes too large, so the
-    /// last pages of a chunk may have values of their own.
+    /// Reads or skips rows. Writers stop using a dictionary that grows too large, so the last pages
+    /// of a chunk may hold their values directly.
     fn pass(&mut self, rows: usize, by: fn(&mut Self, usize) -> Result<usize>) -> Result<()> {
         let mut found = by(self, rows)?;
         if found < rows
@@ -282,11 +284,11 @@ impl Leaf {
         Some(&self.text)
     }
 
-    /// Returns which entry of the dictionary a value is, if it is one.
+    /// Returns the dictionary index of a value, if it has one.
     #[inline]
     pub fn entry(&self, value: usize) -> Option<usize> {
         let number = self.numbers.get(value)?;
-        // A number that no dictionary has is an entry without text.
+        // An invalid index yields an empty text.
         Some(usize::try_from(*number).unwrap_or(usize::MAX))
     }
 
@@ -333,8 +335,8 @@ fn typed<T: DataType>(
     })
 }
 
-/// Converts the entries of a dictionary to text. They are written like the values of a page whose
-/// values are all there.
+/// Converts the entries of a dictionary to text. They are encoded like a plain data page without
+/// missing values.
 fn entries_of(column: &ColumnDescriptor, page: &Page, writer: Writer) -> Result<Texts> {
     let count = usize::try_from(page.num_values()).unwrap_or(usize::MAX);
     let short = || {
@@ -374,7 +376,7 @@ fn entries_of(column: &ColumnDescriptor, page: &Page, writer: Writer) -> Result<
     Ok(texts)
 }
 
-/// Returns a dictionary whose entries are their own numbers.
+/// Returns a dictionary that maps each index to itself.
 fn numbers(count: u32) -> Page {
     let numbers: Vec<u8> = (0..count).flat_map(u32::to_le_bytes).collect();
     Page::DictionaryPage {
@@ -385,7 +387,7 @@ fn numbers(count: u32) -> Page {
     }
 }
 
-/// Returns a reader for a column whose dictionary has numbers.
+/// Returns a reader that yields dictionary indexes instead of values.
 fn reader_of_numbers(
     column: &ColumnDescriptor,
     pages: Pages,
@@ -406,7 +408,7 @@ impl Writer {
         let is_cell = self.form == Form::Cell && self.meaning.is_text();
         match is_cell && str::from_utf8(value).is_ok() {
             true => write_cell(value, text),
-            // No other text needs quotes.
+            // Hex digits and values of other types never need quotes.
             false => self.meaning.write_bytes(value, text),
         }
     }

@@ -13,11 +13,10 @@ use super::super::kind::ValueKind;
 const DAY_NS: i64 = 86_400_000_000_000;
 /// The Julian day of the first of January 1970.
 const JULIAN_1970: i64 = 2_440_588;
-/// From here on, neighbouring doubles and floats may differ by more than 1.
+/// Above these limits, neighbouring doubles and floats may differ by more than 1.
 const WHOLE_DOUBLES: f64 = 9_007_199_254_740_992.0;
 const WHOLE_FLOATS: f64 = 16_777_216.0;
 
-/// What the values of a column mean.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Meaning {
     /// `true` or `false`.
@@ -44,7 +43,7 @@ pub(super) enum Meaning {
     Timestamp {
         /// Length of the unit in which it is counted.
         unit_ns: i64,
-        /// It is the same everywhere, and not what a clock in some place showed.
+        /// True for an instant in UTC, false for a local wall-clock time.
         is_utc: bool,
     },
     /// Text, or bytes that may be text.
@@ -106,7 +105,6 @@ impl Meaning {
         }
     }
 
-    /// Returns the type of such values.
     pub(super) fn kind(self) -> ValueKind {
         match self {
             Self::Boolean => ValueKind::Boolean,
@@ -124,7 +122,7 @@ impl Meaning {
         self == Self::Text
     }
 
-    /// Returns whether JSON has such values without quotes.
+    /// Returns whether JSON writes such values without quotes.
     pub(super) fn is_json(self) -> bool {
         match self {
             Self::Boolean | Self::Integer | Self::Unsigned | Self::Decimal { .. } => true,
@@ -153,7 +151,7 @@ impl Meaning {
                 _ => write_odd_time(i128::from(value) * i128::from(unit_ns), text),
             },
             Self::Timestamp { unit_ns, is_utc } => {
-                // A day has a whole number of each unit.
+                // Every unit divides a day evenly.
                 let day = DAY_NS / unit_ns;
                 write_date(value.div_euclid(day), text);
                 text.push(b'T');
@@ -197,7 +195,7 @@ impl Meaning {
                 let (seconds, ms) = (ms / 1000, ms % 1000);
                 write(text, format_args!("P{months}M{days}DT{seconds}.{ms:03}S"));
             }
-            // Older programs do not mark text as such.
+            // Older writers do not mark text as such.
             _ if str::from_utf8(value).is_ok() => text.extend_from_slice(value),
             _ => value.iter().for_each(|byte| write_hex(*byte, text)),
         }
@@ -227,8 +225,8 @@ pub(super) fn write_single(number: f32, text: &mut Vec<u8>) {
     write_float(number.into(), WHOLE_FLOATS, &number, text);
 }
 
-/// Writes a floating-point number as it is `shown`. Many numbers are whole and below `whole`, and
-/// need no search for the shortest digits.
+/// Writes a floating-point number as `shown` displays it. Integers below `whole` are common, and
+/// take a fast path that skips the search for the shortest digits.
 fn write_float(number: f64, whole: f64, shown: &dyn Display, text: &mut Vec<u8>) {
     #[expect(clippy::cast_possible_truncation, reason = "the result is compared")]
     let rounded = number as i64;
@@ -239,7 +237,7 @@ fn write_float(number: f64, whole: f64, shown: &dyn Display, text: &mut Vec<u8>)
     }
 }
 
-/// Returns the number that up to 16 bytes are, the highest first.
+/// Decodes a signed big-endian integer of up to 16 bytes.
 fn whole(bytes: &[u8]) -> Option<i128> {
     let is_negative = bytes.first().is_some_and(|first| *first >= 0x80);
     let mut wide = [if is_negative { 0xFF } else { 0 }; 16];
@@ -248,7 +246,7 @@ fn whole(bytes: &[u8]) -> Option<i128> {
     Some(i128::from_be_bytes(wide))
 }
 
-/// Writes a number whose last `scale` digits are behind the point.
+/// Writes a number whose last `scale` digits are after the point.
 fn write_decimal(number: &str, scale: u16, text: &mut Vec<u8>) {
     let scale = usize::from(scale);
     let digits = match number.strip_prefix('-') {
@@ -272,7 +270,7 @@ fn write_decimal(number: &str, scale: u16, text: &mut Vec<u8>) {
     }
 }
 
-/// Writes numbers below 100 to their places in `form`, and then the form.
+/// Writes each two-digit number at its offset in the template `form`, then appends the template.
 fn write_pairs<const BYTES: usize, const PAIRS: usize>(
     mut form: [u8; BYTES],
     pairs: [(usize, i64); PAIRS],
@@ -306,7 +304,7 @@ fn write_date(days: i64, text: &mut Vec<u8>) {
 }
 
 /// Writes a timestamp of 12 bytes: the nanoseconds of the day, lower half first, and the Julian
-/// day. Spark uses years such as 9999, which are too far away to count nanoseconds from 1970.
+/// day. Spark uses years such as 9999, which are out of range for 64-bit nanoseconds since 1970.
 pub(super) fn write_int96(value: &Int96, text: &mut Vec<u8>) {
     let &[low, high, day] = value.data() else {
         return;
@@ -328,7 +326,7 @@ fn write_time(ns: i64, text: &mut Vec<u8>) {
     ];
     write_pairs(*b"00:00:00", pairs, text);
     if ns > 0 {
-        // The digit in front keeps the zeros behind it.
+        // The leading 1 preserves the fraction's leading zeros.
         let mut digits = itoa::Buffer::new();
         let digits = digits.format(1_000_000_000 + ns).trim_end_matches('0');
         text.push(b'.');
@@ -336,7 +334,7 @@ fn write_time(ns: i64, text: &mut Vec<u8>) {
     }
 }
 
-/// Writes a time that no clock shows, such as `24:00:00`.
+/// Writes a time outside the range of a day, such as `24:00:00`.
 fn write_odd_time(ns: i128, text: &mut Vec<u8>) {
     let (seconds, ns) = (ns / 1_000_000_000, ns % 1_000_000_000);
     let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);

@@ -1,5 +1,5 @@
-//! Reads Parquet files as tables. Fields of nested groups have the column `outer.inner`; lists and
-//! maps are JSON.
+//! Reads Parquet files as tables. A field of a nested group becomes the column `outer.inner`; lists
+//! and maps are JSON.
 
 mod chunks;
 mod fields;
@@ -36,7 +36,6 @@ pub(crate) use self::fields::FieldRows;
 /// How every Parquet file begins and ends.
 pub(super) const MAGIC: &[u8] = b"PAR1";
 
-/// An open file.
 struct Open {
     below: Below,
     reader: SerializedFileReader<Source>,
@@ -63,7 +62,7 @@ impl Open {
         groups.map(|group| Group::new(group, bytes)).collect()
     }
 
-    /// Returns the row groups that have rows in a split, and which these are.
+    /// Returns the row groups of a split, each with its range of rows in the split.
     fn groups_in(&self, split: &Range<u64>) -> Vec<(usize, Range<u64>)> {
         let groups = self.groups().into_iter();
         let groups = groups.map(|group| group.rows_in(split)).enumerate();
@@ -162,7 +161,7 @@ struct Rows {
     chunks: Chunks,
     /// The columns that the program needs, and how many commas are before each one.
     needed: Vec<(usize, Column)>,
-    /// How many commas are in a row, and how many are behind the last column that is needed.
+    /// The number of commas in a row, and the number after the last needed column.
     commas: usize,
     commas_behind: usize,
 }

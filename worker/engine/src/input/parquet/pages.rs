@@ -1,4 +1,4 @@
-//! The pages of a column chunk, as far as its reader may take them.
+//! Gives a reader the pages of a column chunk, and can stop where dictionary encoding ends.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,8 +7,8 @@ use parquet::basic::Encoding;
 use parquet::column::page::{Page, PageMetadata, PageReader};
 use parquet::errors::Result;
 
-/// The pages of a column chunk. Clones take from the same pages, so that one reader can go on where
-/// another one ended.
+/// The pages of a column chunk. Clones share one cursor, so a reader can continue where another
+/// stopped.
 #[derive(Clone)]
 pub(super) struct Pages(Arc<Mutex<Chunk>>);
 
@@ -16,7 +16,7 @@ struct Chunk {
     /// Pages that come before those of the file.
     ahead: VecDeque<Page>,
     file: Option<Box<dyn PageReader>>,
-    /// The pages seem to end before the first one with values of its own.
+    /// If set, the first data page that does not use the dictionary is treated as the end.
     is_coded: bool,
 }
 
@@ -39,7 +39,7 @@ impl Pages {
         })))
     }
 
-    /// Returns all pages that are left, behind this dictionary.
+    /// Returns this dictionary, followed by all remaining pages.
     pub fn rest(self, dictionary: Page) -> Self {
         let mut chunk = self.lock();
         chunk.ahead.retain(Page::is_data_page);
@@ -50,7 +50,7 @@ impl Pages {
     }
 
     fn lock(&self) -> MutexGuard<'_, Chunk> {
-        // If the library panics, the attempt ends, and this lock with it.
+        // A panic in the library ends the attempt, so poisoning does not matter.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

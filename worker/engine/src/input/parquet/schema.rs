@@ -5,7 +5,6 @@ use parquet::schema::types::Type;
 
 use super::leaf::Leaf;
 
-/// A column of the table.
 #[derive(Debug)]
 pub(super) struct Column {
     pub name: String,
@@ -42,7 +41,6 @@ pub(super) struct ListLevel {
     repeated: i16,
 }
 
-/// Returns the columns of a schema.
 pub(super) fn columns(root: &Type) -> Vec<Column> {
     let mut walk = Walk {
         leaves: 0,
@@ -55,13 +53,13 @@ pub(super) fn columns(root: &Type) -> Vec<Column> {
 }
 
 struct Walk {
-    /// How many columns without parts were found so far.
+    /// How many leaf columns were found so far.
     leaves: usize,
     columns: Vec<Column>,
 }
 
 impl Walk {
-    /// Adds the columns of a field. Groups are taken apart, lists and maps are one column.
+    /// Adds the columns of a field. Groups are flattened; a list or a map is one column.
     fn add(&mut self, outer: &str, field: &Type, defined: i16) {
         let name = format!("{outer}{}", field.name());
         let is_plain_group = field.is_group() && !is_repeated(field) && !has_elements(field);
@@ -141,7 +139,7 @@ fn has_elements(group: &Type) -> bool {
 enum Elements<'t> {
     /// The only field of a group that is repeated.
     Of(&'t Type),
-    /// The repeated field itself, as older programs wrote it.
+    /// The repeated field itself, as older writers wrote it.
     Themselves(&'t Type),
     Pairs(&'t Type, &'t Type),
 }
@@ -176,7 +174,7 @@ fn elements(group: &Type) -> Option<Elements<'_>> {
 }
 
 impl Part {
-    /// Returns the number of the column without parts, if this is one.
+    /// Returns the index of the leaf column, or `None` if this is nested.
     pub fn leaf(&self) -> Option<usize> {
         match self {
             Self::Value { leaf } => Some(*leaf),
@@ -184,7 +182,7 @@ impl Part {
         }
     }
 
-    /// Calls `each` with the numbers of the columns without parts that this is made of.
+    /// Calls `each` with the index of every leaf column in this part.
     pub fn each_leaf(&self, each: &mut dyn FnMut(usize)) {
         match self {
             Self::Value { leaf } => each(*leaf),
@@ -218,7 +216,6 @@ impl Part {
         }
     }
 
-    /// Writes the next value as JSON.
     fn write_json(&self, leaves: &mut [Leaf], json: &mut Vec<u8>) {
         match self {
             Self::Value { leaf } => leaves[*leaf].write_json(json),
@@ -270,7 +267,7 @@ impl Part {
             Self::Map { key, value, .. } => {
                 let mut name = Vec::new();
                 key.write_json(leaves, &mut name);
-                // Names are text, whatever the keys are.
+                // JSON keys are strings, whatever type the map's keys have.
                 match name.first() {
                     Some(b'"') => json.extend_from_slice(&name),
                     Some(_) | None => write_text(&name, json),
@@ -282,7 +279,7 @@ impl Part {
         }
     }
 
-    /// Skips a missing value. Each column without parts has one entry for it.
+    /// Skips a missing value. Each leaf column has one entry for it.
     fn skip(&self, leaves: &mut [Leaf]) {
         self.each_leaf(&mut |leaf| {
             leaves[leaf].next();

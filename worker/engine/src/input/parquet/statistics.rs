@@ -1,4 +1,4 @@
-//! Finds row groups of which a condition leaves out every row, by the statistics of their columns.
+//! Uses column statistics to find row groups in which no row can match a condition.
 
 use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::statistics::Statistics;
@@ -6,8 +6,8 @@ use parquet::file::statistics::Statistics;
 use super::super::row_choice::ColumnTest;
 use super::meaning::Meaning;
 
-/// Returns whether no row of a group can pass these tests, which are a whole condition. Each has
-/// the number of its column.
+/// Returns true if no row of a group can pass these tests, which must be the whole condition. Each
+/// test comes with the index of its leaf column.
 pub(super) fn leave_out_all<'t, 'v: 't>(
     group: &RowGroupMetaData,
     tests: impl Iterator<Item = (&'t (dyn ColumnTest + 'v), usize)>,
@@ -20,20 +20,20 @@ pub(super) fn leave_out_all<'t, 'v: 't>(
         let ends = ends.as_ref().map(|ends| ends.each_ref().map(Vec::as_slice));
         match test.may_hold(meaning.kind(), ends) {
             Some(holds) => may_hold &= holds,
-            // Without the rows, nobody would see the error.
+            // The test may fail on a row, and skipping the group would hide that error.
             None => return false,
         }
     }
     !may_hold
 }
 
-/// Returns the texts of the least and the greatest value. Only whole numbers, and what is stored as
-/// such, have an order on which all programs agree.
+/// Returns the minimum and the maximum as text. Only for values that are stored as integers,
+/// because writers disagree on the order of other types.
 fn ends(meaning: Meaning, statistics: &Statistics) -> Option<[Vec<u8>; 2]> {
     let is_whole = match meaning {
         Meaning::Integer | Meaning::Decimal { .. } => true,
         Meaning::Date | Meaning::Timestamp { .. } => true,
-        // Old programs took unsigned numbers for signed ones.
+        // Old writers compared unsigned numbers as signed.
         Meaning::Unsigned | Meaning::Boolean | Meaning::Float | Meaning::Half => false,
         Meaning::Time { .. } | Meaning::Interval | Meaning::Text | Meaning::Uuid => false,
     };

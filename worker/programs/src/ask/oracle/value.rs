@@ -24,7 +24,7 @@ pub(super) enum Answer {
     Truth(bool),
     Number(ExactValue),
     Text(String),
-    /// A field, which is a number if one is needed.
+    /// A field, which is parsed as a number where one is needed.
     Field(String),
 }
 
@@ -52,7 +52,7 @@ impl Answer {
         }
     }
 
-    /// Returns the number that the value is or shows.
+    /// Returns the value as a number, parsing it if it is text.
     pub(super) fn number(&self) -> Option<ExactValue> {
         match self {
             Self::Missing => None,
@@ -98,7 +98,7 @@ impl Answer {
             let factor = Fraction::whole(1 << (10 * power));
             ExactValue::read(&number.times(&factor).shown())
         });
-        let wrong = || io::Error::other(format!("`{text}` is no size"));
+        let wrong = || io::Error::other(format!("`{text}` is not a size"));
         size.map(Self::Number).ok_or_else(wrong)
     }
 }
@@ -214,7 +214,7 @@ impl<'t> Scope<'t> {
                     true => Some(Ordering::Equal),
                     false => Some(Ordering::Less),
                 },
-                _ => return wrong("a text is no number"),
+                _ => return wrong("a text is not a number"),
             },
         })
     }
@@ -251,7 +251,7 @@ impl<'t> Scope<'t> {
         let value = self.of(node, names)?;
         match value.number() {
             _ if self.is_missing(&value) => Ok(None),
-            None => wrong("a text is no number"),
+            None => wrong("a text is not a number"),
             number => Ok(number),
         }
     }
@@ -278,7 +278,7 @@ impl<'t> Scope<'t> {
                 Some(a) => a.negative(),
                 None => return Ok(Answer::Missing),
             },
-            _ => return wrong("this is no arithmetic"),
+            _ => return wrong("this is not arithmetic"),
         };
         Ok(match value.double.is_finite() {
             true => Answer::Number(value),
@@ -329,7 +329,7 @@ impl<'t> Scope<'t> {
                     return Ok(Answer::Missing);
                 }
                 let Some(time) = written(&value.text()) else {
-                    return wrong("this is no time");
+                    return wrong("this is not a time");
                 };
                 let clock = clock_in(time, zone(1));
                 let digits = clock.to_string();
@@ -419,14 +419,14 @@ impl<'t> Scope<'t> {
 }
 
 fn unsupported<T>() -> io::Result<T> {
-    let what = "--sequential does not know one of the functions: run it without";
+    let what = "--sequential does not support one of the functions: run without that flag";
     Err(io::Error::new(io::ErrorKind::Unsupported, what))
 }
 
-/// A clock, and the seconds that it is ahead of UTC.
+/// A date and time, and its offset from UTC in seconds.
 type Written = (DateTime, Option<i32>);
 
-/// Reads a time: a date, perhaps a clock, and perhaps how far that is ahead of UTC.
+/// Parses a date, an optional time of day, and an optional offset from UTC.
 fn written(text: &str) -> Option<Written> {
     const DATES: [&str; 6] = [
         "%Y-%m-%d", "%Y/%m/%d", "%d.%m.%Y", "%d/%b/%Y", "%d-%b-%Y", "%d %b %Y",
@@ -452,7 +452,7 @@ fn written(text: &str) -> Option<Written> {
     Some((date.to_datetime(clock.to_time().ok()?), ahead))
 }
 
-/// Reads the beginning of a text in the first of these forms that fits. Also returns what follows.
+/// Parses a prefix of a text with the first of these formats that matches. Also returns the rest.
 fn begun<'t>(forms: &[&str], text: &'t str) -> Option<(BrokenDownTime, &'t str)> {
     let mut read = forms
         .iter()
@@ -470,7 +470,8 @@ fn clock_in((clock, ahead): Written, zone: Option<&TimeZone>) -> DateTime {
     time.map_or(clock, |time| zone.to_datetime(time))
 }
 
-/// Returns a date or a clock in a form that sorts by time. Without an offset it counts as UTC.
+/// Returns a date or a time of day in a form that sorts by time. Without an offset it counts as
+/// UTC.
 pub(super) fn utc_text(text: &str) -> Option<String> {
     if let Some((clock, ahead)) = written(text) {
         let ahead = jiff::Span::new().seconds(ahead.unwrap_or(0));

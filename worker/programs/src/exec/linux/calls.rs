@@ -86,7 +86,7 @@ const REFUSED: &[c_long] = &[
 /// limit.
 const ABSENT: &[c_long] = &[SYS_clone3, SYS_memfd_create];
 
-/// The first call that was not reviewed for this list. All from here on are blocked.
+/// The first system call number that this list does not cover. It and all higher ones are blocked.
 const FIRST_UNKNOWN: u32 = 467;
 
 /// `CLONE_NEWNS`, `NEWCGROUP`, `NEWUTS`, `NEWIPC`, `NEWUSER`, `NEWPID`, `NEWNET`.
@@ -107,7 +107,7 @@ const NETWORK: [i32; 3] = [libc::AF_INET, libc::AF_INET6, libc::AF_NETLINK];
 /// Whether a command may truncate files that it has not opened for writing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Truncation {
-    /// Something else protects the files of others.
+    /// Something else protects files that are not the command's.
     Allowed,
     /// All such calls are refused, even for the command's own files, because a filter cannot read
     /// paths. A command can still open a file for writing and truncate it then.
@@ -195,7 +195,7 @@ fn absent(truncation: Truncation) -> io::Result<BpfProgram> {
     Ok(program)
 }
 
-/// Makes a rule that needs all conditions, each on the argument with this index.
+/// Makes a rule that matches if the argument with this index meets all conditions.
 fn rule(argument: u8, conditions: Vec<(SeccompCmpOp, u64)>) -> io::Result<SeccompRule> {
     let conditions = conditions
         .into_iter()

@@ -2,8 +2,8 @@
 //! files that it was given, and its own directory.
 //!
 //! Symbolic links do not lead outside, because the kernel checks the file that is reached. In
-//! `/proc` a command sees only numbers. Memory, environment and files of outside processes stay
-//! closed, because it may trace none of them.
+//! `/proc` a command sees only numbers. It cannot read the memory, environment or files of outside
+//! processes, because it may not trace them.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -21,8 +21,8 @@ use crate::exec::sandbox::Confinement;
 /// The newest Landlock version that this was tested with. Older kernels support fewer rules.
 const RULES: ABI = ABI::V7;
 
-/// Programs, libraries, and files that libraries read. From `/etc` only files without secrets,
-/// because a worker that runs as root may be able to read the rest.
+/// Programs, libraries, and files that libraries read. Only files without secrets are listed from
+/// `/etc`, because a worker that runs as root may be able to read the rest.
 const SYSTEM: &[&str] = &[
     "/usr",
     "/bin",
@@ -87,8 +87,8 @@ pub(super) fn restrict(confinement: &Confinement) -> Vec<MissingPart> {
             lacks(SandboxPart::Files, "the kernel has no Landlock"),
             signals(),
         ],
-        // Older versions cannot restrict signals. The permissions of the command's user must be
-        // enough for those.
+        // Older versions cannot restrict signals. Then only the permissions of the command's user
+        // limit them.
         Ok(RulesetStatus::PartiallyEnforced | RulesetStatus::FullyEnforced) => {
             if knows_signals() {
                 Vec::new()
@@ -163,8 +163,8 @@ pub(super) fn path(bytes: &[u8]) -> &Path {
     Path::new(OsStr::from_bytes(bytes))
 }
 
-/// Returns the path. If the closed directory is below it, returns everything next to that directory
-/// instead, because access to a directory includes everything below it.
+/// Returns the paths to allow for `open`. Access to a directory includes everything below it. So if
+/// `closed` is below `open`, this returns the siblings along the way to `closed` instead.
 fn around(open: PathBuf, closed: Option<&Path>) -> Vec<PathBuf> {
     let Some(closed) = closed else {
         return vec![open];
@@ -191,7 +191,7 @@ fn around(open: PathBuf, closed: Option<&Path>) -> Vec<PathBuf> {
     beside
 }
 
-/// Returns the settings of interpreters, with the names that distributions use: `/etc/python3.12`.
+/// Returns the configuration directories of interpreters, such as `/etc/python3.12`.
 fn numbered() -> Vec<PathBuf> {
     let is_one = |name: &OsStr| {
         let name = name.to_string_lossy();

@@ -2,7 +2,7 @@
 //! cgroup tree to the worker. The kernel then counts what a command uses, and kills all of its
 //! processes with one write.
 //!
-//! systemd delegates to a unit with `Delegate=yes`. Without that, the supervisor counts and kills.
+//! systemd delegates to a unit with `Delegate=yes`. Without that, the supervisor does both.
 
 use std::fs;
 use std::io;
@@ -78,7 +78,7 @@ pub(in crate::exec) struct Group {
 }
 
 impl Group {
-    /// Creates the group, with those limits that the kernel supports.
+    /// Creates the group, with the limits that the kernel supports.
     pub fn create(top: &Path, limits: &Limits, tasks_max: u64) -> io::Result<Self> {
         let path = top.join(format!("{COMMAND}{}", std::process::id()));
         fs::create_dir(&path)?;
@@ -102,7 +102,7 @@ impl Group {
         let _unknown = self.write("cgroup.kill", "1");
     }
 
-    /// Returns the limit for which the kernel has killed processes of the group.
+    /// Returns the exceeded limit if the kernel has killed processes of the group.
     pub fn excess(&self, limits: &Limits) -> Option<Excess> {
         let events = fs::read_to_string(self.path.join("memory.events")).ok()?;
         let killed = events

@@ -1,5 +1,5 @@
-//! The parts of running commands that need Linux: confines them, and finds and kills all processes
-//! that they started. The module `portable` has the same functions for other systems.
+//! The parts of running commands that need Linux: confining them, and finding and killing all
+//! processes that they started. The module `portable` has the same functions for other systems.
 //!
 //! The parts of the sandbox are independent: if the kernel lacks one, the others still work, and
 //! the missing part is reported. No program can regain the rights that are given up here.
@@ -32,15 +32,13 @@ use super::sandbox::Confinement;
 use super::stage::TASKS_MAX;
 use calls::Truncation;
 
-/// How a request is sent.
 pub(super) const SEND_FLAGS: SendFlags = SendFlags::NOSIGNAL;
-/// How a request is received.
 pub(super) const RECEIVE_FLAGS: RecvFlags = RecvFlags::CMSG_CLOEXEC;
 /// Requested size of each pipe, so that fewer reads and writes are needed. The kernel may refuse
 /// it.
 const PIPE_BYTES: usize = 1024 * 1024;
-/// When memory runs out and the kernel chooses a process to kill, it counts half of the machine's
-/// memory in addition to what this process uses.
+/// When the OOM killer chooses a victim, it adds half of the machine's memory to this process's
+/// usage.
 const OOM_SCORE: &str = "500";
 
 /// Returns the binary that is running, even if the file at its path was replaced.
@@ -48,7 +46,7 @@ pub(super) fn own_binary() -> PathBuf {
     PathBuf::from("/proc/self/exe")
 }
 
-/// Makes a pipe larger. A smaller pipe works, too, but needs more turns.
+/// Makes a pipe larger. A smaller pipe works, too, but needs more reads and writes.
 pub(super) fn widen_pipe(end: &OwnedFd) {
     let _refused = rustix::pipe::fcntl_setpipe_size(end, PIPE_BYTES);
 }
@@ -69,14 +67,13 @@ pub(super) fn adopt_orphans() -> io::Result<()> {
     Ok(())
 }
 
-/// Returns a descriptor that can be read when this child has ended. Does not wait for the child.
+/// Returns a descriptor that becomes readable when this child ends. Does not wait for the child.
 pub(super) fn end_of(child: Pid) -> io::Result<OwnedFd> {
     Ok(pidfd_open(child, PidfdFlags::empty())?)
 }
 
 /// Returns the limit for processes. The kernel counts all processes of a user. If the command's
-/// user also runs other things, the number of all tasks on the machine is added, as an estimate for
-/// those.
+/// user also runs other things, the number of all tasks on the machine is added, as an estimate.
 pub(super) fn tasks_max(confinement: &Confinement) -> io::Result<Option<u64>> {
     if confinement.user.is_some() {
         return Ok(Some(TASKS_MAX));
@@ -95,8 +92,8 @@ fn lacks(part: SandboxPart, why: impl ToString) -> MissingPart {
 
 /// Confines this thread and everything that it starts. Returns the parts that are missing.
 ///
-/// The order matters: Landlock forbids mounts, files are looked up while all can still be read, and
-/// system calls are blocked after the last one that is needed.
+/// The order matters: Landlock forbids mounts, paths must be resolved while all files are still
+/// readable, and system calls are blocked last.
 pub(super) fn confine(confinement: &Confinement) -> io::Result<Vec<MissingPart>> {
     set_no_new_privs(true)?;
     // With mounts of its own, this process may have more capabilities, which it must not keep.
@@ -110,7 +107,7 @@ pub(super) fn confine(confinement: &Confinement) -> io::Result<Vec<MissingPart>>
     match confinement.user {
         Some(id) => {
             user::become_user(id)?;
-            // No other process has this user, so there is none that it could signal.
+            // No other process runs as this user, so the command cannot signal any.
             missing.retain(|missing| missing.part != SandboxPart::Signals);
         }
         None => {

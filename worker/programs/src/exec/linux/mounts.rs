@@ -1,9 +1,9 @@
 //! Makes the file systems around a command's directory read-only for the command.
 //!
 //! Landlock has no rule for modes, owners, times and other attributes of files. A command that runs
-//! as the worker's user could change those of the worker's files, so that the worker cannot read
-//! them any more. On a read-only mount, the kernel refuses all these calls. So the command gets
-//! mounts of its own, and nobody else sees that they are read-only.
+//! as the worker's user could change the attributes of the worker's files, so that the worker
+//! cannot read them any more. On a read-only mount, the kernel refuses all these calls. So the
+//! command gets its own mount namespace, and other processes are not affected.
 //!
 //! This changes only the file systems that hold the directories of the worker and the command. To
 //! change another one, the kernel may have to ask a server, and a command would wait for that.
@@ -22,18 +22,18 @@ use rustix::thread::UnshareFlags;
 /// Octal digits after each backslash in the kernel's list of mounts.
 const ESCAPE_DIGITS: usize = 3;
 
-/// Lets this process, and everything that it starts, change files only in the directory. That is
-/// permanent. The process must have one thread, unless it runs as root.
+/// Permanently limits this process, and everything that it starts, to changing files in the
+/// directory. The process must have one thread, unless it runs as root.
 ///
 /// After an error, the process may be in a namespace in which it has no user. Try this first in a
 /// process that runs no command.
 pub(super) fn protect(directory: &Path, closed: Option<&Path>) -> io::Result<()> {
     leave_mounts()?;
-    // Mounts that the system adds later appear here, too, for example those of `autofs`. What is
-    // changed here does not appear elsewhere.
+    // Mounts that the system adds later appear here, too, for example those of `autofs`. Changes
+    // made here do not propagate back.
     let follow = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
     mount_change("/", follow)?;
-    // Its own mount stays writable.
+    // A bind mount keeps the command's directory writable.
     mount_bind(directory, directory)?;
     let closed = closed.unwrap_or(directory);
     let holds = |place: &Path| {
@@ -51,8 +51,8 @@ pub(super) fn protect(directory: &Path, closed: Option<&Path>) -> io::Result<()>
     Ok(())
 }
 
-/// Gives this process mounts of its own. Only root may do that, and whoever has a user namespace of
-/// their own. There, a process keeps its user and group, and all others are called `nobody`.
+/// Gives this process its own mount namespace. That needs root or a new user namespace. In a user
+/// namespace the process keeps its user and group, and all other ids appear as `nobody`.
 #[expect(
     deprecated,
     reason = "it is unsafe only for descriptors, and `unshare_unsafe` needs `unsafe`"
@@ -63,7 +63,7 @@ fn leave_mounts() -> io::Result<()> {
         return Ok(rustix::thread::unshare(UnshareFlags::NEWNS)?);
     }
     rustix::thread::unshare(UnshareFlags::NEWUSER | UnshareFlags::NEWNS)?;
-    // Without this, the kernel accepts no group.
+    // Without this, the kernel refuses the write to `gid_map`.
     fs::write("/proc/self/setgroups", "deny")?;
     let (user, group) = (user.as_raw(), group.as_raw());
     fs::write("/proc/self/uid_map", format!("{user} {user} 1"))?;
@@ -71,7 +71,7 @@ fn leave_mounts() -> io::Result<()> {
 }
 
 fn make_read_only(place: &Path) -> io::Result<()> {
-    // In a user namespace, nobody may remove these flags.
+    // In a user namespace, a remount must keep these flags.
     let kept = [
         (StatVfsMountFlags::NODEV, MountFlags::NODEV),
         (StatVfsMountFlags::NOEXEC, MountFlags::NOEXEC),
