@@ -1,20 +1,20 @@
-//! The inputs of steps that replace one step of a job. They are set before it is known where in the
-//! job these steps will be.
+//! Inputs for the steps that one step of a job expands to. The inputs are set before the position
+//! of those steps in the job is known.
 
 use vivat_shared::job::{StepInput, StepSpec};
 
-/// Added to a step's position among those that [`expand`](crate::expand) returns for one step.
+/// Flags a position as an index into the steps that [`expand`](crate::expand) returns.
 const AMONG_EXPANDED: u16 = 1 << 15;
 
-/// Returns the output of a step as an input, by its position in what [`expand`](crate::expand)
-/// returns.
+/// Returns an input that reads the output of the step at `position` in the result of
+/// [`expand`](crate::expand).
 pub(crate) fn written_by(position: usize) -> StepInput {
     let position = u16::try_from(position).unwrap_or(u16::MAX);
     StepInput::Step(position | AMONG_EXPANDED)
 }
 
-/// Returns what [`expand`](crate::expand) returned, as steps of a job that has this many steps
-/// before them.
+/// Renumbers the inputs of steps from [`expand`](crate::expand), for a job in which `before` steps
+/// precede them.
 #[must_use]
 pub fn placed(mut steps: Vec<StepSpec>, before: usize) -> Vec<StepSpec> {
     for step in &mut steps {

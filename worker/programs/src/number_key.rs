@@ -6,7 +6,7 @@
 
 use vivat_mapreduce::Component;
 
-/// Powers of this size and more are stored in full after the first two bytes.
+/// A power of ten of this magnitude or more is stored in full after the first two bytes.
 const POWER_MAX: i64 = 16_000;
 /// The first two bytes of a positive number are the power plus this.
 const POSITIVE: i64 = 0xC000;
@@ -73,8 +73,8 @@ fn exponent(text: &[u8]) -> Option<i64> {
     Some(if text[0] == b'-' { -size } else { size })
 }
 
-/// Writes the bytes that a text sorts by, in reverse order if `reverse` is set. Returns false if
-/// the text is not a number. Such texts have the same bytes, and sort before every number.
+/// Writes the sort key of a text, for descending order if `reverse` is set. Returns false if the
+/// text is not a number. All such texts have the same key, which sorts before every number.
 #[inline]
 pub(crate) fn encode(text: &[u8], reverse: bool, out: &mut Vec<u8>) -> bool {
     out.clear();
@@ -86,8 +86,8 @@ pub(crate) fn encode(text: &[u8], reverse: bool, out: &mut Vec<u8>) -> bool {
     }
     let is_signed = number.is_some() && *out != ZERO;
     if (is_signed && is_negative) != reverse {
-        // When bytes are inverted, a longer number must sort before a shorter one that it begins
-        // with. The added byte does that.
+        // After inversion, an encoding must sort before any shorter one that is its prefix. The
+        // terminator ensures that.
         out.push(0);
         for byte in out {
             *byte = !*byte;

@@ -55,7 +55,7 @@ fn number(field: &str, before: usize) -> Result<f64, String> {
 }
 
 /// Returns the name of a task's file for errors about records. It is empty for a table, because the
-/// engine adds the place to such errors.
+/// engine adds the location to such errors.
 pub(crate) fn display_of<'t>(context: &MapContext<'t>) -> &'t str {
     match context.header {
         Some(_) => "",
@@ -82,7 +82,7 @@ impl Lines {
 
     /// Counts the next record.
     pub(crate) fn pass(&mut self, record: Record<'_>) {
-        // A line may end with two characters.
+        // A line may end with `\r\n`.
         let follows = (0..=1).contains(&(record.offset.wrapping_sub(self.expected)));
         self.line = self.line.filter(|_| follows).map(|line| line + 1);
         self.expected = record.offset + record.bytes.len() as u64 + 1;
@@ -93,7 +93,7 @@ impl Lines {
     pub(crate) fn refused(&self, display: &str, record: Record<'_>, detail: &str) -> ProgramError {
         let detail = match display {
             "" => {
-                // The header was read before.
+                // A table's header is already consumed, so this advice does not apply.
                 let detail = detail.trim_end_matches(OF_HEADER);
                 format!("{detail}; -p columns=... names the columns to read")
             }

@@ -1,8 +1,8 @@
-//! Orders and shortens the tables that tell what a program has learned: coefficients, centroids and
+//! Applies `order-by` and `limit` to the results of learning programs: coefficients, centroids and
 //! predictions.
 //!
-//! `order-by` and `limit` become a `sort` after the program. Its columns are known before the job
-//! runs, so a mistake is reported before anything is learned.
+//! The two parameters become a `sort` step after the program. The result's columns are known before
+//! the job runs, so a mistake is reported before any training.
 
 use vivat_mapreduce::CsvHeader;
 use vivat_shared::job::{InputFormat, StepSpec};
@@ -17,16 +17,15 @@ use crate::table::write::fields;
 pub(crate) struct Written<'t> {
     /// The names of its columns.
     pub(crate) columns: Vec<String>,
-    /// The condition for the rows that have an order, or an empty text for all.
+    /// The condition for rows that are sorted and kept. Empty means all rows.
     pub(crate) rows: &'static str,
-    /// An order that makes sense, to propose it.
+    /// A sensible order to suggest in error messages.
     pub(crate) example: &'static str,
-    /// The texts that mean a missing value, if the user may have named others than the usual ones.
+    /// The texts that mean a missing value, if the user can override the defaults.
     pub(crate) missing: Option<&'t str>,
 }
 
-/// Returns the steps and, if the parameters ask for it, those that order and shorten what the last
-/// of them writes.
+/// Returns `steps`, followed by a sort of their output if `order-by` is set.
 ///
 /// # Errors
 ///

@@ -11,8 +11,8 @@ use vivat_shared::cause::FailureCause;
 /// One parameter of a program.
 #[derive(Debug, Clone, Copy)]
 pub struct ParameterSpec {
-    /// Its name, as in `-p NAME=VALUE`. A name that ends with `.*` stands for any number of
-    /// parameters that begin with it.
+    /// Its name, as in `-p NAME=VALUE`. A name that ends with `.*` matches every parameter with
+    /// that prefix.
     pub name: &'static str,
     /// The values that it takes.
     pub kind: ParameterKind,
@@ -23,7 +23,7 @@ pub struct ParameterSpec {
 }
 
 impl ParameterSpec {
-    /// Returns whether a parameter of that name is described here.
+    /// Returns whether this spec matches the name.
     pub(crate) fn is(&self, name: &str) -> bool {
         match self.name.strip_suffix('*') {
             Some(begin) => name.len() > begin.len() && name.starts_with(begin),
@@ -31,7 +31,7 @@ impl ParameterSpec {
         }
     }
 
-    /// Returns whether this describes any number of parameters.
+    /// Returns whether the name is a wildcard.
     pub(crate) fn is_many(&self) -> bool {
         self.name.ends_with('*')
     }
@@ -58,12 +58,12 @@ pub enum ParameterKind {
     },
     /// `true` or `false`.
     Boolean,
-    /// One of some words.
+    /// One of the listed words.
     Choice(&'static [&'static str]),
     /// A regular expression in the syntax of the `regex` crate.
     Regex,
-    /// A file that every task reads beside the input; empty for none. The client submits it as a
-    /// side file and replaces the value with that file's name.
+    /// A file that every task reads in addition to the input; empty for none. The client submits it
+    /// as a side file and replaces the value with that file's name.
     Path,
 }
 

@@ -159,9 +159,9 @@ impl Mapper<Line, u64> for Choose {
                 emit.emit((0, record.bytes), 1);
             }
             Take::Below(_) => {}
-            // A line that is not among the smallest of this task is not among the smallest of all.
-            // Lines that were among them for a while are sent, too, and the reducer leaves them
-            // out.
+            // A line that is not among this task's smallest cannot be among the smallest overall.
+            // Lines that are later evicted from the heap have already been sent; the reducer drops
+            // them.
             Take::Smallest(count) => {
                 if self.smallest.len() == count {
                     if self.smallest.peek().is_some_and(|most| hash > *most) {

@@ -15,8 +15,8 @@ impl SplitMix64 {
         bits ^ (bits >> 31)
     }
 
-    /// Returns a number below `bound`, which is at most 2^32. It is the high half of a product; its
-    /// bias is below bound / 2^32.
+    /// Returns a number below `bound`, which is at most 2^32. Uses multiply-and-shift, whose bias
+    /// is below bound / 2^32.
     #[inline]
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         ((self.next() >> 32) * bound) >> 32

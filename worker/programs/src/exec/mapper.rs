@@ -23,8 +23,8 @@ pub(super) struct MapSide<'t> {
     context: &'t MapContext<'t>,
     /// Input that is collected for the command.
     piece: Vec<u8>,
-    /// The command reads several files in frames: a line of JSON with the variables of a file, then
-    /// its bytes in pieces. The length of each piece is on a line before it; 0 ends the file.
+    /// True if the command reads several files in frames: a line of JSON with a file's variables,
+    /// then its bytes in pieces. A line with the length precedes each piece; 0 ends the file.
     is_framed: bool,
     /// A frame has begun.
     in_file: bool,

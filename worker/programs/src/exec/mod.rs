@@ -5,7 +5,7 @@
 //! sorted by key, and prints the output.
 //!
 //! One thread writes a command's input and reads its output (see `child`). A process between the
-//! two makes sure that nothing of what the command started is left behind (see `supervisor`). That
+//! worker and the command kills everything that the command leaves running (see `supervisor`). That
 //! process is this binary, started with a special argument. The command begins as this binary, too:
 //! it confines itself before it executes the real command (see `stage`).
 //!
@@ -210,7 +210,7 @@ const fn integer(
     }
 }
 
-/// Returns true if a parameter of a program is a command, so that a list holds its words.
+/// Returns true if the parameter is a command. A list value then gives the command's words.
 #[must_use]
 pub fn is_command(program: &str, parameter: &str) -> bool {
     crate::find(program).is_some_and(|entry| entry.commands.contains(&parameter))

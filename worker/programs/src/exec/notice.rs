@@ -1,4 +1,4 @@
-//! Runs a command to tell that a job has ended.
+//! Runs the command that reports the end of a job.
 //!
 //! Anyone who may submit a job can choose this command, so it is confined like the job's other
 //! commands, and gets nothing from the worker itself. It gets a network if commands may have one,
@@ -15,7 +15,7 @@ use super::environment;
 use super::settings::{Role, Settings, span};
 use super::workdir::WorkDir;
 
-/// A command that tells of a job's end, and its input.
+/// A command that reports the end of a job, and its input.
 #[derive(Debug, Clone, Copy)]
 pub struct Notice<'t> {
     /// Program and arguments.

@@ -1,6 +1,6 @@
-//! The oracle for commands. It runs each command once on everything it reads, in memory: a mapper
-//! on each file, a reducer on each partition. It uses no engine, no supervisor, no limits, and no
-//! combiner, because that must not change the result.
+//! The oracle for commands. It works in memory, and runs the mapper once for each file and the
+//! reducer once for each partition. It uses no engine, no supervisor and no limits. It skips the
+//! combiner, which must not change the result.
 //!
 //! Some mappers print a result about all of their input, as `wc` does. They print it once for each
 //! split on a cluster, but once for each file here.
@@ -32,7 +32,7 @@ pub(super) fn oracle(
     run_alone(parameters, inputs, reducers, &SideFiles::default(), out)
 }
 
-/// Does the same for commands that use side files.
+/// Runs the oracle for commands that use side files.
 ///
 /// # Errors
 ///
@@ -54,7 +54,7 @@ pub(super) fn format_of(parameters: &Parameters) -> io::Result<InputFormat> {
     format.map_err(io::Error::other)
 }
 
-/// Does the same with settings that were already parsed.
+/// Runs the oracle with settings that are already parsed.
 pub(super) fn run_with(
     settings: &Settings,
     format: InputFormat,
@@ -208,7 +208,7 @@ impl<'s> Commands<'s> {
         Ok(printed_lines(&printed))
     }
 
-    /// Runs a command with `text` as input, and returns its output. `number` is that of the task,
+    /// Runs a command with `text` as input, and returns its output. `number` is the task's number,
     /// and `display` is the name of a mapper's input.
     fn run(
         &self,
@@ -298,8 +298,8 @@ fn printed_lines(printed: &[u8]) -> Vec<Vec<u8>> {
     lines
 }
 
-/// Returns the records of a table as they are written, without the header, even if it is repeated
-/// among them. Lines are joined while a quote is open, and empty records are dropped.
+/// Returns the raw records of a table, without the header and any repeats of it. Lines are joined
+/// while a quote is open, and empty records are dropped.
 fn csv_records(bytes: &[u8]) -> Vec<Vec<u8>> {
     let mut records: Vec<Vec<u8>> = Vec::new();
     let mut record = Vec::new();

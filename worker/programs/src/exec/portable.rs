@@ -21,7 +21,7 @@ use super::wire::{Excess, Limits};
 pub(super) const SEND_FLAGS: SendFlags = SendFlags::empty();
 /// How a request is received.
 pub(super) const RECEIVE_FLAGS: RecvFlags = RecvFlags::empty();
-/// Why they are missing.
+/// Why the parts of the sandbox are missing.
 const WHY: &str = "not on this system";
 
 /// Returns the path of the binary that is running. If that is unknown, returns an empty path, which
@@ -30,7 +30,7 @@ pub(super) fn own_binary() -> PathBuf {
     std::env::current_exe().unwrap_or_default()
 }
 
-/// Leaves a pipe as large as it is.
+/// Does nothing: the pipe keeps its size.
 pub(super) fn widen_pipe(_: &OwnedFd) {}
 
 /// Creates a file without a name. It is deleted when its last descriptor is closed.
@@ -44,11 +44,11 @@ pub(super) fn adopt_orphans() -> io::Result<()> {
     Ok(())
 }
 
-/// Returns a descriptor that can be read when this child has ended. Does not wait for the child.
+/// Returns a descriptor that becomes readable when the child exits. Does not reap the child.
 pub(super) fn end_of(child: Pid) -> io::Result<OwnedFd> {
     let (ended, open) = io::pipe()?;
     std::thread::Builder::new().spawn(move || {
-        // The child must stay a zombie: until somebody waits for it, its number is not reused.
+        // The child must stay a zombie, so that its pid is not reused.
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
         while matches!(waitid(WaitId::Pid(child), options), Err(Errno::INTR)) {}
         drop(open);

@@ -1,4 +1,4 @@
-//! Runs the reducer's command: writes pairs to it as lines, and its output to the part.
+//! Runs the reducer's command: feeds it pairs as lines, and writes its output to the part.
 //!
 //! A reducer also runs if its partition is empty, but then its output and counters are dropped, as
 //! in Hadoop. Otherwise a total that is printed at the end would appear once more for each empty

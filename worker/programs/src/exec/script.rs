@@ -16,7 +16,7 @@ use super::workdir::let_run;
 
 /// How much of a file is read to recognize it.
 const HEAD_BYTES: u64 = 4096;
-/// Runs text files without such a first line, as every shell does.
+/// Runs text files that have no `#!` line, as every shell does.
 const SHELL: &str = "/bin/sh";
 /// File name extensions of scripts, and their interpreters.
 const INTERPRETERS: [(&str, &str); 10] = [
@@ -37,7 +37,7 @@ const INTERPRETERS: [(&str, &str); 10] = [
 enum Kind {
     /// The kernel runs it.
     Program,
-    /// These words run it, followed by its own name.
+    /// The interpreter and its argument. The script's name follows them.
     Script(Vec<String>),
 }
 
@@ -135,7 +135,7 @@ fn head(file: &Path) -> Option<Vec<u8>> {
 
 fn read(head: &[u8], directory: &Path, path: &str) -> Result<Kind, Fault> {
     let shell = || Kind::Script(vec![SHELL.to_owned()]);
-    // Some editors write a mark before the first letter.
+    // Some editors begin a file with a byte order mark.
     let text = head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(head);
     let Some(line) = text.strip_prefix(b"#!") else {
         return Ok(match head.contains(&0) {
@@ -170,7 +170,7 @@ fn read(head: &[u8], directory: &Path, path: &str) -> Result<Kind, Fault> {
     Ok(Kind::Script(words.map(str::to_owned).collect()))
 }
 
-/// Explains why a command may have failed, if its files show it: a script is missing, or its
+/// Returns a likely cause of a command's failure, judging by its files: a script is missing, or its
 /// interpreter cannot read it.
 pub(super) fn advice(settings: &Settings, role: Role, directory: &Path) -> Option<String> {
     let words = settings.words(role).iter();

@@ -12,7 +12,7 @@ use super::wire::{Guest, Limits};
 
 /// How much of a command is shown in messages.
 const SHOWN_CHARS_MAX: usize = 120;
-/// The directories that are searched for a command where the worker has no `PATH`.
+/// The search path for commands if the worker has no `PATH`.
 pub(super) const PATH_DEFAULT: &str = "/usr/local/bin:/usr/bin:/bin";
 /// Prefix of parameters that set variables.
 pub(super) const ENVIRONMENT: &str = "env.";
@@ -29,7 +29,7 @@ pub(super) enum Role {
     Mapper,
     Combiner,
     Reducer,
-    /// Tells that the job has ended.
+    /// Reports that the job has ended.
     Notice,
 }
 
@@ -193,7 +193,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Makes the settings for a command that tells of a job's end. There are no other commands.
+    /// Returns the settings for the command that reports the end of a job. No other role is set.
     pub fn of_notice(notice: &Notice<'_>, network: bool) -> Self {
         let variables = notice.variables.iter();
         Self {
@@ -284,7 +284,7 @@ pub(super) fn command(text: &str, shell: bool) -> Result<Vec<String>, String> {
         ["/bin/sh", "-c", text].map(str::to_owned).to_vec()
     } else if text.trim_start().starts_with('[') {
         serde_json::from_str::<Vec<String>>(text)
-            .map_err(|error| format!("it is not a JSON list of texts: {error}"))?
+            .map_err(|error| format!("it is not a JSON list of strings: {error}"))?
     } else {
         shlex::split(text).ok_or("a quote in it is never closed")?
     };

@@ -1,5 +1,5 @@
 //! Turns a process of this binary into a command: the process first gives up everything that the
-//! command must not have, and then executes it.
+//! command must not have, and then executes the command.
 //!
 //! If that succeeds, its descriptors close automatically. It sends a report only if it fails.
 
@@ -19,7 +19,7 @@ use super::wire::{CommandSpec, DESCRIPTORS, Limits, Report};
 /// Seconds between the signal that warns a process about its CPU limit and the one that kills it.
 const CPU_GRACE_SECONDS: u64 = 5;
 /// Limit for threads and processes of a command. On a processor with many cores, a single library
-/// may start some hundreds.
+/// may start hundreds of threads.
 pub(super) const TASKS_MAX: u64 = 1024;
 
 /// Becomes the command. Returns only if that fails.

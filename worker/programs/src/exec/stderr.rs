@@ -8,7 +8,7 @@ use vivat_shared::attempt::counters::{grouped, taken_off};
 
 const COUNTER: &[u8] = b"reporter:counter:";
 const STATUS: &[u8] = b"reporter:status:";
-/// A longer part of a line without an end is treated as text.
+/// An unterminated line that grows beyond this size is logged as text.
 const PARTIAL_BYTES_MAX: usize = 64 * 1024;
 /// How much of the last line appears in error messages.
 const LAST_BYTES_MAX: usize = 512;
@@ -70,7 +70,7 @@ impl<'t> StderrParser<'t> {
         }
     }
 
-    /// Returns the last line that was not a report, cut to some hundred bytes.
+    /// Returns the last line that was not a report, truncated to `LAST_BYTES_MAX`.
     pub fn last_line(&self) -> Option<String> {
         let last = self.last.trim_ascii();
         let last = &last[..last.len().min(LAST_BYTES_MAX)];

@@ -1,15 +1,14 @@
-//! Supervises a command: the process between a worker and the command, which leaves no processes
-//! behind.
+//! The supervisor: a process between the worker and a command. It makes sure that the command
+//! leaves no processes behind.
 //!
-//! A command may start others, even in new sessions, and end before them. On Linux, orphaned
-//! processes become children of this process, so it can find and kill them. Elsewhere it kills the
-//! command's process group. It does that when the command ends, and when the worker's end of the
-//! socket is closed. The latter happens when the attempt ends, and whenever the worker dies, for
-//! any reason.
+//! A command may start other processes, even in new sessions, and exit before they do. On Linux,
+//! orphans become children of the supervisor, so it can find and kill them. Elsewhere it kills the
+//! command's process group. It cleans up when the command ends or the worker's end of the socket
+//! closes. The socket closes when the attempt ends or the worker dies, for any reason.
 //!
-//! There is one such process with one thread for each command, and it sleeps most of the time. It
-//! is not confined. The command confines itself (see `stage`), so it can neither harm nor outlive
-//! this process.
+//! Each command has its own single-threaded supervisor, which sleeps most of the time and is not
+//! confined. The command confines itself (see `stage`), so it can neither harm nor outlive the
+//! supervisor.
 
 use std::ffi::OsStr;
 use std::io::{self, Read};
@@ -47,7 +46,7 @@ const LOOK_PAUSE_MAX: Duration = Duration::from_millis(500);
 pub(super) const PROCESSES_MAX: u64 = 500;
 /// Limit for files and directories in a command's directory.
 pub(super) const FILES_MAX: u64 = 100_000;
-/// How long to wait for killed processes. If one is still there after that, it waits for a device,
+/// How long to wait for killed processes. A process that survives this long is blocked on a device,
 /// and nothing more can be done.
 const KILL_BUDGET: Duration = Duration::from_secs(30);
 /// Interval between two checks whether killed processes have ended.
@@ -55,7 +54,7 @@ const KILL_INTERVAL: Duration = Duration::from_millis(2);
 /// Higher priority than commands, workers and masters. This process sleeps nearly always.
 const NICENESS: i32 = -10;
 
-/// Handles one request, which arrives on standard input, a socket, and exits.
+/// Handles one request and exits. The request arrives on standard input, which is a socket.
 #[must_use]
 pub fn supervise() -> ExitCode {
     match handle_request() {

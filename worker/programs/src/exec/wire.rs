@@ -93,7 +93,7 @@ pub(super) enum Report {
         code: Option<i32>,
         /// The signal.
         signal: Option<i32>,
-        /// The limit for which it was killed, if any.
+        /// The limit that it was killed for exceeding, if any.
         excess: Option<Excess>,
     },
 }
@@ -111,8 +111,8 @@ pub(super) enum Excess {
     Disk,
 }
 
-/// How many descriptors are sent with an order: input, output, errors. Those after them must stay
-/// open as long as any process of the command lives.
+/// Number of standard streams sent with a command: input, output, errors. Any further descriptors
+/// must stay open as long as any process of the command lives.
 pub(super) const DESCRIPTORS: usize = 3;
 /// Longer messages are refused. The kernel would refuse such an environment, too.
 const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -159,7 +159,7 @@ pub(super) fn receive_request(
         }
     }
     if RECEIVE_FLAGS.is_empty() {
-        // This system has no flag that keeps them from other programs.
+        // This system cannot set close-on-exec while it receives descriptors.
         for descriptor in &descriptors {
             fcntl_setfd(descriptor, FdFlags::CLOEXEC)?;
         }

@@ -111,8 +111,8 @@ impl WorkDir {
     pub fn write(&self, name: &str, bytes: &[u8]) -> io::Result<PathBuf> {
         let last = Path::new(name).file_name();
         let last = last.unwrap_or_else(|| "input".as_ref());
-        // Uses a subdirectory, because a side file may have the same name. It is always a new one,
-        // because an earlier command may have left a link in the last one.
+        // Uses a subdirectory, because a side file may have the same name. Each file gets a new
+        // subdirectory, because an earlier command may have left a link in the previous one.
         self.written.set(self.written.get() + 1);
         let directory = self.path.join(format!("input-{}", self.written.get()));
         fs::create_dir(&directory)?;

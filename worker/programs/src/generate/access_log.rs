@@ -30,9 +30,8 @@ const STATUSES: [u16; 16] = [
     200, 200, 200, 200, 200, 200, 200, 200, 200, 200, 200, 304, 304, 301, 404, 500,
 ];
 
-/// Writes lines of the Combined Log Format, sorted by time. A few hosts and a few pages make most
-/// of the requests, as in Zipf's law. The text ends with the line that brings it nearest to
-/// `size_bytes`.
+/// Writes lines of the Combined Log Format, sorted by time. A few hosts and a few pages account for
+/// most requests, as in Zipf's law. Writes the number of lines that comes closest to `size_bytes`.
 ///
 /// # Errors
 ///

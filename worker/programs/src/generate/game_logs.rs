@@ -25,8 +25,8 @@ const HEADER: &str = "SEASON_YEAR,PLAYER_ID,PLAYER_NAME,POSITION,TEAM_ABBREVIATI
     PLUS_MINUS\n";
 
 /// Writes CSV with a header: what each player did in each game. Some names contain a comma and are
-/// quoted. Players who did not play have no minutes. The text ends with the record that brings it
-/// to `size_bytes` or just above.
+/// quoted. Players who did not play have no minutes. Stops after the record that reaches
+/// `size_bytes`.
 ///
 /// # Errors
 ///

@@ -16,8 +16,8 @@ const HANDS_SEED: u64 = 0x76_69_76_61_74;
 /// A measure is wrong by up to this much, and usually by less.
 const NOISE: u64 = 4;
 
-/// Writes rows of seventeen whole numbers separated by commas, with the class last. The text ends
-/// with the row that brings it to `size_bytes` or just above.
+/// Writes rows of seventeen comma-separated integers, with the class last. Stops after the row that
+/// reaches `size_bytes`.
 ///
 /// # Errors
 ///

@@ -13,9 +13,9 @@ const HOSTS: u32 = 997;
 const LINKS_SPREAD: u64 = 16;
 const BUFFER_BYTES: usize = 256 * 1024;
 
-/// Writes lines of a page and the pages that it links to, separated by tabs. A few pages get most
-/// of the links, as in Zipf's law. Some links are repeated. The text ends with the line that brings
-/// it to `size_bytes` or just above.
+/// Writes tab-separated lines: a page, then the pages that it links to. A few pages get most of the
+/// links, as in Zipf's law. Some links are repeated. Stops after the line that reaches
+/// `size_bytes`.
 ///
 /// # Errors
 ///

@@ -14,8 +14,8 @@ const PRINTABLE: u64 = 95;
 const BUFFER_RECORDS: u64 = 2_560;
 
 /// Writes records of a hundred bytes: a key of ten random printable characters, two spaces, the
-/// record's number in 32 hexadecimal digits, two spaces, padding letters and a line end. Their
-/// number is the one that comes nearest to `size_bytes`.
+/// record's number in 32 hexadecimal digits, two spaces, padding letters and a line end. Rounds
+/// `size_bytes` to the nearest whole record.
 ///
 /// # Errors
 ///

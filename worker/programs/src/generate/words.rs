@@ -79,9 +79,9 @@ const VOWELS: &[u8; 5] = b"aeiou";
 const ENDINGS: [&[u8]; 7] = [b"", b"n", b"s", b"", b"r", b"th", b"ng"];
 
 impl Slot {
-    /// Makes the word for a rank: syllables that count in base 100, so that frequent words are
-    /// short, and an ending. Syllables end with a vowel, and endings contain none, so two words
-    /// with different syllables are always different.
+    /// Makes the word for a rank: one syllable for each base-100 digit, so that frequent words are
+    /// short, and then an ending. Syllables end with a vowel, and endings contain none, so two
+    /// words with different syllables are always different.
     fn of_rank(rank: u32) -> Self {
         let mut text = [b' '; SLOT_BYTES];
         let mut bytes = 0;

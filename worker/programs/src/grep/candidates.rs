@@ -1,15 +1,15 @@
 //! Finds lines that may match without checking each line.
 //!
-//! A whole block is searched at once, with an expression that finds something in every line that
-//! matches on its own, and possibly in other lines. Only the lines that it finds are then matched
-//! one by one. So if matches are rare, grep is as fast as this search.
+//! A whole block is searched at once, with an expression that hits every matching line and possibly
+//! other lines too. Only the lines that it hits are then matched one by one. So if matches are
+//! rare, grep is as fast as this search.
 //!
-//! This must not miss a match. What an expression matches does not depend on the text around the
-//! match, except for anchors and word boundaries. For a word boundary, a line end is the same as
-//! the end of the text. `^` and `$` are set to match at `\n`. But `$` does not match before `\r\n`,
-//! so if the expression has a `$`, blocks with a `\r` are matched line by line. So is everything if
-//! the expression uses the start or the end of the whole text, or if it may match a line end,
-//! because a match could then span several lines.
+//! The search must not miss a match. Only anchors and word boundaries depend on the text around a
+//! match. For a word boundary, a line end is the same as the end of the text. `^` and `$` are set
+//! to match at `\n`. But `$` does not match before `\r\n`, so if the expression has a `$`, blocks
+//! with a `\r` are matched line by line. All blocks are matched line by line if the expression is
+//! anchored to the start or end of the whole text, or if it can match a line end and so span
+//! several lines.
 
 use memchr::{memchr, memrchr};
 use regex::bytes::{Regex, RegexBuilder};

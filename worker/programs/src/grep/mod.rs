@@ -5,8 +5,8 @@
 //! same or a later partition. So the parts are in input order, and so are the lines in each part.
 //!
 //! For line numbers, a reducer must know how many lines came before a split in its file. Each map
-//! sends its number of lines to every partition that gets a later split of the file, and the
-//! reducer adds them up. If one is missing, the task fails instead of printing a wrong number. With
+//! sends its line count to every partition that gets a later split of the file, and the reducer
+//! adds them up. If a count is missing, the task fails instead of printing a wrong number. With
 //! `count`, all results go to the first partition, because there is only one line for each file.
 //!
 //! A line is matched without its line end, which may be `\n` or `\r\n`. Lines that are not valid
@@ -294,9 +294,9 @@ impl Search<'_> {
         if left == 0 {
             return;
         }
-        // The sizes of later splits are not known here: those of a dataset follow its blocks. So
-        // this may include partitions without such a split, but it is at most one small record for
-        // each.
+        // The sizes of later splits are not known here, because a dataset's splits follow its
+        // blocks. So some of these partitions may get no split of this file. That costs each of
+        // them only a header and a tally.
         let last = context.splits.saturating_sub(1);
         let file = u64::from(context.file_index);
         for partition in self.partition..=partition_of_split(context, last) {
@@ -357,7 +357,7 @@ struct Printer<'t> {
     grep: &'t Grep,
     display: Vec<u8>,
     file: Option<u64>,
-    /// Lines of the file before the current split, as far as the reducer was told.
+    /// Number of lines in the file before the current split, summed from the tallies so far.
     lines_before: u64,
     /// Offset in the file up to which lines were counted.
     told_up_to: u64,

@@ -7,7 +7,7 @@ use regex::bytes::RegexBuilder;
 use crate::entry::OracleInput;
 use crate::parameters::Parameters;
 
-/// Prints everything in input order. All parts together have the same text, whatever their number.
+/// Prints everything in input order. The concatenated parts are the same for any number of parts.
 pub(super) fn oracle(
     parameters: &Parameters,
     inputs: &[OracleInput],
@@ -58,7 +58,7 @@ pub(super) fn oracle(
 
 fn lines(bytes: &[u8]) -> Vec<&[u8]> {
     let mut lines: Vec<&[u8]> = bytes.split(|&byte| byte == b'\n').collect();
-    // There is no line after the last line end. If there is text, it is a line without an end.
+    // Any text after the last line end is an unterminated line.
     let unended = lines.pop().filter(|line| !line.is_empty());
     for line in &mut lines {
         *line = line.strip_suffix(b"\r").unwrap_or(line);

@@ -1,8 +1,8 @@
 //! The values that are kept for a group: one accumulator for each aggregate.
 //!
 //! Merging accumulators gives the same result in any order, so groups are merged as soon as they
-//! are found. The only exception is the first value: it needs the input's order, which the engine
-//! keeps.
+//! are found. The only exception is `first`: it needs the input's order, which the engine
+//! preserves.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,7 +46,7 @@ pub(super) struct Measure {
 pub(super) enum Cell<'r> {
     /// The field is missing, and is not counted.
     Missing,
-    /// The field has a value, which does not matter.
+    /// The field has a value, but only its presence matters.
     Present,
     /// A number and its weight.
     Double(f64, f64),
@@ -138,16 +138,16 @@ enum Sums {
     Max(Extreme),
     Squares(u64, Sum, Sum),
     First(Option<Box<[u8]>>),
-    /// The texts and their bytes.
+    /// The texts and their total size in bytes.
     Distinct(BTreeSet<Box<[u8]>>, usize),
-    /// How often each number occurs. Numbers are cut to ten significant bits.
+    /// How often each number occurs. Numbers are truncated to ten significant bits.
     Quantile(BTreeMap<u64, u64>),
 }
 
 /// Nine bits after the leading one are kept.
 const CUT_BITS: u32 = 52 - 9;
 
-/// Returns cut bits that sort in the order of the numbers.
+/// Truncates a number, and returns bits that sort in numeric order.
 fn ordered(number: f64) -> u64 {
     let bits = (number + 0.0).to_bits() >> CUT_BITS << CUT_BITS;
     if bits >> 63 == 1 {
@@ -324,8 +324,8 @@ impl Group {
         Self(measures.iter().copied().map(Sums::new).collect())
     }
 
-    /// Returns the group of several rows. Each aggregate is a count of rows, or a count of whole
-    /// numbers with their sum.
+    /// Builds a group from the totals of several rows. Each aggregate is either a row count, or a
+    /// count of integers with their sum.
     pub(super) fn of_sums(aggregates: impl Iterator<Item = (u64, Option<i64>)>) -> Self {
         let sums = aggregates.map(|(count, sum)| match sum {
             None => Sums::Count(count),
@@ -345,7 +345,7 @@ impl Group {
         }
     }
 
-    /// Merges another group. If that could not be decoded, this one becomes invalid, see
+    /// Merges another group. If `other` could not be decoded, this group becomes invalid, see
     /// [`Self::is_of`].
     pub(super) fn merge(&mut self, other: Self) {
         if other.0.len() != self.0.len() {

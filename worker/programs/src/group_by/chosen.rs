@@ -1,7 +1,7 @@
-//! Decides which groups a reducer writes, by the lines that they are in the output: those that
-//! fulfil a condition and, with a limit, those that come first in the order.
+//! Decides which groups a reducer writes, by looking at their output lines. A group must meet the
+//! condition and, if there is a limit, be among the first in the order.
 //!
-//! A later step orders the groups of all parts. Because of the limit here, it reads few of them.
+//! A later step sorts the groups of all parts. Applying the limit here keeps its input small.
 
 use vivat_mapreduce::{CsvHeader, CsvRow, Output, ProgramError, Record};
 
@@ -15,11 +15,11 @@ use crate::table::Missing;
 #[derive(Debug)]
 pub(super) struct Rules {
     having: Option<Expression>,
-    /// Columns whose values have a limit each, and then those that groups are ordered by.
+    /// The `limit-by` columns, followed by the `order-by` columns.
     order: Vec<OrderKey>,
-    /// How many of these are columns with a limit for each value.
+    /// Number of `limit-by` columns in `order`.
     by: usize,
-    /// The most groups; 0 for all.
+    /// Maximum number of groups; 0 means no limit.
     limit: usize,
     missing: Missing,
 }
@@ -73,8 +73,8 @@ impl<'t> Chosen<'t> {
         }
     }
 
-    /// Returns whether a group is written now. If there is a limit, the line is kept instead, as
-    /// long as the group is among the first. `names` writes the names of the columns.
+    /// Returns true if the caller should write the group now. With a limit, the line is buffered
+    /// instead, as long as the group is among the first. `names` writes the column names.
     pub(super) fn takes(
         &mut self,
         line: &[u8],

@@ -1,8 +1,7 @@
 //! The smallest or the largest value of a column, for `min` and `max`.
 //!
-//! Values have the order of `order-by`: numbers come first, then texts by their bytes, and dates
-//! and times among them by time. All values have this one order, so groups may be merged in any
-//! order.
+//! Values sort as in `order-by`: numbers first, then texts by their bytes, except that dates and
+//! times sort chronologically. This is a total order, so groups may be merged in any order.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -19,8 +18,8 @@ use crate::table::{NO_NUMBER, Values, means_missing, no_number};
 ///
 /// # Errors
 ///
-/// Returns an error for a text that is meant as a number or a date, but written in a way that would
-/// put it in the wrong place: `1.234,50`, `1 234`, `5%` or `3/4/2026`.
+/// Returns an error for a text that is meant as a number or a date, but would sort in the wrong
+/// place: `1.234,50`, `1 234`, `5%` or `3/4/2026`.
 #[inline]
 pub(super) fn number_in(
     values: &Values<'_>,
@@ -51,7 +50,7 @@ fn any_number_in(
     }
 }
 
-/// Returns why a text that is no number cannot be ordered, if so.
+/// Returns the reason if a non-numeric text cannot be ordered.
 fn refusal(text: &[u8]) -> Option<String> {
     if is_ambiguous(text) {
         let what = "may begin with the day or with the month: use strptime(COLUMN, '%m/%d/%Y')";
@@ -75,8 +74,8 @@ fn refusal(text: &[u8]) -> Option<String> {
     ))
 }
 
-/// Returns what separates the groups of digits in a number such as `1 234 567` or `1'234.50`.
-/// Numbers of telephones often begin with 0, and are texts.
+/// Returns the thousands separator of a number such as `1 234 567` or `1'234.50`. A leading 0
+/// suggests a phone number, which counts as text.
 fn sign_between_groups(text: &str) -> Option<char> {
     let text = text.strip_prefix(['+', '-']).unwrap_or(text);
     let sign = text.chars().find(|it| !it.is_ascii_digit())?;
@@ -88,11 +87,11 @@ fn sign_between_groups(text: &str) -> Option<char> {
     (is_sign && is_first && groups.all(is_group)).then_some(sign)
 }
 
-/// A text, and what it is ordered by, so that a date is parsed once and not for each row.
+/// A text with its cached sort key, so that a date is parsed once and not for each row.
 #[derive(Debug, Clone)]
 pub(super) struct OrderedText {
     text: Box<[u8]>,
-    /// The text that sorts by time, if that is another one.
+    /// The chronological sort key, if the text is a date or time.
     time: Option<Box<[u8]>>,
 }
 
@@ -108,14 +107,13 @@ impl OrderedText {
         }
     }
 
-    /// Returns what decides the order. The same time may be written in several ways. Of these, the
-    /// bytes decide.
+    /// Returns the sort key. The text's bytes break ties between spellings of the same time.
     fn key(&self) -> (&[u8], &[u8]) {
         (self.time.as_deref().unwrap_or(&self.text), &self.text)
     }
 }
 
-/// Only the text is sent to reduces, as by workers of earlier versions.
+/// Sends only the text to reducers, as workers of earlier versions do.
 impl Serialize for OrderedText {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.text.serialize(serializer)
@@ -168,7 +166,7 @@ impl Extreme {
         }
     }
 
-    /// Does the same for a text, which is copied only if it is taken.
+    /// Like [`Self::take`], for a text. Copies the text only if it is taken.
     pub(super) fn take_text(&mut self, text: &[u8], wanted: Ordering) {
         let sorted = sorted_text(text);
         let order = match &*self {

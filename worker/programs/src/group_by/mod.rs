@@ -1,12 +1,11 @@
 //! Groups the records of CSV files by columns, and computes aggregates for each group.
 //!
 //! A value is missing if its field is empty, blank, or one of the texts of `missing`. Missing
-//! values are not counted anywhere. The value of a derived column is missing if one of its columns
-//! is, or if it is divided by zero.
+//! values are not counted anywhere. A derived value is missing if its formula uses a missing value
+//! or divides by zero.
 //!
 //! Sums are exact ([`exact`]), and quantiles are based on counts. So the result is the same to the
-//! last bit, whatever the splits were and whatever had to be repeated, and groups can be merged
-//! early.
+//! last bit, regardless of splits and retries, and groups can be merged early.
 
 mod aggregate;
 mod chosen;
@@ -107,8 +106,8 @@ fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError>
     ))
 }
 
-/// Returns the steps that one step of grouping needs. If codes for texts are not declared, an
-/// earlier step finds them. The code book is an additional part of the output.
+/// Expands a group-by into the steps that it needs. If codes for texts are not declared, an earlier
+/// step finds them. The code book is an additional part of the output.
 ///
 /// # Errors
 ///

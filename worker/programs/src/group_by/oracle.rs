@@ -70,7 +70,7 @@ fn groups(
     let mut groups: BTreeMap<Vec<String>, Vec<Record>> = BTreeMap::new();
     for input in inputs {
         let table = Table::read(&input.path)?;
-        // The parameter is a list of columns, or the name of a single one that contains commas.
+        // `key` is a list of columns, or the name of a single column that contains commas.
         if keys.iter().any(|key| table.column(key).is_err()) {
             keys = vec![parameters.text("key").trim().to_owned()];
         }
@@ -380,7 +380,7 @@ fn of_doubles(function: Function, pairs: &[(f64, f64)]) -> Option<f64> {
         }
         Function::Variance | Function::Deviation if count > 1 => {
             let squares = sum_of(pairs, |a, _| (a, a));
-            // Both sides have the scale of one product, because the count has none.
+            // The count is an unscaled integer, so both terms have the scale of one product.
             let spread = squares.repeated(count).minus(&sum.squared_as_product());
             let variance = spread.rounded() / (count as f64 * (count - 1) as f64);
             Some(match function == Function::Deviation {

@@ -169,7 +169,7 @@ pub(super) struct FilePlan {
     /// Columns that are read as doubles. `decimals` has those that are read as decimal numbers.
     pub(super) doubles: Columns,
     pub(super) decimals: Columns,
-    /// Columns of which `min` or `max` is asked. Their values may be numbers or texts.
+    /// Columns that `min` or `max` reads. Their values may be numbers or texts.
     pub(super) extremes: Vec<usize>,
     pub(super) cells: Vec<CellPlan>,
 }
@@ -189,7 +189,7 @@ impl FilePlan {
         columns.chain(numbers).chain(texts)
     }
 
-    /// Adds a column to those for `min` and `max`, unless it is there.
+    /// Adds a column to `extremes`, unless it is already there.
     fn extreme(&mut self, column: usize) -> CellPlan {
         let known = self.extremes.iter().position(|other| *other == column);
         CellPlan::Extreme(known.unwrap_or_else(|| {
@@ -214,7 +214,7 @@ impl Aggregate {
     }
 
     fn measure(&self, sheet: &Sheet) -> Measure {
-        // Quantiles are cut anyway, and counting does not need the number.
+        // Quantiles are truncated anyway, and counting does not need the number.
         let is_cut = matches!(self.function, Function::Quantile(_) | Function::Count);
         Measure {
             function: self.function,

@@ -1,7 +1,7 @@
 //! Expressions in the parameters of a group-by.
 //!
-//! A group-by itself knows only columns. Expressions in its keys and aggregates become columns of
-//! the view that it has of its tables, under the text that was typed.
+//! A group-by itself knows only columns. So each expression in its keys and aggregates becomes a
+//! column in its view of the tables, named after the expression as it was typed.
 
 use vivat_mapreduce::CsvHeader;
 
@@ -21,12 +21,12 @@ use crate::table::{MISSING, Missing};
 pub(super) struct Asked {
     /// The parameters without expressions.
     pub(super) parameters: Parameters,
-    /// What these parameters say.
+    /// The plan that `parameters` describes.
     pub(super) plan: Plan,
     pub(super) view: View,
     /// The condition for groups.
     pub(super) having: Option<Expression>,
-    /// What the groups are ordered by, over the columns of the output.
+    /// The sort order of the groups, in terms of the output's columns.
     pub(super) order: String,
     pub(super) limit_by: String,
     /// The texts that mean a missing value in the result.
@@ -41,7 +41,7 @@ struct Columns {
     added: Vec<Added>,
     /// Whether an expression uses a derived column.
     is_known_used: bool,
-    /// Whether an aggregate does.
+    /// Whether an aggregate uses a derived column.
     is_known_aggregated: bool,
 }
 
@@ -77,7 +77,7 @@ impl Columns {
         Ok(formulas.join(", "))
     }
 
-    /// Adds a column for a text that is an expression, or a derived number that must be a text.
+    /// Adds a column to the view if `typed` is an expression, or a derived column needed as text.
     fn add(&mut self, typed: &str) {
         let typed = typed.trim();
         let column = name(typed);
@@ -162,7 +162,7 @@ impl Asked {
         let aggregates = aggregates.iter().map(|item| columns.aggregate(item));
         let aggregates: Result<Vec<String>, String> = aggregates.collect();
         let aggregates = aggregates.map_err(refuse("aggregate"))?;
-        // The group-by refuses formulas that it does not use, but here others may have used them.
+        // The plan refuses unused formulas, so drop them if only the view uses them.
         let is_used_by_view = columns.is_known_used && !columns.is_known_aggregated;
         let formulas = if is_used_by_view { "" } else { &formulas };
         let plain = parameters
@@ -222,7 +222,7 @@ impl Asked {
             if let Some(what) = unordered(parameters, plan) {
                 return Err(parameters.error(name, what.to_owned()));
             }
-            // Groups that are equal otherwise are ordered by their keys, not by their parts.
+            // The keys break ties, so that the order does not depend on the partitions.
             let keys = plan.keys.names.iter().map(|name| quoted(name));
             let order = Some(order).filter(|order| !order.trim().is_empty());
             let lists: Vec<String> = order.into_iter().chain(keys).collect();
@@ -233,7 +233,7 @@ impl Asked {
     }
 }
 
-/// Returns why the result cannot be ordered, if so.
+/// Returns the reason if the result cannot be ordered.
 fn unordered(parameters: &Parameters, plan: &Plan) -> Option<&'static str> {
     if !plan.book.is_empty() {
         return Some("a code book has no place in the order: add -p code-book=none");
@@ -245,7 +245,7 @@ fn unordered(parameters: &Parameters, plan: &Plan) -> Option<&'static str> {
     (!is_usual).then_some("it needs the header in the first part: leave out header")
 }
 
-/// Returns what was typed for the columns of the result, such as `mean(PTS)`, and their names.
+/// Returns the result's columns as they were typed, such as `mean(PTS)`, each with its name.
 fn typed_columns<'t>(parameters: &'t Parameters, plan: &Plan) -> Vec<(&'t str, String)> {
     let aggregates = items(parameters.text("aggregate")).into_iter();
     let aggregates = aggregates.zip(plan.aggregates.iter().map(|it| it.name.clone()));
@@ -255,7 +255,7 @@ fn typed_columns<'t>(parameters: &'t Parameters, plan: &Plan) -> Vec<(&'t str, S
     all.filter(|(typed, _)| typed.contains('(')).collect()
 }
 
-/// Replaces what was typed for a column of the result, such as `mean(PTS)`, by the column's name.
+/// Replaces each result column as it was typed, such as `mean(PTS)`, with the column's name.
 fn by_name(text: &str, typed: &[(&str, String)]) -> String {
     let mut result = String::new();
     let mut rest = text;

@@ -90,7 +90,7 @@ impl TextKey for IndexKey {
     }
 }
 
-/// Returns the partition for a key. Names contain theirs, and words are hashed.
+/// Returns the partition for a key. A name's key contains its partition, and a word is hashed.
 #[inline]
 pub(super) fn partition(key: EncodedKey<'_>, partitions: u32) -> u32 {
     match key.bytes() {
@@ -111,7 +111,7 @@ pub(super) fn tell_name(context: &MapContext<'_>, mut emit: impl FnMut(View<'_>)
     }
 }
 
-/// A file's number and a count in one integer. So a table entry is as small as for a plain count.
+/// A file's number and a count, packed so that a table entry is as small as for a plain count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Posting(u64);
 

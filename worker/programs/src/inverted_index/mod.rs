@@ -4,8 +4,8 @@
 //! documents, sorted by name. Each document has the number of occurrences or, with
 //! `positions=true`, their byte offsets.
 //!
-//! Records contain numbers of files instead of names. Each map sends the name once to every reduce,
-//! with a key that sorts before all words.
+//! Records contain file numbers instead of names. Each map sends its file's name once to every
+//! reduce, with a key that sorts before all words.
 
 mod key;
 mod oracle;
@@ -36,7 +36,7 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
             name: "positions",
             kind: ParameterKind::Boolean,
             default: Some("false"),
-            help: "print the bytes at which the word begins instead of its count",
+            help: "print the byte offsets of the word instead of its count",
         },
     ],
     formats: &[Format::Text, Format::WholeFile],

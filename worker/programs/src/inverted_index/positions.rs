@@ -1,8 +1,8 @@
 //! The index with positions: every occurrence is a record.
 //!
-//! They reach the reducer in the order of files and offsets. If files are numbered in the order of
-//! their names, as for a single glob, each word is written while it is read. Otherwise the
-//! occurrences of a word are collected and sorted.
+//! Occurrences reach the reducer ordered by file and offset. If files are numbered in the order of
+//! their names, as for a single glob, they are streamed to the output. Otherwise the occurrences of
+//! each word are collected and sorted.
 
 use vivat_mapreduce::{
     Block, Emit, EncodedKey, MapContext, Mapper, Output, Program, ProgramError, Record,

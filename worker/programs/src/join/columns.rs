@@ -1,13 +1,12 @@
 //! Joins CSV files by columns.
 //!
-//! An output record holds the key's fields, under the names of the left files' columns, then the
-//! other fields of the left record, then those of the right one. If the name of a right column is
-//! taken, `_right` is added to it. The first part begins with the names. The files of a side are
-//! one table, whose columns were matched by name before this program sees them.
+//! An output record holds the key's fields, then the other fields of the left record, then those of
+//! the right record. Key columns keep their left names. If the name of a right column is taken,
+//! `_right` is appended. The first part begins with the header. The files of a side form one table,
+//! whose columns are matched by name before this program sees them.
 //!
-//! The names of the other columns are known where files are read, but needed where records are
-//! written. So the first split of every file sends them to every part, where they arrive before all
-//! records.
+//! Only mappers know the names of the non-key columns, but reducers need them. So the first split
+//! of every file sends the names to every part, where they arrive before all records.
 
 use std::borrow::Cow;
 
@@ -140,7 +139,7 @@ fn part_of(mut encoded: &[u8], partitions: u32) -> Option<u32> {
 
 pub(super) struct ReadRecords<'t> {
     display: &'t str,
-    /// Names of the columns beside the key, if they still have to be sent.
+    /// Names of the non-key columns, if they still have to be sent.
     names: Option<Vec<u8>>,
     parts: u32,
     side: u32,
@@ -194,7 +193,7 @@ pub(super) struct PairRecords<'t> {
     keys: Vec<String>,
     /// Whether the header still has to be written.
     header: bool,
-    /// Names of the other columns by side, with a file that has them.
+    /// For each side, the names of the non-key columns and the file that they came from.
     names: [Option<(Vec<u8>, Vec<u8>)>; 2],
     /// The fields that stand in for a missing right record. `None` until the first record arrives.
     missing: Option<Vec<u8>>,
@@ -211,7 +210,7 @@ impl PairRecords<'_> {
         }
         let name = |text: &[u8]| String::from_utf8_lossy(text).into_owned();
         Err(ProgramError::new(format!(
-            "files of one side have the same columns beside the key: {} has {}, {} has {}",
+            "files of one side need the same non-key columns: {} has {}, {} has {}",
             name(other),
             name(before),
             name(file),

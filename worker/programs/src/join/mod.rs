@@ -171,7 +171,7 @@ const OF_RESULT: [&str; 5] = [
     LIMIT_BY.name,
 ];
 
-/// Returns the join and, if parameters apply to the joined table, the steps that obey them.
+/// Returns the join, followed by steps for any parameters that apply to the joined table.
 fn answered(step: &StepSpec, parameters: &Parameters) -> Result<Vec<StepSpec>, ParameterError> {
     if !OF_RESULT.iter().any(|name| parameters.is_asked(name)) {
         return Ok(vec![step.clone()]);

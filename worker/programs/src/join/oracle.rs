@@ -83,7 +83,7 @@ fn side(parameters: &Parameters, input: &OracleInput) -> io::Result<usize> {
 
 type Rows = Vec<Vec<Vec<u8>>>;
 
-/// Does the same for CSV files, with key fields, other fields and the names of all columns.
+/// The oracle for CSV files, which are joined by named columns.
 fn by_columns(
     parameters: &Parameters,
     inputs: &[OracleInput],
@@ -153,7 +153,7 @@ fn by_columns(
     Ok(())
 }
 
-/// Keeps the names of a side's columns. Returns an error if a file has others than those before it.
+/// Records a side's column names. Returns an error if they differ from those of earlier files.
 fn keep(names: Vec<Vec<u8>>, known: &mut Vec<Vec<u8>>, input: &OracleInput) -> io::Result<()> {
     if !known.is_empty() && *known != names {
         let detail = format!("{} has other columns than its side", input.display);

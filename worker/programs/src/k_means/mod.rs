@@ -6,8 +6,8 @@
 //! several are equally near. Each centroid then moves to the mean of its rows; one without rows
 //! stays. The rounds end when no centroid moves farther than a tolerance.
 //!
-//! Sums are exact, so the result has the same bytes however the input was split and whichever tasks
-//! were repeated. Distances are squared and summed in the order of the columns.
+//! Sums are exact, so the result has the same bytes regardless of splits and retries. Distances are
+//! squared and summed in the order of the columns.
 
 mod oracle;
 mod result;
@@ -41,7 +41,7 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
                 max: 10_000,
             },
             default: Some("100"),
-            help: "the most rounds; `rounds` in a job file's step overrides it",
+            help: "maximum number of rounds; `rounds` in a job file's step overrides it",
         },
         ParameterSpec {
             name: "tolerance",
@@ -137,7 +137,7 @@ fn expand(
     };
     let mut steps = ordered(vec![seed, rounds], parameters, 1, &written)?;
     if listed.is_none() && !order.trim().is_empty() {
-        // The first step is the first to know how many numbers the rows have.
+        // The row width is unknown until the first step runs, so that step checks the order.
         let name = ORDER_BY.name.to_owned();
         steps[0].parameters.insert(name, order.to_owned());
     }

@@ -1,8 +1,8 @@
-//! The columns of the result, and the check that an order of the result names no others.
+//! The columns of the result, and a check that `order-by` names only these columns.
 //!
-//! The result has a column for each number of a row. How many these are is known from a list of
-//! columns, from the header of a table or, for lines, from the first rows. The order is checked
-//! there, because the sort that needs it runs only after all rounds.
+//! The result has a column for each number in a row. The row width comes from the `columns`
+//! parameter, from a table's header or, for lines, from the first rows. `order-by` is checked as
+//! soon as the width is known, because the sort itself runs only after all rounds.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,15 +15,15 @@ use crate::ask::order::{self, OrderKey};
 /// The columns before the numbers.
 const FIRST: [&str; 3] = ["centroid", "rows", "inertia"];
 
-/// Returns the columns of the result for rows of so many numbers.
+/// Returns the columns of the result for rows of this many numbers.
 pub(super) fn columns(numbers: usize) -> Vec<String> {
     let numbered = (1..=numbers).map(|number| format!("x{number}"));
     let first = FIRST.into_iter().map(str::to_owned);
     first.chain(numbered).collect()
 }
 
-/// Returns the columns that an order may use as long as nobody knows how many numbers the rows
-/// have: all numbered columns that it names are taken to exist.
+/// Returns the columns that `order` may use while the row width is unknown. Every numbered column
+/// that it names is assumed to exist.
 pub(super) fn possible_columns(order: &str) -> Vec<String> {
     let keys = order::parse(order).unwrap_or_default();
     let names = keys.iter().flat_map(|key| key.expression.columns());
@@ -36,7 +36,7 @@ pub(super) fn possible_columns(order: &str) -> Vec<String> {
     all.map(str::to_owned).collect()
 }
 
-/// Checks that the result has the columns of its order, for rows of so many numbers.
+/// Checks that `order` names only columns of the result, for rows of this many numbers.
 ///
 /// # Errors
 ///
@@ -54,7 +54,7 @@ pub(super) fn check(order: &[OrderKey], numbers: usize) -> Result<(), ProgramErr
     Ok(())
 }
 
-/// A view of tables that have a number for each column of the result's order.
+/// Wraps a view, and checks that each table is wide enough for the columns that `order` names.
 #[derive(Debug)]
 pub(super) struct ViewForOrder {
     pub(super) view: Arc<dyn TableView>,

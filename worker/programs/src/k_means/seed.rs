@@ -2,8 +2,8 @@
 //!
 //! Every row has a rank: a hash of the seed, the index of its file and its offset. The rows with
 //! the lowest ranks are the sample. So the sample depends only on the input and the seed, and its
-//! size is bounded. Rows of tables that are converted have offsets in their split, so there it also
-//! depends on the splits.
+//! size is bounded. The exception is converted tables: their offsets are relative to the split, so
+//! their sample also depends on the splits.
 //!
 //! The centroids are chosen from the sample by k-means++: each next row is chosen with a
 //! probability proportional to the square of its distance from the nearest centroid so far (D.
@@ -95,7 +95,7 @@ fn rank(seed: u64, origin: u64, offset: u64) -> u64 {
 /// Rank, file or split (see [`origin_of`]), offset. Each row has a different one.
 type Place = (u64, u64, u64);
 
-/// Takes the place of a row for the columns of the files. No row has this offset.
+/// The key under which a file's column names are sent. No row has this offset.
 const OF_COLUMNS: Place = (0, 0, u64::MAX);
 
 impl Program for Choose {
@@ -239,7 +239,7 @@ impl Mapper<Place, Vec<u8>> for Draw<'_> {
     fn finish<E: Emit<Place, Vec<u8>>>(self, emit: &mut E) -> Result<(), ProgramError> {
         if let Some(numbers) = self.columns {
             let checked = result::check(&self.choose.order, numbers);
-            // No record is to blame.
+            // Drops the offset, because no particular record caused the error.
             checked.map_err(|error| ProgramError::new(error.detail))?;
         }
         if let Some(columns) = &self.of_file {

@@ -1,6 +1,6 @@
-//! The sums that a least-squares fit is computed from: the sum of the products of every two
-//! columns, where the first column holds ones and the last one the target. The sums are exact, so
-//! the order of rows and of merges does not matter.
+//! The Gram matrix of a least-squares fit: the sum of products for every pair of columns. The first
+//! column holds ones, and the last holds the target. The sums are exact, so the order of rows and
+//! of merges does not matter.
 
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +44,7 @@ impl Gram {
         }
     }
 
-    /// Adds the sums of other rows. Returns false if they have other columns.
+    /// Adds the sums of other rows. Returns false if the number of columns differs.
     pub(super) fn merge(&mut self, other: &Self) -> bool {
         if self.columns != other.columns || self.sums.len() != other.sums.len() {
             return false;

@@ -2,8 +2,8 @@
 //!
 //! Each map adds up the products of all pairs of columns ([`gram`]). The reduce adds up the sums of
 //! all maps and solves the normal equations once ([`solve`]). Sums are exact, so the model has the
-//! same bits however the input was split and whichever tasks were repeated. The output is the model
-//! ([`model`]), which [`predict`] reads.
+//! same bits regardless of splits and retries. The output is the model ([`model`]), which
+//! [`predict`] reads.
 //!
 //! A category becomes several columns, one for each of its texts except the first. Rows with a
 //! missing value are left out and counted.
@@ -114,7 +114,7 @@ impl Plan {
         let categories = categories.map_err(refuse("categories"))?;
         let ridge = parameters.number("ridge");
         if ridge != 0.0 && ridge < exact::SMALLEST {
-            return Err(refuse("ridge")("it takes 0 or 1e-100 at least".to_owned()));
+            return Err(refuse("ridge")("it takes 0 or at least 1e-100".to_owned()));
         }
         let mut names: Vec<&str> = features.iter().map(String::as_str).collect();
         names.extend(categories.iter().map(|category| category.column.as_str()));
@@ -129,7 +129,7 @@ impl Plan {
                 return Err(refuse("features")(format!("column `{name}` is used twice")));
             }
         }
-        // A derived column may be there for the condition alone.
+        // A derived column counts as used even if only the condition uses it.
         let condition = ask::condition(parameters, WHERE.name)?;
         let chosen = condition.iter().flat_map(ask::Expression::columns);
         names.extend(chosen.filter(|name| sheet.is_derived(name)));
@@ -166,9 +166,9 @@ impl Plan {
         names
     }
 
-    /// Returns the codes of all texts. `found` is the broadcast of a step before, if there was one.
+    /// Returns the codes of all texts. `found` is the previous step's broadcast, if any.
     fn codes(&self, found: &[u8]) -> Result<TextCodes, ProgramError> {
-        // Both are in one code book, whichever of them needed it.
+        // Categories and ordinal columns share one code book.
         let all: Vec<Coded> = self.coded().cloned().collect();
         let mut categories = codes_of(&all, found)?;
         let ordinals = categories.split_off(self.categories.len());

@@ -84,8 +84,7 @@ fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError>
     Ok(Box::new(Runner::new(program).seeing(view)))
 }
 
-/// Returns the step that predicts. Steps that order its result follow, if the user asks for an
-/// order.
+/// Returns the prediction step, followed by sort steps if the user asks for an order.
 fn expand(
     step: &StepSpec,
     parameters: &Parameters,

@@ -1,10 +1,10 @@
 //! Solves the normal equations and computes the metrics of a fit.
 //!
 //! The sums are exact, and so are the equations. A rounded and scaled Cholesky factor gives a first
-//! solution. Its residual is computed exactly and solved for again, until the solution has twice
-//! the digits of a double (J. H. Wilkinson's iterative refinement). Then it is rounded once. So
-//! each coefficient is the double that is nearest to the exact result. This does not work if
-//! columns nearly depend on one another, so such columns are refused.
+//! solution. Iterative refinement (J. H. Wilkinson) then corrects it with exact residuals, until it
+//! has twice the digits of a double. Then it is rounded once. So each coefficient is the double
+//! nearest to the exact result. This does not work for nearly collinear columns, so they are
+//! refused.
 
 use nalgebra::{Cholesky, DMatrix, DVector, Dyn};
 
@@ -99,7 +99,7 @@ pub(super) fn fit(gram: &Gram, names: &[String], options: Options) -> Result<Fit
     Ok(fit)
 }
 
-/// Returns the sum of the target minus what the features explain of it.
+/// Returns the intercept times the row count: the target's sum minus the features' contributions.
 fn intercept(gram: &Gram, solution: &[(f64, f64)]) -> f64 {
     let mut left = gram.of(0, solution.len() + 1).clone();
     let mut size = left.round().abs();

@@ -1,8 +1,8 @@
 //! The arithmetic of a network, in a fixed order.
 //!
 //! Training a shard must give the same bits on every machine. So the processor may only influence
-//! how fast this code is, not what it computes. Libraries of linear algebra choose the order of a
-//! sum for the machine that they run on; here the order is part of what the program guarantees:
+//! how fast this code is, not what it computes. Linear algebra libraries choose the summation order
+//! to suit the machine; this program guarantees the following order:
 //!
 //! - An element of a product of matrices is a chain of fused multiply-adds, in ascending order of
 //!   the inner index. The lanes of a vector hold different elements, never parts of one.
@@ -20,7 +20,7 @@ use pulp::{Arch, Simd, WithSimd};
 use super::net::{Gradient, Net, Rows};
 use super::product::{Product, TurnedProduct};
 
-/// Rows are padded to a multiple of this length. The widest vectors have as many lanes.
+/// Rows are padded to a multiple of this length, which is the lane count of the widest vectors.
 pub(super) const STRANDS: usize = 8;
 /// Number of rows that are processed at a time. Their data fits the L1 cache.
 const BLOCK_ROWS: usize = 32;
@@ -259,8 +259,8 @@ impl WithSimd for Soften<'_> {
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, _: S) {
-        // Each step runs over all rows before the next one starts, so that rows do not wait for one
-        // another.
+        // Each stage runs over all rows before the next starts, so that the processor can overlap
+        // the work on different rows.
         let stride = self.net.classes_padded();
         let mut tops = [0.0; BLOCK_ROWS];
         let mut owns = [0.0; BLOCK_ROWS];
@@ -379,7 +379,7 @@ fn likeliest(scores: &[f64]) -> usize {
 /// Replaces each score by the exponential of the score minus `top`, and returns the sum.
 #[inline(always)]
 fn exponentials(scores: &mut [f64], top: f64) -> f64 {
-    // Two vectors are computed at a time, so that one does not wait for the other.
+    // Computes two vectors at a time, to hide instruction latency.
     let (pairs, last) = scores.as_chunks_mut::<{ 2 * STRANDS }>();
     for pair in pairs {
         for score in pair {
@@ -411,9 +411,9 @@ const LN_2_HIGH: f64 = 6.931_471_803_691_238e-1;
 const LN_2_LOW: f64 = 1.908_214_929_270_587_7e-10;
 
 /// Returns the exponential of a number that is not positive, to within two units in the last place.
-/// The result is a power of two times the exponential of the remainder, which is at most half the
-/// logarithm of 2. The latter is a Taylor polynomial of degree 12, computed by Horner's rule with
-/// fused multiply-adds.
+/// The result is a power of two times `exp(rest)`, where `|rest|` is at most `ln(2) / 2`.
+/// `exp(rest)` is a Taylor polynomial of degree 12, evaluated by Horner's rule with fused
+/// multiply-adds.
 #[inline(always)]
 fn exponential(number: f64) -> f64 {
     let bounded = if number > LEAST { number } else { LEAST };

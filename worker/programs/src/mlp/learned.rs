@@ -1,7 +1,7 @@
 //! The names of the columns that a model has learned from.
 //!
-//! Weights belong to columns by their places alone. The model of a table also has the names, so a
-//! column is found wherever another table has it.
+//! Weights are tied to columns only by position. A model trained on a table also stores the column
+//! names, so it can find its columns in another table in any order.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +11,10 @@ use super::model::Model;
 use crate::table::names::list;
 use crate::table::write::fields;
 
-/// The entry of a model's facts that has the names, as in the header of a table.
+/// The key in a model's facts that holds the names, as a CSV header line.
 const FACT: &str = "columns";
 
-/// The names of different columns, the class last.
+/// Distinct column names, with the class last.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Learned {
     names: Vec<String>,
@@ -40,12 +40,12 @@ impl Learned {
         model.note(FACT, String::from_utf8_lossy(&line));
     }
 
-    /// Returns where a table has the columns; the class may be missing. Returns `None` if the user
-    /// has listed columns with other names: then the list says which stands for which.
+    /// Returns the positions of the model's columns in a table; the class may be missing. Returns
+    /// `None` if the user has listed columns with other names: they are then matched by position.
     ///
     /// # Errors
     ///
-    /// Returns an error if a column is missing, or if the list has one in another place.
+    /// Returns an error if a column is missing, or if the list has it at a different position.
     pub(super) fn places(
         &self,
         table: &CsvHeader,
@@ -68,7 +68,7 @@ impl Learned {
         }
     }
 
-    /// Checks that a table has none of the columns in another place.
+    /// Checks that none of the model's columns is at a different position in the table.
     ///
     /// # Errors
     ///
@@ -94,7 +94,7 @@ impl Learned {
     }
 }
 
-/// Takes the columns of a model out of the rows of a table.
+/// Extracts a model's columns from the rows of a table.
 #[derive(Debug)]
 pub(super) struct ChosenColumns {
     /// Number of columns in the table.

@@ -55,7 +55,7 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
             "10",
             1,
             10_000,
-            "the most rounds; `rounds` in a job file's step overrides it",
+            "maximum number of rounds; `rounds` in a job file's step overrides it",
         ),
         whole(
             "epochs",
@@ -178,7 +178,7 @@ const fn file(name: &'static str, help: &'static str) -> ParameterSpec {
 ///
 /// # Errors
 ///
-/// Returns an error that names a parameter if it does not go with the others.
+/// Returns an error that names a parameter if it conflicts with another.
 fn expand(
     step: &StepSpec,
     parameters: &Parameters,

@@ -1,13 +1,13 @@
 //! Models as files, and the data that is passed from round to round.
 //!
 //! A model is a `.safetensors` file in f64 with the tensors `W` [features + 1, hidden] and `V`
-//! [hidden + 1, classes], whose row 0 holds the biases. Its weights are for rows as they are in the
-//! input, not standardised. Its metadata has one entry, `vivat`: a JSON object of strings with the
-//! results of the training and, if that read tables, the names of their `columns`.
+//! [hidden + 1, classes], whose row 0 holds the biases. Its weights apply to raw rows, not
+//! standardised ones. Its metadata has one entry, `vivat`: a JSON object of strings. It holds the
+//! results of the training and, if the input was a table, the names of the `columns`.
 //!
-//! Rounds pass the same file on. During training it may have more tensors: `mean` and `deviation`
-//! of the columns, `next.W` and `next.V` for standardised rows, `best.W` and `best.V` if `patience`
-//! is set, and `adam.means` and `adam.squares`.
+//! Each round passes a file in this format to the next. During training it may have more tensors:
+//! `mean` and `deviation` of the columns, `next.W` and `next.V` for standardised rows, `best.W` and
+//! `best.V` if `patience` is set, and `adam.means` and `adam.squares`.
 
 use std::collections::{BTreeMap, HashMap};
 

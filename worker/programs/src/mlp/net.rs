@@ -59,7 +59,7 @@ pub(super) struct Scale {
     pub(super) deviations: Vec<f64>,
 }
 
-/// The first weights are divided by this if rows are not standardised.
+/// The initial weights are divided by this if rows are not standardised.
 const CALM: f64 = 32.0;
 
 /// Weights without padding: `W` [features + 1, hidden] and `V` [hidden + 1, classes], row by row.
@@ -209,8 +209,8 @@ pub(super) struct Course {
     pub(super) epochs: u32,
     /// The learning rate.
     pub(super) eta: f64,
-    /// If an epoch's loss differs from that of the previous epoch by at most this, the epoch is the
-    /// last one. Without batches, it takes no step.
+    /// Training stops at the first epoch whose loss differs from the previous epoch's by at most
+    /// this. Without batches, that epoch takes no step.
     pub(super) min_change: f64,
     /// Number of rows in a step; `None` for all of them.
     pub(super) batch: Option<usize>,
@@ -240,8 +240,8 @@ pub(super) struct Fit {
     pub(super) tally: Tally,
 }
 
-/// Trains on rows. `seed` decides their order if steps take only some of them. `moments` is the
-/// earlier state of Adam, if there is one.
+/// Trains on rows. `seed` decides how they are shuffled into batches. `moments` is the earlier
+/// state of Adam, if there is one.
 pub(super) fn fit(
     net: &mut Net,
     rows: &Rows,

@@ -27,8 +27,8 @@ struct Table {
     classes: Vec<usize>,
 }
 
-/// Reads a table of each input. The last column is a class, unless `features` is given and the row
-/// has only that many numbers.
+/// Reads one table from each input. The last column is a class, unless `features` is given and the
+/// row has only that many numbers.
 fn read(
     parameters: &Parameters,
     inputs: &[OracleInput],

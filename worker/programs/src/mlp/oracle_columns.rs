@@ -40,8 +40,8 @@ fn learned(model: &Path) -> io::Result<Option<Vec<String>>> {
     Ok(Some(names.iter().map(str::to_owned).collect()))
 }
 
-/// Returns the inputs of a prediction, with the parameters by which each is read. Those of a model
-/// that knows its columns list them, if an input has them all but the class.
+/// Returns the inputs of a prediction, with the parameters for reading each. If the model knows its
+/// column names and an input has all the features, the parameters list those columns.
 pub(super) fn as_learned<'i>(
     parameters: &Parameters,
     inputs: &'i [OracleInput],

@@ -46,7 +46,7 @@ pub(super) fn write_tensors(
 /// Returns the header of such a file, and the bytes after it.
 pub(super) fn read_header(path: &Path) -> io::Result<(serde_json::Value, Vec<u8>)> {
     let mut bytes = std::fs::read(path)?;
-    let broken = || io::Error::other(format!("{} is no model", path.display()));
+    let broken = || io::Error::other(format!("{} is not a model", path.display()));
     let length = bytes.first_chunk::<8>().ok_or_else(broken)?;
     let length = usize::try_from(u64::from_le_bytes(*length)).map_err(io::Error::other)?;
     let header = bytes.get(8..8 + length).ok_or_else(broken)?;
@@ -57,7 +57,7 @@ pub(super) fn read_header(path: &Path) -> io::Result<(serde_json::Value, Vec<u8>
 /// Returns `W` and `V` of such a file.
 pub(super) fn read_layers(path: &Path) -> io::Result<(Matrix, Matrix)> {
     let (header, data) = read_header(path)?;
-    let broken = || io::Error::other(format!("{} is no model", path.display()));
+    let broken = || io::Error::other(format!("{} is not a model", path.display()));
     let matrix = |name: &str| -> Option<Matrix> {
         let place =
             |field: &str, index: usize| usize::try_from(header[name][field][index].as_u64()?).ok();

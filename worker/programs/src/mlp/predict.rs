@@ -3,8 +3,8 @@
 //! The keys keep the order: they are (partition, split, offset), and the partition grows with the
 //! split.
 //!
-//! The model of a table knows the names of its columns, and finds them in other tables. Any other
-//! model takes columns by their places, so all files must have the same ones.
+//! A model trained on a table finds its columns in other tables by name. Any other model matches
+//! columns by position, so all files must have the same columns.
 
 use vivat_mapreduce::{
     Counter, Emit, EncodedKey, MapContext, Mapper, Output, Program, ProgramError, Record,
@@ -52,8 +52,7 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
 
 /// Number of rows that are computed at a time.
 const BATCH_ROWS: usize = 256;
-/// Names of the counters for all rows, rows with a class, and those of them that were predicted
-/// wrongly.
+/// Names of the counters for all rows, labelled rows, and misclassified rows.
 const ROWS: &str = "mlp.rows";
 const LABELLED: &str = "mlp.labelled";
 const ERRORS: &str = "mlp.errors";
@@ -76,7 +75,7 @@ struct Predict {
 /// Partition, split, offset.
 type Place = (u32, u32, u64);
 
-/// Begins the columns of a file, which are sent to the first part. No result begins so.
+/// Prefix of a value that carries a file's columns to the first part. No result has this prefix.
 const OF_COLUMNS: &[u8] = b"\n";
 
 impl Program for Predict {
@@ -135,7 +134,7 @@ impl Program for Predict {
 }
 
 impl Predict {
-    /// Returns what finds the model's columns by their names, if it knows them.
+    /// Returns a selector that finds the model's columns by name, if the model has names.
     fn chosen(
         &self,
         model: &Model,
@@ -154,7 +153,7 @@ struct Split<'t> {
     net: Net,
     /// `None` if rows are taken as they are.
     chosen: Option<Box<ChosenColumns>>,
-    /// The columns of a file whose rows are taken so, if they still have to be sent.
+    /// The file's columns, if `chosen` is `None` and they still have to be sent.
     of_file: Option<FileColumns>,
     partition: u32,
     lines: Lines,

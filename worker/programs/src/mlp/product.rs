@@ -2,8 +2,8 @@
 //! fused multiply-adds, in ascending order of the inner index, however wide a processor's vectors
 //! are.
 //!
-//! Arrays are filled in plain loops. Functions that make them from closures are not always inlined,
-//! and a tile that goes through memory is slower than the arithmetic.
+//! Arrays are filled in plain loops. Functions that build arrays from closures are not always
+//! inlined, and spilling a tile to memory costs more than the arithmetic.
 
 use pulp::{Simd, WithSimd};
 

@@ -65,7 +65,7 @@ impl Settings {
     }
 }
 
-/// Returns an error if parameters do not go together.
+/// Returns an error if parameters conflict.
 pub(super) fn check(parameters: &Parameters) -> Result<(), ParameterError> {
     if parameters.integer("patience") > 0 && parameters.text("validate").is_empty() {
         return Err(parameters.error(

@@ -119,12 +119,13 @@ impl Rows {
     }
 }
 
-/// Checks that a side file has its columns where the input has them. `input` has the columns that
-/// the program sees. Rows have no names, so the class would be taken from a wrong column.
+/// Checks that a side file's columns are at the same positions as the input's. `input` has the
+/// columns that the program sees. Rows are read by position, so a mismatch could take the class
+/// from the wrong column.
 ///
 /// # Errors
 ///
-/// Returns an error if a column has another place, or if the file cannot be read.
+/// Returns an error if a column is at a different position, or if the file cannot be read.
 pub(super) fn check_places(
     path: &Path,
     name: &str,
@@ -150,7 +151,7 @@ pub(super) fn check_places(
     Ok(())
 }
 
-/// Reads all rows of a side file. `view` is what the program sees of its tables, if it reads any.
+/// Reads all rows of a side file. `view` is the program's view of tables, if it reads tables.
 ///
 /// # Errors
 ///
@@ -195,7 +196,7 @@ pub(super) fn read_file(
     Ok(rows)
 }
 
-/// Returns the number of the line, from 1, that an offset is in.
+/// Returns the 1-based number of the line that contains `offset`.
 fn line_at(bytes: &[u8], offset: u64) -> usize {
     let before = usize::try_from(offset)
         .ok()

@@ -32,7 +32,7 @@ pub(super) fn build(parameters: &Parameters) -> Built {
 
 struct Train {
     settings: Settings,
-    /// What is seen of a validation file, if the input is a table.
+    /// The view through which a validation file is read, if the input is a table.
     view: Option<Arc<dyn TableView>>,
 }
 
@@ -101,8 +101,7 @@ impl Program for Train {
 }
 
 impl Train {
-    /// Checks that the side files of a training on tables have their columns where the input has
-    /// them.
+    /// Checks that the side files have their columns at the same positions as the input table.
     fn check_side_files(
         &self,
         context: &MapContext<'_>,
@@ -114,7 +113,7 @@ impl Train {
         if let Some(path) = context.side_file(validate) {
             check_places(path, validate, view, header)?;
         }
-        // Later rounds start with weights of their own.
+        // Only the first round uses `init`.
         if base.round > 0 || self.settings.init.is_empty() {
             return Ok(());
         }

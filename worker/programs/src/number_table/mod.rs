@@ -1,8 +1,8 @@
 //! Tables for programs that read rows of numbers.
 //!
-//! Such a program reads lines of numbers. Of a table it gets the same: for each row that fulfils
-//! `where`, a line with the chosen columns, in the order in which the user lists them. The lines
-//! are made where the table is read, so rows that are left out never leave that worker.
+//! Such a program reads lines of numbers, so tables are converted to lines. Each row that meets
+//! `where` becomes a line with the chosen columns, in the order that the user lists them. The
+//! worker that reads the table converts it, so filtered rows never leave that worker.
 
 pub(crate) mod oracle;
 mod same_columns;
@@ -33,8 +33,8 @@ pub(crate) const COLUMNS: ParameterSpec = text(
     "format csv: list of the columns to read, in this order, the class last; not given: all",
 );
 
-/// Stands for all columns. A step that reads a table has this or a list, so the parameter also
-/// tells whether the input is a table.
+/// Stands for all columns. A step that reads a table sets `columns` to this or to a list, so the
+/// parameter also shows whether the input is a table.
 const ALL: &str = "*";
 
 /// Parameters for tables.
@@ -85,7 +85,7 @@ pub(crate) fn listed(parameters: &Parameters) -> Option<usize> {
     }
 }
 
-/// Returns the parameters by which a step before this one sees the same rows.
+/// Returns the parameters that an earlier step needs to see the same rows as this one.
 pub(crate) fn shared(step: &StepSpec) -> BTreeMap<String, String> {
     let mut shared = step.parameters.clone();
     shared.retain(|name, value| {
@@ -115,8 +115,8 @@ pub(crate) fn built(program: impl Program, parameters: &Parameters) -> Built {
     Ok(Box::new(Runner::new(program).seeing(view)))
 }
 
-/// Calls `take` with the rows of a side file, as the program sees those of its input. A header that
-/// is repeated among them is left out there, too.
+/// Calls `take` with each row of a side file, read through the same view as the input. Repeated
+/// headers are skipped, as in the input.
 ///
 /// # Errors
 ///

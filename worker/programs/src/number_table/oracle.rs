@@ -13,8 +13,8 @@ use crate::table::rows::{Row, Table};
 /// The offset of a row in its file, and its numbers as a line.
 pub(crate) type Line = (usize, String);
 
-/// Returns the names of the columns that a program reads, or `None` if it reads lines. If all
-/// columns are read, there are no names.
+/// Returns the names of the columns that a program reads, or `None` if it reads lines. An empty
+/// list means all columns.
 fn listed(parameters: &Parameters) -> Option<Vec<Vec<u8>>> {
     match parameters.text(COLUMNS.name) {
         "" => None,
@@ -23,7 +23,7 @@ fn listed(parameters: &Parameters) -> Option<Vec<Vec<u8>>> {
     }
 }
 
-/// Returns the names of the columns that a program sees of an input, or `None` if it reads lines.
+/// Returns the names of the input's columns as the program sees them, or `None` if it reads lines.
 pub(crate) fn columns(
     parameters: &Parameters,
     input: &OracleInput,

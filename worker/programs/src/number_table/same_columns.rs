@@ -1,9 +1,9 @@
 //! Checks that all files have the same columns in the same places.
 //!
-//! Rows of numbers have no names. A plan matches the columns of files by name, but not if there are
-//! very many files, or if the names are too long for a plan. Such files are read as they are, and
-//! numbers could be taken for those of other columns. So the map of each file's first split sends
-//! the columns to a reduce, which compares them.
+//! Rows of numbers are read by position. A job's plan normally matches the columns of files by
+//! name, but not if there are very many files or the names are too long. Such files are read as
+//! they are, so columns could get mixed up. To catch that, the map of each file's first split sends
+//! the column names to a reduce, which compares them.
 
 use serde::{Deserialize, Serialize};
 use vivat_mapreduce::{MapContext, ProgramError};
@@ -13,7 +13,7 @@ use crate::table::names::list;
 /// Maximum number of bytes of a list of columns that a message quotes.
 const SHOWN_BYTES_MAX: usize = 300;
 
-/// The columns that a program sees of a file.
+/// The columns of a file, as a program sees them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FileColumns {
     /// The file as the user wrote it.
@@ -22,7 +22,7 @@ pub(crate) struct FileColumns {
 }
 
 impl FileColumns {
-    /// Returns the columns if this is the first split of a table. The others need not send them.
+    /// Returns the columns if this is the first split of a table. Later splits need not send them.
     pub(crate) fn of(context: &MapContext<'_>) -> Option<Self> {
         let header = context.header.filter(|_| context.split_offset == 0)?;
         let names = header.names().iter();
@@ -33,7 +33,7 @@ impl FileColumns {
         })
     }
 
-    /// Returns what a map sends.
+    /// Encodes the columns for a map to send.
     ///
     /// # Errors
     ///
@@ -69,8 +69,8 @@ impl SameColumns {
     ///
     /// # Errors
     ///
-    /// Returns an error if it has other columns than the first file, or the same ones in other
-    /// places. Capitals make no difference.
+    /// Returns an error if its columns or their order differ from the first file's. Case is
+    /// ignored.
     pub(crate) fn add(&mut self, file: FileColumns) -> Result<(), ProgramError> {
         let Some(first) = &self.first else {
             self.first = Some(file);
@@ -92,11 +92,11 @@ impl SameColumns {
         )))
     }
 
-    /// Does the same with what a map has sent.
+    /// Like [`Self::add`], for the encoded columns that a map has sent.
     ///
     /// # Errors
     ///
-    /// Returns an error if it cannot be decoded, too.
+    /// Returns an error if the columns differ or cannot be decoded.
     pub(crate) fn add_encoded(&mut self, sent: &[u8]) -> Result<(), ProgramError> {
         let file = postcard::from_bytes(sent);
         let file = file.map_err(|error| ProgramError::new(format!("columns of a map: {error}")))?;

@@ -55,8 +55,7 @@ impl Big {
         self.times(&Self::trimmed(false, limbs))
     }
 
-    /// Squares a sum of products of numbers with one. The result has the unit of one product, so it
-    /// is divided by 2^840.
+    /// Squares a sum that is in units of 2^-840, and divides by 2^840 to keep that unit.
     pub(crate) fn squared_as_product(&self) -> Self {
         let mut square = self.times(self);
         let (limbs, bits) = (2 * UNIT_BITS / 32, 2 * UNIT_BITS % 32);
@@ -104,8 +103,7 @@ impl Big {
         self.limbs.len().cmp(&other.limbs.len()).then_with(by_limbs)
     }
 
-    /// Converts units of 2^-840 to the nearest double. Of two that are equally near, takes the even
-    /// one.
+    /// Converts units of 2^-840 to the nearest double, with ties to even.
     pub(crate) fn rounded(&self) -> f64 {
         let mut mantissa = 0_u64;
         let mut below = false;

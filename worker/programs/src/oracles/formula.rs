@@ -124,7 +124,7 @@ impl ExactValue {
     }
 }
 
-/// Rounds to the nearest integer. Of two that are equally near, takes the one farther from 0.
+/// Rounds to the nearest integer, with ties away from zero.
 fn nearest_whole(a: &Fraction) -> Fraction {
     let half = Fraction::read("0.5").unwrap_or_else(|| Fraction::whole(0));
     let zero = Fraction::whole(0);
@@ -139,7 +139,7 @@ pub(crate) fn value(text: &str, column: &dyn Fn(&str) -> f64) -> f64 {
     worth(text, &|name| ExactValue::rounded(column(name))).double
 }
 
-/// Does the same, and keeps the exact value if possible.
+/// Like [`value`], but keeps the exact value if possible.
 pub(crate) fn worth(text: &str, column: &dyn Fn(&str) -> ExactValue) -> ExactValue {
     let signs = ['+', '-', '*', '/', '^', '(', '{', '"'];
     if !text.contains(signs) && text.trim().contains(' ') {

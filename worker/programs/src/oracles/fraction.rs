@@ -144,8 +144,8 @@ impl Fraction {
     }
 
     /// Formats a quotient, which may have infinitely many digits. It is exact if it has at most
-    /// [`PLACES`] decimal places. Otherwise it becomes the nearest double. From 2^53 on a double
-    /// has no decimal places, so such a quotient is rounded to [`PLACES`] places instead.
+    /// [`PLACES`] decimal places. Otherwise it becomes the nearest double. Doubles of 2^53 or more
+    /// have no decimal places, so such a quotient is rounded to [`PLACES`] places instead.
     pub(crate) fn quotient_shown(&self) -> String {
         if self.in_units(PLACES as usize).is_some() {
             return self.shown();

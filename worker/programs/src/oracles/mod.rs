@@ -101,8 +101,7 @@ fn letters_in(text: &str) -> Vec<(usize, &str)> {
             |it: char| it.is_alphabetic() || is_combining_mark(it) || joiners.contains(&it);
         let run = &run[..run.find(|it| !is_part(it)).unwrap_or(run.len())];
         let mut word = run.trim_end_matches(joiners);
-        // There is one exception: in Malayalam a letter, this sign and a joiner form another
-        // letter.
+        // One exception: in Malayalam, a letter, a virama and a joiner form another letter.
         if word.ends_with('\u{D4D}') && run[word.len()..].starts_with('\u{200D}') {
             word = &run[..word.len() + '\u{200D}'.len_utf8()];
         }
@@ -112,8 +111,8 @@ fn letters_in(text: &str) -> Vec<(usize, &str)> {
     words
 }
 
-/// Returns a word as it is counted. An é may be stored as one character or as two; with `fold_case`
-/// it becomes one.
+/// Returns a word as it is counted. An é may be stored as one character or as two; `fold_case` also
+/// normalizes it to one (NFC).
 fn spelt(word: &[u8], fold_case: bool) -> Vec<u8> {
     let mut spelt = Vec::new();
     for chunk in word.utf8_chunks() {

@@ -1,5 +1,5 @@
-//! Makes one table of files with different columns, for oracles: rewrites each file with the
-//! columns of all.
+//! Merges files with different columns into one table, for oracles. Each file is rewritten to have
+//! the union of the columns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -24,8 +24,8 @@ struct Whole {
 }
 
 impl Whole {
-    /// Adds the columns of a file. Returns false if it cannot belong to the table: no column is in
-    /// both, several have the same name, or its first line is not a header.
+    /// Adds the columns of a file. Returns false if the file cannot belong to the table: it shares
+    /// no column with the table, column names are duplicated, or its first line is not a header.
     fn takes(&mut self, names: &Names) -> bool {
         if self.names.is_empty() {
             self.width = names.len();
@@ -53,8 +53,8 @@ impl Whole {
     }
 }
 
-/// Runs an oracle on files that have the columns of their table. `table_of` returns the table of a
-/// file. Files that cannot belong to it stay as they are.
+/// Rewrites each file with the columns of its table, and runs an oracle on the results. `table_of`
+/// returns a file's table. Files that cannot belong to their table stay as they are.
 pub(crate) fn united(
     inputs: &[OracleInput],
     table_of: impl Fn(&OracleInput) -> io::Result<usize>,

@@ -23,8 +23,8 @@ pub(super) fn links(page: &[u8]) -> Links {
         let Token::StartTag(tag) = token else {
             continue;
         };
-        // SVG drawings and XHTML may have self-closing elements of this kind. A browser would read
-        // the rest of an HTML page as their text, so authors do not leave them in one.
+        // SVG and XHTML may have self-closing elements such as `<title/>`. HTML authors avoid them,
+        // because a browser would read the rest of the page as the element's text.
         if let Some(state) = state_within(&tag.name).filter(|_| !tag.self_closing) {
             tokenizer.set_state(state);
         }
@@ -41,7 +41,7 @@ pub(super) fn links(page: &[u8]) -> Links {
     links
 }
 
-/// Returns how the text of an element is read, if the element cannot contain others.
+/// Returns the tokenizer state for an element's content, if the element holds only text.
 fn state_within(name: &[u8]) -> Option<State> {
     match name {
         b"script" => Some(State::ScriptData),

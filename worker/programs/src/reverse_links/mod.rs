@@ -82,8 +82,8 @@ struct FindLinks<'t> {
 const PAGES: [&[u8]; 4] = [b"<!doctype html", b"<html", b"<head", b"<?xml"];
 
 impl FindLinks<'_> {
-    /// Returns an error if the block is the beginning of a web page: as lines of text, a page
-    /// hardly has a tab and never a link.
+    /// Returns an error if the block is the beginning of a web page. Read as lines of text, a page
+    /// would have few tabs and yield no real links.
     fn refuse_page(block: &Block<'_>) -> Result<(), ProgramError> {
         let begin = block.bytes.trim_ascii_start();
         let is_page = PAGES.iter().any(|page| {
@@ -146,7 +146,7 @@ impl Mapper<Link, ()> for FindLinks<'_> {
             self.page(block.bytes, emit);
             return Ok(1);
         }
-        // A byte order mark may stand before the first line.
+        // A byte order mark may precede the first line.
         if block.offset <= BYTE_ORDER_MARK.len() as u64 {
             Self::refuse_page(block)?;
         }

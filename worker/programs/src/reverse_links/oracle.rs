@@ -27,7 +27,7 @@ fn no_markup() -> Result<Regex, regex::Error> {
     Regex::new(&format!(r"(?is-u)<!--.*?(?:-->|\z)|<plaintext>.*|{texts}"))
 }
 
-/// The URL of an imaginary web server with the files. They are so far below its root that no link
+/// The base URL of the files on an imaginary web server. It is so deep that no relative link
 /// reaches the root.
 const BELOW: &str = "http://files.invalid/~/~/~/~/~/~/~/~/";
 

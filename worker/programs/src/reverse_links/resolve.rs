@@ -3,8 +3,8 @@
 //!
 //! If a page has a URL, so do the targets of its links. If a page is a file, it has a path (or a
 //! key in an object store, or a name in a dataset), and its relative links lead to other files.
-//! Their names are written as the user would have typed them instead of the page's name. So sources
-//! and targets are spelt alike.
+//! Those are named in the same form as the user typed the page's name, so sources and targets are
+//! spelt alike.
 
 use percent_encoding::percent_decode_str;
 use url::Url;
@@ -115,8 +115,8 @@ fn beside(root: &str, folders: &[String], name: &str, href: &str) -> String {
         Some((path, query)) => (path, format!("?{query}")),
         None => (href, String::new()),
     };
-    // Links to files are percent-encoded, but file names are not. If a decoded link contained a
-    // control character, such as a line end, it stays encoded.
+    // Links to files are percent-encoded, but file names are not. A link stays encoded if decoding
+    // would produce a control character, such as a line end.
     let decoded = percent_decode_str(path).decode_utf8().ok();
     let path = match decoded {
         Some(decoded) if !decoded.chars().any(char::is_control) => decoded.into_owned(),

@@ -1,10 +1,10 @@
-//! Keeps the records that come first in the order, up to a limit. A map task then sends no more
-//! than that, however long its split is.
+//! Keeps the records that come first in the order, up to a limit. A map task then sends only these
+//! records, however long its split is.
 
 use std::collections::{BTreeMap, BinaryHeap};
 
-/// Maximum number of bytes of records that a map task holds. Above that limit it sends what it has,
-/// and starts again with none.
+/// Maximum number of bytes of records that a map task holds. Above that limit it flushes them and
+/// starts over.
 const HELD_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A record. Of two with equal keys, the earlier one comes first.
@@ -34,9 +34,9 @@ impl Best {
         }
     }
 
-    /// Takes a record if it is among the first of its group. The first `prefix` bytes of the key
-    /// are the group. Returns true if the records must be [taken](Self::take) because they need too
-    /// much memory.
+    /// Keeps a record if it is among the first of its group. The first `prefix` bytes of the key
+    /// are the group. Returns true if the records use too much memory, and the caller must flush
+    /// them with [`Self::take`].
     #[inline]
     pub fn offer(&mut self, key: &[u8], prefix: usize, record: &[u8]) -> bool {
         let number = self.records;

@@ -1,7 +1,7 @@
 //! The keys that records are sorted by, encoded as bytes that sort in the same way.
 //!
 //! Plain keys are their own encoding. For `reverse`, the bytes are escaped and inverted, so that a
-//! longer key sorts before a shorter one that it begins with. For numbers see [`number_key`].
+//! key sorts before its own prefixes. For numbers see [`number_key`].
 
 use vivat_mapreduce::{Component, CsvRow, Framing, MapContext, ProgramError, Record};
 
@@ -99,7 +99,7 @@ pub(crate) struct KeyRule {
     csv_column: String,
     /// What the rows of a table are ordered by. If it is empty, the other fields are used.
     order: Vec<OrderKey>,
-    /// How many of these form the groups that a limit applies to.
+    /// How many leading keys of `order` form the groups that a limit applies to.
     groups: usize,
     /// Whether the record itself comes last in the key.
     by_record: bool,
@@ -142,7 +142,7 @@ impl KeyRule {
     ///
     /// # Errors
     ///
-    /// Returns an error that names a parameter if it does not go with the others.
+    /// Returns an error that names a parameter if it conflicts with another.
     pub(crate) fn of(parameters: &Parameters) -> Result<Self, ParameterError> {
         let number = |name: &str| usize::try_from(parameters.integer(name)).unwrap_or(0);
         let (start, bytes) = (number("key-start"), number("key-bytes"));
@@ -248,8 +248,7 @@ impl KeyRule {
         }
     }
 
-    /// Returns bytes that sort as a part does. They are in `buffer`, unless they are the part
-    /// itself.
+    /// Encodes a part as a sort key. Uses `buffer`, unless the part is its own encoding.
     #[inline]
     fn encode<'k>(&self, part: &'k [u8], buffer: &'k mut Vec<u8>) -> EncodedPart<'k> {
         let mut is_not_number = false;

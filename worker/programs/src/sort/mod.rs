@@ -1,4 +1,4 @@
-//! Sorts records. The parts in order are sorted as a whole.
+//! Sorts records. Concatenating the parts in order gives the fully sorted output.
 //!
 //! With one partition, this step is enough. With several, a step before it takes a sample of the
 //! keys and broadcasts cut points, see [`sample`]. The range that a key lies in is its partition.
@@ -8,11 +8,10 @@
 //! first of them. `reverse` reverses the order of the keys, but not that of records with equal
 //! keys.
 //!
-//! CSV records are written as they are in their files, unless a file has other columns than the
-//! table. The first part begins with the names of the columns; the first split of every file sends
-//! them there.
+//! CSV records are written unchanged, unless a file's columns differ from the table's. The first
+//! part begins with the header, which the first split of every file sends there.
 //!
-//! A mapper emits the key and only the rest of the record, if the record begins with its key. So a
+//! If a record begins with its key, the mapper emits only the rest of the record as the value. So a
 //! line that is sorted as a whole is sent once.
 
 pub(crate) mod best;
@@ -170,9 +169,8 @@ fn expand(
     Ok(vec![sample, sort])
 }
 
-/// Returns the given steps, and those that sort what the last of them writes: lines or a table. An
-/// empty text of a parameter counts as not given, except that of `missing`: it means that only
-/// empty fields are missing.
+/// Returns `steps`, followed by steps that sort their output: lines or a table. An empty parameter
+/// counts as not given, except for `missing`, where it means that only empty fields are missing.
 ///
 /// # Errors
 ///
@@ -203,7 +201,7 @@ pub(crate) fn after(
     Ok(steps)
 }
 
-/// Returns the step and one that finds the lines with the largest counts in its second column.
+/// Returns the step, followed by one that finds the lines with the largest counts in column 2.
 ///
 /// # Errors
 ///
@@ -288,7 +286,7 @@ impl<const UNIQUE: bool> Program for Sort<UNIQUE> {
             header: header.map(|header| header_of(header, context.display)),
             not_numbers: context.counter(NOT_NUMBERS)?,
             passed_over: context.passed_over(PassedOver::NoNumber),
-            // Among the first records, several may be equal, of which one is kept.
+            // `Best` keeps duplicates, so with `unique` it could leave too few records.
             best: (self.limit > 0 && !UNIQUE).then(|| Best::new(self.limit)),
         })
     }
@@ -397,7 +395,7 @@ impl Split<'_> {
     }
 }
 
-/// Keeps a record if it is among the first, and sends what is kept when it takes too much memory.
+/// Keeps a record if it is among the first. Flushes the kept records if they use too much memory.
 #[inline]
 fn offer<E: Emit<Vec<u8>, Vec<u8>>>(
     best: &mut Best,
@@ -497,7 +495,7 @@ impl Write<'_> {
         }
         let shown = String::from_utf8_lossy;
         Err(ProgramError::new(format!(
-            "tables that are sorted together have the same columns: {} has {}, {} has {}",
+            "tables that are sorted together need the same columns: {} has {}, {} has {}",
             shown(first_file),
             shown(first_names),
             shown(file),

@@ -163,8 +163,8 @@ struct Draw<'t> {
     /// The candidates with the lowest ranks so far, the highest rank on top.
     lowest: BinaryHeap<(u64, Vec<u8>)>,
     keys_max: usize,
-    /// The record that was looked up last: its position in the file, and its key below. A long
-    /// record is drawn many times, but read only once.
+    /// The file range of the last record that was looked up; `key` caches its key. A long record is
+    /// drawn many times, but read only once.
     found: Range<u64>,
     key: Vec<u8>,
 }

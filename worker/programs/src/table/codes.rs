@@ -1,7 +1,7 @@
 //! Code books: a code book maps the texts of a column to numbers.
 //!
-//! The order of the texts is either declared, or it is that of all distinct texts of the column,
-//! sorted as bytes. In the second case a step before the program finds the texts.
+//! The user may declare the order of the texts. Otherwise an earlier step finds all distinct texts
+//! of the column, and they are sorted as bytes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -44,7 +44,7 @@ impl Codes {
 #[derive(Debug, Clone)]
 pub(crate) struct Coded {
     pub(crate) column: String,
-    /// The declared order; `None` if a step before has to find the texts.
+    /// The declared order; `None` if an earlier step has to find the texts.
     declared: Option<Codes>,
 }
 
@@ -92,7 +92,7 @@ impl Coded {
         }
     }
 
-    /// Returns the columns whose texts a step before has to find.
+    /// Returns the columns whose texts an earlier step has to find.
     pub(crate) fn found<'c>(all: impl IntoIterator<Item = &'c Self>) -> Vec<&'c str> {
         let found = all.into_iter().filter(|coded| coded.declared.is_none());
         found.map(|coded| coded.column.as_str()).collect()
@@ -103,15 +103,15 @@ impl Coded {
         self.declared.is_some()
     }
 
-    /// Returns the column's code book. `found` has the texts that a step before found.
+    /// Returns the column's code book. `found` has the texts that an earlier step found.
     pub(crate) fn codes(&self, found: &CodeBook) -> Codes {
         let declared = self.declared.clone();
         declared.unwrap_or_else(|| found.0.get(&self.column).cloned().unwrap_or_default())
     }
 }
 
-/// Returns a text of a category. It needs quotes if it contains commas. Unlike a name, it may be in
-/// braces, which are kept.
+/// Removes the quotes from a category's text, which needs them if it contains commas. Unlike in
+/// column names, braces are kept.
 fn unquoted(text: &str) -> Vec<u8> {
     match text.starts_with('"') {
         true => names::name(text).into_bytes(),
@@ -119,7 +119,7 @@ fn unquoted(text: &str) -> Vec<u8> {
     }
 }
 
-/// The code books that a step before found, by column.
+/// The code books that an earlier step found, by column.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CodeBook(BTreeMap<String, Codes>);
 

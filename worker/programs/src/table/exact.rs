@@ -1,5 +1,5 @@
-//! Exact sums of floating-point numbers. Their order does not matter, so the result is the same
-//! however the input was split, spilled or merged, and whichever tasks were repeated.
+//! Exact sums of floating-point numbers. The order of the terms does not matter, so the result is
+//! the same regardless of splits, spills, merges and retries.
 //!
 //! A sum is stored as a few numbers that do not overlap and add up to it exactly (J. R. Shewchuk,
 //! Adaptive Precision Floating-Point Arithmetic, 1997). It is rounded to the nearest double only
@@ -100,8 +100,8 @@ impl Exact {
     }
 
     /// Returns the same sum in its canonical form. The first part is the rounded sum, and each
-    /// further part is what then remains, rounded again. So equal sums have equal parts, whatever
-    /// the order of their terms was.
+    /// further part is the rounded remainder. So equal sums have equal parts, regardless of the
+    /// order of their terms.
     pub(crate) fn canonical(&self) -> Self {
         let mut rest = self.clone();
         let mut parts = Vec::new();

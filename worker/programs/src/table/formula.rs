@@ -10,8 +10,8 @@
 //! - Here an expression with an inexact part is computed with doubles as a whole. `ask` still
 //!   computes its exact parts exactly. If `a` is 1.005 and `b` is 1, `round(a * 100) / b` is 100
 //!   here and 101 there.
-//! - Here `abs x` is a function of a column, and `is`, `null` and `true` are names of columns. In
-//!   `ask`, `abs x` is the name of a column, and the others are words of the language.
+//! - Here `abs x` applies `abs` to column `x`, and `is`, `null` and `true` are column names. In
+//!   `ask`, `abs x` is a column name, and those three words are keywords.
 
 use std::fmt::Debug;
 use std::str::FromStr;

@@ -70,8 +70,8 @@ impl Missing {
         }
     }
 
-    /// Returns the text of the parameter without the numbers in it. In a result they are values: a
-    /// count may be 999, whatever that means in the input.
+    /// Returns the parameter's list without its numbers. In a result, numbers are always values: a
+    /// count may be 999 even if 999 means missing in the input.
     pub(crate) fn in_results(list: &str) -> String {
         let is_text = |text: &&str| Number::parse(text.trim().as_bytes()).is_none();
         let texts: Vec<&str> = list.split(',').filter(is_text).collect();
@@ -92,13 +92,13 @@ impl Missing {
     }
 }
 
-/// Returns the number that tells the records of a task from those of others with the same offsets.
-/// That is the number of the file or, for tables that are converted in splits, that of the split.
-/// Both sort as the input does.
+/// Returns a number that distinguishes this task's records from other records with the same
+/// offsets. It is the file's number or, for tables that are converted split by split, the split's
+/// number. Both follow the input's order.
 pub(crate) fn origin_of(context: &MapContext<'_>) -> u32 {
     let format = context.parameters.get(TABLE_OF_STEP);
     match format.and_then(|format| TableFormat::named(format)) {
-        // Workers of 0.1.0 send this, and read no other tables than CSV.
+        // Workers of 0.1.0 send the file's number, and read only CSV tables.
         None | Some(TableFormat::Csv) => context.file_index,
         Some(TableFormat::JsonLines | TableFormat::Log | TableFormat::Parquet) => context.split,
     }
@@ -209,7 +209,7 @@ pub(crate) fn means_missing(text: &str) -> bool {
     text.len() <= BYTES_MAX && USUAL.contains(&text.to_lowercase().as_str())
 }
 
-/// What is said of a text that is not a number, if there is no remedy.
+/// The message for a text that is not a number, if there is no remedy to suggest.
 pub(crate) const NO_NUMBER: &str = "is not a number";
 
 /// Says that a text is not a number, and what to do about the usual reasons.
@@ -244,7 +244,7 @@ pub(crate) fn no_number(text: &[u8]) -> String {
     format!("{NO_NUMBER}{remedy}")
 }
 
-/// Parses a short whole number without a sign. Most numbers are like that.
+/// The fast path: parses a short unsigned integer, the most common kind of number.
 #[inline]
 fn small(text: &[u8]) -> Option<f64> {
     if text.is_empty() || text.len() > 8 || !text.iter().all(u8::is_ascii_digit) {
@@ -271,12 +271,12 @@ pub(crate) fn key_of(listed: usize, columns: &[usize], fields: CsvFields<'_>, ke
     }
 }
 
-/// Returns the texts of a key that [`key_of`] wrote for `columns` columns, of which `listed` names
-/// were typed.
+/// Decodes a key that [`key_of`] wrote. `columns` is the number of columns that were found, and
+/// `listed` the number of names that were typed.
 ///
 /// # Errors
 ///
-/// Returns an error if the key has another number of texts.
+/// Returns an error if the key has a different number of texts.
 pub(crate) fn texts_of(
     listed: usize,
     columns: usize,

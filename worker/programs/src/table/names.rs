@@ -5,10 +5,10 @@
 
 use vivat_mapreduce::{CsvHeader, ProgramError};
 
-/// A quoted name can only begin after and end before one of these characters.
+/// The only characters that may precede or follow a quoted name.
 const AROUND_NAMES: &[char] = &['(', ')', ',', ';', '=', '|', '+', '-', '*', '/', '^'];
 
-/// Returns the length of the name in quotes or braces that a text begins with, whatever follows.
+/// Returns the length of the quoted or braced name at the start of a text, whatever follows it.
 pub(crate) fn enclosed_length(text: &str) -> Option<usize> {
     if text.starts_with('{') {
         return text.find('}').map(|end| end + 1);
@@ -23,7 +23,7 @@ pub(crate) fn enclosed_length(text: &str) -> Option<usize> {
     }
 }
 
-/// Does the same, unless more of a name follows.
+/// Like [`enclosed_length`], but returns `None` if the name continues after the closing quote.
 pub(crate) fn quoted_length(text: &str) -> Option<usize> {
     let length = enclosed_length(text)?;
     if text.starts_with('{') {
@@ -36,8 +36,8 @@ pub(crate) fn quoted_length(text: &str) -> Option<usize> {
     ends.then_some(length)
 }
 
-/// Returns the length of the text in single quotes that an expression begins with. Two quotes stand
-/// for one. An apostrophe within a word is not a quote.
+/// Returns the length of the single-quoted string at the start of a text. Two quotes stand for one.
+/// An apostrophe within a word is not a quote.
 pub(crate) fn text_length(text: &str) -> Option<usize> {
     let mut rest = text.strip_prefix('\'')?;
     loop {

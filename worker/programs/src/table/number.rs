@@ -11,7 +11,7 @@ use super::write::shown;
 
 /// Maximum number of digits of a number.
 const DIGITS_MAX: u32 = 38;
-/// The digits of a text up to this length fit an `i64`, or an `i128`.
+/// Longest texts whose digits always fit an `i64` and an `i128`, respectively.
 const SHORT_BYTES_MAX: usize = 18;
 const LONG_BYTES_MAX: usize = 38;
 /// Doubles hold whole numbers up to this one exactly, and powers of ten up to 10^22.
@@ -42,7 +42,7 @@ pub(super) fn power_of_ten(power: u32) -> Option<i128> {
     POWERS.get(power as usize).copied()
 }
 
-/// Converts an exponent. If it is out of range, so is the number, and the nearest exponent is used.
+/// Clamps an exponent to an `i16`. If it does not fit, the number is out of range anyway.
 fn narrow(exponent: i32) -> i16 {
     let nearest = if exponent < 0 { i16::MIN } else { i16::MAX };
     i16::try_from(exponent).unwrap_or(nearest)
@@ -161,8 +161,8 @@ impl Number {
         if self.exponent == other.exponent || signs.0 != signs.1 || signs.0 == 0 {
             return self.digits.cmp(&other.digits);
         }
-        // Compare the number of digits before the decimal point. Of negative numbers, the one with
-        // more digits is less.
+        // Compare the number of digits before the decimal point. Among negative numbers, more
+        // digits mean a smaller number.
         let places = |it: Self| {
             let digits = it.digits.unsigned_abs().checked_ilog10().unwrap_or(0);
             i64::from(digits) + i64::from(it.exponent)
@@ -281,7 +281,7 @@ impl Number {
         (is_whole && power <= POWER_MAX).then_some(power)
     }
 
-    /// Returns the number rounded down, if it is small enough for a number of digits or characters.
+    /// Returns the number rounded down, if it fits an `i16`: a count of digits or characters.
     pub(crate) fn to_small(self) -> Option<i16> {
         let whole = self.floor();
         let power = power_of_ten(u32::try_from(whole.exponent).ok()?)?;
@@ -290,8 +290,8 @@ impl Number {
 
     /// Returns 1 divided by the number, if that is a finite decimal number.
     pub(crate) fn inverse(self) -> Option<Self> {
-        // Only products of 2 and 5 divide a power of ten. This is asked for each row, so no other
-        // power is tried.
+        // Only products of 2s and 5s divide a power of ten. This runs for each row, so it computes
+        // that power directly instead of searching for it.
         let size = self.digits.unsigned_abs();
         if size == 0 {
             return None;

@@ -64,7 +64,8 @@ impl Table {
             }
             row.fields.resize(names.len(), Vec::new());
         }
-        // Tables that were joined with `cat` repeat theirs. A single name may be a value.
+        // Tables that were joined with `cat` repeat their header. With only one column, the name
+        // may be a real value.
         let is_name = |(field, name): (&Vec<u8>, &Vec<u8>)| field.trim_ascii() == name;
         let is_header = |row: &Row| row.fields.iter().zip(&names).all(is_name);
         rows.retain(|row| names.len() < 2 || !is_header(row));

@@ -95,8 +95,7 @@ impl Sheet {
     }
 }
 
-/// Returns the code books of some columns. `found` is the broadcast of a step before, if there was
-/// one.
+/// Returns the code books of some columns. `found` is the previous step's broadcast, if any.
 pub(crate) fn codes_of(coded: &[Coded], found: &[u8]) -> Result<Vec<Codes>, ProgramError> {
     // Without columns to find, the broadcast comes from another kind of step and is not a code
     // book.
@@ -277,7 +276,7 @@ impl<T: Figure> Numbers<T> {
         })
     }
 
-    /// Does the same, but treats a text that is not in its code book as missing.
+    /// Like [`Self::read`], but treats a text that is not in its code book as missing.
     pub(crate) fn read_seen(
         &mut self,
         sheet: &Sheet,

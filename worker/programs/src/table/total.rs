@@ -207,7 +207,7 @@ fn quotient(above: &BigInt, below: &BigInt, exponent: i32) -> Computed {
     let longer = length(below).unwrap_or(0) - length(above).unwrap_or(0);
     let power = (QUOTIENT_DIGITS + longer).max(0);
     let raised = above * big_power(power);
-    // A remainder matters only exactly between two doubles, so a last digit of 1 can stand for it.
+    // The remainder only breaks ties between two doubles, so a final digit 1 can stand in for it.
     let left_over = u8::from(&raised % below != BigInt::ZERO);
     let long = format!("{}{left_over}", &raised / below);
     let double = nearest(&long, exponent - power - 1);

@@ -11,8 +11,8 @@ const ENGLISH: &str = "a about above after again against all also am an and any 
     this those through to too under until up upon ve very was we were what when where which \
     while who whom why will with would you your yours yourself yourselves";
 
-/// Returns the text of the parameter `stop-words`. It is split into words like the documents, so
-/// `don't` also matches the pieces that documents have of it.
+/// Returns the text of the parameter `stop-words`. It is split into words in the same way as the
+/// documents, so if `don't` becomes `don` and `t`, both are stop words.
 pub(super) fn text(given: &str) -> String {
     match given {
         "english" => ENGLISH.to_owned(),

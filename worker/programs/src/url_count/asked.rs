@@ -70,7 +70,7 @@ impl Asked {
     pub(super) fn fields<'l>(&self, of: impl Fn(Field) -> Cow<'l, [u8]>) -> Fields<'l> {
         std::array::from_fn(|place| {
             let field = self.is_used[place].then(|| of(NAMES[place].1));
-            // A dash stands for what a log does not have.
+            // Logs write a dash for a missing value.
             let field = field.filter(|field| **field != b"-"[..]);
             field.unwrap_or_default()
         })

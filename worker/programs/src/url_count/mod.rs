@@ -2,7 +2,7 @@
 //!
 //! The formats are those of [`vivat_engine::log`]. If a line does not have the field, it is `-`.
 //!
-//! Other lines are skipped, and users are told about them.
+//! Lines in any other format are skipped and reported to the user.
 
 mod asked;
 mod oracle;
@@ -64,7 +64,7 @@ pub(super) const QUERY: ParameterSpec = ParameterSpec {
     name: "query",
     kind: ParameterKind::Boolean,
     default: Some("true"),
-    help: "whether addresses are counted with their query, the text behind a question mark",
+    help: "whether addresses are counted with their query, the text after a question mark",
 };
 
 /// Name of the counter for lines that were skipped.
@@ -110,7 +110,7 @@ struct UrlCount {
 }
 
 impl UrlCount {
-    /// Returns true if nothing of a line matters but its address.
+    /// Returns true if only a line's URL is needed.
     fn reads_urls_alone(&self) -> bool {
         self.field == Field::Url && !self.bytes && self.asked.is_none()
     }
@@ -156,7 +156,7 @@ impl Program for UrlCount {
     }
 }
 
-/// Adds sums. They stay at the largest number once they reach it.
+/// Adds sums, saturating at `u64::MAX`.
 #[inline]
 fn add(sums: &mut Sums, more: Sums) {
     sums.0 = sums.0.saturating_add(more.0);
@@ -196,12 +196,12 @@ impl ReadLines<'_> {
         }
         let key = of(self.program.field);
         let end = self.program.counted_bytes(&key);
-        // Unlike `emit`, this lets the table go on collecting keys before it looks them up.
+        // Unlike `emit`, this lets the hash table batch its lookups.
         emit.emit_slice(&key, 0..end, sums);
         Ok(())
     }
 
-    /// Counts a line of a rarer format, or reports it as skipped if it has none.
+    /// Counts a line in a less common format, or reports it as skipped if no format fits.
     #[cold]
     fn other<E: Emit<Vec<u8>, Sums>>(
         &mut self,

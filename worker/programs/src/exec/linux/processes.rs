@@ -46,9 +46,9 @@ pub(in crate::exec) fn below() -> Below {
 
 /// Kills all current descendants of this process.
 ///
-/// They are all stopped before any is killed. Killing them one by one would free slots for new
-/// processes, and a program that does nothing but start itself would fill them. Stopped processes
-/// keep their slots, and as nothing waits for them yet, their pids are not reused.
+/// Stops them all before it kills any. Killing them one by one would make room under the process
+/// limit, and a fork bomb would fill it again. Stopped processes still count against the limit, and
+/// their pids are not reused, because nothing reaps them yet.
 pub(in crate::exec) fn kill_all(deadline: Instant) {
     let mut herd = Descendants::new();
     while herd.stop_newcomers() && Instant::now() < deadline {}
@@ -68,7 +68,7 @@ impl Descendants {
     }
 
     /// Stops descendants that were not seen before. Returns false if there are none. It reads only
-    /// new pids, to be faster than they multiply.
+    /// new pids, to outrun a fork bomb.
     fn stop_newcomers(&mut self) -> bool {
         let unknown = pids().filter(|pid| !self.known.contains_key(pid));
         let mut fresh: Vec<Process> = unknown.filter_map(look).collect();
@@ -127,8 +127,8 @@ fn look(pid: i32) -> Option<Process> {
     parse(pid, &std::fs::read(format!("/proc/{pid}/stat")).ok()?)
 }
 
-/// Parses `stat`. The name may contain anything. After it come state and parent, and pages in
-/// memory as field 22 after the name.
+/// Parses `stat`. The name may contain anything, so fields are counted from its end: state is the
+/// first, parent the second, and pages in memory the 22nd.
 fn parse(pid: i32, stat: &[u8]) -> Option<Process> {
     let name_end = memchr::memrchr(b')', stat)?;
     let mut fields = str::from_utf8(&stat[name_end + 1..])

@@ -1,5 +1,5 @@
-//! Reserves users for commands if the worker runs as root: one for each attempt, from a range of
-//! ids that no system gives to others.
+//! Reserves a user for the commands of each attempt if the worker runs as root. The ids come from a
+//! range that no system assigns to other users.
 //!
 //! To reserve an id, a process binds a name as an abstract socket. Two processes cannot bind the
 //! same name, and the kernel frees it when the last process with that socket ends. So workers on
@@ -41,7 +41,7 @@ impl Lease {
             .into_iter()
             .find(|first| has(&map, *first));
         let first = first.ok_or_else(|| io::Error::other("there is no free range of user ids"))?;
-        // Each worker starts at another id. Otherwise they would all try the same ids in turn.
+        // Each worker starts at a different id. Otherwise they would all try the same ids in turn.
         let start = std::process::id().wrapping_mul(97);
         for _ in 0..TRIES_MAX {
             let place = start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed));

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::wasi::{Exit, World, link};
 use crate::exec::wire::Guest;
 
-/// The exit code of an aborted process. A module that does something forbidden ends with it, too.
+/// The exit code of an aborted process, also used for a module that traps.
 const ABORTED: i32 = 134;
 /// How often a module's CPU time is checked.
 const TICK: Duration = Duration::from_millis(50);
@@ -75,7 +75,7 @@ pub(in crate::exec) fn run(start: Start<'_>) -> io::Result<i32> {
 
     let no_program = |error| refused("it is not a program for WASI preview 1", &error);
     let linked = linker.instantiate_pre(&module).map_err(no_program)?;
-    // Filling the memory counts as work of the module, so errors here are handled in the same way.
+    // Initializing the memory is part of the module's run, so its errors are handled the same way.
     let ended = match linked.instantiate(&mut store) {
         Ok(instance) => {
             let main = instance.get_typed_func::<(), ()>(&mut store, "_start");
@@ -110,7 +110,7 @@ fn explain(error: &wasmtime::Error, guest: Guest, world: &mut World) -> io::Resu
         Some(Trap::Interrupt) => {
             format!("`cpu-time` allows {} s", guest.cpu_seconds.unwrap_or(0))
         }
-        // A program that has already printed what is wrong ends like this.
+        // A program that aborts ends with this trap, and it has already printed the reason.
         Some(Trap::UnreachableCodeReached) if world.has_said => return Ok(()),
         Some(trap) => trap.to_string(),
         None => format!(

@@ -1,8 +1,8 @@
 //! Runs a WebAssembly module as mapper, combiner and reducer.
 //!
-//! It works like other commands (see [`super`]): it reads lines and prints lines, in a process that
-//! has confined itself. The differences are that this binary runs the module, and that the module
-//! cannot do anything else.
+//! A module works like other commands (see [`super`]): it reads lines and prints lines, in a
+//! process that has confined itself. But this binary runs the module, and the module cannot open
+//! files or sockets.
 
 mod host;
 mod wasi;
@@ -93,7 +93,7 @@ fn run_oracle(
     oracle::run_with(&settings, format, inputs, reducers, side_files, out)
 }
 
-/// Runs the module of an order, and ends this process with the module's exit code.
+/// Runs the module that `order` names, and exits with the module's exit code.
 ///
 /// # Errors
 ///

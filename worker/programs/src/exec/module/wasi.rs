@@ -1,9 +1,9 @@
 //! The system calls that a module has: it can read its input, print, read its arguments, its
 //! environment and the time, draw random numbers, and exit.
 //!
-//! These are calls of [WASI, snapshot preview 1][wasi]. A module may import all the others, too, as
-//! every program does that is linked to a standard library. But they always return an error: there
-//! is no code here that opens a file or a socket.
+//! These are calls of [WASI, snapshot preview 1][wasi]. A module may also import any other WASI
+//! call, because standard libraries do so. Those calls always return an error: there is no code
+//! here that opens a file or a socket.
 //!
 //! [wasi]: https://github.com/WebAssembly/WASI/blob/wasi-0.1/preview1/docs.md
 
@@ -68,8 +68,8 @@ pub(super) struct World {
 }
 
 impl World {
-    /// `seed` is for random numbers. All attempts of a task draw the same, so hash tables keep
-    /// their order.
+    /// `seed` seeds the random numbers. All attempts of a task draw the same numbers, so hash
+    /// tables keep their order.
     pub fn new(
         (arguments, environment): Texts<'_>,
         [input, output, errors]: [File; 3],
@@ -164,7 +164,7 @@ fn answer(
 
 /// Links all functions that a module imports from WASI.
 pub(super) fn link(linker: &mut Linker<World>, module: &Module) -> wasmtime::Result<()> {
-    // Functions that are linked later replace those that only return an error.
+    // The real functions, linked below, replace these stubs, which only return an error.
     linker.allow_shadowing(true);
     for import in module.imports().filter(|it| it.module() == MODULE) {
         if let ExternType::Func(kind) = import.ty() {
@@ -307,7 +307,7 @@ fn link_streams(linker: &mut Linker<World>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-/// Calls for the properties of these streams.
+/// Links the calls that query, seek or close a descriptor.
 fn link_descriptors(linker: &mut Linker<World>) -> wasmtime::Result<()> {
     linker.func_wrap(
         MODULE,

@@ -45,8 +45,8 @@ impl Sandbox {
         if rules.sandbox == SandboxMode::Off {
             return Ok(None);
         }
-        // A module needs no programs, and its runtime confines it even if the machine lacks
-        // something.
+        // A module needs no programs, and its runtime confines it even if parts of the sandbox are
+        // missing.
         let is_module = settings.guest.is_some();
         let programs = match is_module {
             true => Vec::new(),
@@ -89,8 +89,7 @@ impl Sandbox {
                 reads: reads.into_iter().map(bytes).collect(),
                 given: given.iter().cloned().map(bytes).collect(),
                 closed: closed.map(bytes),
-                // If the command has a user of its own, there are no files outside that it could
-                // change.
+                // A command that has its own user cannot change files outside its directory anyway.
                 mounts: lease.is_none(),
                 network,
                 user: lease.as_ref().map(Lease::user),
@@ -114,7 +113,7 @@ impl Sandbox {
         }
     }
 
-    /// Does the same for an open file, because opening `/dev/stderr` opens the pipe again.
+    /// Gives an open file to the commands' user, because opening `/dev/stderr` reopens the pipe.
     pub fn hand_over_open(&self, file: impl AsFd) -> io::Result<()> {
         match self.confinement.user {
             Some(user) => std::os::unix::fs::fchown(file, Some(user), Some(user)),
@@ -127,8 +126,8 @@ fn bytes(path: PathBuf) -> Vec<u8> {
     path.into_os_string().into_vec()
 }
 
-/// Returns the programs of all commands and those in their arguments: `sh -c 'sort |
-/// /opt/tools/bin/python count.py'` needs the files around that Python.
+/// Returns the programs of all commands, including programs named in arguments. For example,
+/// `sh -c 'sort | /opt/tools/bin/python count.py'` needs that Python's libraries.
 fn programs(settings: &Settings, directory: &Path) -> Vec<PathBuf> {
     let declared = settings.environment.get("PATH").cloned();
     let own = || env::var("PATH").ok().filter(|path| !path.is_empty());
@@ -137,8 +136,8 @@ fn programs(settings: &Settings, directory: &Path) -> Vec<PathBuf> {
     let all = Role::ALL.into_iter().filter(|role| settings.has(*role));
     all.flat_map(|role| {
         let program = settings.program(role);
-        // A side file with this name takes precedence. It can be read anyway, but its interpreter
-        // cannot.
+        // A side file with this name takes precedence. The command can already read the side file,
+        // but not its interpreter.
         let first = match is_side_file(program, directory) {
             true => runtime::interpreter(&directory.join(program)),
             false => runtime::find(program, path, directory),
@@ -161,9 +160,9 @@ fn is_side_file(program: &str, directory: &Path) -> bool {
     Path::new(program).is_relative() && directory.join(program).is_symlink()
 }
 
-/// Reserves a user for the attempt, if the worker runs as root. Other workers need none. If the
-/// commands need files that only root can read, returns that as an error. They then run as root,
-/// but without root's capabilities.
+/// Reserves a user for the attempt if the worker runs as root. Other workers need none. Returns an
+/// error if the commands need files that only root can read. The commands then run as root, but
+/// without root's capabilities.
 fn user<'p>(
     directory: &Path,
     mut needed: impl Iterator<Item = &'p Path>,

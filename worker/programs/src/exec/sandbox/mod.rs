@@ -19,7 +19,7 @@ pub(super) use runtime::find;
 /// What one command may do, as decided by the worker. Paths are bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Confinement {
-    /// True if the command may run only when all parts work.
+    /// True if the command may run only when all required parts of the sandbox work.
     pub is_required: bool,
     /// The only directory that it may write to.
     pub directory: Vec<u8>,
@@ -29,7 +29,7 @@ pub(super) struct Confinement {
     pub given: Vec<Vec<u8>>,
     /// The worker's own directory, which the command must not read.
     pub closed: Option<Vec<u8>>,
-    /// True if the file systems around its directory become read-only for it.
+    /// True if everything outside its directory is mounted read-only for it.
     pub mounts: bool,
     /// True if it may use the network.
     pub network: bool,

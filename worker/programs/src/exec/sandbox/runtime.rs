@@ -1,8 +1,8 @@
 //! Finds the files that a program needs outside the system's directories: an interpreter in a home
 //! directory, or a virtual environment with its libraries.
 //!
-//! Only known library directories next to a program's directory are opened, because private files
-//! may be there, too, for example next to `~/bin`.
+//! Next to a program's directory, only known library directories become readable, because private
+//! files may be there too, for example next to `~/bin`.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 
 /// What may be read next to a directory `bin`.
 const BESIDE_BIN: [&str; 5] = ["lib", "lib64", "libexec", "include", "pyvenv.cfg"];
-/// Directory of version managers. Its programs start one of the versions next to it.
+/// A version manager's directory of shims. Each shim starts a version installed next to it.
 const SHIMS: &str = "shims";
 /// How much of a script is read to find its first line.
 const LINE_BYTES_MAX: u64 = 4096;
@@ -43,7 +43,7 @@ pub(super) fn search_path() -> &'static SearchPath {
     })
 }
 
-/// Returns a directory with programs, and the directories that these need.
+/// Returns a directory of programs, and the directories that those programs need.
 fn around(directory: &Path) -> Vec<PathBuf> {
     let mut needed = vec![directory.to_owned()];
     let Some(above) = directory.parent() else {
