@@ -54,18 +54,18 @@ pub struct WorkerConfig {
     pub slot_memory_bytes: usize,
     /// Compression of the segments and spills that the worker writes. It reads all kinds.
     pub segment_compression: SegmentCompression,
-    /// Bytes on the disk that blocks of datasets may take. If `None`, the limit is four fifths of
-    /// the sum of what is free at the start and what blocks already take; the rest is for segments,
-    /// spills and other users of the disk. 1 % of the file system always stays free.
+    /// Disk budget for blocks of datasets, in bytes. If `None`, it is 80 % of the space that is
+    /// free at the start or already used by blocks; the rest is for segments, spills and other
+    /// users of the disk. 1 % of the file system always stays free.
     pub disk_bytes: Option<u64>,
     /// Time between two reports of all blocks to the leader. A full report makes up for lost
     /// messages about single blocks.
     pub block_report_interval: Duration,
-    /// Bytes a second that are read to find damaged copies; 0 turns the check off.
+    /// Read rate of the background check for damaged copies; 0 turns the check off.
     pub scrub_bytes_per_second: u64,
     /// Where it serves segments and blocks.
     pub listen: Listen,
-    /// Where it serves its metrics; `None` for nowhere.
+    /// Where it serves its metrics; `None` turns them off.
     pub metrics: Option<SocketAddr>,
     /// The host name or address that others use to reach the worker. If `None`, the bound address.
     pub advertise_host: Option<String>,
@@ -76,8 +76,8 @@ pub struct WorkerConfig {
     pub catalogue: &'static [ProgramEntry],
     /// The programs of the catalogue that the worker may run. If empty, all of them.
     pub programs: Vec<String>,
-    /// What the commands of jobs may do. They never have access to the worker's own directory, and
-    /// if no memory limit is set, they get a share of the machine's memory.
+    /// What the commands of jobs may do. Commands never have access to the worker's own directory.
+    /// If no memory limit is set, each gets a share of the machine's memory.
     pub commands: CommandRules,
     /// Files that jobs may read and write by path. The worker's own directory is never among them.
     pub files: OpenFiles,
@@ -96,8 +96,8 @@ pub struct WorkerConfig {
     pub bandwidth_bytes_per_second: Option<u64>,
     /// How long a shutdown waits for running attempts.
     pub shutdown_grace: Duration,
-    /// Network, threads and clock. If it allows no threads of the worker's own, attempts run in
-    /// tokio tasks, each after the delay that [`WorkerConfig::pace`] returns.
+    /// Network, threads and clock. If the worker may not start threads, attempts run in tokio
+    /// tasks, each after the delay that [`WorkerConfig::pace`] returns.
     pub ground: Ground,
     /// In simulations, where the work itself takes no time: how long an attempt takes.
     pub pace: fn() -> Duration,

@@ -11,7 +11,7 @@ use vivat_identity::Dialled;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval of the pings that find out whether a holder has vanished.
 const KEEPALIVE: Duration = Duration::from_secs(2);
-/// Number of channels kept open. When it is reached, all are dropped and opened again when needed.
+/// Maximum number of cached channels. At this limit the cache is cleared.
 const CHANNELS_MAX: usize = 4_096;
 /// Flow-control windows of one stream and of one connection: enough for a batch of small segments,
 /// or for several messages of a large one.
@@ -33,8 +33,8 @@ impl Holders {
         }
     }
 
-    /// Returns the channel to an address. It connects with the first call. Returns `None` if the
-    /// address does not parse.
+    /// Returns the channel to an address. It connects lazily. Returns `None` if the address does
+    /// not parse.
     pub(crate) fn get(&self, address: &str) -> Option<Channel> {
         let mut channels = self.lock();
         if let Some(channel) = channels.get(address) {

@@ -1,10 +1,9 @@
-//! Checks that several parts of the worker need: whether the leader has changed, and whether it
-//! still knows this worker.
+//! Shared helpers that detect a change of leader and a stale registration.
 
 use vivat_client::{ClientError, LeaderClient};
 use vivat_proto::v1::error_detail::Kind;
 
-/// Waits until a different master leads than at the time of the call.
+/// Waits until another master becomes the leader.
 pub(crate) async fn another_leader(leader: &LeaderClient) {
     let mut leadership = leader.leadership();
     let before = leadership.borrow().endpoint.clone();

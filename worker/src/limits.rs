@@ -1,4 +1,4 @@
-//! The limits that the owner of a machine sets for a worker, and the limit that slows it down now.
+//! Applies the limits that a machine's owner sets, and reports which one is the bottleneck.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -50,8 +50,8 @@ pub(crate) fn of(config: &mut WorkerConfig) -> Limits {
 }
 
 impl Limits {
-    /// Starts or ends the worker's rest by its hours, and returns the limit that slows the worker
-    /// down. If there are several, returns the most important one.
+    /// Pauses or resumes the worker according to its hours. Returns the most important limit that
+    /// slows it down now.
     pub(crate) fn look(
         &self,
         attempts: &SharedAttempts,

@@ -1,5 +1,5 @@
-//! What a worker asks of the kernel of Linux. The module `portable` has the same functions for
-//! other systems.
+//! The worker's Linux-specific system calls. The module `portable` has the same functions for other
+//! systems.
 
 use std::fs;
 

@@ -74,7 +74,7 @@ pub(crate) async fn serve(
     shut_out: ShutOut,
     stop: CancellationToken,
 ) {
-    // When this function returns for any reason, the session ends too, and the other way round.
+    // The server and the session share `stop`, so when one ends, the other ends too.
     let _both = stop.clone().drop_guard();
     let segments = SegmentServiceServer::new(segments)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -95,7 +95,7 @@ pub(crate) async fn serve(
         .add_service(segments)
         .add_service(blocks)
         .serve_with_incoming(incoming);
-    // Open calls are not drained: readers repeat them, here or at another worker.
+    // Open calls are not drained: readers retry them, here or at another worker.
     tokio::select! {
         served = serving => if let Err(error) = served {
             tracing::error!(error = %error, "the segment server ended");

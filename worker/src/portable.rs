@@ -1,7 +1,6 @@
-//! What a worker does instead on systems other than Linux. The module `linux` has the same
-//! functions.
+//! Fallbacks for the functions of the module `linux` on other systems.
 
-/// The memory that a machine is taken to have.
+/// The assumed memory of the machine.
 const MEMORY_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 
 /// Returns a fixed size, because there is no portable way to find out.

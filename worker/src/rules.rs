@@ -76,8 +76,8 @@ impl Rules {
         self.checked_file(path, display).map(drop)
     }
 
-    /// Does the same, and returns the file that was checked, if it is a regular one that can be
-    /// opened. What is read from it is what was checked, even if the path leads elsewhere by then.
+    /// Like [`Self::file`], but also returns the open file if it is regular and can be opened.
+    /// Reading from that handle is safe even if the path is redirected after the check.
     pub(crate) fn checked_file(
         &self,
         path: &Path,
@@ -146,7 +146,7 @@ fn followed(path: &Path) -> Option<PathBuf> {
         let real = fs::canonicalize(above).ok()?;
         let rest = path.strip_prefix(above).ok()?;
         let goes_up = rest.components().any(|part| part == Component::ParentDir);
-        // `join` with an empty path would append a slash, which makes a directory of a file.
+        // `join` with an empty path would append a slash, which is invalid after a file name.
         Some((!goes_up).then(|| real.iter().chain(rest).collect()))
     })?
 }

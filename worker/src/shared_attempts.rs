@@ -40,7 +40,7 @@ struct State {
     gathering: bool,
 }
 
-/// What a change has to wake.
+/// The waiters that a change must wake.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 struct Wake {
     tasks: bool,
@@ -50,8 +50,8 @@ struct Wake {
 }
 
 impl State {
-    /// Returns what to wake for the present state of the set. A waiting pull and held-back reports
-    /// are each woken once.
+    /// Returns which waiters the current state must wake. A waiting pull and held-back reports are
+    /// each woken once.
     fn wake(&mut self, slots: u32) -> Wake {
         let held = &self.held;
         let asked = self.asked;

@@ -46,7 +46,7 @@ pub enum StartError {
     Setting {
         /// Its name.
         setting: &'static str,
-        /// What it may be.
+        /// The allowed values.
         problem: String,
     },
     /// A thread for a slot or for the background check of blocks cannot be started.

@@ -27,8 +27,8 @@ use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::{SegmentServer, Shuffle};
 use crate::start_error::StartError;
 
-/// Time for tasks, and again for threads, to end after the grace of a shutdown. With few cores the
-/// threads of the slots take longest to notice the end.
+/// How long a shutdown waits for tasks, and then again for threads, after the grace period. On a
+/// machine with few cores, the slots' threads are the slowest to stop.
 const END_DEADLINE: Duration = Duration::from_secs(3);
 /// The directory of blocks, below the worker's directory.
 const STORE_DIR: &str = "store";
@@ -192,8 +192,9 @@ impl WorkerHandle {
         self.session_error.try_recv().ok()
     }
 
-    /// Shuts the worker down: accepts no more attempts, hands back those that have not started, and
-    /// waits until the others are finished and a leader has their reports, at most for the grace.
+    /// Shuts the worker down. It accepts no more attempts and hands back those that have not
+    /// started. Then it waits, up to the grace period, until running attempts have finished and
+    /// been reported.
     pub async fn shutdown(mut self) {
         self.attempts.change(Held::close);
         let registered = self.registered.borrow().is_some();
@@ -261,7 +262,7 @@ fn limits(config: &mut WorkerConfig) -> Result<crate::limits::Limits, StartError
     Ok(crate::limits::of(config))
 }
 
-/// The connection to the leader has no bandwidth limit, so that a heartbeat never waits behind
+/// The connection to the leader has no bandwidth limit, so that a heartbeat is never delayed by
 /// transfers.
 fn leader(cluster: Vec<String>, transport: &Transport) -> LeaderClient {
     let options = ClientOptions {
@@ -298,8 +299,8 @@ fn open_blocks(
         false => Store::open,
     };
     let opened = open(&path, 0).map_err(failed)?;
-    // Only now is it known that no block is from a newer program, whose directory must stay
-    // unchanged. This also comes before the free space is measured.
+    // Empty scratch only after the store has opened: a newer program's directory must stay
+    // unchanged. Do it before the free space is measured.
     dir.empty_scratch().map_err(StartError::Dir)?;
     let blocks = Blocks::new(opened, config.disk_bytes, runtime_of_blocks).map_err(failed)?;
     let scrub = match config.ground.threads {

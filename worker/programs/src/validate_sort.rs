@@ -6,8 +6,8 @@
 //! finds errors between two splits or two files. The files are in the order of the input, so the
 //! parts of an output must be given in order.
 //!
-//! Tables are read as one, as a sort does. So the checksum of its input is that of its output, even
-//! if a file has its columns in other places.
+//! Like a sort, it reads all CSV files as one table. So a sort's input and output have the same
+//! checksum, even if a file has its columns in another order.
 
 use std::io::{self, Write};
 
@@ -299,7 +299,7 @@ fn oracle(
     united(inputs, |_| Ok(0), one_table)
 }
 
-/// Checks all records in one pass. `places` has those of each file's records, if they differ.
+/// Checks all records in one pass. `places` has their original offsets, if files were rewritten.
 fn check(
     parameters: &Parameters,
     inputs: &[OracleInput],

@@ -1,6 +1,6 @@
 //! Finds words in bytes.
 //!
-//! Nearly all text is ASCII. So 64 bytes at a time are turned into 64 bits that say which bytes are
+//! Nearly all text is ASCII. So each window of 64 bytes becomes a bit mask of the bytes that are
 //! inside a word. Words begin and end where the bits change. This needs no branch per byte, and
 //! only one unpredictable branch per window instead of two per word. A window that is not ASCII is
 //! decoded.
@@ -55,7 +55,7 @@ impl Words {
                 SOFT_HYPHEN => Role::Joiner,
                 _ => Role::Outside,
             },
-            // The joiner turns the letter before it into another one, even at the end of a word.
+            // This joiner changes the letter before it, so it counts even at the end of a word.
             (Self::Letters, Some(JOINER)) if before == Some(MALAYALAM_VIRAMA) => Role::Mark,
             (Self::Letters, Some(JOINER | NON_JOINER)) => Role::Joiner,
             (Self::Letters, Some(character)) if is_combining_mark(character) => Role::Mark,
@@ -105,8 +105,8 @@ const NON_JOINER: char = '\u{200C}';
 const JOINER: char = '\u{200D}';
 const MALAYALAM_VIRAMA: char = '\u{D4D}';
 
-/// Returns one bit for each byte of a window, the lowest for the first: whether the byte is inside
-/// a word. Returns `None` if a byte is not ASCII.
+/// Returns a mask of the window's bytes that are inside a word; the lowest bit is the first byte.
+/// Returns `None` if a byte is not ASCII.
 #[inline]
 fn window_bits<const LETTERS: bool>(window: &[u8; WINDOW_BYTES]) -> Option<u64> {
     let window = Window::of(window);
@@ -256,8 +256,7 @@ pub(crate) fn scan_folded(
     }
 }
 
-/// Writes a word into `spelt` in the form in which it is returned. With `fold_case`, that is lower
-/// case and composed.
+/// Writes the normalized form of a word into `spelt`. With `fold_case`, it is lower case and NFC.
 fn spell(how: Reading, word: &[u8], spelt: &mut Vec<u8>) {
     let Reading { words, fold_case } = how;
     spelt.clear();
@@ -292,7 +291,7 @@ fn scan_windows<const LETTERS: bool>(
 ) -> bool {
     let mut base = 0;
     let mut is_utf8 = true;
-    // Where the word began that continues from the last window.
+    // The start of a word that continues from the previous window.
     let mut open: Option<usize> = None;
     while let Some(window) = text[base..].first_chunk::<WINDOW_BYTES>() {
         let Some(bits) = window_bits::<LETTERS>(window) else {
@@ -317,8 +316,8 @@ fn scan_windows<const LETTERS: bool>(
     is_utf8 && slow.is_utf8
 }
 
-/// Returns the position of the lowest bit in the text and clears the bit. If no bit is set, the
-/// result is after the window and must not be used.
+/// Clears the lowest set bit and returns its position in the text. If no bit is set, the result is
+/// after the window and must not be used.
 #[inline]
 fn take_lowest(bits: &mut u64, base: usize) -> usize {
     let at = base + bits.trailing_zeros() as usize;

@@ -50,10 +50,9 @@ pub enum FetchError {
 }
 
 impl FetchError {
-    /// Returns true if the same holder should be asked again after a pause. That includes a holder
-    /// whose address another worker uses now, because it was restarted or replaced a moment ago.
-    /// Without the pause, a task could use up all its attempts before the leader knows that the
-    /// holder is lost.
+    /// Returns true if the same holder should be asked again after a pause. That includes
+    /// `OtherWorker`, which means that the holder was just restarted or replaced. Without the
+    /// pause, a task could use up all its attempts before the leader knows that the holder is lost.
     pub(super) fn is_transient(&self) -> bool {
         match self {
             Self::Busy | Self::Unreachable { .. } | Self::OtherWorker { .. } => true,
@@ -103,7 +102,7 @@ pub enum BlockReadError {
         /// known.
         refusals: Vec<Refusal>,
     },
-    /// Each piece had the right checksum, but the whole block has not.
+    /// Each piece had the right checksum, but the whole block did not.
     #[error("{block} was read with checksum {found:#010x}, expected {expected:#010x}")]
     Corrupt {
         /// Which block of which dataset.
@@ -136,7 +135,7 @@ pub enum KeepError {
     Length {
         /// Bytes received.
         received: u64,
-        /// Bytes sent, as the sender says.
+        /// Bytes that the sender claims to have sent.
         announced: u64,
     },
     /// The disk is too slow, or hangs.

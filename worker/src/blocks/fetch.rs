@@ -13,8 +13,8 @@ use vivat_shared::ids::ClusterId;
 use super::error::FetchError;
 use super::{Blocks, MESSAGE_BYTES_MAX};
 
-/// A holder that sends nothing for this long counts as unreachable. Longer than a holder lets a
-/// caller wait for a free stream.
+/// A holder that is silent for this long counts as unreachable. The timeout exceeds the time that a
+/// request may queue for a free stream.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// What is requested from a holder.

@@ -1,8 +1,7 @@
 //! Sends a block to the next worker of a pipeline, which passes it on to those after it.
 //!
-//! If a worker hangs, only the worker directly before it should give up. So the time that a worker
-//! waits grows with the number of workers after it, and the direct neighbour of the hanging one
-//! times out first.
+//! If a worker hangs, only the worker directly before it should give up. So each worker's timeout
+//! grows with the number of workers after it, and that neighbour times out first.
 
 use std::time::Duration;
 
@@ -20,10 +19,9 @@ use super::error::FailedHop;
 use super::pipeline::{Piece, Sink, WriteRequest};
 use super::{Blocks, MESSAGE_BYTES_MAX};
 
-/// How long the last worker of a pipeline may accept no data. Longer than it waits for permission
-/// to write.
+/// Stall timeout for each worker downstream. It exceeds a worker's wait for a write permit.
 const STALL_PER_HOP: Duration = Duration::from_secs(8);
-/// Time that an answer may take for each worker on its way.
+/// Extra time for the answer, for each worker that it passes through.
 const ANSWER_PER_HOP: Duration = Duration::from_secs(5);
 
 /// The workers that have stored a block, and those that have not.
@@ -35,11 +33,11 @@ pub(super) struct Hop {
     /// The next worker and those after it.
     hops: Vec<Holder>,
     sink: Sink<Result<v1::WriteBlockResponse, Status>>,
-    /// Why sending was given up.
+    /// Why this worker stopped sending.
     given_up: Option<&'static str>,
 }
 
-/// Starts to send a block on. Returns `None` if no worker follows.
+/// Starts forwarding a block. Returns `None` if no worker follows.
 pub(super) fn start(blocks: &Blocks, order: WriteRequest) -> Option<Hop> {
     let hops = order.next;
     let first = hops.first()?.clone();
@@ -129,7 +127,7 @@ async fn send(
     }
 }
 
-/// Reports all these workers as failed: those after the first can be reached only through it.
+/// Reports all `hops` as failed, because the later ones are reachable only through the first.
 fn nobody(hops: &[Holder], problem: &str) -> Answered {
     let mut failed = Vec::with_capacity(hops.len());
     let mut before: Option<WorkerId> = None;
@@ -146,7 +144,7 @@ fn nobody(hops: &[Holder], problem: &str) -> Answered {
     (Vec::new(), failed)
 }
 
-/// Sorts the answer by worker, and ignores what it says about workers that were not asked.
+/// Splits `hops` into stored and failed. Ignores any other workers that the answer names.
 fn sorted(hops: &[Holder], answer: v1::WriteBlockResponse) -> Answered {
     let mut workers = Vec::new();
     let mut failed = Vec::new();

@@ -92,7 +92,7 @@ impl Blocks {
 }
 
 impl BlockInput {
-    /// Shows this ticket to other workers. Without certificates none is needed.
+    /// Sets the ticket to show to other workers. A cluster without certificates needs none.
     #[must_use]
     pub fn with_ticket(self, ticket: Bytes) -> Self {
         Self { ticket, ..self }
@@ -253,7 +253,7 @@ impl BlockInput {
     }
 }
 
-/// Reads the first piece of what is left. A thread borrows the reader for that.
+/// Reads the first piece of `left` on a blocking thread, which borrows the reader.
 async fn read_here(
     blocks: &Blocks,
     lent: &mut Option<BlockReader>,

@@ -46,8 +46,9 @@ use upkeep::PendingBlockChanges;
 /// Default limit for blocks, as a percentage of the disk space that is free at the start or already
 /// used by blocks. The rest is for segments, spills and other programs.
 const BUDGET_PERCENT: u64 = 80;
-/// Limit of a message of these services: well above [`vivat_shared::limits::STREAM_CHUNK_BYTES`],
-/// and small enough that many streams at once do not fill the memory.
+/// Maximum message size of the block service: well above
+/// [`vivat_shared::limits::STREAM_CHUNK_BYTES`], and small enough that many streams at once do not
+/// fill the memory.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The identity under which this worker is registered.
@@ -127,7 +128,7 @@ impl Blocks {
         &self.inner.store
     }
 
-    /// Waits for async work on a thread of an attempt. Returns `None` if the attempt was stopped
+    /// Blocks an attempt's thread until `work` is done. Returns `None` if the attempt was stopped
     /// meanwhile.
     ///
     /// # Panics

@@ -28,12 +28,12 @@ pub struct NextHops {
     /// This worker's ticket to write the dataset's blocks. Empty if the cluster runs without
     /// certificates.
     pub ticket: Bytes,
-    /// The tickets with which the workers pass the block on, in their order.
+    /// The ticket that each of `workers` uses to forward the block.
     pub next_tickets: Vec<Bytes>,
 }
 
 impl From<Vec<Holder>> for NextHops {
-    /// Returns the workers of a cluster without certificates.
+    /// Creates hops without tickets, for a cluster without certificates.
     fn from(workers: Vec<Holder>) -> Self {
         Self {
             workers,

@@ -19,9 +19,9 @@ use super::error::{FailedHop, KeepError};
 use super::hop::{self, Hop};
 use super::{Blocks, Identity};
 
-/// Number of pieces that wait for a sink. The sink itself holds up to the same number.
+/// Capacity of a sink's queue, in pieces. The sink itself may hold the same number again.
 const BUFFERED: usize = 4;
-/// How long this worker's disk may accept no data.
+/// How long a write to this worker's disk may stall.
 const DISK_STALL: Duration = Duration::from_secs(20);
 /// How long writing the last pieces and syncing the block may take.
 const FINISH_MAX: Duration = Duration::from_secs(30);
@@ -41,7 +41,7 @@ pub(super) enum Piece {
 #[derive(Debug, Default)]
 pub(super) struct ShownTicket {
     pub(super) ticket: Bytes,
-    /// Its owner, such as `client/alice`. Empty if the worker or client that shows it is the owner.
+    /// Its owner, such as `client/alice`. Empty if the caller shows its own ticket.
     pub(super) owner: String,
 }
 
@@ -52,10 +52,10 @@ pub(super) struct WriteRequest {
     pub(super) bytes_max: u64,
     /// The workers that get it next.
     pub(super) next: Vec<Holder>,
-    /// The ticket to write the block, which the first of these workers is shown.
+    /// The write ticket to show to the first worker in `next`.
     pub(super) ticket: ShownTicket,
-    /// The tickets that these workers show to one another, in their order. Without one, a worker
-    /// passes on what it was shown.
+    /// The ticket that each worker in `next` shows to its successor. A worker without one forwards
+    /// the ticket that it received.
     pub(super) next_tickets: Vec<Bytes>,
     /// The identity of this worker.
     pub(super) identity: Identity,
@@ -66,9 +66,9 @@ pub(super) struct WriteRequest {
 pub(super) struct End {
     /// Workers that have stored the block durably.
     pub(super) workers: Vec<WorkerId>,
-    /// Workers that have not.
+    /// Workers that have not stored it.
     pub(super) failed: Vec<FailedHop>,
-    /// Why this worker has not.
+    /// This worker's own error, if it has not stored the block.
     pub(super) own: Option<KeepError>,
 }
 
@@ -174,7 +174,7 @@ impl Pipeline {
         self.end().await
     }
 
-    /// Returns the result without a last piece, for a block that no sink accepts any more.
+    /// Collects the results without sending [`Piece::Finish`]. Call it when all sinks have failed.
     pub(super) async fn end(self) -> End {
         let hop_end = async {
             match self.hop {
@@ -286,7 +286,7 @@ async fn compare(
     Err(KeepError::Store(StoreError::Broken { block }))
 }
 
-/// Runs blocking work on a thread for it.
+/// Runs `work` on a blocking thread, and turns a panic into an error.
 async fn in_threads<T: Send + 'static>(
     threads: Threads,
     work: impl FnOnce() -> Result<T, KeepError> + Send + 'static,

@@ -75,8 +75,8 @@ impl PendingBlockChanges {
 }
 
 impl Blocks {
-    /// Returns how much of the budget is used. If the store has stopped accepting blocks, the
-    /// budget is what it uses now.
+    /// Returns how much of the budget is used. If the store accepts no more blocks, the budget is
+    /// reported as fully used.
     pub(crate) fn usage(&self) -> Usage {
         let usage = self.store().usage();
         let stopped = self.store().is_stopped();
@@ -120,7 +120,7 @@ impl Blocks {
         if found.len() < DATASETS_ASKED_MAX {
             let rest = DATASETS_ASKED_MAX - found.len();
             let first = self.store().datasets(None, rest);
-            // Continues with the first dataset, up to where this call began.
+            // Wraps around to the first dataset, and stops where this call began.
             let unasked = |id: &DatasetId| told.asked.is_some_and(|asked| *id <= asked);
             found.extend(first.into_iter().take_while(unasked));
         }

@@ -39,7 +39,7 @@ pub(crate) struct DatasetOpener<'t> {
     pub(crate) blocks: &'t Blocks,
     /// The blocks that contain the task's split, and the one after them.
     pub(crate) located: &'t [LocatedBlock],
-    /// Where the first of them begins in the dataset's bytes.
+    /// The offset of the first of these blocks in the dataset.
     pub(crate) start: u64,
     pub(crate) tickets: &'t Arc<Tickets>,
     pub(crate) stopped: &'t CancellationToken,
@@ -185,7 +185,7 @@ impl DatasetInput {
             let came = came.ok_or(InputError::Stopped)?;
             let Some(piece) = came.map_err(|error| unreachable(&error))? else {
                 return Err(InputError::Unreachable {
-                    detail: "a block ended before its end".to_owned(),
+                    detail: "a block is shorter than expected".to_owned(),
                 });
             };
             current.piece = piece;

@@ -25,13 +25,13 @@ const ORDINARY_BLOCKS: usize = OUTPUT_BLOCKS_MAX / 2;
 const LARGE_BLOCK_BYTES: u64 = 4 * BLOCK_BYTES_DEFAULT;
 /// A block may exceed its size by this much, to end with a line.
 const OVERSHOOT_BYTES: u64 = BLOCK_BYTES_DEFAULT;
-/// Time for the leader to name other workers for a block. Without an answer the block is written
-/// only here, and copied later.
+/// Total time to wait for the leader to choose workers for a block's replicas. Without an answer
+/// the block is written only here, and copied later.
 const PLACE_BUDGET: Duration = Duration::from_secs(10);
 /// Timeout of one such call.
 const PLACE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a part needs to be written.
+/// The arguments for writing a part.
 #[derive(Debug)]
 pub(crate) struct PartOrder<'t> {
     pub(crate) blocks: &'t Blocks,
@@ -188,12 +188,12 @@ fn number_of(before: usize) -> io::Result<u16> {
     })
 }
 
-/// The kind is not `Interrupted`, because writers would try again.
+/// Returns the error of a stopped attempt. Not `Interrupted`, which writers would retry.
 fn stopped() -> io::Error {
     io::Error::other("the attempt was stopped")
 }
 
-/// Asks the leader which other workers should get a block. Returns none if it does not answer.
+/// Asks the leader which other workers should get a block. Without an answer, returns no hops.
 pub(crate) async fn next_hops(
     leader: &LeaderClient,
     dataset: DatasetId,

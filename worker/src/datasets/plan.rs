@@ -45,8 +45,8 @@ pub(crate) struct FileBlocks {
     pub(crate) end_csv: bool,
 }
 
-/// Lists the files of a dataset, in order. Programs print their names below `display`. For files
-/// that were uploaded for the job, that is the path as the user typed it.
+/// Lists the files of a dataset, in order. `display` is the prefix of the names that programs
+/// print. For files uploaded with the job, it is the path as the user typed it.
 ///
 /// # Errors
 ///

@@ -2,8 +2,8 @@
 //! text, and a checksum. It is written under another name, synced and renamed. Line ends in the
 //! text, which may come from a path, are escaped.
 //!
-//! The first line, a name and the version, looks the same in every release. When the version rises,
-//! the decoder of the old version stays, in a module beside the new one.
+//! The first line, a name and the version, looks the same in every release. A new version must keep
+//! the old decoder, in a separate module.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -90,7 +90,7 @@ pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
 }
 
 /// Replaces the file without a sync, for text that must outlive only the process. After a power
-/// loss the file may be cut; it then reads as damaged.
+/// loss the file may be truncated; it then reads as damaged.
 pub(crate) fn write_unsynced(path: &Path, text: &str) -> io::Result<()> {
     let temporary = path.with_extension("new");
     write_lines(&temporary, text)?;

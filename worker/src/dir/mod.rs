@@ -2,8 +2,7 @@
 //! files.
 //!
 //! All paths below the directory are made here, from typed ids; no text from the network is used as
-//! a path. A lock ensures that one process at a time uses the directory, and ends with that
-//! process.
+//! a path. A file lock, released when the process ends, keeps other processes out.
 //!
 //! ```text
 //! lock         held for as long as the process lives
@@ -17,8 +16,8 @@
 //! staging/     job-N: the staging directory that the job's attempts wrote in
 //! ```
 //!
-//! The version of `identity` stands for the layout of the whole directory: a change of the layout
-//! raises it. All versions are checked before anything is written or deleted, so an older program
+//! The version in `identity` covers the layout of the whole directory, so raise it when the layout
+//! changes. All versions are checked before anything is written or deleted, so an older program
 //! leaves a newer directory as it is.
 
 mod checked;
@@ -64,7 +63,7 @@ pub enum DirError {
     },
     /// Its files belong to another cluster.
     #[error(
-        "{} belongs to cluster {known}, and the masters are of cluster {found}",
+        "{} belongs to cluster {known}, but the masters belong to cluster {found}",
         path.display()
     )]
     OtherCluster {
@@ -140,7 +139,7 @@ pub(crate) struct WorkerDir {
 
 impl WorkerDir {
     /// Locks the directory and creates what is missing. Changes nothing if a newer program wrote
-    /// one of its files. `temporary` is a directory that ends with the process, if there is one.
+    /// one of its files. `temporary` is an optional directory that is deleted on exit.
     pub(crate) fn open(root: &Path, temporary: Option<&Path>) -> Result<Self, DirError> {
         fs::create_dir_all(root).map_err(DirError::io("create", root))?;
         let lock = lock(root)?;
@@ -183,7 +182,7 @@ impl WorkerDir {
         self.threads
     }
 
-    /// Returns true if a file ends with the process, so that it need not be synced.
+    /// Returns true if a file is deleted when the process ends, so it needs no sync.
     pub(crate) fn is_temporary(&self, path: &Path) -> bool {
         is_below(self.temporary.as_deref(), path)
     }
@@ -201,7 +200,7 @@ impl WorkerDir {
 
     /// Records the cluster that the files belong to, or returns an error if they belong to another
     /// one. Job numbers are unique only within a cluster, so a directory serves one cluster. Only
-    /// its owner can decide to delete files that the other cluster may still need.
+    /// the worker's owner can decide to delete files that the other cluster may still need.
     pub(crate) fn adopt_cluster(&self, cluster: ClusterId) -> Result<(), DirError> {
         let path = self.root.join("cluster");
         let known = checked::read(&path).map_err(DirError::read(&path))?;
@@ -237,7 +236,7 @@ impl WorkerDir {
         self.segments_of(map.job()).join(format!("{map}.seg"))
     }
 
-    /// Returns the same path, and creates its directory, for writing the output.
+    /// Like [`Self::segment_path`], but also creates the parent directory.
     pub(crate) fn new_segment_path(&self, map: AttemptId) -> io::Result<PathBuf> {
         let job = map.job();
         let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
@@ -278,7 +277,7 @@ impl WorkerDir {
         Ok(path)
     }
 
-    /// Returns the path of that directory, whether it exists or not.
+    /// Returns the path of a slot's scratch directory, whether it exists or not.
     pub(crate) fn slot_scratch_path(&self, cell: usize) -> PathBuf {
         self.root.join("scratch").join(format!("cell-{cell}"))
     }
@@ -313,7 +312,7 @@ impl WorkerDir {
                     .to_str()
                     .and_then(|name| name.strip_suffix(".seg"))
                     .and_then(|name| name.parse().ok());
-                // Names of unfinished files that a crash left do not parse.
+                // Unfinished files from a crash are skipped, because their names do not parse.
                 found.extend(attempt);
             }
         }
@@ -353,7 +352,7 @@ impl WorkerDir {
         known.parse().ok()
     }
 
-    /// Deletes all files of a job that has ended, with its staging directory. May be repeated.
+    /// Deletes all files of a job that has ended, with its staging directory. Idempotent.
     pub(crate) fn remove_job(&self, job: JobId) -> io::Result<()> {
         let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
         made.remove(&job);

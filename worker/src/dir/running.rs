@@ -3,8 +3,8 @@
 //! The file has one cell of fixed length for each slot, overwritten in place when the slot starts
 //! an attempt. That is one small write to the page cache, never synced: it must outlive the
 //! process, not the machine. A `kill -9` at any moment leaves each cell either old or new. A cell
-//! that does not parse names no attempt. The first cell holds the version. Release 0.1.0 wrote it
-//! only after a crash, so a file without it has version 1.
+//! that does not parse names no attempt. The first cell holds the version. Release 0.1.0 wrote that
+//! cell only after a crash, so a missing version means 1.
 
 use std::fs::File;
 use std::io::{self, Read};

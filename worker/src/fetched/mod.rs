@@ -89,7 +89,7 @@ pub(crate) struct FetchSums {
 }
 
 impl FetchSums {
-    /// Adds the sums that are not zero. The time counts only if the worker has threads of its own.
+    /// Adds the sums that are not zero. Leaves out the time in simulations.
     pub(crate) fn count(self, threads: Threads, sums: &mut Counters) {
         let elapsed_us = match threads {
             Threads::Own => u64::try_from(self.elapsed.as_micros()).unwrap_or(u64::MAX),

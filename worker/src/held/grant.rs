@@ -11,7 +11,7 @@ use vivat_shared::ids::{AttemptId, ClusterId, DatasetId, WorkerEpoch};
 use vivat_shared::job::JobSpec;
 use vivat_shared::limits::STATUS_BYTES_MAX;
 
-/// How much of the end of a running attempt's log can be read.
+/// How many bytes at the end of a running attempt's log are available to readers.
 pub(crate) const LOG_END_BYTES_MAX: usize = 64 * 1024;
 
 /// The tickets with which this worker reads blocks of datasets from other workers.
@@ -105,8 +105,8 @@ impl LogEnd {
     }
 }
 
-/// Returns where the next line begins after a position that is not the start of the text. If no
-/// line begins there, returns the position.
+/// Returns the start of the first line after `from`. Returns `from` itself if it is 0 or if no line
+/// follows.
 fn next_line(text: &[u8], from: usize) -> usize {
     let end = memchr::memchr(b'\n', &text[from..]);
     let begin = end.map(|end| from + end + 1);
@@ -116,7 +116,8 @@ fn next_line(text: &[u8], from: usize) -> usize {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SlotKind {
-    /// For plan, close, commit and notify, so that the end of a job never waits behind a task.
+    /// For plan, close, commit and notify, so that the end of a job never waits for a map or
+    /// reduce.
     Control,
     /// For maps and reduces.
     Task,

@@ -1,4 +1,4 @@
-//! The attempts that were granted to this worker and whose reports no leader has answered yet.
+//! The attempts granted to this worker. Each is held until a leader has answered its report.
 //!
 //! ```text
 //!            +-> Fetching -+                    (a segment was bad)
@@ -39,7 +39,7 @@ const REPORTS_GATHERED_MAX: usize = 128;
 
 /// Code that has not stopped this long after the order to stop is considered stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
-/// How many stuck slots are replaced in all, for each slot of the worker. After that the worker
+/// Maximum number of stuck threads that are replaced, per configured slot. After that the worker
 /// continues with the slots that are left.
 const GIVEN_UP_PER_SLOT: u32 = 16;
 
@@ -63,7 +63,7 @@ struct Entry {
 pub(crate) struct Held {
     slots: u32,
     entries: HashMap<AttemptId, Entry>,
-    /// How many of the entries wait.
+    /// Counts of the entries that have not started.
     waits: Waits,
     ready: VecDeque<AttemptId>,
     control_ready: VecDeque<AttemptId>,
@@ -149,7 +149,7 @@ impl Held {
             .collect()
     }
 
-    /// Returns the log of a running attempt by the id under which it is served.
+    /// Returns the log of the running attempt that is served under this block id.
     pub(crate) fn log_end(&self, block: BlockId) -> Option<Arc<LogEnd>> {
         let mut running = self.running().into_iter();
         let found = running.find(|grant| running_log_block(grant.attempt) == block);
@@ -295,7 +295,7 @@ impl Held {
         }
     }
 
-    /// Hands back those of these attempts that have not started. The others go on.
+    /// Hands back each of `attempts` that has not started yet.
     pub(crate) fn hand_back(&mut self, attempts: &[AttemptId]) {
         for &attempt in attempts {
             let Some(entry) = self.entries.get_mut(&attempt) else {
@@ -457,9 +457,9 @@ impl Held {
         }
     }
 
-    /// Gives up slots whose code has not stopped although it was told to. Returns the kinds of the
-    /// slots to replace. Their number is limited, so that programs which never stop cannot fill the
-    /// process with threads.
+    /// Abandons slots whose code ignores the order to stop. Returns the kinds of the slots to
+    /// replace. Their number is limited, so that programs which never stop cannot fill the process
+    /// with threads.
     pub(crate) fn give_up_stuck(&mut self, now: Instant) -> Vec<SlotKind> {
         let most = self.slots.saturating_mul(GIVEN_UP_PER_SLOT) as usize;
         let stuck: Vec<AttemptId> = self
@@ -476,13 +476,12 @@ impl Held {
         stuck.into_iter().map(SlotKind::of).collect()
     }
 
-    /// Returns true if [`Self::is_replaced`] would.
+    /// Like [`Self::is_replaced`], but does not clear the mark.
     pub(crate) fn is_given_up(&self, attempt: AttemptId) -> bool {
         self.given_up.contains(&attempt)
     }
 
-    /// Returns true if another slot replaced the one that ran this attempt. Only the first call
-    /// does.
+    /// Returns true if the slot that ran this attempt was replaced, and clears that mark.
     pub(crate) fn is_replaced(&mut self, attempt: AttemptId) -> bool {
         self.given_up.remove(&attempt)
     }

@@ -1,8 +1,8 @@
-//! How far held attempts have come, and how many of them wait.
+//! The phases of held attempts, and counts of the attempts that have not started.
 //!
-//! The worker asks after every change whether there is room for more work. With attempts that take
-//! no time hundreds are held, and counting them each time would take longer than some of them. So
-//! every change of a phase keeps the counts right.
+//! The worker asks after every change whether there is room for more work. It may hold hundreds of
+//! tiny attempts, and counting them could take longer than running one. So each phase change
+//! updates the counts.
 
 use vivat_shared::attempt::Outcome;
 use vivat_shared::ids::AttemptId;
@@ -31,7 +31,7 @@ pub(super) struct Waits {
 }
 
 impl Waits {
-    /// Counts an attempt that is held from now on.
+    /// Counts a newly held attempt.
     pub(super) fn add(&mut self, attempt: AttemptId, phase: &Phase) {
         if let Some(count) = self.count_of(attempt, phase) {
             *count = count.saturating_add(1);

@@ -1,5 +1,5 @@
-//! Decides how much work to hold ahead: about two seconds of it, by the measured duration of
-//! attempts, so that a slot does not idle while the masters elect a leader.
+//! Decides how much work to prefetch: about two seconds' worth, estimated from recent attempts.
+//! That keeps slots busy while the masters elect a leader.
 
 use std::time::Duration;
 
@@ -7,9 +7,8 @@ use vivat_shared::limits::PREFETCH_PER_SLOT_MAX;
 
 /// Longer than the target for a failover and the poll that follows it.
 const AHEAD: Duration = Duration::from_secs(2);
-/// Attempts shorter than this are pulled and reported in batches. Even the largest allowed number
-/// of them held ahead does not last through an election, and a call for each would cost more than
-/// the attempt.
+/// Attempts shorter than this are pulled and reported in batches. Even a full prefetch queue of
+/// them runs out during an election, and one call each would cost more than the attempt itself.
 const SHORT: Duration = Duration::from_millis(4);
 /// Weight of the newest attempt in the average, as a fraction.
 const NEWEST_WEIGHT: f64 = 0.2;

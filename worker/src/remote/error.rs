@@ -63,7 +63,7 @@ impl From<object_store::Error> for RemoteError {
             }
             Of::NotImplemented { .. } | Of::NotSupported { .. } => Self::Unsupported,
             Of::InvalidPath { .. } => Self::Refused {
-                detail: "the name holds an empty part, `.` or `..`".to_owned(),
+                detail: "the name contains an empty part, `.` or `..`".to_owned(),
             },
             Of::UnknownConfigurationKey { .. } => Self::Refused {
                 detail: "the worker's settings for this store cannot be used".to_owned(),
@@ -124,7 +124,7 @@ impl RemoteError {
     }
 }
 
-/// Returns what broke if the error is not an answer of the server.
+/// Describes a transport error. Returns `None` for any other error.
 fn transport(error: &(dyn Error + 'static)) -> Option<&'static str> {
     told_by::<HttpError>(error).map(|http| match http.kind() {
         HttpErrorKind::Connect => "cannot connect to the server",
@@ -196,7 +196,7 @@ impl fmt::Display for Answer {
 }
 
 impl RemoteError {
-    /// Returns the failure of a job that reads.
+    /// Converts this error to a job's failure to read its input.
     pub(crate) fn of_input(self, display: &str) -> FailureCause {
         let path = display.to_owned();
         match self {
@@ -214,7 +214,7 @@ impl RemoteError {
         }
     }
 
-    /// Returns the failure of a job that writes.
+    /// Converts this error to a job's failure to write its output.
     pub(crate) fn of_output(&self, display: &str) -> FailureCause {
         FailureCause::OutputUnwritable {
             path: display.to_owned(),
@@ -244,7 +244,7 @@ impl From<RemoteError> for InputError {
     }
 }
 
-/// Returns the error of a call whose attempt was stopped. Nobody reads it, because the attempt is
+/// Returns the error of a call whose attempt was stopped. It is never shown, because the attempt is
 /// reported as killed.
 pub(crate) fn stopped() -> RemoteError {
     RemoteError::Temporary {
@@ -252,7 +252,7 @@ pub(crate) fn stopped() -> RemoteError {
     }
 }
 
-/// Repeats a call until it succeeds, fails for good, or has used all its tries.
+/// Retries a call after temporary errors, with backoff, up to [`TRIES_MAX`] tries.
 pub(crate) async fn patiently<T, F>(mut call: impl FnMut() -> F) -> Result<T, RemoteError>
 where
     F: Future<Output = Result<T, RemoteError>>,

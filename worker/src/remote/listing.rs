@@ -1,9 +1,9 @@
 //! Lists objects, some of which may have names that the library rejects.
 //!
-//! Stores accept any name, such as `logs//a` and `logs/./a`. The library fails for a whole page of
-//! a list if one such name is on it. Then anybody could make a prefix unreadable by writing one
-//! object. So a page that fails is requested again in smaller and smaller parts, until the bad name
-//! is alone and can be skipped.
+//! Stores accept any name, such as `logs//a` and `logs/./a`. The library rejects a whole page of a
+//! listing if it contains such a name, so one object could make a prefix unreadable. To prevent
+//! that, a page that fails is requested again in smaller and smaller parts, until the bad name is
+//! alone and can be skipped.
 
 use std::sync::Arc;
 
@@ -18,14 +18,14 @@ use super::stores::Store;
 
 /// The largest page that stores return.
 const PAGE_KEYS: usize = 1_000;
-/// Number of bad names that are skipped in one list. Each takes about twenty calls.
+/// Maximum number of bad names to skip in one listing. Each takes about twenty calls.
 const ODD_KEYS_MAX: usize = 1_000;
-/// Sorts after every name that begins with the same text.
+/// Appended to a prefix, this sorts after every name with that prefix.
 const BEHIND: char = char::MAX;
 
 impl Store {
-    /// Lists the objects below a prefix, at any depth or directly below it. The list ends after the
-    /// first page that brings it above `most`.
+    /// Lists the objects below a prefix, at any depth or directly below it. Stops early once it has
+    /// found more than `most` objects.
     pub(crate) async fn list(
         &self,
         below: &Path,
@@ -39,8 +39,8 @@ impl Store {
                 .map(|listed| listed.objects),
         };
         match (listed, &self.pages) {
-            // There is a bad name in the list, or the prefix itself is one. In that case the next
-            // call fails too.
+            // Either a listed name or the prefix itself is bad. With a bad prefix, the fallback
+            // fails too.
             (Err(RemoteError::Refused { .. }), Some(pages)) => {
                 around_odd_keys(pages, below, is_deep, most).await
             }
@@ -56,7 +56,7 @@ async fn everything(
 ) -> Result<Vec<ObjectMeta>, RemoteError> {
     let mut listed = store.list(Some(below));
     let mut found = Vec::new();
-    // Reads one more than allowed: that shows that there are too many, and the rest is not needed.
+    // One object over the limit is enough to show that there are too many.
     while found.len() <= most
         && let Some(object) = soon(listed.try_next()).await?
     {

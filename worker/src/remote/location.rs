@@ -69,8 +69,8 @@ fn web(url: &str) -> Result<Location, &'static str> {
     if parsed.cannot_be_a_base() || parsed.host_str().is_none() {
         return Err("it names no host");
     }
-    // The networks that the worker's owner opens are checked before each request, because the
-    // client that submits the job does not know them.
+    // The client that submits a job does not know which networks a worker allows. Workers check
+    // that before each request.
     if check_host(&parsed, &Networks::default()).is_err() {
         return Err(Closed::CREDENTIALS);
     }

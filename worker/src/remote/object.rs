@@ -19,8 +19,8 @@ pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a stream may pause between two pieces.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Marks the version of a page whose size the server does not tell. The page was read once to learn
-/// its size, and is then read without asking for the size.
+/// Version prefix for a page whose server sends no size. Such a page is read once to count its
+/// bytes, and later reads expect no size.
 const COUNTED: &str = "counted ";
 
 /// An object of a store, or the page at a URL.
@@ -43,7 +43,7 @@ pub(crate) struct Found {
 impl From<&ObjectMeta> for Found {
     fn from(meta: &ObjectMeta) -> Self {
         let modified = || match meta.last_modified.timestamp() {
-            // The library returns 0 if the server does not tell the time.
+            // The library returns 0 if the server sends no modification time.
             0 => String::new(),
             _ => meta.last_modified.to_rfc3339(),
         };
@@ -81,8 +81,9 @@ impl RemoteObject {
         }
     }
 
-    /// Does the same for a web page. A server may support neither ranges nor `HEAD`, and a signed
-    /// URL may allow only reading. So the first byte is read: that tells most and costs least.
+    /// Like [`Self::look`], for a web page. A server may support neither ranges nor `HEAD`, and a
+    /// signed URL may allow only reading. So this requests the first byte, which is cheap and shows
+    /// whether ranges work.
     async fn look_at_web(&self) -> Result<(Found, bool), RemoteError> {
         let refused = match self.get(Some(0..1)).await {
             Ok((found, _)) => return Ok((found, true)),

@@ -1,8 +1,8 @@
 //! Reads a remote file for the engine: a task reads ahead, and the engine's thread waits for it.
 //!
-//! The task streams one range. If the stream breaks, it goes on where it broke, until several tries
-//! in a row have brought nothing. Every answer must be about the version that the plan saw, so the
-//! engine gets bytes of one version, even if the object is replaced while it is read.
+//! The task streams one range. If the stream breaks, it resumes at the same byte, and gives up
+//! after several tries in a row without progress. Every answer must have the version that the plan
+//! saw, so the engine gets bytes of one version, even if the object is replaced while it is read.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const READ_ON_BYTES: u64 = 1024 * 1024;
 /// Number of tries in a row without progress before the input counts as unreachable. With their
 /// pauses they take about ten seconds, and twenty more for each call that hangs.
 const TRIES_MAX: u32 = 8;
-/// A try must bring this much to count as progress, so that a very slow server is given up.
+/// Minimum bytes for a try to count as progress, so that a very slow server leads to an error.
 const PROGRESS_BYTES: u64 = 64 * 1024;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
@@ -59,7 +59,7 @@ struct Flow {
     task: JoinHandle<()>,
 }
 
-/// Bytes, with their share of the memory for reading ahead.
+/// Bytes, with their permit from the read-ahead budget.
 type Piece = (Bytes, OwnedSemaphorePermit);
 
 impl Drop for Flow {

@@ -20,11 +20,11 @@ use super::location::{Location, Scheme};
 use super::object::RemoteObject;
 use super::web::{Connector, Page, check_url};
 
-/// Number of clients kept. A job with many web URLs needs one for each; those that were dropped are
-/// created again when needed.
+/// Maximum number of cached clients. Each web URL needs its own; dropped ones are recreated on
+/// demand.
 const CLIENTS_MAX: usize = 64;
-/// Timeout of a whole request. It is long, because the reader notices a transfer that stalls, and
-/// one that is only slow may go on.
+/// Timeout of a whole request. It is long so that slow transfers can finish. The reader detects
+/// stalls separately.
 const REQUEST_TIMEOUT: &str = "1day";
 const CONNECT_TIMEOUT: &str = "5s";
 
@@ -36,7 +36,7 @@ pub(crate) struct Store {
     pub(crate) multipart: Option<Arc<dyn MultipartStore>>,
     /// For lists that start after a given name. `None` if the store does not support them.
     pub(super) pages: Option<Arc<dyn PaginatedListStore>>,
-    /// For the web: reads the page if the server does not tell its size.
+    /// For the web: reads the page if the server does not send its size.
     pub(super) page: Option<Page>,
 }
 
@@ -116,7 +116,7 @@ impl Stores {
 }
 
 fn make(location: &Location, open: &Networks) -> Result<Store, RemoteError> {
-    // The address of an object store is the owner's own choice, by the worker's environment.
+    // Endpoints of object stores are not checked: the owner sets them in the worker's environment.
     check_url(&location.bucket, open).map_err(|closed| RemoteError::from(&closed))?;
     // An error means that a provider is installed already. It is always the same one.
     let _taken = rustls::crypto::ring::default_provider().install_default();

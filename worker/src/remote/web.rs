@@ -1,9 +1,9 @@
 //! Makes HTTP requests to the URLs of jobs.
 //!
-//! A worker can reach addresses that the user who submits a job cannot. At link-local addresses,
-//! clouds give a machine its credentials. So such addresses are refused, whether a URL contains
-//! them, its host name resolves to them, or a redirect leads to them. So are addresses outside the
-//! networks that the worker's owner opens to jobs.
+//! A worker can reach addresses that the user who submits a job cannot. In a cloud, link-local
+//! addresses serve the machine's credentials. So they are refused, whether they come from the URL,
+//! from DNS or from a redirect. Addresses outside the networks that the worker's owner allows are
+//! refused too.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -23,13 +23,12 @@ use super::error::RemoteError;
 use super::object::{ANSWER_TIMEOUT, Pieces, STALL_TIMEOUT};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout of a whole request. It is long, because the reader notices a transfer that stalls, and
-/// one that is only slow may go on.
+/// Timeout of a whole request. It is long so that slow transfers can finish. The reader detects
+/// stalls separately.
 const READ_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 const REDIRECTIONS_MAX: usize = 10;
 
-/// Addresses where clouds give machines their credentials, beside the link-local ones: those of AWS
-/// and Google for IPv6, and that of Alibaba.
+/// Cloud credential endpoints that are not link-local: AWS (IPv6), Google (IPv6) and Alibaba.
 const TELLERS: [IpAddr; 3] = [
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
     IpAddr::V6(Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)),
@@ -81,8 +80,8 @@ pub(super) fn check_host(url: &Url, open: &Networks) -> Result<(), Closed> {
     }
 }
 
-/// Checks a URL before the first request, because the client resolves only names. If no network is
-/// open, every URL is refused without resolving its name.
+/// Checks a URL before the first request, because IP addresses bypass the resolver's check. If no
+/// network is open, every URL is refused without resolving its name.
 pub(crate) fn check_url(url: &str, open: &Networks) -> Result<(), Closed> {
     if open.are_none() {
         let open = open.clone();
@@ -101,8 +100,8 @@ pub(super) fn client(
     client_with(request_timeout, open, redirects)
 }
 
-/// Creates a client that posts events. It follows only those redirects after which a request is
-/// still a POST with its body. After the others, a receiver would answer a GET without an event.
+/// Creates a client that posts events. It follows only 307 and 308 redirects. Other redirects would
+/// turn the POST into a GET and lose the event.
 pub(crate) fn posting_client(
     request_timeout: Duration,
     open: &Networks,
@@ -134,7 +133,7 @@ fn client_with(
     if open.are_all() {
         return client.build();
     }
-    // A proxy of the environment would resolve the names itself, and reach what is closed here.
+    // A proxy from the environment would resolve names itself and bypass the address check.
     client.no_proxy().build()
 }
 
@@ -148,8 +147,8 @@ fn follow(attempt: Attempt<'_>, open: &Networks) -> reqwest::redirect::Action {
     }
 }
 
-/// The system's resolver, without the addresses that jobs may not use. The client connects to one
-/// of those that are left, and does not resolve the name again.
+/// The system's resolver, without the addresses that jobs may not use. The client connects to an
+/// address that passed the check, without a second lookup.
 #[derive(Debug)]
 struct Resolver {
     networks: Networks,
@@ -177,7 +176,7 @@ impl Resolve for Resolver {
     }
 }
 
-/// The page at a URL whose server does not tell the size. It is read from beginning to end.
+/// The page at a URL whose server does not send the size. It is read from beginning to end.
 #[derive(Debug, Clone)]
 pub(super) struct Page {
     url: String,
@@ -289,8 +288,8 @@ mod tests {
         url
     }
 
-    /// A client is only sent to addresses of this machine, so that a broken check reaches nothing
-    /// else. The addresses that tell credentials go through the same check.
+    /// Uses only loopback addresses, so a broken check cannot reach another machine. Cloud
+    /// credential addresses go through the same check.
     #[tokio::test]
     async fn no_name_and_no_redirection_leads_out_of_the_open_networks() {
         let here = || "127.0.0.1/32".parse::<Networks>().unwrap();

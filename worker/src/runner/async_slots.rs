@@ -1,8 +1,8 @@
 //! Slots as tokio tasks, for the worker of a simulation, which has no threads of its own.
 //!
-//! The work itself is done at once. Before it, the task sleeps for the time that the work would
-//! take, unless it is told to stop. A plan cannot wait for the leader while it works, so its chunks
-//! are sent when it is finished.
+//! The task first sleeps for the simulated duration, or until it is told to stop. Then it does the
+//! work synchronously. A plan cannot wait for the leader while it works, so its chunks are sent
+//! when it is finished.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Commits the output of a job, which makes it visible.
 //!
-//! Parts that reduces wrote beside the target only have to be renamed. A step with a close writes
-//! datasets instead: the parts of its last round are first copied from their blocks, under the
-//! names that its reduces would have given them.
+//! Usually reduces write their parts to the staging directory, and the commit only renames them. A
+//! step with a close writes its parts to datasets instead. Then the commit first copies the last
+//! round's parts out of their blocks, under the names that the reduces would have used.
 
 use std::io;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use super::{Fault, Runner, remote_files};
 use crate::held::Grant;
 use crate::sink::{CommitOrder, OutputPaths, commit};
 
-/// The parts of a job's output, and the blocks of each. There are no blocks if the parts are beside
-/// the target already.
+/// The parts of a job's output, and the blocks of each. `blocks` is empty if the reduces wrote the
+/// parts to the output location themselves.
 #[derive(Clone, Copy)]
 pub(super) struct OutputParts<'c> {
     pub(super) parts: &'c [CommittedPart],

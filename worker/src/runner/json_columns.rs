@@ -15,8 +15,8 @@ use crate::held::Grant;
 use crate::source::CutOptions;
 
 impl Runner {
-    /// Adds the columns of its table to each file of JSON lines. A file that is a table of its own
-    /// gets them only if it is cut into splits: otherwise its map finds them.
+    /// Stores the table's columns in each JSON lines file of the plan. A file that is a whole table
+    /// and has only one split is skipped, because its map finds the columns.
     pub(super) fn find_json_columns(
         &self,
         grant: &Arc<Grant>,
@@ -56,7 +56,7 @@ impl Runner {
                     continue;
                 }
                 self.read_patiently(grant, planned, |opener| {
-                    // If the file cannot be read, dividing it reports that.
+                    // A read error is reported later, when the file is split.
                     if is_alone && is_indivisible(file, opener, input).unwrap_or(true) {
                         return Ok(());
                     }

@@ -1,8 +1,8 @@
-//! What a slot keeps from one attempt for the next. Attempts that take no time come by the
-//! thousands a second, and would spend most of it on the same few system calls.
+//! A slot's cache between attempts. A slot may run thousands of tiny attempts a second, which would
+//! otherwise spend most of their time repeating the same system calls.
 //!
-//! Nothing is kept while the slot has nothing to do, because an open file holds space on its disk.
-//! Nor is it after an attempt without a result, which may have found that something is gone.
+//! The cache is cleared when the slot is idle, because an open file holds disk space. It is also
+//! cleared after an attempt without a result, because a cached file or directory may be gone.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,12 +17,12 @@ use super::{Runner, SlotContext};
 use crate::held::Grant;
 use crate::rules::Rules;
 
-/// Belongs to one slot.
+/// The cache of one slot.
 #[derive(Debug, Default)]
 pub(super) struct KeptForSlot {
     /// The input file of the last map.
     pub(super) file: KeptFile,
-    /// The job for whose maps the slot's scratch directory was made.
+    /// The job that the slot's scratch directory was last created for.
     scratch_of: Mutex<Option<JobId>>,
 }
 
@@ -47,7 +47,7 @@ impl KeptForSlot {
         Ok(())
     }
 
-    /// Returns the job that was there before.
+    /// Sets the job, and returns the previous one.
     fn replace_job(&self, job: Option<JobId>) -> Option<JobId> {
         // Nothing panics under this lock.
         let kept = self.scratch_of.lock();
@@ -56,8 +56,8 @@ impl KeptForSlot {
 }
 
 impl Runner {
-    /// Returns the slot's directory for the temporary files of a map. It is made for the first of
-    /// the maps of a job that follow one another.
+    /// Returns the slot's directory for the temporary files of a map. Consecutive maps of one job
+    /// create it only once.
     pub(super) fn scratch_of_map(&self, grant: &Grant, slot: &SlotContext) -> io::Result<PathBuf> {
         let job = Some(grant.attempt.job());
         if slot.kept.replace_job(job) == job {

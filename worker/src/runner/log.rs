@@ -24,14 +24,14 @@ use crate::datasets::next_hops;
 use crate::held::{Grant, LogEnd, StatusLine};
 use crate::rules::Rules;
 
-/// Limit of the beginning.
+/// Maximum size of the head, the file with the log's beginning.
 const HEAD_BYTES_MAX: u64 = LOG_BYTES_MAX / 2;
-/// Limit of each of the two files with the end. Leaves room for the line about the gap.
+/// Maximum size of each of the two tail files. Leaves room for the line that marks the gap.
 const TURN_BYTES_MAX: u64 = LOG_BYTES_MAX / 4 - GAP_BYTES_MAX;
 /// Limit of the line that says how much is left out.
 const GAP_BYTES_MAX: u64 = 128;
 
-/// The files of a log: its beginning, and the two files with the end.
+/// The files of a log: the head, and the two tail files that are written in turn.
 const FILES: [&str; 3] = ["log-head", "log-even", "log-odd"];
 
 /// Where an attempt runs: its slot's cell, what the slot keeps, and the attempt's log.
@@ -56,11 +56,11 @@ pub(super) struct KeptLog {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Bytes written in all.
+    /// Total bytes written.
     bytes: u64,
-    /// Bytes in the current file with the end.
+    /// Bytes in the current tail file.
     turn_bytes: u64,
-    /// How often the two files with the end have changed places.
+    /// How many times the tail files were rotated.
     turns: u64,
     /// The file that is being written, by its index in [`FILES`].
     open: Option<(usize, File)>,
@@ -93,7 +93,7 @@ impl KeptLog {
         String::from_utf8_lossy(&tail).into_owned()
     }
 
-    /// Returns the number of bytes written in all.
+    /// Returns the total number of bytes written.
     fn bytes(&self) -> u64 {
         self.lock().bytes
     }

@@ -1,7 +1,7 @@
 //! Runs attempts on threads: one for each slot and one for the control slot.
 //!
 //! A slot takes an attempt, does its work, records the outcome and takes the next. It knows neither
-//! the leader nor the worker's epoch. Whatever user code does ends in an outcome, unless it ends
+//! the leader nor the worker's epoch. Every run of user code produces an outcome, unless it kills
 //! the process.
 
 mod async_slots;
@@ -73,7 +73,7 @@ impl From<FailureCause> for Fault {
     }
 }
 
-/// How the work of an attempt ended. A panic is given by its message.
+/// How the work of an attempt ended. The outer error is the message of a panic.
 type Ended = Result<Result<Outcome, Fault>, String>;
 
 /// Sends a chunk of a plan with its number. The last chunk comes with the plan's outcome.
@@ -181,7 +181,7 @@ impl Runner {
         }
     }
 
-    /// Clears the list of attempts that ran in a crash, once the leader has it.
+    /// Clears the list of attempts that a crash interrupted. Call it once the leader has the list.
     pub(crate) fn forget_crashes(&self, crashed: &mut Vec<AttemptId>) {
         if crashed.is_empty() {
             return;
@@ -227,8 +227,8 @@ impl Runner {
     }
 
     fn run_slot(&self, kind: SlotKind, cell: usize) {
-        // The cell still names what the previous process ran, and must do so until a leader knows
-        // it.
+        // The cell still names the previous process's attempt. Keep that until a leader has been
+        // told.
         let mut marked = false;
         let kept = Arc::new(kept::KeptForSlot::default());
         let rest = |marked: bool| {
@@ -245,7 +245,7 @@ impl Runner {
             }
             marked = true;
             self.run_one(taken, cell, Arc::clone(&kept));
-            // It is rare, and a change would wake others after every attempt for nothing.
+            // Check read-only first: replacement is rare, and `change` wakes other tasks.
             if self.attempts.look(|held| held.is_given_up(attempt))
                 && self.attempts.change(|held| held.is_replaced(attempt))
             {

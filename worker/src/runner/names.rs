@@ -18,8 +18,8 @@ const LIST_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 const LIST: &str = "the names of the inputs";
 
 impl Runner {
-    /// Returns the inputs of a job. `datasets` are those that the specification names; the one with
-    /// the list of names is taken from it, so that the datasets of the inputs remain.
+    /// Returns the inputs of a job. `datasets` iterates over the datasets of the specification. If
+    /// the first holds the list of names, it is consumed, leaving only the input datasets.
     pub(super) fn named_inputs<'g>(
         &self,
         grant: &'g Arc<Grant>,

@@ -24,7 +24,7 @@ const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
 /// A command is killed after this time.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An event as it goes out.
+/// The JSON form of an event.
 #[derive(Serialize)]
 struct Message<'t> {
     event_id: String,
@@ -108,7 +108,7 @@ impl Runner {
             Ok(Err(error)) => Err(problem(&with_sources(&error.without_url()))),
             Ok(Ok(answer)) if answer.status().is_success() => Ok(()),
             Ok(Ok(answer)) if answer.status().is_redirection() => Err(problem(&format!(
-                "the webhook answered {} and took no event: name the URL that it moved to",
+                "the webhook answered {} and did not accept the event: use its new URL",
                 answer.status()
             ))),
             Ok(Ok(answer)) => Err(problem(&format!(

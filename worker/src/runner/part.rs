@@ -1,8 +1,8 @@
 //! The file that a reduce attempt writes.
 //!
-//! A part must be on the disk before it is reported. If the disk began to write only then, the slot
-//! would wait for the whole part. So another thread syncs the file while the attempt still writes,
-//! and the last sync has little left to do.
+//! A part must be on the disk before it is reported. If syncing began only then, the slot would
+//! wait for the whole part. So another thread syncs the file while the attempt still writes, and
+//! the last sync has little left to do.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -46,11 +46,11 @@ impl Part {
         })
     }
 
-    /// Makes everything durable that was written.
+    /// Makes all written bytes durable.
     pub(super) fn sync(&mut self, paths: &OutputPaths) -> io::Result<()> {
         point("part-sync")?;
         let last = paths.sync_file(&self.file);
-        // The kernel reports a failed write only once, which may have been to an early sync.
+        // The kernel reports a write error only once, so an early sync may have received it.
         let early = self.early.take().map_or(Ok(()), EarlySyncs::end);
         last.and(early)
     }
@@ -62,9 +62,9 @@ impl Part {
         }
         match &self.early {
             Some(early) if early.begin() => self.unsynced_bytes = 0,
-            // The last sync is still under way. The next write tries again.
+            // The previous sync is still running. The next write tries again.
             Some(_) => {}
-            // There is no thread, so all is left to the sync at the end.
+            // No thread could be started, so the final sync does all the work.
             None => self.sync_bytes = u64::MAX,
         }
     }
@@ -86,9 +86,9 @@ impl Write for Part {
     }
 }
 
-/// A thread that syncs a file when it is asked to. If this is dropped, because the attempt failed
-/// or was stopped, the thread ends after the sync that is under way. Nobody waits for it, because
-/// the file is deleted.
+/// A thread that syncs a file when it is asked to. A failed or stopped attempt drops this value,
+/// and the thread ends after its current sync. It is not joined, because the file is deleted
+/// anyway.
 struct EarlySyncs {
     requests: SyncSender<()>,
     thread: JoinHandle<io::Result<()>>,
@@ -96,8 +96,8 @@ struct EarlySyncs {
 
 impl EarlySyncs {
     fn start(file: Arc<File>) -> io::Result<Self> {
-        // Without capacity, a request is accepted only while the thread waits for one. A request
-        // that had to wait would delay the end of the attempt.
+        // A rendezvous channel accepts a request only while the thread is idle. A queued request
+        // would delay the end of the attempt.
         let (requests, requested) = sync_channel(0);
         let sync = move || {
             // A failed sync is never repeated.
@@ -115,7 +115,7 @@ impl EarlySyncs {
         self.requests.try_send(()).is_ok()
     }
 
-    /// Waits for the sync that is under way, and returns the first error of all.
+    /// Waits for the sync that is under way, and returns the error if any sync failed.
     fn end(self) -> io::Result<()> {
         drop(self.requests);
         let ended = self.thread.join();

@@ -121,7 +121,7 @@ impl Runner {
         let step = usize::from(grant.attempt.task.round.step);
         match grant.spec.steps.get(step) {
             Some(step) => self.rules.program(&step.program),
-            // Whoever builds the program reports that.
+            // `build` reports the missing step.
             None => Ok(()),
         }
     }
@@ -175,7 +175,7 @@ pub(super) fn reading_of(step: &StepSpec) -> Result<Reading, FailureCause> {
     taken_reading(step, &mut step.parameters.clone())
 }
 
-/// Returns the same, and removes it from the program's parameters.
+/// Like [`reading_of`], but also removes the reading settings from `parameters`.
 fn taken_reading(
     step: &StepSpec,
     parameters: &mut BTreeMap<String, String>,

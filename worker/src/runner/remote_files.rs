@@ -18,7 +18,7 @@ use crate::remote::Waiting;
 use crate::sink::objects::{ObjectOutput, Owner};
 
 impl Runner {
-    /// Returns what an attempt's thread needs to wait for remote work.
+    /// Returns the handle that an attempt's thread uses to wait for remote calls.
     pub(super) fn waiting(&self, grant: &Grant) -> Waiting {
         Waiting {
             runtime: self.runtime.clone(),
@@ -94,7 +94,7 @@ impl Runner {
             cluster: grant.cluster,
             job: grant.attempt.job(),
         };
-        // The attempt has been told to stop, which must not stop this.
+        // A new token, because the attempt's own may be cancelled already.
         let waiting = Waiting {
             runtime: self.runtime.clone(),
             stopped: Default::default(),
@@ -110,8 +110,7 @@ impl Runner {
         });
     }
 
-    /// Deletes, in the background, what attempts of ended jobs left in object stores. Errors are
-    /// only logged.
+    /// Deletes the leftover objects of ended jobs in the background. Errors are only logged.
     pub(super) fn forget_objects(&self, jobs: &[JobId]) {
         let Some(cluster) = self.dir.cluster() else {
             return;
@@ -137,8 +136,8 @@ impl Runner {
     }
 }
 
-/// Returns why remote work ended. If the attempt was told to stop, the error only means that it no
-/// longer waits, so it does not count as a failure.
+/// Converts the error of a remote call. If the attempt was told to stop, the error comes from the
+/// cancelled wait and is not a failure.
 pub(super) fn unless_stopped(grant: &Grant, cause: FailureCause) -> Fault {
     match grant.cancel.is_cancelled() {
         true => Fault::Stopped,

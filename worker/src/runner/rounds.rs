@@ -30,11 +30,11 @@ use crate::datasets::{DatasetOpener, DatasetPart, PartOrder, Served};
 use crate::dir::remove_file;
 use crate::held::Grant;
 
-/// Number of broadcasts of one job that are kept in its scratch directory: that of the current
-/// round, and that of the next one while slow tasks still read the first.
+/// Number of broadcasts cached in a job's scratch directory: the newest, and the previous one,
+/// which slow tasks may still read.
 const KEPT_PER_JOB: usize = 2;
 
-/// What a round's tasks read beside their input.
+/// The broadcast and side files of a round.
 #[derive(Debug, Clone)]
 pub(super) struct RoundInputs {
     pub(super) broadcast: Arc<[u8]>,
@@ -106,7 +106,7 @@ impl Broadcasts {
 }
 
 impl Runner {
-    /// Returns what the tasks of an attempt's round read beside their input.
+    /// Returns the broadcast and side files for an attempt.
     pub(super) fn given(
         &self,
         grant: &Arc<Grant>,

@@ -166,7 +166,7 @@ fn only(files: Vec<PlannedFile>, display: &str) -> Result<PlannedFile, Fault> {
     }
 }
 
-/// Returns the same cause as for an input of the job.
+/// Converts a side file's I/O error as if the file were an input of the job.
 fn of_file(display: &str, source: io::Error) -> FailureCause {
     let display = display.to_owned();
     EngineError::Input { display, source }.cause()

@@ -26,17 +26,16 @@ use crate::source::{CutOptions, Parts, RemoteOpener, divided};
 /// workers if need be. This limits how many bytes that may take.
 const LINE_SEARCH_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
-/// If a job has more files, their columns are not compared: that takes a read of each, one after
-/// another, before the first map. Programs that need the same columns in all files then refuse
-/// others themselves.
+/// Maximum number of files whose columns a plan compares. It must read each header in turn before
+/// the first map starts. Above the limit, programs that need equal columns reject mismatched files
+/// themselves.
 const HEADERS_MAX: usize = 10_000;
-/// The same if some of the files are not on this machine. Each read waits for an answer.
+/// Replaces [`HEADERS_MAX`] if some files are not local, because each read takes a round trip.
 const FAR_HEADERS_MAX: usize = 1_000;
-/// The same if the columns of wide tables would take more of the plan, which masters keep in
-/// memory.
+/// Maximum bytes of column names in a plan, because masters keep plans in memory.
 pub(super) const PLANNED_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// How long a plan waits for a worker that has the columns of a file. Restarting one takes up to 45
-/// seconds. The next attempts wait, too, and learn where the copies are by then.
+/// How long a plan waits for an unreachable holder of a file's header. A worker may need 45 seconds
+/// to restart, but later plan attempts wait too, with fresh block locations.
 const HOLDER_WAIT: Duration = Duration::from_secs(15);
 /// Pause before its holders are asked again.
 const HOLDER_PAUSE: Duration = Duration::from_secs(1);
@@ -84,7 +83,7 @@ impl Runner {
         })
     }
 
-    /// Returns the columns of a file, or `None` if it is no table: its map finds out why.
+    /// Returns the columns of a file, or `None` if it is not a table. Its map then reports why.
     ///
     /// Returns an error if no holder of the file can be reached. Without its columns, the file
     /// would not be united with the others, and the job could fail with a misleading message.
@@ -102,8 +101,8 @@ impl Runner {
         })
     }
 
-    /// Reads a file for the plan, wherever it is. If it is out of reach, waits for its holders and
-    /// calls `read` again.
+    /// Reads a file for the plan, wherever it is. Retries `read` for a while if the file's holders
+    /// are unreachable.
     pub(super) fn read_patiently<T>(
         &self,
         grant: &Arc<Grant>,
@@ -131,8 +130,8 @@ impl Runner {
         self.blocks.wait(pause, &grant.stopped).is_some()
     }
 
-    /// Calls `run` with what opens a file, wherever its bytes are. `located` are the blocks of a
-    /// dataset, the first of which begins at `start`.
+    /// Calls `run` with the opener for a file's origin. For a dataset, `located` lists its blocks,
+    /// and `start` is the offset of the first block.
     fn with_opener<T>(
         &self,
         grant: &Arc<Grant>,
@@ -211,7 +210,7 @@ impl Runner {
         let program = self.programs.get(grant.attempt.task.round, &grant.spec)?;
         let checked = program.executable.check_columns(&header);
         let step = step(grant)?;
-        // Users typed the step that this one prepares, such as a sort and not its sample.
+        // Name the program that the user typed, such as a sort, not its hidden sampling step.
         let later = usize::from(grant.attempt.task.round.step);
         let mut programs = grant.spec.steps.iter().skip(later).map(|it| &it.program);
         let hidden = vivat_programs::hidden();
@@ -269,7 +268,7 @@ impl Runner {
                 let opener = self.dataset_opener(grant, &located, 0);
                 // The map has read the file with these parameters, so they are valid.
                 let mut reading = reading_of(step).unwrap_or_default();
-                // The offset is that of the text that the map got.
+                // The offset refers to the converted text, so convert the file as the map did.
                 let program = self.programs.get(grant.attempt.task.round, &grant.spec);
                 if let Ok(program) = program
                     && program.executable.names_its_columns()
@@ -321,8 +320,7 @@ pub(super) fn may_be_compared(files: &[PlannedFile]) -> bool {
     files.len() <= files_max
 }
 
-/// Returns the columns of a file that was read, or `None` if it is no table. Only a file that is
-/// out of reach is an error.
+/// Returns the columns, or `None` if the file is not a table. Only an unreachable file is an error.
 fn columns_read(
     read: Result<Option<CsvHeader>, EngineError>,
 ) -> Result<Option<CsvHeader>, FailureCause> {
@@ -332,7 +330,7 @@ fn columns_read(
     }
 }
 
-/// Reads again while a file is out of reach and `may_wait` returns true.
+/// Retries `read` while the file is unreachable and `may_wait` returns true.
 fn patiently<T>(
     mut read: impl FnMut() -> Result<T, FailureCause>,
     mut may_wait: impl FnMut() -> bool,

@@ -46,7 +46,7 @@ pub(super) struct Slice<'t> {
     /// For a file of a dataset: the blocks that contain it.
     pub(super) blocks: &'t [LocatedBlock],
     pub(super) blocks_start: u64,
-    /// What the round reads beside its input.
+    /// The round's broadcast and side files.
     pub(super) given: &'t RoundInputs,
 }
 
@@ -58,8 +58,8 @@ const SEARCH_BUDGET: Duration = Duration::from_secs(30);
 
 impl Runner {
     /// Checks the program, its parameters, the inputs and the output, in the order in which errors
-    /// help the user most, and sends the splits. If a split may cover several files, `slots` are
-    /// those that can run the maps.
+    /// help the user most, and sends the splits. `slots` is the number of slots that can run the
+    /// maps, or `None` if a split may not cover several files.
     pub(super) fn plan(
         &self,
         grant: &Arc<Grant>,
@@ -72,7 +72,7 @@ impl Runner {
         let program = self.programs.get(grant.attempt.task.round, spec)?;
         let format = format_of(spec, step(grant)?);
         let sharing = match slots {
-            // The search for bad records maps one file.
+            // Skipping bad records works only with one file per split.
             Some(slots) if spec.skipped_max == 0 => {
                 Sharing::of(program.executable.as_ref(), format, slots)
             }
@@ -135,8 +135,8 @@ impl Runner {
                 continue;
             }
             if input.dataset().is_none() {
-                // Checked before listing, because a job may not learn the names in a closed
-                // directory either.
+                // Checked before listing, so that a job cannot learn the file names in a closed
+                // directory.
                 let directory = Path::new(above_glob(&input.path));
                 self.rules.file(directory, &input.display)?;
                 let listed = list(std::slice::from_ref(input), &stopped)?;
@@ -518,8 +518,8 @@ pub(super) fn step(grant: &Grant) -> Result<&StepSpec, Fault> {
     })
 }
 
-/// Returns the name that programs print for the file that a step reads, if an earlier step wrote
-/// it. Users count steps from 1.
+/// Returns the display name of a step's input if that is an earlier step's output. Users count
+/// steps from 1.
 fn input_name(step: &StepSpec) -> String {
     match step.input {
         StepInput::Job => String::new(),

@@ -1,6 +1,5 @@
-//! Sends heartbeats. They renew the lease and tell the leader what is held and how far it has come.
-//! The answer says what to stop, which files of jobs and blocks of datasets to delete, and whose
-//! calls to refuse.
+//! Sends heartbeats. They renew the lease and report the held attempts and their progress. The
+//! answer lists attempts to stop, ended jobs, deleted datasets and revoked callers.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -27,15 +26,15 @@ impl Session {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // Deletion runs beside the heartbeats, because it may take long.
         let mut deleting = None;
-        // After how many intervals the leader wants a heartbeat while nothing is held, and how many
-        // have passed.
+        // An idle worker sends a heartbeat only every `idle_beats` intervals, as the leader says.
+        // `passed` counts the intervals since the last one.
         let (mut idle_beats, mut passed) = (0, 0_u32);
         let mut leadership = self.leader.leadership();
         loop {
             ticks.tick().await;
             self.runner.replace_stuck();
             passed = passed.saturating_add(1);
-            // A new leader does not know what the last one allowed.
+            // A new leader has not allowed skipping heartbeats yet.
             if leadership.has_changed().unwrap_or(false) {
                 leadership.mark_unchanged();
                 idle_beats = 0;
@@ -58,8 +57,8 @@ impl Session {
             match answer {
                 Ok(answer) => {
                     if idle_beats <= 1 && answer.idle_beats > 1 {
-                        // Random, so that the workers of a new leader do not all call it at once
-                        // from now on.
+                        // Jitter, so that idle workers do not all call a new leader at the same
+                        // moments.
                         passed = rand::random_range(0..answer.idle_beats);
                     }
                     idle_beats = answer.idle_beats;
@@ -139,7 +138,7 @@ impl Session {
         let dir = self.dir.clone();
         let deletion = dir.threads().run(move || delete(&dir, &free));
         *deleting = Some(tokio::spawn(async {
-            // The panic hook has reported a panic.
+            // The only error is a panic, which the panic hook has reported.
             let _done = deletion.await;
         }));
     }
@@ -154,7 +153,7 @@ fn delete(dir: &WorkerDir, ended: &[JobId]) {
     }
 }
 
-/// Decodes ids and drops those that do not decode, because this worker holds nothing under them.
+/// Decodes attempt ids. Skips invalid ones, because this worker cannot hold such an attempt.
 pub(super) fn attempts(ids: Vec<v1::AttemptId>) -> Vec<AttemptId> {
     ids.into_iter()
         .filter_map(|id| id.try_into().ok())

@@ -1,5 +1,4 @@
-//! Tells the leader about blocks: regularly about all that are here, page by page, and at once
-//! about lost ones.
+//! Reports blocks to the leader: all of them periodically, page by page, and lost ones at once.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -31,7 +31,7 @@ pub(super) struct Granted {
     pub(super) has_nameless: bool,
 }
 
-/// What the answer to a pull contains beside its assignments.
+/// The rounds, jobs and tickets that come with the assignments in the answer to a pull.
 #[derive(Debug)]
 pub(super) struct Told {
     rounds: BTreeMap<RoundId, Broadcast>,

@@ -45,10 +45,10 @@ const SEARCH_BUDGET: Duration = Duration::from_secs(30);
 /// Pause after an unexpected answer, so that a defect of the leader does not make this worker call
 /// it in a tight loop.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(1);
-/// What to do about a worker that the cluster does not let in.
-const NEEDS_IDENTITY: &str = "an admin can let this worker in: start it with --join TOKEN, where \
-    `vivat cluster token create --role worker` prints TOKEN, and without the identity.pem that its \
-    --dir may have";
+/// Advice that is logged when the cluster rejects this worker.
+const NEEDS_IDENTITY: &str = "an admin can let this worker in: create a token with \
+    `vivat cluster token create --role worker`, remove any identity.pem from the worker's --dir, \
+    and start the worker with --join TOKEN";
 
 /// What the worker says about itself when it registers.
 #[derive(Debug, Clone)]
@@ -74,7 +74,7 @@ pub(crate) enum SessionEnd {
     Stale,
 }
 
-/// What the loops of a session work with.
+/// The state that the loops of a session share.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) attempts: Arc<SharedAttempts>,
@@ -219,7 +219,7 @@ impl Session {
                 biased;
                 answer = answer => return answer.map(Response::into_inner),
                 // A leader that was stopped or cut off does not answer. As soon as another call has
-                // found the next leader, this one is repeated there.
+                // found the next leader, this call is retried there.
                 () = another_leader(&self.leader) => {}
             }
         }

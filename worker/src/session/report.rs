@@ -1,5 +1,5 @@
-//! Reports outcomes to the leader. Those that arrive during a call go with the next one. Each is
-//! repeated until a leader has answered it.
+//! Reports outcomes to the leader. Outcomes that arrive during a call are batched into the next
+//! call. Each report is retried until a leader has answered it.
 
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
@@ -57,7 +57,7 @@ impl Session {
                 )
                 .await;
             match answer {
-                // The test acts as if the answer had been lost.
+                // This failpoint simulates a lost answer.
                 Ok(_) if point("report-answered").is_err() => {}
                 Ok(answer) => {
                     if !self.settle(answer.verdicts).await {
@@ -96,7 +96,7 @@ impl Session {
                 runner.discard(&grant);
             }
         };
-        // The panic hook has reported a panic.
+        // The only error is a panic, which the panic hook has reported.
         let _done = self.dir.threads().run(discard).await;
         any
     }

@@ -12,7 +12,7 @@ use vivat_shared::size_code::SizeCode;
 use super::{CALL_TIMEOUT, Registration, SEARCH_BUDGET, Session, SessionEnd, after_error};
 use crate::dir::WorkerDir;
 
-/// With 4,096 partitions about 1 MiB, far below the limit of a message.
+/// With 4,096 partitions, this many take about 1 MiB, far below the message size limit.
 const OFFERED_PER_CALL_MAX: usize = 256;
 
 impl Session {

@@ -1,5 +1,5 @@
-//! The list of revoked identities and keys, as the leader sent it last. A certificate is valid for
-//! a day, and workers ask no authority about it, so this worker refuses these callers itself.
+//! The list of revoked identities and keys, as last received from the leader. A revoked certificate
+//! stays valid for up to a day, so the worker checks callers against this list.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError, RwLock};

@@ -2,8 +2,8 @@
 //! failure to the leader.
 //!
 //! This is pure logic: the time is an argument, and streams and calls are elsewhere. A location may
-//! be announced any number of times. If a segment of an attempt arrives that is no longer the
-//! accepted one, it is used when it is intact and ignored when it is not.
+//! be announced any number of times. A segment from a superseded map attempt is still used if it is
+//! intact, and ignored otherwise.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, VecDeque};
@@ -20,7 +20,7 @@ const TRIES_MAX: u32 = 3;
 const RETRY_MIN: Duration = Duration::from_millis(50);
 /// Pause before a busy holder is asked again. A busy holder refuses a call after a short wait.
 const RETRY_BUSY: Duration = Duration::from_millis(250);
-/// Pause between tries, and so between reports, once a failure has been reported.
+/// Pause between retries once a failure has been reported. Each failed retry is reported again.
 const RETRY_REPORTED: Duration = Duration::from_secs(2);
 
 /// A map task and its accepted attempt.
@@ -35,7 +35,7 @@ pub(crate) struct MapOutput {
 pub(super) enum Failure {
     /// The holder does not answer.
     Unreachable,
-    /// The holder does not have it, or has it damaged.
+    /// The holder's copy is missing or damaged.
     Gone,
     /// The holder answers, but all its streams are in use.
     Busy,
@@ -226,7 +226,7 @@ impl Gather {
         self.failed(output, holder, Failure::Gone, now)
     }
 
-    /// Queues a segment again that its batch did not reach.
+    /// Requeues a segment whose batch ended before the segment was sent.
     pub(super) fn not_asked(&mut self, output: MapOutput) {
         if let Some(state) = self.maps.get_mut(output.map as usize) {
             state.in_flight = false;

@@ -25,7 +25,7 @@ use crate::fetched::{Fetched, Piece, Scratch};
 use crate::held::Grant;
 
 const COMPLAINT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Number of unread messages from the leader.
+/// Capacity of the queue of messages from the leader.
 const QUEUE_MAX: usize = 64;
 
 /// The state of one reduce that is fetching.
@@ -271,8 +271,8 @@ fn map_attempt(round: RoundId, output: MapOutput) -> AttemptId {
     }
 }
 
-/// Looks up segments on this worker. The reduce checks them while it reads. Only those that it
-/// found damaged before are checked here.
+/// Looks up segments on this worker. The reduce checks them while it reads. This function checks
+/// only segments that were found damaged before.
 async fn look_up(
     dir: Arc<WorkerDir>,
     round: RoundId,
@@ -311,8 +311,8 @@ fn local(dir: &WorkerDir, map: AttemptId, partition: u32) -> Result<Piece, Failu
     };
     tracing::warn!(%map, error = %error, "cannot open a segment of this worker");
     Err(match error {
-        // This may be a temporary error, such as too many open files, so the leader has the segment
-        // checked.
+        // This may be a temporary error, such as too many open files, so report it as unreachable
+        // and let the leader probe the segment.
         SegmentError::Io { source } if source.kind() != std::io::ErrorKind::NotFound => {
             Failure::Unreachable
         }

@@ -1,9 +1,8 @@
-//! Fetches segments from another worker over one stream, which the orders of all reduces share, one
-//! after the other.
+//! Fetches segments from another worker. All reduces share one stream to that worker, and their
+//! orders are served in turn.
 //!
-//! If the stream breaks, it is opened again and goes on at the byte where it broke, as long as each
-//! try brings new data. The number of bytes that are requested and not yet here is limited. A
-//! stream without orders is closed after a while.
+//! A broken stream is reopened and resumes at the same byte, as long as each try makes progress.
+//! The number of bytes in flight is limited. A stream without orders is closed after a while.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -129,7 +128,7 @@ struct Tally {
     orders: u64,
     segments: u64,
     bytes: u64,
-    /// Messages received. They show whether a try brought anything.
+    /// Messages received. They show whether a try made progress.
     messages: u64,
 }
 
@@ -140,7 +139,7 @@ enum Break {
     Status(Box<Status>),
     /// The holder sent more data than announced, or other data.
     Nonsense,
-    /// The reduce that the next data is for has been stopped.
+    /// The next data belongs to a reduce that has been stopped.
     Unwanted,
 }
 
@@ -320,8 +319,8 @@ impl HolderStream {
         Ok(())
     }
 
-    /// Tells those reduces that are affected that the stream broke. The orders left in `asked` are
-    /// requested again.
+    /// Reports a broken stream to the affected reduces. The orders left in `asked` are requested
+    /// again.
     fn broke(&mut self, broken: Break, again: bool) {
         let failure = match broken {
             Break::Unwanted => return,
@@ -340,7 +339,7 @@ impl HolderStream {
         };
         self.give_up_incoming();
         let failed = match failure {
-            // Only the first order has asked for the missing segment, or has shown that ticket.
+            // A missing segment or a refused ticket concerns only the first order.
             Failure::Gone | Failure::Refused => 1.min(self.asked.len()),
             Failure::Unreachable | Failure::Busy => self.asked.len(),
         };

@@ -30,8 +30,9 @@ pub(super) enum Arrival {
 /// that arrives, and its share of memory limits what is held.
 pub(super) type Arrivals = mpsc::UnboundedSender<(WorkerEpoch, Arrival)>;
 
-/// An order for segments of one partition from one holder. Every segment leads to one arrival, even
-/// if the order is dropped, unless the worker's own disk fails.
+/// An order for segments of one partition from one holder. Each segment produces exactly one
+/// [`Arrival`], even if the order is dropped. The only exception is a failure of this worker's
+/// disk.
 #[derive(Debug)]
 pub(super) struct SegmentOrder {
     pub(super) holder: WorkerEpoch,
@@ -112,7 +113,7 @@ impl SegmentOrder {
         self.arrive(arrival);
     }
 
-    /// Ends the order because the worker's disk failed. Its other segments lead to no arrivals.
+    /// Ends the order because the worker's disk failed. The remaining segments produce no arrivals.
     pub(super) fn fail_storage(mut self, error: std::io::Error) {
         self.left.clear();
         self.arrive(Arrival::Storage(error));

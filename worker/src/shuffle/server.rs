@@ -1,8 +1,7 @@
 //! Serves segments to other workers, and checks segments for the leader.
 //!
 //! Requests contain only ids; the paths are made here. A limited number of blocking threads read
-//! the files. A slow reader holds such a thread up; when a reader vanishes, its thread is free
-//! again.
+//! the files. A slow reader ties up one of these threads until it finishes or disconnects.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -67,8 +66,7 @@ impl SegmentServer {
         }
     }
 
-    /// Makes other workers show tickets if connections are secured, as soon as `blocks` needs
-    /// them.
+    /// Requires tickets on secured connections, from the moment that `blocks` requires them.
     pub(crate) fn with_tickets(self, blocks: Blocks, transport: &Transport) -> Self {
         Self {
             tickets: TicketCheck::new(blocks, transport),
@@ -205,8 +203,8 @@ async fn answer(
     }
 }
 
-/// Reads everything before sending any of it, for a worker without threads of its own: it cannot
-/// read while it waits for a slow reader.
+/// Buffers the whole answer before sending it. A simulated worker has no thread that could block on
+/// a slow reader.
 async fn answer_at_once(
     dir: &WorkerDir,
     order: &SegmentOrder,

@@ -45,9 +45,9 @@ impl TicketCheck {
 #[derive(Debug)]
 pub(super) struct StreamCheck {
     check: TicketCheck,
-    /// Who sends them.
+    /// The worker that sends the requests.
     worker: Name,
-    /// The job of the last ticket that was good. Its further requests cost no check of a signature.
+    /// The job of the last valid ticket. Further requests for that job skip the signature check.
     admitted: Option<JobId>,
 }
 

@@ -1,8 +1,8 @@
 //! Commits an output directory: makes it visible as a whole.
 //!
-//! Every step may be repeated. So if a commit dies at any point, it is simply run again, here or on
-//! another worker, even if the first one is still running. The second finds a step done, or it
-//! finds the job's own id in the manifest at the target, which means success.
+//! Every step is idempotent. So a commit that dies at any point is simply run again, on any worker.
+//! That is safe even if the first attempt is still running. The second attempt skips finished
+//! steps, and succeeds if the manifest at the target already names this job.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -36,7 +36,7 @@ enum Target {
     Absent,
     /// This job's output: an earlier commit attempt has succeeded.
     Ours,
-    /// The output that the plan found and may be replaced.
+    /// The existing output that the plan found. It may be replaced.
     Replaceable,
     Foreign,
 }
@@ -59,7 +59,7 @@ pub(crate) fn commit(order: &CommitOrder<'_>) -> Result<(), FailureCause> {
     match run(order) {
         Ok(()) => Ok(()),
         // Another commit attempt may have renamed the staging directory in the middle of this one.
-        // What counts is what is at the target.
+        // So check the target before reporting an error.
         Err(_) if matches!(order.inspect(), Ok(Target::Ours)) => order
             .keep_shown()
             .map_err(|error| order.paths.cause(&error)),
@@ -226,7 +226,7 @@ impl CommitOrder<'_> {
         }
     }
 
-    /// The job may fail here. Then the old output is better than none.
+    /// Restores the old output after a failed commit, so that a failed job does not destroy it.
     fn put_old_back(&self) {
         match rename_no_replace(&self.paths.moved_away, &self.paths.target) {
             // There was no old output, or another attempt has made the new one visible.

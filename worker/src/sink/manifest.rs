@@ -1,8 +1,8 @@
 //! Reads and writes `_manifest.json`, which says which job wrote an output and lists its parts. A
 //! directory with this file and `_SUCCESS` is the output of a job.
 //!
-//! `format_version` is a field in every version and is read first. When it rises, the decoder of
-//! the old version stays, in a module beside the new one.
+//! `format_version` is a field in every version and is read first. A new version must keep the old
+//! decoder, in a separate module.
 
 use std::fs;
 use std::io;
@@ -31,8 +31,8 @@ pub(crate) struct Manifest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Part {
     name: String,
-    /// For objects: the key of the part below the prefix, which names the accepted attempt. A file
-    /// in a directory has its final name.
+    /// For objects: the part's key below the prefix, including the accepted attempt's number.
+    /// `None` in a directory, where the file has its final name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     key: Option<String>,
     bytes: u64,
@@ -112,7 +112,7 @@ impl Manifest {
         Self { replaced, ..self }
     }
 
-    /// Returns the cluster and the job in the form that names of objects contain.
+    /// Returns the tag that identifies the cluster and the job in object names.
     pub(super) fn tag(&self) -> String {
         let short = self.cluster_id.get(..8).unwrap_or(&self.cluster_id);
         format!("{short}-{}", self.job_id)

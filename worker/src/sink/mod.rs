@@ -2,9 +2,9 @@
 //!
 //! Every reduce attempt writes a file of its own, with the attempt's number in its name, into a
 //! staging directory beside the target. The reports accepted in the log say which files count. Then
-//! a commit attempt makes the whole output visible by one rename that replaces nothing. An attempt
-//! that was given up but still runs can leave files in the staging directory, which the commit
-//! removes; it can never change what readers see.
+//! a commit attempt makes the whole output visible with one rename, which fails if the target
+//! exists. An abandoned attempt that still runs may leave files in the staging directory, but the
+//! commit removes them. Such an attempt never changes what readers see.
 
 mod commit;
 mod manifest;
@@ -39,12 +39,12 @@ pub(crate) struct OutputPaths {
     pub(crate) moved_away: PathBuf,
     /// The directory that contains all three.
     pub(crate) parent: PathBuf,
-    /// The output ends with the process, so nothing of it is synced.
+    /// The output is deleted when the process ends, so it is never synced.
     pub(crate) is_temporary: bool,
 }
 
 impl OutputPaths {
-    /// Derives the paths. Only the target can be the same for two clusters or two jobs.
+    /// Derives the paths. The staging and backup paths are unique to the cluster and the job.
     ///
     /// # Errors
     ///
@@ -146,8 +146,8 @@ impl OutputPaths {
 /// Checks at plan time that the output may be written. It also creates the staging directory,
 /// because only that shows for sure whether the worker may write there.
 ///
-/// Returns the identity of an existing output if `overwrite` allows to replace it and a job wrote
-/// it.
+/// Returns the identity of the output to replace, if `overwrite` is set and a job wrote that
+/// output.
 pub(crate) fn check_output(
     paths: &OutputPaths,
     overwrite: bool,

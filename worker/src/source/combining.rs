@@ -9,7 +9,7 @@ use vivat_shared::job::InputFormat;
 
 use crate::datasets::PlannedFile;
 
-/// A job with fewer files has a task for each of them, unless they can share a mapper.
+/// With fewer files than this, each file gets its own task, unless files can share a mapper.
 const FILES_MIN: usize = 1_000;
 /// Small files are divided among at least this many tasks, so that every slot has work.
 const TASKS_MIN: usize = 500;
@@ -33,7 +33,7 @@ pub enum Sharing {
 }
 
 impl Sharing {
-    /// Returns what a program allows.
+    /// Returns how much sharing a program allows.
     #[must_use]
     pub fn of(program: &dyn Executable, format: InputFormat, slots: u32) -> Self {
         if format == InputFormat::Text && program.joins_files() {
@@ -51,7 +51,7 @@ impl Sharing {
 pub(crate) struct Combining {
     /// Number of files; 1 if none are combined.
     pub(super) files: usize,
-    /// Their bytes together.
+    /// Maximum total size of the files.
     pub(super) bytes: u64,
 }
 
@@ -59,7 +59,7 @@ impl Combining {
     /// Each split covers one file.
     pub(super) const NONE: Self = Self { files: 1, bytes: 0 };
 
-    /// Decides for the files of a round.
+    /// Chooses the limits for the files of a round.
     pub(crate) fn of(files: &[PlannedFile], split_bytes: u64, sharing: Sharing) -> Self {
         let (tasks, bytes) = match sharing {
             Sharing::Nothing => return Self::NONE,
@@ -84,7 +84,7 @@ impl Combining {
         }
     }
 
-    /// Returns how many splits the files have at most.
+    /// Returns an upper bound on the number of splits.
     fn splits(self, files: &[PlannedFile], split_bytes: u64) -> u64 {
         let mut group: Option<Group> = None;
         let mut splits = 0;
@@ -113,12 +113,12 @@ impl Combining {
     }
 }
 
-/// Returns true if a file is no longer than this and has only one split.
+/// Returns true if a file has at most `bytes_max` bytes and has only one split.
 pub(super) fn is_small(planned: &PlannedFile, bytes_max: u64) -> bool {
     planned.file.bytes <= bytes_max && planned.cuts.is_empty()
 }
 
-/// Files in a row that one split covers.
+/// Consecutive files that one split covers.
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) split: SplitRange,
@@ -145,7 +145,7 @@ impl Group {
     /// Adds the next file. Returns false if it does not fit.
     pub(super) fn take(&mut self, file: &InputFile, most: Combining) -> bool {
         let bytes = self.split.bytes + file.bytes;
-        // A split covers several files only if it is longer than the first.
+        // A split covers several files only if it is longer than its first file.
         let is_longer = bytes > self.first_bytes;
         let fits = is_longer && self.files < most.files && bytes <= most.bytes;
         if !fits || !self.is_next(file) {
@@ -167,8 +167,8 @@ impl Group {
     }
 }
 
-/// Returns where the file after this one is, if a split can cover both. In a dataset that is right
-/// after its last byte.
+/// Returns the origin that the next file must have to share a split with this one. In a dataset,
+/// the next file must start where this one ends.
 fn behind(file: &InputFile) -> InputOrigin {
     match file.origin {
         InputOrigin::Dataset { dataset, start } => InputOrigin::Dataset {

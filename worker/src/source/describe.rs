@@ -15,10 +15,10 @@ use super::{leave_empty_tables, list, urls};
 use crate::datasets::PlannedFile;
 use crate::remote::Stores;
 
-/// About how much of an input is looked at.
+/// Approximate number of bytes of an input that are sampled.
 const LOOKED_BYTES: u64 = 64 * 1024 * 1024;
 
-/// How much of a file is looked at to tell its format.
+/// Number of bytes that are read to detect a file's format.
 const FRONT_BYTES: u64 = 64 * 1024;
 
 /// Files of the same format, with the same columns.
@@ -28,14 +28,14 @@ pub struct DescribedFiles {
     pub first: String,
     /// How many there are.
     pub files: u64,
-    /// Their size together.
+    /// Their total size.
     pub bytes: u64,
-    /// What they are.
+    /// Their format, columns and record count.
     pub description: Description,
 }
 
 impl DescribedFiles {
-    /// Extends the numbers to an input of `bytes`, of which `seen` bytes were described.
+    /// Extrapolates the numbers from a sample of `seen` bytes to an input of `bytes` bytes.
     pub fn scale(&mut self, bytes: u64, seen: u64) {
         let scaled = |number: u64| {
             let all = u128::from(number) * u128::from(bytes) / u128::from(seen.max(1));
@@ -64,8 +64,8 @@ pub fn describe_files(
     described(files.collect(), &LocalFiles, reading)
 }
 
-/// Returns the format of the first file of this machine that a pattern names, if it is a table that
-/// is not CSV.
+/// Returns the table format of the first non-empty local file that a pattern names. Returns `None`
+/// for CSV and for files that are not tables.
 #[must_use]
 pub fn other_table_format(pattern: &InputPattern) -> Option<TableFormat> {
     let files = list(std::slice::from_ref(pattern), &|| false).ok()?;
@@ -117,7 +117,7 @@ fn described(
     let mut left = LOOKED_BYTES;
     for (place, file) in files.iter().enumerate() {
         if left == 0 {
-            // The rest is counted with those that were looked at, by its size.
+            // The sample is complete. Estimate the remaining files from their sizes.
             leave(&mut groups, file);
             continue;
         }
@@ -166,8 +166,8 @@ struct Results {
 }
 
 impl Results {
-    /// Returns the kind of the result that the first of these files is a part of. Returns `None` if
-    /// no job wrote the file, or if the user says how it is written.
+    /// If the first of `files` is a part of a job's result, returns the kind of that result.
+    /// Returns `None` otherwise, or if the user has set reading options.
     fn kind(
         &mut self,
         files: &[InputFile],

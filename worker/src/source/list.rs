@@ -148,7 +148,7 @@ impl<'p> Glob<'p> {
                 rest,
             });
         }
-        // The display is not the end of the path, so the paths found are shown instead.
+        // The path does not end with the typed glob, so show full paths instead.
         let (directory, rest) = split_at_glob(&pattern.path)?;
         Some(Self {
             pattern,

@@ -24,7 +24,7 @@ pub(crate) struct Parts<'r> {
 }
 
 impl<'r> Parts<'r> {
-    /// Reads headers for a job, which may not see what the worker's owner keeps closed.
+    /// Creates a reader of headers for a job. It opens only files that `rules` allow.
     pub(crate) fn within(rules: &'r Rules) -> Self {
         Self {
             rules: Some(rules),

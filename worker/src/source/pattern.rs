@@ -1,8 +1,8 @@
 //! Matches paths with patterns like those of shells, git and Python, in the file system and in
 //! object stores.
 //!
-//! `*`, `?` and `[...]` match within a name. `**` matches any number of folders, also none. `{a,b}`
-//! matches either text. A name that begins with a dot matches only if the pattern has the dot too.
+//! `*`, `?` and `[...]` match within a name. `**` matches zero or more folders. `{a,b}` matches
+//! either text. A name that begins with a dot matches only if the pattern has the dot too.
 //!
 //! A path is matched name by name, so that folders which cannot contain a match are not read.
 
@@ -30,12 +30,12 @@ pub(super) struct Pattern {
 enum Part {
     Name(String),
     Like(glob::Pattern),
-    /// `**`: any number of folders, also none.
+    /// `**`: zero or more folders.
     Folders,
 }
 
-/// The positions in a pattern that the next name may match. The number of parts is among them if
-/// the path may end here.
+/// The positions in a pattern that the next name may match. The position after the last part means
+/// that the path may end here.
 pub(super) type Reached = Vec<usize>;
 
 impl Pattern {
@@ -48,7 +48,7 @@ impl Pattern {
         }
     }
 
-    /// Parses a pattern. Braces make several patterns of it.
+    /// Parses a pattern. Braces expand to several patterns.
     ///
     /// # Errors
     ///
@@ -192,8 +192,8 @@ pub fn alternatives(text: &str) -> Result<Vec<String>, String> {
     Ok(found)
 }
 
-/// Returns the first braces with a comma, and the texts before and after them. Other braces stand
-/// for themselves.
+/// Splits at the first pair of braces that contains a comma: returns the text before it, the
+/// options, and the text after it. Other braces are literal.
 fn first_braces(text: &str) -> Option<(&str, Vec<&str>, &str)> {
     for (open, _) in text.match_indices('{') {
         let (mut depth, mut from, mut options) = (0, open + 1, Vec::new());

@@ -180,7 +180,7 @@ fn cut(listed: Vec<Vec<PlannedFile>>, cutting: Cutting) -> Result<InputPreview, 
     })
 }
 
-/// Adds up files in a row. Each has its size and the number of splits that begin in it.
+/// Sums consecutive files. Each item is a file's size and the number of splits that begin in it.
 fn added_up(files: impl Iterator<Item = (u64, u32)>) -> Preview {
     let mut found = Preview::default();
     for (bytes, begun) in files {

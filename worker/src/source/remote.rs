@@ -1,8 +1,8 @@
 //! Lists files at URLs for a plan, and opens them for maps.
 //!
-//! The URL of an object store names one object, or with a glob all that match, or with a `/` at its
-//! end all below it. If a job wrote these objects, only the parts in its manifest are read, and an
-//! output without its `_SUCCESS` marker is refused. Otherwise objects whose names begin with `_`
+//! An object store URL names one object, all objects that match a glob, or, if it ends with `/`,
+//! all objects below it. If a job wrote these objects, only the parts in its manifest are read, and
+//! an output without its `_SUCCESS` marker is refused. Otherwise objects whose names begin with `_`
 //! are skipped unless the pattern asks for them, because programs use such names for markers.
 
 use std::collections::BTreeMap;
@@ -179,8 +179,8 @@ impl Listing<'_> {
         self.parts_only(matching.collect(), &all).await
     }
 
-    /// Lists the objects below a directory. Also returns the keys and sizes of everything there,
-    /// which include the empty objects that stand for directories. The list leaves those out.
+    /// Lists the objects below a directory. The list omits empty objects that stand for
+    /// directories. Also returns the keys and sizes of all objects, including the omitted ones.
     async fn list(
         &self,
         directory: &str,
@@ -250,7 +250,7 @@ impl Listing<'_> {
             detail: format!("{directory}: {detail}"),
         };
         if !all.contains_key(&success) {
-            return Err(invalid("the output of a job that is not complete"));
+            return Err(invalid("this job's output is not complete"));
         }
         let location = Location {
             key: manifest,

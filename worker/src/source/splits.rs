@@ -21,8 +21,8 @@ use crate::datasets::PlannedFile;
 /// Encoded size of the lengths of a chunk's two lists.
 const CHUNK_OVERHEAD_BYTES: usize = 20;
 
-/// A block of a dataset may be at most this many splits long. In larger blocks, the ends of records
-/// are searched so that they can be split.
+/// A CSV block of up to this many times the split size becomes one split. Larger blocks are scanned
+/// for record ends, so that they can be divided.
 const SPLITS_PER_BLOCK_MAX: u64 = 4;
 
 /// How to divide a job's input.
@@ -57,7 +57,7 @@ pub(crate) fn divided(
     let is_cut = planned.file.bytes > split_bytes || !planned.cuts.is_empty();
     if !planned.is_whole && !input.reading.as_is && is_cut {
         planned.is_whole = match is_indivisible(&planned.file, opener, input) {
-            // The holders of the file are away, and its maps will wait for them. One split is
+            // The file's holders are unreachable, and its maps will wait for them. One split is
             // always correct.
             Err(EngineError::InputUnreachable { .. }) => true,
             found => found.map_err(|error| error.cause())?,
@@ -77,8 +77,8 @@ pub(crate) fn divided(
 }
 
 /// Returns a CSV file with the offsets at which it may be split. These are ends of records, and
-/// finding them means reading all quotes. Blocks of a dataset that was put as CSV end there
-/// already. A file at a URL would have to be read completely, so it stays one split.
+/// finding them means reading all quotes. In a dataset that was uploaded as CSV, blocks already end
+/// at record ends. A file at a URL would have to be read completely, so it stays one split.
 ///
 /// With `multiline=false` no field contains a line end, so a split may end anywhere.
 ///
@@ -160,7 +160,7 @@ fn other_table(
     Ok(planned)
 }
 
-/// Returns offsets at the distance of a split's size. They start again at the end of every block.
+/// Returns an offset every `split_bytes`, counting from the start of each block.
 fn steps(bytes: u64, block_ends: &[u64], split_bytes: u64) -> Vec<u64> {
     let step = usize::try_from(split_bytes.max(1)).unwrap_or(usize::MAX);
     let mut start = 0;
@@ -217,8 +217,8 @@ impl PlanWriter {
     /// number. An empty file has one empty split, because a program may report something for every
     /// file (`grep count=true`).
     ///
-    /// Splits end at the file's cuts, the offsets where its bytes continue in another block, if a
-    /// record can end there.
+    /// A split ends at each of the file's cuts, such as a block boundary, if a record can end
+    /// there.
     pub(crate) fn add<E: From<FailureCause>>(
         &mut self,
         planned: PlannedFile,
@@ -320,8 +320,8 @@ impl PlanWriter {
         Ok(self.sums)
     }
 
-    /// Returns the size of a split. A file that cannot be divided has one split: this is so for
-    /// whole files, and for CSV apart from its cuts.
+    /// Returns the size of a split. For whole files and CSV it is the file's size, so CSV is split
+    /// only at its cuts.
     fn step_bytes(&self, file_bytes: u64) -> u64 {
         match self.format {
             InputFormat::Text => self.split_bytes,

@@ -1,7 +1,6 @@
 //! Finds the files below a directory that match a pattern.
 //!
-//! Links to files and directories are followed, except a link to a directory above it, so every
-//! walk ends.
+//! Symbolic links are followed, except links back to an ancestor directory, so every walk ends.
 
 use std::fs::{self, Metadata};
 use std::io;
@@ -25,7 +24,7 @@ pub(super) struct Walk<'w> {
     pub(super) leaves_markers: bool,
     /// Device and inode of the directories above the current one.
     above: Vec<(u64, u64)>,
-    /// Files found, and whatever else is not a directory.
+    /// The matches that are not directories.
     pub(super) found: Vec<PathBuf>,
     /// The pattern has matched directories.
     pub(super) has_directories: bool,
@@ -69,8 +68,8 @@ impl<'w> Walk<'w> {
         };
         for entry in entries {
             let entry = entry.map_err(fail)?;
-            // In a name that is not UTF-8 the invalid bytes match like letters. So it is reported
-            // as an error later, and not silently skipped.
+            // Invalid UTF-8 bytes match like ordinary characters, so such a name causes an error
+            // later instead of being skipped silently.
             let name = entry.file_name();
             self.visit(entry.path(), &name.to_string_lossy(), reached)?;
         }
@@ -79,7 +78,7 @@ impl<'w> Walk<'w> {
 
     fn visit(&mut self, path: PathBuf, name: &str, reached: &Reached) -> Result<(), Unreadable> {
         let next = self.pattern.step(reached, name);
-        // The caller refuses too many files, so more of them need not be found.
+        // Stop just above the file limit, because the caller will refuse the input anyway.
         let is_enough = self.found.len() > INPUT_FILES_MAX as usize || (self.stopped)();
         if next.is_empty() || is_enough || (self.leaves_markers && name.starts_with('_')) {
             return Ok(());

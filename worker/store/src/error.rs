@@ -116,7 +116,7 @@ pub enum StoreError {
     Full {
         /// Bytes that the block would take.
         needed: u64,
-        /// Bytes that it could take.
+        /// Bytes that are available.
         free: u64,
         /// Bytes that all blocks may take.
         budget: u64,
@@ -201,8 +201,8 @@ impl StoreError {
         move |source| Self::Io { what, path, source }
     }
 
-    /// Returns true if another replica may still have the block. Nothing here calls this, but
-    /// programs that were written for 0.1.0 may.
+    /// Returns true if another replica may still have the block. Kept only for programs that were
+    /// written against 0.1.0.
     #[must_use]
     pub fn is_of_this_copy(&self) -> bool {
         match self {

@@ -8,14 +8,14 @@
 //!          crc32c of the table 4 | version 4 | crc32c of these 4 | magic 8
 //! ```
 //!
-//! Numbers are little endian. The footer alone describes the block, so a start reads nothing else.
-//! The length in the footer must match the length of the file, so a truncated file never looks
-//! complete. Every byte of a file is covered by a checksum or compared with a constant.
+//! Numbers are little endian. The footer alone describes the block, so opening a store reads only
+//! footers. The length in the footer must match the length of the file, so a truncated file never
+//! looks complete. Every byte of a file is covered by a checksum or compared with a constant.
 //!
 //! The magic and the version at the beginning have the same place and meaning in every version. If
 //! the end of a file is not in this version's format, a newer program may have written it: call
-//! [`newer_version`] before you report damage. When the version rises, the decoder of the old
-//! version stays, in a module beside the new one.
+//! [`newer_version`] before you report damage. A new version must keep the old decoder, in a
+//! separate module.
 
 use vivat_shared::ids::{BlockId, DatasetId};
 
@@ -70,8 +70,8 @@ pub(crate) fn header(id: BlockId) -> [u8; HEADER_SIZE] {
     header
 }
 
-/// Returns an error unless these are the first bytes of that block's file. Call it only after the
-/// footer has shown that the file has this version.
+/// Returns an error unless `found` is the header of block `id`. Call it only after the footer has
+/// shown that the file has this version.
 pub(crate) fn check_header(id: BlockId, found: &[u8; HEADER_SIZE]) -> Result<(), Damage> {
     if *found == header(id) {
         return Ok(());
@@ -79,8 +79,7 @@ pub(crate) fn check_header(id: BlockId, found: &[u8; HEADER_SIZE]) -> Result<(),
     Err(Damage::Header)
 }
 
-/// Returns the version of a file that a newer program wrote, by its first bytes;
-/// `None` if they are not those of a newer block.
+/// Returns the version in a file's first bytes if it is newer than [`FORMAT_VERSION`].
 pub(crate) fn newer_version(first: &[u8; VERSIONED_SIZE]) -> Option<u32> {
     let found = u32_at(first, 8);
     (first[..8] == HEADER_MAGIC && found > FORMAT_VERSION).then_some(found)
@@ -101,7 +100,7 @@ impl Footer {
         footer
     }
 
-    /// Decodes the last bytes of a file that should belong to that block.
+    /// Decodes a footer, and checks it against the block's id and the file's length.
     pub(crate) fn decode(
         id: BlockId,
         found: &[u8; FOOTER_SIZE],

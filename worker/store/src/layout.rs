@@ -9,7 +9,7 @@
 //! ```
 //!
 //! The shard is the last byte of the id's checksum. So the blocks of a dataset are spread over all
-//! 256 directories: a hundred thousand blocks are four hundred files in each.
+//! 256 directories: 100,000 blocks make about 400 files in each.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,5 @@
-//! Stores the blocks of datasets on a worker's disk. Each block is checked and either complete or
-//! not there, and all together stay within a budget.
+//! Stores the blocks of datasets on a worker's disk. Each block has checksums and is written
+//! atomically. Their total size stays within a budget.
 //!
 //! The store guarantees:
 //!
@@ -13,14 +13,14 @@
 //!   written; see [`StoreError::Full`].
 //! - *Deleted on request only* (S15), and not while a [`Pin`] holds the block.
 //!
-//! All calls block, so call them on a thread that may. A [`Store`] is a cheap handle for any number
-//! of threads. A writer or a reader belongs to one stream.
+//! All calls block, so do not make them on an async thread. A [`Store`] is a cheap handle for any
+//! number of threads. A writer or a reader belongs to one stream.
 //!
 //! **After a broken connection.** Bytes flow from the sender to a first worker, and from there to
 //! the next. A writer does not belong to a connection, so a server may keep it for a while after
 //! its sender is gone. [`BlockWriter::received`] returns how many bytes it has, and their checksum.
-//! A sender that still has the block compares this with the checksum of as many of its own bytes,
-//! and continues from there. A worker that is new to the block gets it from the beginning, from the
+//! A sender that still has the block checks that the same prefix of its own copy has that checksum,
+//! and resumes from there. A worker that is new to the block gets it from the beginning, from the
 //! sender or later as a copy of the finished block. Unfinished blocks do not survive a restart.
 //!
 //! [`cut`] divides a stream of bytes into blocks.

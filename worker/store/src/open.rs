@@ -29,8 +29,8 @@ use crate::store::{DamagedBlock, Entry, Inner, Shard, Store, lock, sync_director
 pub struct Opened {
     /// The store.
     pub store: Store,
-    /// Lost copies, each once, beginning with those that were found at the start. Sending to this
-    /// channel never blocks, so it may be read from time to time.
+    /// Receives each lost copy once, starting with those found while opening. The channel is
+    /// unbounded, so occasional polling is enough.
     pub damaged: Receiver<DamagedBlock>,
     /// Number of unknown files among the blocks. They are left alone.
     pub strangers: u64,
@@ -43,7 +43,7 @@ impl Store {
     /// # Errors
     ///
     /// Returns [`StoreError::InUse`], or [`StoreError::NewerFormat`] if a newer program wrote a
-    /// block, or an error of the operating system. In the second case nothing has been changed.
+    /// block, or an error of the operating system. After `NewerFormat`, nothing has been changed.
     pub fn open(root: &Path, budget_bytes: u64) -> Result<Opened, StoreError> {
         Self::open_as(root, budget_bytes, true)
     }
@@ -53,7 +53,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// The same.
+    /// See [`Self::open`].
     pub fn open_temporary(root: &Path, budget_bytes: u64) -> Result<Opened, StoreError> {
         Self::open_as(root, budget_bytes, false)
     }
@@ -136,7 +136,7 @@ struct FoundShard {
     strangers: u64,
 }
 
-/// Reads the footers of a shard. Changes nothing but rights that keep it from reading.
+/// Reads the footers of a shard. Changes nothing, except to restore missing permissions.
 fn look_through(layout: &Layout, shard: u8) -> Result<FoundShard, StoreError> {
     let folder = layout.shard(shard);
     let names = rights::open(layout.root(), &folder).and_then(|_| names_in(&folder));
@@ -169,8 +169,9 @@ struct BadFile {
     file_bytes: u64,
 }
 
-/// Returns the footer of a file, or how the file is damaged. An error says nothing about the block:
-/// it is one of this process, such as too many open files, or a newer program wrote the file.
+/// Returns the footer of a file, or how the file is damaged. The outer error does not mean damage:
+/// either this process has a problem, such as too many open files, or a newer program wrote the
+/// file.
 fn read_footer(
     root: &Path,
     path: &Path,
@@ -221,7 +222,7 @@ fn make_directories(layout: &Layout) -> Result<(), StoreError> {
     let root = layout.root();
     let make = |path: &Path| {
         fs::create_dir_all(path).map_err(StoreError::io("create", path))?;
-        // If this fails, the next use of the directory tells why.
+        // If this fails, the next use of the directory reports the error.
         let _unchanged = rights::restore(path);
         Ok::<_, StoreError>(())
     };

@@ -1,20 +1,21 @@
-//! Restores the rights of the worker's user to the store's files.
+//! Restores the permissions that the worker's user needs on the store's files.
 //!
-//! Where the system does not protect them, a command of a job may run as the worker's user and take
-//! these rights away (`docs/sandbox.md`). The bytes are still there, so such a block is not lost.
+//! Without a sandbox that protects the files, a job's command may run as the worker's user and
+//! remove these permissions (`docs/sandbox.md`). The bytes are still there, so such a block is not
+//! lost.
 
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// What the owner needs for a file.
+/// The permissions that the owner needs on a file.
 const FILE: u32 = 0o600;
-/// What the owner needs for a directory.
+/// The permissions that the owner needs on a directory.
 const DIRECTORY: u32 = 0o700;
 
-/// Opens a file or a directory of the store for reading. If that is not permitted, restores the
-/// rights to it and to all directories from the root on, and tries again.
+/// Opens a file or a directory of the store for reading. If permission is denied, restores the
+/// permissions of every component from `root` down to `path`, and retries.
 pub(crate) fn open(root: &Path, path: &Path) -> io::Result<File> {
     match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
@@ -25,7 +26,7 @@ pub(crate) fn open(root: &Path, path: &Path) -> io::Result<File> {
     }
 }
 
-/// Restores the rights to a path, and first to the directories that lead to it from the root.
+/// Restores the permissions of every component from `root` down to `path`.
 fn restore_from(root: &Path, path: &Path) -> io::Result<()> {
     let places: Vec<&Path> = path
         .ancestors()
@@ -34,7 +35,7 @@ fn restore_from(root: &Path, path: &Path) -> io::Result<()> {
     places.into_iter().rev().try_for_each(restore)
 }
 
-/// Gives the owner the rights that are missing. Changes nothing for others.
+/// Adds the owner's missing permission bits, and leaves all other bits alone.
 pub(crate) fn restore(path: &Path) -> io::Result<()> {
     let found = fs::metadata(path)?;
     let needed = if found.is_dir() { DIRECTORY } else { FILE };

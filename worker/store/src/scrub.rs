@@ -18,7 +18,7 @@ use crate::store::Store;
 use crate::store::reader::{BlockReader, size};
 use crate::system;
 
-/// How often the driver wakes up. It may save up twice this time's bytes.
+/// How often the driver wakes up. The token bucket holds two periods' worth of bytes.
 const PERIOD: Duration = Duration::from_millis(250);
 
 /// Opening a block counts as this many bytes, so that one step does not open a hundred thousand
@@ -120,8 +120,8 @@ impl Scrubber {
         self.store.list(self.after, 1).first().copied()
     }
 
-    /// Opens a block. If the disk cannot read its table of checksums, the copy is lost too:
-    /// repeating it for ever would stop the check at this block.
+    /// Opens a block. A disk error while opening counts as damage, because retrying for ever would
+    /// stall the check at this block.
     fn open(&self, id: BlockId) -> Result<BlockReader, StoreError> {
         let generation = self.store.lock_index().get(&id).map(|it| it.generation);
         match (self.store.reader(id), generation) {
@@ -175,8 +175,8 @@ impl Scrubber {
     }
 }
 
-/// Reads from the disk and not from the page cache, and leaves nothing in the cache that other
-/// programs do not need.
+/// Evicts the file from the page cache before the read, so that the disk itself is checked, and
+/// after it, so that the check does not fill the cache.
 fn read_from_disk(
     reader: &BlockReader,
     offset: u64,
@@ -233,8 +233,7 @@ impl TokenBucket {
         self.bytes
     }
 
-    /// Records that bytes were read. If they were more than available, the next ones become
-    /// available later.
+    /// Records that bytes were read. Spending more than is available delays the next refill.
     pub fn spend(&mut self, bytes: u64) {
         let owed = bytes.saturating_sub(self.bytes);
         self.bytes = self.bytes.saturating_sub(bytes);

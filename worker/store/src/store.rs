@@ -160,8 +160,8 @@ impl Store {
         found
     }
 
-    /// Opens a block for reading. A reader does not prevent deletion, and can still read all bytes
-    /// after it.
+    /// Opens a block for reading. The block may be deleted meanwhile, but the reader can still read
+    /// all of it.
     ///
     /// # Errors
     ///
@@ -202,8 +202,8 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// Returns an error of the operating system, after which some blocks may be deleted and the
-    /// call should be repeated; or [`StoreError::Stopped`].
+    /// Returns [`StoreError::Stopped`] or an error of the operating system. After the latter, some
+    /// blocks may already be deleted; retry the call.
     pub fn delete(&self, ids: &[BlockId]) -> Result<Vec<(BlockId, Deletion)>, StoreError> {
         let mut by_shard: BTreeMap<u8, Vec<BlockId>> = BTreeMap::new();
         for &id in ids {
@@ -366,8 +366,7 @@ fn behind(dataset: DatasetId) -> Bound<BlockId> {
     })
 }
 
-/// Locks a mutex and ignores that a thread has panicked with it: no panic can leave the data behind
-/// these locks inconsistent.
+/// Locks a mutex and ignores poisoning: no panic can leave the protected data inconsistent.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

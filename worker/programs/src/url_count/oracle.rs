@@ -17,12 +17,12 @@ const LINE: &str = concat!(
     r#"(?s-u)^([^ ]+) [^ ]+ (?:[^\[]+) \[([^\]]*)\] "((?:[^"\\]|\\.)*)" ([0-9]{3}) (-|[0-9]+)"#,
     r#"(?: |$)(?:"(?:[^"\\]|\\.)*" "((?:[^"\\]|\\.)*)")?"#
 );
-/// Matches the first of a list of addresses at the end of a text.
+/// Captures the first address of a comma-separated list that ends the text.
 const CLIENT: &str = r"(?s-u)([^ ]+?)(?:, [^ ]+)*$";
 const REQUEST: &str = r"(?s-u)^([^ ]+) (.*)$";
 const PROTOCOL: &str = r"(?s-u) [A-Za-z]+/[0-9]+(?:\.[0-9]+)*$";
 
-/// Fields by the names of the parameter `field`, and `bytes`.
+/// A parsed line. Its keys are the values of the parameter `field`, plus `bytes`.
 type Line = HashMap<&'static str, Vec<u8>>;
 
 struct Shapes {
@@ -144,7 +144,7 @@ fn is_address(request: &str) -> bool {
     request.starts_with('/') || (request.contains("://") && !request.contains(' '))
 }
 
-/// Returns the text as other logs write it between quotes.
+/// Escapes the text like a quoted field of the other log formats.
 fn escaped(text: &str) -> Vec<u8> {
     let escaped = text.chars().map(|it| match it {
         '"' => "\\\"".to_owned(),
@@ -194,7 +194,7 @@ fn extended(line: &[u8], names: &[Vec<u8>]) -> Option<Line> {
     ]))
 }
 
-/// Returns what is counted of a line, or `None` if the condition excludes it.
+/// Returns the key to count a line under, or `None` if the condition excludes the line.
 fn asked_key(
     parameters: &Parameters,
     asked: Option<&Asked>,

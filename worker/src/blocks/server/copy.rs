@@ -75,7 +75,7 @@ fn same(stored: BlockSummary, wanted: BlockSummary) -> Result<(), Status> {
     }))
 }
 
-/// Converts an error of the source. The status must not say that this worker has failed.
+/// Converts an error of the source worker to a status that does not blame this worker.
 fn refusal(from: &Holder, error: &FetchError) -> Status {
     let message = format!("cannot copy from {}: {error}", from.worker);
     match error {

@@ -7,8 +7,8 @@
 //!
 //! Clients and other workers show tickets from a master, because this worker knows neither who owns
 //! a dataset nor which attempts run on other workers. Each worker of a pipeline has a ticket of its
-//! own to pass the block on. Clients of release 0.1.0 have no such tickets for them, so then the
-//! writer's ticket is passed on.
+//! own to pass the block on. Clients of release 0.1.0 do not send these extra tickets, so workers
+//! forward the writer's ticket instead.
 
 mod copy;
 mod held;
@@ -46,7 +46,7 @@ const READ_TURN_WAIT: Duration = Duration::from_secs(2);
 /// lower class on other workers, so workers cannot deadlock by waiting for each other.
 const WRITES_MAX: usize = 8;
 const WRITE_SORTS: usize = 3;
-/// Shorter than the time that the worker before this one waits.
+/// How long a write waits for a permit. Shorter than the timeout of the upstream worker.
 const WRITE_TURN_WAIT: Duration = Duration::from_secs(5);
 /// Number of blocks copied to this worker at once. Normally the leader asks for fewer.
 const COPIES_MAX: usize = 4;
@@ -57,7 +57,7 @@ const VERIFICATIONS_MAX: usize = 1;
 #[derive(Debug)]
 pub(crate) struct BlockServer {
     blocks: Blocks,
-    /// Their logs can be read while they run.
+    /// Used to serve the logs of running attempts.
     attempts: Arc<SharedAttempts>,
     /// Checks tickets. `None` if connections are not secured.
     keyring: Option<Keyring>,
@@ -82,7 +82,7 @@ impl ConcurrencyLimit {
         }
     }
 
-    /// Waits for a place, which is held until the permit is dropped.
+    /// Waits for a permit, and returns an error on timeout.
     async fn turn(&self) -> Result<OwnedSemaphorePermit, Status> {
         let turn = self.turns.clone().acquire_owned();
         match tokio::time::timeout(self.wait, turn).await {
@@ -109,9 +109,9 @@ impl BlockServer {
         }
     }
 
-    /// Checks whether the caller may do this with a dataset's blocks. Returns the ticket and its
-    /// owner, for this worker to show to the next one. Masters need no ticket. Workers need none as
-    /// long as some of them run a release without tickets.
+    /// Checks whether the caller has `right` on a dataset's blocks. Returns the ticket and its
+    /// owner, for this worker to show to the next one. Masters need no ticket. Workers need none
+    /// until all workers run a release that has tickets.
     fn admit(
         &self,
         caller: &Caller,
@@ -183,7 +183,7 @@ pub(crate) fn ticket_refused(error: TicketError) -> Status {
     }
 }
 
-/// Returns a ticket whose owner is the one who shows it.
+/// Wraps a ticket that belongs to the caller itself.
 fn own(ticket: Bytes) -> ShownTicket {
     ShownTicket {
         ticket,

@@ -27,7 +27,7 @@ use crate::held::LOG_END_BYTES_MAX;
 
 /// Number of messages read ahead of a slow reader.
 const READ_AHEAD: usize = 4;
-/// A reader that accepts nothing for this long loses its stream, because others wait for it.
+/// A reader that accepts nothing for this long loses its stream, to free it for other readers.
 const READER_STALL: Duration = Duration::from_secs(30);
 
 /// The answers to one call.

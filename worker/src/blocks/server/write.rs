@@ -16,7 +16,7 @@ use super::{BlockServer, WRITE_SORTS, own};
 use crate::blocks::error::{failed_hops, keep_status};
 use crate::blocks::pipeline::{End, Pipeline, ShownTicket, WriteRequest};
 
-/// A sender that sends nothing for this long is gone. Longer than its own other sinks may delay it.
+/// A sender that is silent for this long counts as gone. Its other sink cannot stall it this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 impl BlockServer {

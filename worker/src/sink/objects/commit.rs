@@ -1,8 +1,7 @@
 //! Commits an output of objects.
 //!
-//! One step decides: a conditional put of the manifest. Before it, all accepted parts are checked.
-//! After it, only steps follow that may be repeated. So if a commit dies at any point, it is simply
-//! run again.
+//! The commit point is a conditional put of the manifest. All accepted parts are checked before it,
+//! and all steps after it are idempotent. So if a commit dies at any point, it is simply run again.
 
 use object_store::{ObjectMeta, PutMode, PutOptions, PutPayload, UpdateVersion};
 use vivat_failpoint::point;
@@ -13,7 +12,7 @@ use super::{Manifest, ObjectOutput, SUCCESS, identity};
 use crate::remote::{RemoteError, RemoteObject, patiently, soon};
 use crate::sink::manifest::MANIFEST;
 
-/// How often another manifest may appear between reading and writing.
+/// Maximum number of tries when another writer changes the manifest between our read and our put.
 const RACES_MAX: u32 = 4;
 
 /// Why a step failed.
@@ -148,8 +147,8 @@ fn version(meta: &ObjectMeta) -> UpdateVersion {
     }
 }
 
-/// Writes a small object under a condition. If the store does not support conditions, writes it
-/// without one; then only the check before it keeps two jobs apart.
+/// Writes a small object with a conditional put. Falls back to a plain put if the store has no
+/// conditional one. Then only the earlier read of the manifest guards against a competing job.
 async fn put(object: &RemoteObject, bytes: Vec<u8>, mode: PutMode) -> Result<(), RemoteError> {
     let payload = PutPayload::from(bytes);
     let put = |mode: PutMode| async {

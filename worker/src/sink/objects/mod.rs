@@ -96,8 +96,8 @@ impl ObjectOutput {
         error.of_output(&self.display)
     }
 
-    /// Checks at plan time that nothing is below the prefix, or only an output that `overwrite`
-    /// allows to replace. Returns the identity of that output.
+    /// Checks at plan time that nothing is below the prefix, except an output that may be replaced
+    /// because of `overwrite`. Returns the identity of that output.
     pub(crate) fn check(&self, overwrite: bool) -> Result<Option<OutputIdentity>, FailureCause> {
         self.wait(async {
             let exists = || FailureCause::OutputExists {
@@ -159,8 +159,8 @@ impl ObjectOutput {
         self.waiting.wait(work).map_err(|error| self.cause(&error))
     }
 
-    /// Returns the cluster and the job in the form that names contain. The cluster is needed
-    /// because two clusters that write to one store may use the same job number.
+    /// Returns the tag that identifies the cluster and the job in object names. The cluster is
+    /// needed because two clusters that write to one store may use the same job number.
     fn tag(&self) -> String {
         let cluster = self.cluster.to_string();
         format!("{}-{}", &cluster[..8], self.job)

@@ -74,7 +74,8 @@ impl ObjectResult {
     ///
     /// # Errors
     ///
-    /// Returns a [`ReadError`]. The bytes that were passed on before it are correct.
+    /// Returns a [`ReadError`]. Earlier bytes have already been passed to `write`. A part's
+    /// checksum is verified only at the part's end.
     pub async fn copy(
         &self,
         mut write: impl FnMut(&[u8]) -> io::Result<()>,
@@ -89,7 +90,7 @@ impl ObjectResult {
     ///
     /// # Errors
     ///
-    /// Returns a [`ReadError`]. The files that were written before it stay.
+    /// Returns a [`ReadError`]. Files that were already written are kept.
     pub async fn save(&self, directory: &Path) -> Result<Vec<PathBuf>, ReadError> {
         let mut files = Vec::new();
         for (partition, part) in self.manifest.parts().iter().enumerate() {
@@ -146,8 +147,7 @@ struct Copy {
     crc32c: u32,
 }
 
-/// `Break` is an error of the writer, which is final. `Continue` is one of the store, where another
-/// try may help.
+/// `Break` is a write error, which is final. `Continue` is a store error, which may be retried.
 type CopyError = ControlFlow<io::Error, RemoteError>;
 
 impl Copy {

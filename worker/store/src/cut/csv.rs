@@ -8,7 +8,7 @@ use vivat_mapreduce::{BYTE_ORDER_MARK, CsvScanner};
 
 use super::lines::within;
 
-/// Finds ends in a sequence of pieces, and reads every byte once.
+/// Finds record ends in a sequence of pieces, reading each byte once.
 #[derive(Debug, Default)]
 pub(super) struct CsvEnds {
     scanner: CsvScanner,
@@ -63,7 +63,7 @@ impl CsvEnds {
         }
     }
 
-    /// Continues to read, up to `until` or to the first end.
+    /// Resumes scanning up to `until`. With `first`, stops at the first record end.
     fn scan(&mut self, pieces: &VecDeque<Bytes>, start: u64, until: u64, first: bool) {
         let mut piece_start = start;
         for piece in pieces {

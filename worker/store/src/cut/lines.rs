@@ -7,11 +7,11 @@ use std::ops::Range;
 use bytes::Bytes;
 use memchr::{memchr, memrchr};
 
-/// What is known so far about the ends of lines.
+/// The state of the search for line ends.
 #[derive(Debug, Default)]
 pub(super) struct LineEnds {
-    /// There is no end between the start of the block and this offset. So a long line is searched
-    /// only once, and not again with every piece.
+    /// There is no line end between the start of the block and this offset. So a long line is
+    /// searched only once, and not again with every piece.
     none_before: u64,
 }
 

@@ -149,7 +149,7 @@ pub struct Cutter {
     ends: Ends,
     /// Bytes that are not in a block yet.
     pieces: VecDeque<Bytes>,
-    /// Offsets of their beginning and their end.
+    /// The stream offsets at which `pieces` begin and end.
     start: u64,
     received: u64,
     /// The header, or `None` if it has not arrived or the format has none.
@@ -182,7 +182,7 @@ impl Cutter {
     }
 
     /// Returns the first record of a CSV stream, with everything before it, as soon as it is known.
-    /// It is not part of any block; store it with each.
+    /// The header is not part of any block, so store it with each block.
     #[must_use]
     pub fn header(&self) -> Option<&Bytes> {
         self.header.as_ref()
@@ -242,7 +242,7 @@ impl Cutter {
         Ok(None)
     }
 
-    /// Returns the end of the next block, if it can be known already.
+    /// Returns the end of the next block, if enough bytes have arrived to know it.
     fn end_of_block(&mut self) -> Option<u64> {
         let target_end = self.start.saturating_add(self.sizes.target);
         let rest = self.has_ended.then_some(self.received);

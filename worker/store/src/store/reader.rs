@@ -18,8 +18,8 @@ use crate::format::{
 };
 use crate::{rights, system};
 
-/// Returns an error if a newer program wrote the file, because its format is then unknown and not
-/// damaged. Call it for a file whose end is not in this version's format.
+/// Returns an error if a newer program wrote the file, so that it is not mistaken for a damaged
+/// one. Call it for a file whose end is not in this version's format.
 pub(crate) fn refuse_newer(file: &File, path: &Path) -> Result<(), StoreError> {
     let mut first = [0; VERSIONED_SIZE];
     // If the bytes cannot be read, they stay 0 and do not match. The caller has found damage
@@ -109,8 +109,8 @@ impl BlockReader {
         self.summary
     }
 
-    /// Returns a range of the block after checking it. The range must fit in memory, with the rest
-    /// of its first and last 64 KiB.
+    /// Returns a range of the block after checking it. The range, extended to whole 64 KiB chunks,
+    /// must fit in memory.
     ///
     /// # Errors
     ///

@@ -62,7 +62,7 @@ pub struct BlockWriter {
 }
 
 impl BlockWriter {
-    /// Starts a block for which `reserved` bytes are reserved. They are released in any case.
+    /// Starts a block and takes over a reservation of `reserved` bytes, which it always releases.
     pub(crate) fn begin(
         store: Store,
         id: BlockId,
@@ -101,7 +101,7 @@ impl BlockWriter {
     }
 
     /// Returns how much has been received, so that a sender can continue after a broken connection.
-    /// It must compare the checksum with that of as many of its own bytes.
+    /// The sender must check that the same prefix of its own copy has this checksum.
     #[must_use]
     pub fn received(&self) -> Received {
         self.received
