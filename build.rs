@@ -1,6 +1,7 @@
 //! Puts the commit into the version that `vivat --version` prints, for releases.
 //!
-//! Other builds have the version alone: every commit would build the package again.
+//! Other builds have the version alone: every commit would build the package again. They are
+//! linked so that they start sooner.
 
 use std::env;
 use std::fs;
@@ -14,6 +15,11 @@ fn main() {
     println!("cargo::rerun-if-env-changed=VIVAT_COMMIT");
     let version = env::var("CARGO_PKG_VERSION").unwrap_or_default();
     let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    if !is_release && env::var("TARGET").is_ok_and(|target| target.ends_with("-linux-gnu")) {
+        // Tests start the binary thousands of times. With a fixed address, the loader need not
+        // relocate a quarter of a million pointers each time. Releases keep a random address.
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+    }
     let commit = env::var("VIVAT_COMMIT")
         .ok()
         .or_else(|| is_release.then(commit).flatten());

@@ -22,8 +22,8 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use vivat_system_simulation::{Evidence, Honesty, Run, describe, parse, report, run};
 
-const USAGE: &str = "usage: vivat-system-simulation replay SEED [lying-disks]\n       \
-                     vivat-system-simulation run --seeds A..B";
+const USAGE: &str = "usage: simulate replay SEED [lying-disks]\n       \
+                     simulate run --seeds A..B";
 /// Stack size of the thread that runs all hosts.
 const STACK_BYTES: usize = 64 * 1024 * 1024;
 

@@ -43,7 +43,7 @@ fn run(seed: u64) -> Report {
 }
 
 fn run_with(arguments: &[&str]) -> Report {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_vivat-system-simulation"))
+    let mut child = Command::new(env!("CARGO_BIN_EXE_simulate"))
         .args(arguments)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
