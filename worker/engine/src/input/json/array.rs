@@ -20,7 +20,7 @@ pub(in crate::input) fn begins_array(front: &[u8]) -> bool {
 }
 
 /// Writes the elements of an array as lines. `may_go_on` is true if the file may have grown since
-/// it was planned, or if only its first part is described. Then the array may end behind the text.
+/// it was planned, or if only its first part is described. Then the array may continue after the text.
 pub(in crate::input) fn elements(text: PeekedReader, may_go_on: bool) -> Layer {
     let below = Below::new(Box::new(text));
     let code = Elements {

@@ -171,7 +171,7 @@ impl Columns {
 }
 
 /// Returns the name that a column has once it was written to a header and read again: without
-/// blanks around it, and without a byte order mark. Such marks come from tables that were converted
+/// spaces around it, and without a byte order mark. Such marks come from tables that were converted
 /// to JSON.
 fn as_in_header(name: &str) -> &str {
     let name = name.trim_start_matches(|it: char| it == '\u{FEFF}' || it.is_ascii_whitespace());

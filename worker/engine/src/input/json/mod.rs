@@ -7,6 +7,7 @@ mod bad;
 mod columns;
 mod names;
 mod scan;
+mod template;
 
 use std::collections::HashMap;
 use std::io;
@@ -20,6 +21,7 @@ pub(super) use self::bad::BadLines;
 use self::columns::Columns;
 pub(super) use self::names::NameSearch;
 use self::scan::{Value, scan};
+use self::template::Template;
 use super::layer::{Below, Layer, Rewrite};
 use super::reader::{InputError, InputReader};
 use super::rows::{Lines, PIECE_BYTES, end_row, header, write_row};
@@ -27,6 +29,9 @@ use crate::error::InputProblem;
 
 /// How many lines are read between two checks whether to stop.
 const LINES_AT_ONCE: u64 = 4 * 1024;
+/// A new template is made after this many lines in a row did not match. Making one costs as much as
+/// scanning a few lines.
+const MISSES_MAX: u32 = 32;
 
 /// What some JSON lines show.
 #[derive(Debug)]
@@ -92,6 +97,8 @@ pub(super) fn as_table(
         bad: reading.skips_bad.then(|| Arc::clone(&bad)),
         cells: vec![Vec::new(); columns.len()],
         is_ordered: true,
+        template: None,
+        misses: MISSES_MAX,
         columns: Columns::named(columns, |column| reading.needs(column)),
     };
     Layer::rewritten(below, begins, code, problem).with_bad_lines(bad)
@@ -142,31 +149,87 @@ struct Rows {
     cells: Vec<Vec<u8>>,
     /// All records since the last piece had their fields in the order of the columns.
     is_ordered: bool,
+    template: Option<Template>,
+    /// How many lines in a row did not match the template.
+    misses: u32,
+}
+
+/// Writes a CSV row whose fields arrive in the order of their columns.
+struct OrderedRow<'t> {
+    text: &'t mut Vec<u8>,
+    /// Where the row begins in `text`.
+    begin: usize,
+    commas: usize,
+}
+
+impl<'t> OrderedRow<'t> {
+    fn new(text: &'t mut Vec<u8>) -> Self {
+        Self {
+            begin: text.len(),
+            text,
+            commas: 0,
+        }
+    }
+
+    #[inline]
+    fn add(&mut self, column: usize, value: Value<'_>) {
+        self.go_to(column);
+        value.write_field(self.text);
+    }
+
+    #[inline]
+    fn go_to(&mut self, column: usize) {
+        let length = self.text.len() + column - self.commas;
+        self.text.resize(length, b',');
+        self.commas = column;
+    }
+
+    /// Completes the row with empty fields if `is_kept`, and otherwise removes it.
+    #[inline]
+    fn end(mut self, columns: usize, is_kept: bool) {
+        if is_kept {
+            self.go_to(columns.saturating_sub(1));
+            end_row(self.begin, self.text);
+        } else {
+            self.text.truncate(self.begin);
+        }
+    }
 }
 
 impl Rows {
+    /// Writes the current line as a row if it matches the template. Returns whether it did.
+    fn write_by_template(&mut self, text: &mut Vec<u8>) -> bool {
+        let line = self.lines.line().trim_ascii();
+        if self.misses >= MISSES_MAX {
+            self.template = Template::of(line, &mut self.columns);
+            self.misses = 0;
+        }
+        let mut row = OrderedRow::new(text);
+        let template = self.template.as_ref();
+        let read = template.and_then(|it| it.read(line, &mut |at, value| row.add(at, value)));
+        row.end(self.cells.len(), read.is_some());
+        self.misses = read.map_or(self.misses + 1, |()| 0);
+        read.is_some()
+    }
+
     /// Writes the current line as a row. Returns false, and writes nothing, if it has no object.
     fn write(&mut self, text: &mut Vec<u8>) -> io::Result<bool> {
-        let begin = text.len();
+        if self.write_by_template(text) {
+            return Ok(true);
+        }
         if self.is_ordered {
-            let (mut commas, mut next, mut is_ordered) = (0, 0, true);
+            let (mut row, mut next, mut is_ordered) = (OrderedRow::new(text), 0, true);
             let read = each_field(&self.lines, &mut self.columns, &mut |column, value| {
                 // A field that occurs twice has its last value.
                 is_ordered &= column >= next;
                 if is_ordered {
-                    text.resize(text.len() + column - commas, b',');
-                    value.write_field(text);
-                    (commas, next) = (column, column + 1);
+                    row.add(column, value);
+                    next = column + 1;
                 }
             });
-            if is_ordered && matches!(read, Ok(true)) {
-                let missing = self.cells.len().saturating_sub(commas + 1);
-                text.resize(text.len() + missing, b',');
-                end_row(begin, text);
-                return read;
-            }
-            text.truncate(begin);
-            if !matches!(read, Ok(true)) {
+            let is_object = matches!(read, Ok(true));
+            row.end(self.cells.len(), is_ordered && is_object);
+            if is_ordered || !is_object {
                 return read;
             }
             self.is_ordered = false;

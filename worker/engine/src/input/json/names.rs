@@ -30,7 +30,7 @@ pub(in crate::input) struct NameSearch {
 }
 
 impl NameSearch {
-    /// Prepares the search behind records that have the columns of `header`. Returns `None` if only
+    /// Prepares the search after records that have the columns of `header`. Returns `None` if only
     /// the records can show whether there is a column with one of the names.
     pub fn new(names: Vec<String>, header: &CsvHeader) -> Option<Self> {
         let patterns = names.iter().map(|name| Pattern::of_name(name, header));
@@ -102,7 +102,7 @@ impl Pattern {
         if piece.is_empty() || (known.is_some() && piece != name) {
             return None;
         }
-        // A number is often a value. A name ends with a quote, or with blanks that don't count.
+        // A number is often a value. A name ends with a quote, or with spaces that don't count.
         let end = match name.ends_with(piece) {
             true => r#"["\\ \t\r\f]"#,
             false => "",

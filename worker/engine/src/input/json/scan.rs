@@ -1,5 +1,7 @@
 //! Takes the fields out of a JSON object, without copying them.
 
+use std::ops::Range;
+
 use memchr::memchr2;
 use serde::de::IgnoredAny;
 
@@ -62,11 +64,32 @@ pub(super) fn scan<'l>(
     columns: &mut Columns,
     field: &mut impl FnMut(usize, Value<'l>),
 ) -> Option<()> {
+    scan_all(text, columns, &mut |column, value, _| {
+        if let Some(column) = column {
+            field(column, value);
+        }
+    })
+}
+
+/// Like [`scan`], but also for fields without a column, and with the range of each value.
+pub(super) fn scan_all<'l>(
+    text: &'l [u8],
+    columns: &mut Columns,
+    field: &mut impl FnMut(Option<usize>, Value<'l>, Range<usize>),
+) -> Option<()> {
     let mut scanner = Scanner { text, at: 0 };
     scanner.take(b'{')?;
     scanner.object(ROOT, 0, columns, field)?;
     scanner.skip_blanks();
     (scanner.at == text.len()).then_some(())
+}
+
+/// Returns the value that begins at `at`, and its end. Returns `None` for an object, whose fields
+/// have columns of their own.
+pub(super) fn value_at(text: &[u8], at: usize) -> Option<(Value<'_>, usize)> {
+    let mut scanner = Scanner { text, at };
+    scanner.next().filter(|first| *first != b'{')?;
+    Some((scanner.value()?, scanner.at))
 }
 
 struct Scanner<'l> {
@@ -81,7 +104,7 @@ impl<'l> Scanner<'l> {
         parent: usize,
         depth: u32,
         columns: &mut Columns,
-        field: &mut impl FnMut(usize, Value<'l>),
+        field: &mut impl FnMut(Option<usize>, Value<'l>, Range<usize>),
     ) -> Option<()> {
         if self.next()? == b'}' {
             self.at += 1;
@@ -96,10 +119,9 @@ impl<'l> Scanner<'l> {
                 self.at += 1;
                 self.object(key, depth + 1, columns, field)?;
             } else {
+                let start = self.at;
                 let value = self.value()?;
-                if let Some(column) = columns.column(key) {
-                    field(column, value);
-                }
+                field(columns.column(key), value, start..self.at);
             }
             match self.next()? {
                 b',' => self.at += 1,
@@ -183,7 +205,7 @@ impl<'l> Scanner<'l> {
         })
     }
 
-    /// Goes behind an array or an object.
+    /// Moves past an array or an object.
     fn skip_nested(&mut self) -> Option<()> {
         let mut depth = 0_u32;
         loop {
@@ -207,7 +229,7 @@ impl<'l> Scanner<'l> {
         (self.next()? == sign).then(|| self.at += 1)
     }
 
-    /// Returns the next byte that is no blank, without taking it.
+    /// Returns the next byte that is not whitespace, without taking it.
     fn next(&mut self) -> Option<u8> {
         self.skip_blanks();
         self.text.get(self.at).copied()
@@ -220,8 +242,8 @@ impl<'l> Scanner<'l> {
     }
 }
 
-/// Returns the whole number that a text begins with, if the field surely ends behind it. This takes
-/// one pass over it, and most numbers are such ones.
+/// Returns the whole number that a text begins with, if the field ends right after it. This is the
+/// fast path for most numbers.
 #[inline]
 fn short_number(text: &[u8]) -> Option<&[u8]> {
     let length = text.iter().position(|byte| !byte.is_ascii_digit())?;
