@@ -15,6 +15,7 @@
 
 mod call;
 mod evaluate;
+mod filter;
 mod function;
 mod node;
 pub(crate) mod oracle;

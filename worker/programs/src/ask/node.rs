@@ -77,6 +77,14 @@ impl Relation {
 }
 
 impl Node {
+    /// Returns the parts of a condition that `and` joins, in the order in which they are evaluated.
+    pub(crate) fn conjuncts(&self) -> Vec<&Self> {
+        if let Self::And(a, b) = self {
+            return [a.conjuncts(), b.conjuncts()].concat();
+        }
+        vec![self]
+    }
+
     /// Returns the children of this node.
     pub(crate) fn parts_mut(&mut self) -> Vec<&mut Self> {
         match self {

@@ -130,10 +130,8 @@ pub(super) fn choice<'v>(
     file: &CsvHeader,
 ) -> Result<RowChoice<'v>, ProgramError> {
     let places = condition.places(file)?;
-    let mut parts = Vec::new();
-    add_parts(&condition.node, &mut parts);
     let mut choice = RowChoice::default();
-    for node in parts {
+    for node in condition.node.conjuncts() {
         let Some(column) = only_column(node, &places) else {
             return Ok(choice);
         };
@@ -147,16 +145,6 @@ pub(super) fn choice<'v>(
     }
     choice.is_whole = true;
     Ok(choice)
-}
-
-/// Adds the parts that must all hold, in the order in which they are computed.
-fn add_parts<'v>(node: &'v Node, parts: &mut Vec<&'v Node>) {
-    if let Node::And(a, b) = node {
-        add_parts(a, parts);
-        add_parts(b, parts);
-    } else {
-        parts.push(node);
-    }
 }
 
 /// Returns the place of the column that a part uses, or `None` if it uses several or none.

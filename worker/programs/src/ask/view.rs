@@ -9,6 +9,7 @@ use std::sync::Arc;
 use vivat_engine::{RowChoice, RowsOfTable, TableView};
 use vivat_mapreduce::{Block, CsvFields, CsvHeader, CsvRow, Framing, ProgramError, RowBuffer};
 
+use super::filter::Filter;
 use super::order::OrderKey;
 use super::parts;
 use super::{Expression, WHERE, condition, derived, known};
@@ -238,8 +239,9 @@ impl TableView for View {
         let added = added.into_iter();
         let added = added.map(|(added, _)| Found::new(&added.expression, file));
         let (names, origins) = self.columns(file);
+        let filter = condition.map(|it| Filter::new(it, &self.missing, file));
         let choice = Choice {
-            condition: condition.map(|it| Found::new(it, file)).transpose()?,
+            filter: filter.transpose()?,
             added: added.collect::<Result<_, _>>()?,
             is_written,
             origins,
@@ -269,9 +271,9 @@ struct Rows<'v> {
     choice: Choice<'v>,
 }
 
-/// Decides about rows, and writes them anew if columns are added or listed.
+/// Decides about rows, and rewrites them if columns are added or listed.
 struct Choice<'v> {
-    condition: Option<Found<'v>>,
+    filter: Option<Filter<'v>>,
     added: Vec<Found<'v>>,
     is_written: bool,
     origins: Vec<Origin>,
@@ -284,8 +286,9 @@ struct Choice<'v> {
 impl Choice<'_> {
     /// Returns the fields of the file that are read.
     fn fields(&self) -> Vec<usize> {
-        let found = self.condition.iter().chain(&self.added);
-        let mut fields: Vec<usize> = found.flat_map(|it| it.places.iter().copied()).collect();
+        let tested = self.filter.iter().flat_map(|it| &it.places);
+        let added = self.added.iter().flat_map(|it| &it.places);
+        let mut fields: Vec<usize> = tested.chain(added).copied().collect();
         if self.is_written {
             fields.extend(self.origins.iter().filter_map(|origin| match origin {
                 Origin::File(column) => Some(*column),
@@ -297,10 +300,7 @@ impl Choice<'_> {
 
     #[inline]
     fn takes(&self, fields: CsvFields<'_>) -> Result<bool, ProgramError> {
-        let Some(Found { expression, places }) = &self.condition else {
-            return Ok(true);
-        };
-        expression.holds(places, self.missing, fields)
+        self.filter.as_ref().map_or(Ok(true), |it| it.holds(fields))
     }
 
     /// Calls `put` with each field that the program gets.

@@ -8,6 +8,7 @@ use vivat_mapreduce::{CsvFields, Emit};
 
 use super::aggregate::{Function, Group, GroupView};
 use super::plan::{CellPlan, FilePlan, Plan};
+use crate::table::number::whole;
 use crate::table::sheet::Source;
 
 /// The logarithm of the number of places. All places fit into a near cache.
@@ -17,11 +18,9 @@ const PLACES: usize = 1 << PLACE_BITS;
 const TRIES: usize = 4;
 /// The longest key that two words tell from all others of its length.
 const KEY_BYTES_MAX: usize = 16;
-/// With so many columns, a place has the size of a cache line.
+/// With this many columns, a place has the size of a cache line.
 const NUMBERS_MAX: usize = 3;
-/// The sum of 2^32 numbers with so many digits fits an `i64`.
-const DIGITS_MAX: usize = 9;
-/// After so many rows without a place, these groups must have more rows than that to be worth it.
+/// Once this many rows found no place, the groups are used only while most rows find one.
 const STRANGERS_MIN: u64 = 4_096;
 
 /// The sums of one group.
@@ -175,18 +174,6 @@ fn words_of(key: &[u8]) -> [u64; 2] {
     [byte(0) | byte(1) << 8, byte(2)]
 }
 
-/// Returns the number that a few digits stand for.
-#[inline]
-fn whole(text: &[u8]) -> Option<u32> {
-    if text.len() > DIGITS_MAX {
-        return None;
-    }
-    text.iter().try_fold(0, |number, byte| {
-        let is_digit = byte.is_ascii_digit();
-        is_digit.then(|| number * 10 + u32::from(byte - b'0'))
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -200,15 +187,6 @@ mod tests {
                 key[changed] = b'b';
                 assert!(all.insert(words_of(&key)), "{changed} of {bytes}");
             }
-        }
-    }
-
-    #[test]
-    fn only_short_whole_numbers_are_added_here() {
-        assert_eq!(whole(b"007"), Some(7));
-        assert_eq!(whole(b"999999999"), Some(999_999_999));
-        for text in [&b"1234567890"[..], b"-1", b"1.5", b" 1", b"1e3"] {
-            assert_eq!(whole(text), None);
         }
     }
 }

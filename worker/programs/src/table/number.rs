@@ -398,9 +398,31 @@ impl Computed {
     }
 }
 
+/// Parses up to nine digits. The sum of 2^32 such numbers fits an `i64`. No digits count as 0.
+#[inline]
+pub(crate) fn whole(text: &[u8]) -> Option<u32> {
+    const DIGITS_MAX: usize = 9;
+    if text.len() > DIGITS_MAX {
+        return None;
+    }
+    text.iter().try_fold(0, |number, byte| {
+        let is_digit = byte.is_ascii_digit();
+        is_digit.then(|| number * 10 + u32::from(byte - b'0'))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn whole_number_has_few_digits_and_nothing_else() {
+        assert_eq!(whole(b"007"), Some(7));
+        assert_eq!(whole(b"999999999"), Some(999_999_999));
+        for text in [&b"1234567890"[..], b"-1", b"1.5", b" 1", b"1e3"] {
+            assert_eq!(whole(text), None);
+        }
+    }
 
     fn number(text: &str) -> Number {
         let parsed = Number::parse(text.as_bytes()).expect("it is a number");
