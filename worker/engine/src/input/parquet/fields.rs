@@ -1,8 +1,8 @@
-//! Reads the rows of a split as fields, which nobody has to parse.
+//! Reads the rows of a split as fields, which need no parsing.
 //!
 //! The columns that a condition tests are read first. An entry of a dictionary is tested once, and
 //! not for each row that has it. The other columns are read only where a row may fulfil the
-//! condition, so whole pages of them are passed over. So are row groups that cannot have such rows.
+//! condition, so whole pages are skipped. So are row groups in which no row can match.
 
 use std::ops::Range;
 
@@ -31,9 +31,10 @@ pub(crate) struct FieldRows<'v> {
     tests: Vec<Tested<'v>>,
     /// Whether the tests are the whole condition.
     is_whole: bool,
-    /// What the tests say about each of the current rows: `Yes`, `No` or `Unclear`. Empty if they
-    /// leave out all of them.
+    /// What the tests say about each of the current rows: `Yes`, `No` or `Unclear`.
     answers: Vec<Answer>,
+    /// The indexes of the current rows whose answer is not `No`.
+    chosen: Vec<usize>,
     row: RowBuffer,
 }
 
@@ -92,6 +93,7 @@ impl<'v> FieldRows<'v> {
             is_whole,
             tests,
             answers: Vec::new(),
+            chosen: Vec::new(),
             row: RowBuffer::default(),
         })
     }
@@ -120,6 +122,7 @@ impl<'v> FieldRows<'v> {
             chunks,
             tests,
             answers,
+            chosen,
             is_whole,
             ..
         } = self;
@@ -143,16 +146,17 @@ impl<'v> FieldRows<'v> {
         for test in tests.iter() {
             test.add_to(answers, &mut chunks.leaves[test.leaf]);
         }
-        let mut is_any = false;
-        for answer in answers.iter_mut() {
+        // Without a branch on the answer, which would often be mispredicted.
+        chosen.resize(rows, 0);
+        let mut count = 0;
+        for (row, answer) in answers.iter_mut().enumerate() {
             *answer = answer.at_end(*is_whole);
-            is_any |= *answer != Answer::No;
+            chosen[count] = row;
+            count += usize::from(*answer != Answer::No);
         }
-        if !is_any {
-            answers.clear();
-        }
+        chosen.truncate(count);
         for (number, leaf) in chunks.leaves.iter_mut().enumerate() {
-            match (is_tested(number), is_any) {
+            match (is_tested(number), count > 0) {
                 (true, _) => leaf.rewind(),
                 (false, true) => leaf.fill(rows)?,
                 (false, false) => leaf.skip(rows),
@@ -169,21 +173,18 @@ impl<'v> FieldRows<'v> {
         mut pass: impl FnMut(CsvFields<'_>, bool) -> Result<(), ProgramError>,
     ) -> Result<(), ProgramError> {
         let leaves = &mut self.chunks.leaves;
-        for answer in &self.answers {
-            if *answer == Answer::No {
-                for column in &self.columns {
-                    column.leave_out(leaves);
-                }
-                continue;
-            }
+        let mut next = 0;
+        for row in self.chosen.drain(..) {
             self.row.clear();
             for column in &self.columns {
+                column.leave_out(row - next, leaves);
                 match column.part.leaf() {
                     Some(leaf) => self.row.push(leaves[leaf].next().unwrap_or_default()),
                     None => self.row.push(&column.part.json(leaves)),
                 }
             }
-            pass(self.row.fields(), *answer == Answer::Yes)?;
+            next = row + 1;
+            pass(self.row.fields(), self.answers[row] == Answer::Yes)?;
         }
         Ok(())
     }
@@ -194,16 +195,13 @@ fn rows_of(groups: &[(usize, Range<u64>)]) -> u64 {
 }
 
 impl Column {
-    /// Leaves out the next value.
-    fn leave_out(&self, leaves: &mut [Leaf]) {
+    /// Skips the values of the next `rows` rows.
+    #[inline]
+    fn leave_out(&self, rows: usize, leaves: &mut [Leaf]) {
         match self.part.leaf() {
-            Some(leaf) => {
-                leaves[leaf].advance();
-            }
-            // Only reading a list tells where it ends.
-            None => {
-                self.part.json(leaves);
-            }
+            Some(leaf) => leaves[leaf].advance_by(rows),
+            // A list must be read to find its end.
+            None => (0..rows).for_each(|_| drop(self.part.json(leaves))),
         }
     }
 }
@@ -226,16 +224,20 @@ impl<'v> Tested<'v> {
 
     /// Adds what the test says about each of the current rows.
     fn add_to(&self, answers: &mut [Answer], leaf: &mut Leaf) {
+        let of_entry = |entry: usize| *self.of_entries.get(entry).unwrap_or(&Answer::Unclear);
+        if let Some(numbers) = leaf.entry_numbers(answers.len()) {
+            for (answer, number) in answers.iter_mut().zip(numbers) {
+                *answer = answer.and(of_entry(number.cast_unsigned() as usize));
+            }
+            return;
+        }
         leaf.rewind();
         for answer in answers {
             let of_value = match leaf.advance() {
                 None => self.of_missing,
                 Some(value) => match leaf.entry(value) {
-                    Some(entry) => {
-                        let of_entry = self.of_entries.get(entry).copied();
-                        of_entry.unwrap_or(Answer::Unclear)
-                    }
-                    // It would make no difference, and a test takes time.
+                    Some(entry) => of_entry(entry),
+                    // The answer is final already, so skip the test.
                     None if *answer >= Answer::No => *answer,
                     None => self.test.answer(leaf.text(value).unwrap_or_default()),
                 },

@@ -48,6 +48,8 @@ pub(super) struct Leaf {
     /// `repeated` is empty if the column has no lists.
     defined: Vec<i16>,
     repeated: Vec<i16>,
+    /// True if one of the current values is missing.
+    has_missing: bool,
     /// Dictionary indexes of the batch's leading values. The remaining values are in `values`.
     numbers: Vec<i32>,
     /// How many rows to skip before the next read.
@@ -141,6 +143,7 @@ impl Leaf {
             entries: Texts::default(),
             defined: Vec::new(),
             repeated: Vec::new(),
+            has_missing: false,
             numbers: Vec::new(),
             behind: 0,
             place: 0,
@@ -191,7 +194,10 @@ impl Leaf {
             values.clear();
         }
         self.rewind();
-        self.pass(rows, Self::read)
+        self.pass(rows, Self::read)?;
+        let lowest = self.defined.iter().copied().min();
+        self.has_missing = lowest.is_some_and(|lowest| lowest < self.column.max_def_level());
+        Ok(())
     }
 
     /// Skips `rows` rows. Skips add up and are applied at the next read, so that whole pages need
@@ -270,6 +276,24 @@ impl Leaf {
         }
         self.value += 1;
         Some(self.value - 1)
+    }
+
+    /// Moves past `count` values, like calling [`Self::advance`] that often.
+    #[inline]
+    pub fn advance_by(&mut self, count: usize) {
+        if self.has_missing {
+            for _ in 0..count {
+                self.advance();
+            }
+        } else {
+            self.place += count;
+            self.value += count;
+        }
+    }
+
+    /// Returns the dictionary index of each of the current `rows`, if every row has one.
+    pub fn entry_numbers(&self, rows: usize) -> Option<&[i32]> {
+        (self.numbers.len() == rows).then_some(&self.numbers)
     }
 
     /// Returns the text of a value that is not missing.
