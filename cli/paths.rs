@@ -43,7 +43,7 @@ impl Place {
     /// Exit 2 for unsupported schemes, and for paths that are not UTF-8.
     pub fn parse(typed: &str, what: &str, directory: &Path) -> Result<Self, Failure> {
         if typed.is_empty() {
-            return Err(Failure::usage(format!("an {what} is empty")));
+            return Err(Failure::usage(format!("the {what} has an empty name")));
         }
         if let Some(rest) = typed.strip_prefix("file://") {
             let path = rest.strip_prefix("localhost").unwrap_or(rest);
@@ -78,7 +78,7 @@ impl Place {
                         Ok(elsewhere(PlaceKind::Url, format!("{scheme}://{rest}")))
                     }
                     // The URL is not repeated, because it may contain credentials.
-                    Err(reason) => Err(Failure::usage(format!("the URL of an {what}: {reason}"))),
+                    Err(reason) => Err(Failure::usage(format!("the URL of the {what}: {reason}"))),
                 },
                 _ => Err(Failure::usage(format!(
                     "{what} `{typed}`: `{scheme}://` is not supported"

@@ -41,7 +41,7 @@ pub enum DataCommand {
     /// Print a dataset's files, one after the other
     #[command(after_help = "Example:\n  vivat data cat logs | head\n\n\
         Exit codes: 3 no such dataset; 5 the workers that have a block are away, but may come \
-        back; 1 a block is lost or damaged everywhere. What was printed before is correct.")]
+        back; 1 a block is lost or damaged everywhere. Blocks are checked before printing.")]
     Cat {
         /// The dataset
         #[arg(value_name = "NAME")]

@@ -76,7 +76,7 @@ pub trait RowsOfTable {
     ) -> Result<Option<CsvFields<'r>>, ProgramError>;
 }
 
-/// The mapper of a program, behind the view that it has of its table.
+/// A program's mapper, together with the view that filters and extends its rows.
 pub(crate) struct Viewer<'v, M> {
     /// Leaves out the repeated headers of a CSV file before anything else looks at the records.
     repeated: Option<RepeatedHeaders<'v>>,

@@ -16,12 +16,8 @@
 //! All calls block, so do not make them on an async thread. A [`Store`] is a cheap handle for any
 //! number of threads. A writer or a reader belongs to one stream.
 //!
-//! **After a broken connection.** Bytes flow from the sender to a first worker, and from there to
-//! the next. A writer does not belong to a connection, so a server may keep it for a while after
-//! its sender is gone. [`BlockWriter::received`] returns how many bytes it has, and their checksum.
-//! A sender that still has the block checks that the same prefix of its own copy has that checksum,
-//! and resumes from there. A worker that is new to the block gets it from the beginning, from the
-//! sender or later as a copy of the finished block. Unfinished blocks do not survive a restart.
+//! **After a broken connection** the worker drops its writer, and the sender starts the block
+//! again. Unfinished blocks do not survive a restart.
 //!
 //! [`cut`] divides a stream of bytes into blocks.
 //!

@@ -1,11 +1,10 @@
-//! Finds the fields of a few columns, without the place of every comma between them.
+//! Finds the fields of a few columns without locating every comma.
 
 use std::ops::Range;
 
 use crate::window::{WINDOW_BYTES, Window};
 
-/// The commas that must be found for some columns: so many from the beginning of a record, and so
-/// many from its end.
+/// How many commas to find from the start of a record, and how many from its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FewCommas {
     front: usize,
@@ -30,9 +29,8 @@ impl FewCommas {
         (fewest.front + fewest.back <= commas / 2).then_some(fewest)
     }
 
-    /// Writes the ends of the fields before these commas, and that of the last field, to their
-    /// places in `ends`. The record is a range of `text`, and must have a comma between each two
-    /// of the `ends`.
+    /// Stores in `ends` the end of each field before one of these commas, and of the last field.
+    /// The record is a range of `text`, and must have `ends.len()` fields.
     #[inline]
     pub(super) fn find(self, text: &[u8], record: Range<usize>, ends: &mut [usize]) {
         let (mut field, mut at) = (0, record.start);
@@ -51,7 +49,7 @@ impl FewCommas {
         let mut behind = record.end;
         while field > first {
             let at = behind.saturating_sub(WINDOW_BYTES);
-            // What is behind was searched already, or is another record.
+            // Mask out bytes that were already searched or belong to the next record.
             let before = u64::MAX >> (WINDOW_BYTES - (behind - at));
             let mut commas = window_at(text, at).equal(b',') & before;
             while commas != 0 && field > first {

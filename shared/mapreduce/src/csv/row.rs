@@ -145,7 +145,7 @@ impl CsvRow {
                 0 => self.text.as_slice(),
                 _ => record.bytes,
             },
-            // Behind these, the buffer may have room for more.
+            // The buffer may be longer.
             ends: &self.ends[..columns],
             gap,
         }

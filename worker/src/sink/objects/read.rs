@@ -14,7 +14,7 @@ use crate::remote::{Location, RemoteError, RemoteObject, Stores, patiently, show
 use crate::sink::manifest::Part;
 use crate::sink::part_name;
 
-/// Number of tries without progress before reading a part fails.
+/// How many tries at one part may make no progress, in total.
 const TRIES_MAX: u32 = 5;
 
 /// A complete output below a prefix of an object store.
