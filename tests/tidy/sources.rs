@@ -191,9 +191,9 @@ fn check_habits(file: &SourceFile, violations: &mut Vec<String>) {
     let build_script = file.path.ends_with("build.rs");
     let habits = [
         (
-            !within(file, &["tests/cluster/"]),
+            !within(file, &["tests/cluster/", "master/tests/power_cut/"]),
             "#[ignore",
-            "a test that does not run is not a test; the gate runs the slow ones of tests/cluster",
+            "a test that does not run is not a test; `.ci/run slow` knows only two test programs",
         ),
         (true, "#[allow(", "use `#[expect(lint, reason = ...)]`"),
         (

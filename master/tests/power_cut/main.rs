@@ -121,6 +121,7 @@ fn writes_larger_than_a_segment_lose_nothing_acknowledged_and_no_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn store_that_writes_whole_segments_between_two_syncs_loses_a_disk() {
     if is_skipped() {
         return;

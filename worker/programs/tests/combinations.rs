@@ -1,5 +1,5 @@
-//! Every program gives the bytes of its oracle for all combinations of reducers, split size, memory
-//! and compression.
+//! Every program gives the bytes of its oracle for any number of reducers, split size, memory and
+//! compression.
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
@@ -19,8 +19,9 @@ use vivat_shared::job::{InputFormat, StepSpec};
 const REDUCERS: [u32; 3] = [1, 2, 7];
 /// Splits of a few records, of a part of the file, and of all of it.
 const SPLITS: [u64; 3] = [997, 8 << 10, 1 << 30];
-/// With the first one, tasks spill whenever they hold more than one record.
-const MEMORIES: [usize; 2] = [1, 64 << 20];
+/// With this much memory, tasks spill whenever they hold more than one record.
+const TIGHT: usize = 1;
+const ROOMY: usize = 64 << 20;
 
 /// A program with its parameters, and the files that it reads in a format.
 struct Workload {
@@ -153,32 +154,38 @@ struct Shape {
     compression: SegmentCompression,
 }
 
-fn shapes() -> impl Iterator<Item = Shape> {
-    SPLITS.into_iter().flat_map(|split_bytes| {
-        MEMORIES.into_iter().flat_map(move |memory_bytes| {
-            let all = SegmentCompression::ALL.into_iter();
-            all.map(move |compression| Shape {
+/// A spill for each record takes most of the time. So tight memory gets one compression for each
+/// split size, and `turn` rotates them: three turns pair each compression with each size.
+fn shapes(turn: usize) -> Vec<Shape> {
+    let compressions = SegmentCompression::ALL;
+    let mut shapes = Vec::new();
+    for (index, split_bytes) in SPLITS.into_iter().enumerate() {
+        let tight = (TIGHT, compressions[(index + turn) % compressions.len()]);
+        let roomy = compressions.map(|compression| (ROOMY, compression));
+        for (memory_bytes, compression) in roomy.into_iter().chain([tight]) {
+            shapes.push(Shape {
                 split_bytes,
                 memory_bytes,
                 compression,
-            })
-        })
-    })
+            });
+        }
+    }
+    shapes
 }
 
 fn check(workloads: &[Workload]) {
     let bench = Bench::new();
     for workload in workloads {
-        for reducers in REDUCERS {
+        for (turn, reducers) in REDUCERS.into_iter().enumerate() {
             let steps = steps(workload, reducers);
             let expected = bench.expected(workload, &steps);
             assert!(!expected.is_empty(), "{} gives nothing", workload.program);
             let mut spilled = 0;
-            for shape in shapes() {
+            for shape in shapes(turn) {
                 let (found, spills) = bench.run(workload, &steps, shape);
                 let named = format!("{} {:?}", workload.program, workload.parameters);
                 assert!(found == expected, "{named} {reducers} {shape:?}");
-                let is_tight = shape.memory_bytes == 1;
+                let is_tight = shape.memory_bytes == TIGHT;
                 assert!(is_tight || spills == 0, "{named} {shape:?}");
                 spilled += spills;
             }
