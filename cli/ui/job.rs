@@ -27,9 +27,9 @@ use crate::{curve, form, job_text, passed_over, timeline, unrecognised};
 
 /// Maximum number of failed attempts shown with the tail of their log.
 const FAILURES_MAX: usize = 20;
-/// Links to logs.
+/// Maximum number of links to logs.
 const LINKS_MAX: usize = 100;
-/// Partitions that are shown.
+/// Maximum number of partitions shown.
 const PARTITIONS_MAX: usize = 32;
 
 /// Everything that the page shows.

@@ -3,10 +3,10 @@
 //! Wall clocks jump, so timeouts and waits are measured by the age. Each leader advances the age
 //! with its monotonic clock, starting from the state's age at the beginning of its term. Between
 //! two entries the age grows by at most the real time between them. It may stand still while there
-//! is no leader, so a deadline is late at worst. Time that a deposed leader counted after the last
-//! entry is ignored, because the age would otherwise jump for jobs that a later leader accepted. So
-//! leaders write an entry periodically while anything depends on the age. The caller passes the
-//! monotonic time, so this module needs no clock.
+//! is no leader, so a deadline is late at worst. A deposed leader may have counted time after its
+//! last entry. That time is ignored: otherwise jobs that a later leader accepted would see the age
+//! jump. So leaders write an entry periodically while anything depends on the age. The caller
+//! passes the monotonic time, so this module needs no clock.
 
 /// Counts the age on one master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

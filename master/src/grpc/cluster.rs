@@ -312,9 +312,9 @@ impl Services {
         }
     }
 
-    /// Returns true if the member that Raft calls the leader can act as one. This replica must have
-    /// its services open; another must answer and say that it leads. Users must not be shown a
-    /// leader that has lost its quorum or its process.
+    /// Returns true if the member that Raft calls the leader can act as one. If it is this replica,
+    /// it must be serving requests. Otherwise it must answer and say that it leads. Users must not
+    /// be shown a leader that has lost its quorum or its process.
     fn leads(&self, member: &Member, peer: &Option<PeerDescription>) -> bool {
         if member.seat == self.seat {
             return self.gate.is_open();
@@ -324,8 +324,8 @@ impl Services {
     }
 }
 
-/// Returns the voters that do not follow, according to the leader with the highest term that
-/// answered.
+/// Returns the voters that do not follow the leader, as the leader reports them. If several leaders
+/// answered, uses the one with the highest term.
 fn stragglers(described: &[(Member, Option<PeerDescription>)]) -> &[Straggler] {
     let masters = described
         .iter()

@@ -76,7 +76,7 @@ pub struct Adoption {
     pub cluster_id: ClusterId,
     /// Its node id.
     pub node_id: NodeId,
-    /// True if this is the node id that the master drew, because it joins an existing cluster.
+    /// True if the master chose this node id at random, as it does to join an existing cluster.
     pub drawn: bool,
 }
 
@@ -222,8 +222,8 @@ impl Peers {
         }
     }
 
-    /// Updates the address book from the membership. Returns true if the configuration names other
-    /// seats.
+    /// Updates the address book from the membership. Returns true if the configured seats differ
+    /// from the members' seats.
     pub fn follow(&self, members: impl IntoIterator<Item = (NodeId, Seat, String)>) -> bool {
         let mut peers = self.lock();
         let mut seats = BTreeSet::new();

@@ -44,8 +44,7 @@ impl Window {
     #[inline]
     #[must_use]
     pub fn letters(&self) -> u64 {
-        /// This bit turns an upper case letter into a lower case one, and no other byte into a
-        /// letter.
+        /// Setting this bit makes a letter lower case. It never turns a non-letter into a letter.
         const LOWER: u8 = 0x20;
         self.0.between(LOWER, b'a', b'z')
     }

@@ -20,8 +20,8 @@ pub trait TableView: fmt::Debug + Send + Sync {
     /// Returns an error if the file lacks a column that the view needs.
     fn header(&self, file: &CsvHeader) -> Result<CsvHeader, ProgramError>;
 
-    /// Returns the names of columns that would make a difference to the view if they came after
-    /// those of `file`, as [`Program::names_that_matter`] does.
+    /// Returns the column names that would change the view if they were appended to `file`. See
+    /// [`Program::names_that_matter`].
     fn names_that_matter(&self, file: &CsvHeader) -> Option<Vec<String>> {
         let _ = file;
         None
@@ -37,8 +37,8 @@ pub trait TableView: fmt::Debug + Send + Sync {
         file: &'v CsvHeader,
     ) -> Result<Option<Box<dyn RowsOfTable + 'v>>, ProgramError>;
 
-    /// Returns how a reader can leave out rows before it reads all of their columns. By default, it
-    /// leaves out none.
+    /// Returns tests with which a reader can skip rows before it reads all of their columns. By
+    /// default there are none.
     ///
     /// # Errors
     ///
@@ -51,12 +51,12 @@ pub trait TableView: fmt::Debug + Send + Sync {
 
 /// Passes the rows of one split on.
 pub trait RowsOfTable {
-    /// Calls `pass` with blocks of the rows that the program sees, in order. They have the offsets
-    /// of the rows in the file. Returns the number of all rows.
+    /// Calls `pass` with blocks of the rows that the program sees, in order. Each block keeps its
+    /// offset in the file. Returns the number of rows before filtering.
     ///
     /// # Errors
     ///
-    /// Returns the errors of `pass`, and one if a row cannot be read.
+    /// Returns an error if `pass` fails or a row cannot be read.
     fn each(
         &mut self,
         block: &Block<'_>,
@@ -90,10 +90,10 @@ pub(crate) struct Viewer<'v, M> {
 /// none.
 pub(crate) struct Columns<'v> {
     view: Option<&'v dyn TableView>,
-    /// Those that the file has, if its table has others.
+    /// The file's own columns, if they differ from its table's.
     own: Option<CsvHeader>,
     file: Option<CsvHeader>,
-    /// `None` if the program sees those of the file.
+    /// `None` if the program sees the file's columns unchanged.
     seen: Option<CsvHeader>,
 }
 
@@ -128,7 +128,7 @@ impl<'v> Columns<'v> {
         self.seen.as_ref().or(self.file.as_ref())
     }
 
-    /// Returns how a reader can leave out rows that the program does not see.
+    /// Returns tests with which a reader can skip rows that the program does not see.
     pub fn choice(&self) -> Result<RowChoice<'_>, ProgramError> {
         match self.view.zip(self.file.as_ref()) {
             Some((view, file)) => view.choice(file),
@@ -150,7 +150,7 @@ pub(crate) fn mapper<'t, P: Program>(
     };
     let united = columns.own.as_ref().zip(columns.file.as_ref());
     let own = columns.own.as_ref().or(columns.file.as_ref());
-    // The other formats have no row with the names, so a record that looks like one is data.
+    // Only CSV has a header row. In other formats, a record that looks like one is data.
     let repeatable = own.filter(|_| reading.table == TableFormat::Csv);
     Ok(Viewer {
         repeated: repeatable.and_then(|header| RepeatedHeaders::of(header, context)),

@@ -26,8 +26,8 @@ use super::tickets::TicketCheck;
 use crate::blocks::Blocks;
 use crate::dir::WorkerDir;
 
-/// How long a request waits for a free stream. Well below the time after which the other side would
-/// take this worker for dead.
+/// How long a request waits for a free stream. This is much shorter than the timeout after which
+/// the reader considers this worker dead.
 const TURN_WAIT: Duration = Duration::from_secs(2);
 /// Number of messages read ahead of a slow reader.
 const READ_AHEAD: usize = 4;

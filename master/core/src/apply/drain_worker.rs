@@ -35,8 +35,8 @@ pub(super) fn apply(
     }
 }
 
-/// Revokes the attempts of a worker whose drain deadline has passed. This costs the tasks no retry,
-/// because nothing failed.
+/// Revokes the attempts of a worker whose drain deadline has passed. This does not count as a
+/// failure of their tasks.
 pub(super) fn revoke_attempts(
     context: &mut Context<'_>,
     worker: WorkerEpoch,

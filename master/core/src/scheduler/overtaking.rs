@@ -20,8 +20,8 @@ struct Claim<'a> {
     idle: u32,
 }
 
-/// Returns which of the attempts that workers have not started should be handed back. Each worker's
-/// attempts are in the order in which it would start them; the last ones give way first.
+/// Returns the unstarted attempts that workers should hand back. Each worker's attempts are in the
+/// order in which it would start them; the last ones give way first.
 #[must_use]
 pub fn overtaken(
     state: &State,

@@ -1,8 +1,8 @@
 //! Maps a table row by row, if its fields are known without parsing.
 //!
-//! Nothing is written as CSV, and columns that the program does not use are not even empty fields.
-//! This is only a shorter way to the same result. If a record is at fault, the task is mapped again
-//! as CSV, which finds the same error together with its place.
+//! Nothing is written as CSV, and unused columns are left out entirely. This is only a faster way
+//! to the same result. If a record causes an error, the task is mapped again as CSV, which reports
+//! the same error with its position.
 
 use vivat_mapreduce::{CsvHeader, Program};
 use vivat_shared::reading::Reading;
@@ -27,7 +27,7 @@ pub(super) fn run<P: Program>(
         format: task.format,
         reading,
     };
-    // Bad records are skipped by their places, which rows do not have.
+    // Skipping bad records needs their offsets, which rows do not have.
     let is_possible = P::TAKES_ROWS && task.skipped_max == 0 && options.has_fields();
     let Some(header) = header.filter(|_| is_possible) else {
         return Ok(None);
@@ -56,7 +56,7 @@ pub(super) fn run<P: Program>(
     }
 }
 
-/// Returns whether an error may have a better description if the records have places.
+/// Returns true if a record may have caused the error, so that its position would help.
 fn is_of_record(error: &EngineError) -> bool {
     matches!(
         error,
@@ -96,7 +96,7 @@ pub(super) fn drive<P: Program, G: Gather<P>>(
             .map_err(|error| error.of(&task.file.display, None))?;
         passed.map_err(failed)?;
         done += count;
-        // Rows count as if they were spread evenly over the split.
+        // Estimate the bytes read by assuming that rows are spread evenly over the split.
         let before = u128::from(task.range.bytes) * u128::from(done) / u128::from(all);
         let before = u64::try_from(before).unwrap_or(u64::MAX);
         task.progress.add(before - bytes, count);

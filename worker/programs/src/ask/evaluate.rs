@@ -121,7 +121,7 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
         }
     }
 
-    /// Returns the truth of a value that is no condition.
+    /// Converts a value that is not a condition to true or false.
     fn truth_of(&self, node: &'r Node) -> Result<Option<bool>> {
         let value = self.value(node)?;
         match &value {
@@ -158,7 +158,7 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
         }
     }
 
-    /// Explains why one of two values is neither less nor greater than the other.
+    /// Returns an error that explains why two values cannot be compared.
     #[cold]
     fn no_order(&self, [a, b]: [(&Node, &Value<'_>); 2]) -> ProgramError {
         for (node, value) in [a, b] {
@@ -188,7 +188,7 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
         Ok(found)
     }
 
-    /// Returns the value of a number as far as it is exact, and otherwise as a double.
+    /// Computes a numeric expression: exactly if possible, otherwise with doubles.
     fn figure(&self, node: &'r Node) -> Result<Value<'r>> {
         Ok(match node.is_exact() {
             true => self.exact(node)?.map_or(Value::Missing, Value::Number),
@@ -273,7 +273,7 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
         })
     }
 
-    /// Returns the number of digits or characters that an argument names, or 0 without an argument.
+    /// Evaluates an argument that counts digits or characters. Returns 0 if there is none.
     pub(super) fn places(&self, node: Option<&'r Node>) -> Result<i16> {
         let Some(node) = node else {
             return Ok(0);

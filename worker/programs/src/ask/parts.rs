@@ -31,7 +31,7 @@ impl<'r> Fields<'r> for OneField<'r> {
 }
 
 impl Part<'_> {
-    /// Returns what a condition says about a row with this field.
+    /// Evaluates a condition for a row with this field.
     fn says(&self, node: &Node, field: &[u8]) -> Answer {
         let field = OneField(field);
         let row = self.condition.row(&self.places, self.missing, field);
@@ -63,7 +63,7 @@ impl ColumnTest for Part<'_> {
         // Dates with years of five digits are compared as texts.
         let is_text = matches!(kind, ValueKind::Date | ValueKind::Time)
             && ends.iter().any(|end| Moment::written(end).is_none());
-        // An end that means a missing value, like -999, tells nothing about the values between.
+        // If a bound stands for a missing value, like -999, it says nothing about the range.
         let is_missing = ends.iter().any(|end| self.missing.is_missing(end));
         if is_text || is_missing || !have_order(a, b, kind) {
             return Some(true);
@@ -85,8 +85,8 @@ impl ColumnTest for Part<'_> {
     }
 }
 
-/// Returns whether a part can be computed for every value of this kind. Only simple parts are
-/// known.
+/// Returns true if evaluating a part cannot fail for any value of this kind. Only simple parts are
+/// recognised.
 fn never_fails(part: &Node, kind: ValueKind) -> bool {
     match part {
         Node::Not(part) => never_fails(part, kind),
@@ -110,7 +110,7 @@ fn is_simple(node: &Node) -> bool {
 }
 
 /// Returns whether a column with values of this kind is compared with a constant of the same kind.
-/// All values then have one order.
+/// Then all values are compared in the same way.
 fn have_order(a: &Node, b: &Node, kind: ValueKind) -> bool {
     let constant = match (a, b) {
         (Node::Column(_), constant) | (constant, Node::Column(_)) => constant,
@@ -123,7 +123,7 @@ fn have_order(a: &Node, b: &Node, kind: ValueKind) -> bool {
     }
 }
 
-/// Returns the first parts of a condition, as far as each uses a single column.
+/// Returns the leading parts of a condition, up to the first that does not use exactly one column.
 pub(super) fn choice<'v>(
     condition: &'v Expression,
     missing: &'v Missing,

@@ -1,7 +1,7 @@
 //! What a program sees of a table: the rows that fulfil a condition, with the columns that were
 //! derived from others.
 //!
-//! Rows are chosen where they are read, so every program over tables can be asked in the same way.
+//! Rows are filtered as they are read, so conditions work alike for every program over tables.
 //! Without derived columns, the program gets slices of the original text.
 
 use std::sync::Arc;
@@ -23,8 +23,8 @@ use crate::table::{Missing, USUALLY_MISSING};
 pub(crate) struct Added {
     pub(crate) name: String,
     pub(crate) expression: Expression,
-    /// Whether the name is the text of the expression. Then a column of the file may have it, and
-    /// is used instead: `user-agent` may be a difference or a column.
+    /// True if the name is the text of the expression. If the file has a column of that name, the
+    /// column is used instead: `user-agent` may be a subtraction or a column.
     pub(crate) is_typed: bool,
     /// What is wrong with the expression, unless the file has a column of that name.
     pub(crate) mistake: Option<String>,
@@ -49,8 +49,8 @@ pub(crate) struct View {
     pub(crate) added: Vec<Added>,
     /// The columns that the program needs, if they are known.
     pub(crate) needed: Vec<String>,
-    /// The columns that the program gets, in this order; all if there are none. `None` if it finds
-    /// its columns by their names.
+    /// The columns that the program gets, in this order. An empty list means all columns. `None` if
+    /// the program looks up its columns by name.
     pub(crate) listed: Option<Vec<String>>,
     pub(crate) missing: Missing,
     /// What the rows are ordered by. Its columns must exist.
@@ -66,7 +66,7 @@ pub(crate) fn missing_of(parameters: &Parameters) -> Missing {
 }
 
 impl View {
-    /// Returns the view for the parameter `where`. It may use the columns of `derive`, also if the
+    /// Returns the view for the parameter `where`. It may use the columns of `derive`, even if the
     /// program computes them itself.
     pub(crate) fn of(parameters: &Parameters) -> Result<Self, ParameterError> {
         let condition = condition(parameters, WHERE.name)?;
@@ -95,13 +95,13 @@ impl View {
         (!self.is_plain()).then(|| Arc::new(self) as Arc<dyn TableView>)
     }
 
-    /// Returns whether tables are seen as they are, and need no column.
+    /// Returns true if the view changes nothing and requires no column.
     pub(crate) fn is_plain(&self) -> bool {
         let is_asked = self.condition.is_some() || self.listed.is_some();
         !is_asked && self.added.is_empty() && self.order.is_empty()
     }
 
-    /// Returns the columns that a file gets, and where they replace one of its own.
+    /// Returns the columns added to a file, each with the index of the column it replaces, if any.
     fn added_to(&self, header: &CsvHeader) -> Vec<(&Added, Option<usize>)> {
         let added = self.added.iter().filter_map(|added| {
             let same = |name: &Vec<u8>| name == added.name.as_bytes();
@@ -271,7 +271,7 @@ struct Rows<'v> {
     choice: Choice<'v>,
 }
 
-/// Decides about rows, and rewrites them if columns are added or listed.
+/// Filters rows, and rewrites them if columns are added or listed.
 struct Choice<'v> {
     filter: Option<Filter<'v>>,
     added: Vec<Found<'v>>,

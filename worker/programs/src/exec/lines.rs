@@ -24,7 +24,7 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    /// Passes on all lines that end in `bytes`.
+    /// Calls `sink` with each line that `bytes` completes.
     pub fn push(
         &mut self,
         bytes: &[u8],

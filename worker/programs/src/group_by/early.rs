@@ -1,8 +1,8 @@
-//! Adds up the rows of the first groups of a task, before the engine's table sees them.
+//! Aggregates a task's first groups in a small hash table, ahead of the engine's table.
 //!
 //! Most results have few groups, and most aggregates are counts and sums of short whole numbers.
-//! Here such a row costs a few multiplications and additions. All other rows are left to the table,
-//! even if their group is here: sums are exact, so the result is the same in any order.
+//! Here such a row costs a few multiplications and additions. All other rows go to the engine's
+//! table, even if their group is here: sums are exact, so the result is the same in any order.
 
 use vivat_mapreduce::{CsvFields, Emit};
 
@@ -11,16 +11,16 @@ use super::plan::{CellPlan, FilePlan, Plan};
 use crate::table::number::whole;
 use crate::table::sheet::Source;
 
-/// The logarithm of the number of places. All places fit into a near cache.
+/// Base-2 logarithm of the number of places (buckets). They all fit into a fast CPU cache.
 const PLACE_BITS: u32 = 9;
 const PLACES: usize = 1 << PLACE_BITS;
 /// How many places are tried for a key.
 const TRIES: usize = 4;
-/// The longest key that two words tell from all others of its length.
+/// Maximum key length. Up to this length, two words and the length identify a key.
 const KEY_BYTES_MAX: usize = 16;
 /// With this many columns, a place has the size of a cache line.
 const NUMBERS_MAX: usize = 3;
-/// Once this many rows found no place, the groups are used only while most rows find one.
+/// After this many misses, the table is used only as long as hits are no fewer than misses.
 const STRANGERS_MIN: u64 = 4_096;
 
 /// The sums of one group.
@@ -30,7 +30,7 @@ struct Place {
     /// Length of the key, or 0 if the place is free.
     key_bytes: u32,
     rows: u32,
-    /// How many rows have a number in each column, and the sums of these.
+    /// For each column, the count and the sum of its numbers.
     counts: [u32; NUMBERS_MAX],
     sums: [i64; NUMBERS_MAX],
 }
@@ -114,7 +114,8 @@ impl EarlyGroups {
         true
     }
 
-    /// Returns the place of a key, which may be a new one. Returns `None` if others have taken it.
+    /// Finds or assigns the place of a key. Returns `None` if the key is empty or too long, or if
+    /// other keys occupy all places tried.
     #[inline]
     fn place_of(&mut self, key: &[u8]) -> Option<usize> {
         if key.is_empty() || key.len() > KEY_BYTES_MAX {

@@ -55,8 +55,8 @@ type CsvKey = (u32, Vec<u8>, u32);
 /// The record holds names of columns. Its key is the number of the part that it is sent to.
 const NAMES: u32 = 0;
 const RECORD: u32 = 1;
-/// Added to the side of a [`NAMES`] record if the list of key columns is in fact the name of one
-/// column, with commas in it.
+/// A flag that is added to the side in a [`NAMES`] record. It says that the key parameter is not a
+/// list, but a single column name that contains commas.
 const IS_ONE: u32 = 2;
 
 impl Program for JoinCsv {

@@ -1,7 +1,7 @@
 //! Reads an array of JSON objects as JSON lines: writes each element on a line of its own.
 //!
-//! An element that takes several lines is followed by as many line ends. So elements keep the
-//! number of the line that they begin on, unless several begin on one line.
+//! If an element spans several lines, its line ends are moved after it. So each element keeps its
+//! line number, unless several begin on the same line.
 
 use std::io::{self, BufRead, BufReader};
 
@@ -20,7 +20,8 @@ pub(in crate::input) fn begins_array(front: &[u8]) -> bool {
 }
 
 /// Writes the elements of an array as lines. `may_go_on` is true if the file may have grown since
-/// it was planned, or if only its first part is described. Then the array may continue after the text.
+/// it was planned, or if only its first part is described. Then the array may continue after the
+/// text.
 pub(in crate::input) fn elements(text: PeekedReader, may_go_on: bool) -> Layer {
     let below = Below::new(Box::new(text));
     let code = Elements {
@@ -38,8 +39,8 @@ struct Elements {
 }
 
 impl Elements {
-    /// Returns an error if the array has no end. Otherwise the elements that are missing in a file
-    /// that was cut off would be missing in the result, too.
+    /// Returns an error if the array has no end. Otherwise a truncated file would silently give an
+    /// incomplete result.
     fn check_end(&self) -> io::Result<()> {
         if self.place.depth == 0 {
             return Ok(());
@@ -76,7 +77,7 @@ impl Rewrite for Elements {
 /// Where in the array the next byte is.
 #[derive(Debug, Default)]
 struct Place {
-    /// How many brackets are open, with that of the array.
+    /// Number of open brackets, including the array's own.
     depth: u32,
     is_quoted: bool,
     /// After a backslash between quotes.

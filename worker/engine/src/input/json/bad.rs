@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use vivat_shared::attempt::SkippedRecord;
 use vivat_shared::limits::{SKIPPED_BYTES_MAX, SKIPPED_RECORDS_MAX};
 
-/// The lines that were left out so far. The reader adds them while the map looks at their number.
+/// The lines that were left out so far. The reader adds lines while the map task reads the count.
 #[derive(Debug, Default)]
 pub(in crate::input) struct BadLines(Mutex<LeftOut>);
 
@@ -32,7 +32,7 @@ impl BadLines {
         }
     }
 
-    /// Returns their number and the first ones, without the name of the file.
+    /// Returns the number of skipped lines, and the first few. Their file name is left empty.
     pub(in crate::input) fn told(&self) -> (u64, Vec<SkippedRecord>) {
         let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         (lines.count, lines.told.clone())

@@ -1,7 +1,7 @@
 //! Finds the columns of JSON fields.
 //!
 //! The keys of all objects form a tree. Most objects of a file have the same keys in the same
-//! order, so each key remembers which one came after it, and is usually found by one comparison.
+//! order, so each key remembers its successor. One comparison then usually finds the next key.
 
 use std::collections::HashMap;
 
@@ -16,7 +16,7 @@ pub(super) struct Columns {
     places: HashMap<String, usize>,
     /// Their names, in order.
     names: Vec<String>,
-    /// Keys without a column get one.
+    /// True if a column is added for each new key.
     is_growing: bool,
 }
 
@@ -25,12 +25,12 @@ struct Key {
     name: Vec<u8>,
     /// The name in quotes, as most records have it. Empty if it needs escapes.
     quoted: Vec<u8>,
-    /// The column for values that are not objects, once there has been such a value.
+    /// The column for its values, except objects. Unknown until the first such value is seen.
     column: Column,
-    /// Names of the columns of its fields begin with this.
+    /// The start of its column name: the name of its parent and a dot. Empty at the top level.
     prefix: String,
     fields: HashMap<Vec<u8>, usize>,
-    /// The key that came next the last time: its first field, or the one after it.
+    /// The keys that followed it last time: its first nested key, and its next sibling.
     first: usize,
     after: usize,
 }
@@ -72,7 +72,7 @@ impl Columns {
         self.names.len()
     }
 
-    /// Removes all columns but the first ones. The others came from a record that is left out.
+    /// Keeps only the first `count` columns. The others came from a record that is skipped.
     pub fn truncate(&mut self, count: usize) {
         self.names.truncate(count);
         self.places.retain(|_, place| *place < count);
@@ -88,8 +88,8 @@ impl Columns {
         self.names
     }
 
-    /// Returns the key that came next the last time, and its length in quotes, if `text` begins
-    /// with it. `parent` and `before` are those of [`Self::key`].
+    /// Predicts the next key from earlier records. If `text` begins with that key, returns it and
+    /// its length including quotes. See [`Self::key`] for `parent` and `before`.
     #[inline]
     pub fn expected(
         &self,
@@ -170,9 +170,8 @@ impl Columns {
     }
 }
 
-/// Returns the name that a column has once it was written to a header and read again: without
-/// spaces around it, and without a byte order mark. Such marks come from tables that were converted
-/// to JSON.
+/// Removes surrounding spaces and a byte order mark from a name, as reading a CSV header does. Such
+/// marks come from tables that were converted to JSON.
 fn as_in_header(name: &str) -> &str {
     let name = name.trim_start_matches(|it: char| it == '\u{FEFF}' || it.is_ascii_whitespace());
     name.trim_ascii_end()

@@ -27,13 +27,13 @@ use super::reader::{InputError, InputReader};
 use super::rows::{Lines, PIECE_BYTES, end_row, header, write_row};
 use crate::error::InputProblem;
 
-/// How many lines are read between two checks whether to stop.
+/// Number of lines read between checks for cancellation.
 const LINES_AT_ONCE: u64 = 4 * 1024;
 /// A new template is made after this many lines in a row did not match. Making one costs as much as
 /// scanning a few lines.
 const MISSES_MAX: u32 = 32;
 
-/// What some JSON lines show.
+/// The result of scanning JSON lines for their columns.
 #[derive(Debug)]
 pub(super) struct Shown {
     /// The columns of all records, in order of first appearance.
@@ -124,7 +124,8 @@ fn problem(error: &io::Error) -> InputProblem {
 struct NoObject {
     /// Its number. `None` if the lines before it are not known.
     line: Option<u64>,
-    /// Where it begins. If its number is not known, that is a place in the CSV of its split.
+    /// Where it begins. If `line` is `None`, this is an offset into the CSV generated for its
+    /// split.
     offset: u64,
     source: serde_json::Error,
 }
@@ -145,9 +146,9 @@ struct Rows {
     /// Where to add lines without an object. `None` if the job may not skip them.
     bad: Option<Arc<BadLines>>,
     columns: Columns,
-    /// The fields of the current record, if they have another order than the columns.
+    /// The fields of the current record, if their order differs from that of the columns.
     cells: Vec<Vec<u8>>,
-    /// All records since the last piece had their fields in the order of the columns.
+    /// True while all records of the current piece have their fields in column order.
     is_ordered: bool,
     template: Option<Template>,
     /// How many lines in a row did not match the template.
@@ -220,7 +221,7 @@ impl Rows {
         if self.is_ordered {
             let (mut row, mut next, mut is_ordered) = (OrderedRow::new(text), 0, true);
             let read = each_field(&self.lines, &mut self.columns, &mut |column, value| {
-                // A field that occurs twice has its last value.
+                // If a field occurs twice, the last value wins.
                 is_ordered &= column >= next;
                 if is_ordered {
                     row.add(column, value);
@@ -273,8 +274,8 @@ impl Rewrite for Rows {
     }
 }
 
-/// Changes an error about a line of a later split, whose number in the file only others can find.
-/// `offset` is where its row would begin in the CSV, as in errors of programs.
+/// Replaces the line number in an error with an offset, because only the first split knows its line
+/// numbers. `offset` is where the row would begin in the CSV, as in errors from programs.
 fn in_split(error: io::Error, offset: u64) -> io::Error {
     match error.downcast::<NoObject>() {
         Ok(line) => {
@@ -305,7 +306,7 @@ fn each_field(
     if scan(text, columns, field).is_some() {
         return Ok(true);
     }
-    // The other parser returns a useful error message.
+    // Parse the line again with serde_json, which gives a useful error message.
     let source = match serde_json::from_slice::<HashMap<String, IgnoredAny>>(text) {
         Err(error) if error.is_eof() && !line.ends_with(b"\n") => return Ok(false),
         Err(error) => error,

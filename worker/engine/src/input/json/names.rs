@@ -1,8 +1,9 @@
 //! Searches JSON lines for columns with certain names, without reading the records.
 //!
-//! A column may be called `hour(time)`, and then replaces the expression. If a plan has all other
-//! columns, it only has to know whether such a column follows. This search is several times faster
-//! than reading the records. It may find a name where there is no such column, never the reverse.
+//! A column may be named like an expression, such as `hour(time)`, and is then used instead of it.
+//! Once a plan has found all other columns, it only needs to know whether later lines have such a
+//! column. This search is several times faster than reading the records. It may report a column
+//! that does not exist, but never misses one.
 
 use memchr::memchr_iter;
 use regex::bytes::Regex;
@@ -12,12 +13,12 @@ use crate::input::reader::{InputError, InputReader};
 
 /// How much is read at a time.
 const READ_BYTES: usize = 256 * 1024;
-/// The characters of names may be written as these escapes. The last one is the sign for kelvin,
-/// whose small letter is `k`.
+/// Escapes that may stand for a character of a name. The last is the Kelvin sign, whose lower case
+/// is `k`.
 const ESCAPES: &str = r"\\u(?:00(?:2[089dD]|3[0-9]|[4-7])|212[aA])";
 /// The length of an escape.
 const ESCAPE_BYTES: usize = 6;
-/// The most bytes of a letter that differs from an ASCII letter only in its case.
+/// Maximum UTF-8 length of a letter that matches an ASCII letter when case is ignored.
 const LETTER_BYTES_MAX: usize = 3;
 
 /// The names of columns that would change how a program reads a table.
@@ -25,13 +26,13 @@ const LETTER_BYTES_MAX: usize = 3;
 pub(in crate::input) struct NameSearch {
     names: Vec<String>,
     patterns: Vec<Pattern>,
-    /// No match of a pattern is longer.
+    /// Maximum length of a match.
     match_bytes_max: usize,
 }
 
 impl NameSearch {
-    /// Prepares the search after records that have the columns of `header`. Returns `None` if only
-    /// the records can show whether there is a column with one of the names.
+    /// Prepares a search. `header` has the columns found so far. Returns `None` if a text search
+    /// cannot find one of the names, so the records must be parsed.
     pub fn new(names: Vec<String>, header: &CsvHeader) -> Option<Self> {
         let patterns = names.iter().map(|name| Pattern::of_name(name, header));
         let mut patterns = patterns.collect::<Option<Vec<_>>>()?;
@@ -46,12 +47,12 @@ impl NameSearch {
         })
     }
 
-    /// Returns the names in any capitals. If there are none, no other column matters.
+    /// Returns the names, which match in any case. If there are none, no other column matters.
     pub fn names(&self) -> &[String] {
         &self.names
     }
 
-    /// Reads whole lines. Returns their number, or `None` if they may have one of the columns.
+    /// Searches all lines. Returns their number, or `None` if they may have one of the columns.
     pub fn lines_without(&self, lines: &mut dyn InputReader) -> Result<Option<u64>, InputError> {
         let mut buffer = vec![0; self.match_bytes_max + READ_BYTES];
         let (mut kept, mut offset, mut count) = (0, 0, 0);
@@ -78,7 +79,7 @@ impl NameSearch {
 #[derive(Debug)]
 struct Pattern {
     regex: Regex,
-    /// The name of a known column that differs only in capitals. It is in every record.
+    /// The name of a known column that differs only in case. It is in every record.
     known: Option<Vec<u8>>,
 }
 
@@ -92,8 +93,8 @@ impl Pattern {
         if !name.is_ascii() {
             return None;
         }
-        // Other characters may be escaped in several ways, and a point may stand between the names
-        // of an object and its field. So the longest piece without them is searched.
+        // Other characters may be escaped in several ways, and a dot may separate an object's name
+        // from its field's. So search for the longest piece without such characters.
         let is_plain = |it: char| it.is_ascii_alphanumeric() || " _-()".contains(it);
         let pieces = name.split(|it: char| !is_plain(it));
         let piece = pieces.max_by_key(|piece| piece.len())?;
@@ -102,7 +103,8 @@ impl Pattern {
         if piece.is_empty() || (known.is_some() && piece != name) {
             return None;
         }
-        // A number is often a value. A name ends with a quote, or with spaces that don't count.
+        // Match the end of the key too, because a name like `2025` often occurs as a value. A key
+        // ends with a quote, or with spaces that are ignored.
         let end = match name.ends_with(piece) {
             true => r#"["\\ \t\r\f]"#,
             false => "",
@@ -124,7 +126,7 @@ impl Pattern {
 mod tests {
     use super::*;
 
-    /// Returns whether a line may have a column that is called `name`, in any capitals.
+    /// Returns whether a line may have a column called `name`, ignoring case.
     fn may_be_in(name: &str, line: &str) -> Option<bool> {
         let header = CsvHeader::parse(b"time,Level,by.Name", true)
             .unwrap()

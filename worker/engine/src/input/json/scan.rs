@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 use super::columns::{Columns, ROOT};
 use crate::input::rows::write_cell;
 
-/// How deeply nested objects are split into columns. Deeper ones stay JSON.
+/// Objects are split into columns down to this depth. Deeper ones stay JSON.
 const DEPTH_MAX: u32 = 16;
 
 /// The value of a field.
@@ -21,7 +21,7 @@ pub(super) enum Value<'l> {
     Plain(&'l [u8]),
     /// Text between quotes.
     Text(&'l [u8]),
-    /// Text with escaped characters, and its quotes.
+    /// Text that contains escapes. Includes the surrounding quotes.
     Escaped(&'l [u8]),
 }
 

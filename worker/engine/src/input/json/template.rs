@@ -117,7 +117,8 @@ fn short_value(line: &[u8], start: usize) -> Option<(Value<'_>, usize)> {
     matches!(line[end], b',' | b'}').then(|| (Value::Plain(&line[start..end]), end))
 }
 
-/// Returns the offset of the first byte from `at` on whose high bit `marks` sets.
+/// Returns the offset of the first marked byte at or after `at`. `marks` marks the bytes of a word
+/// by setting their high bits.
 #[inline]
 fn find(line: &[u8], mut at: usize, marks: impl Fn(u64) -> u64) -> Option<usize> {
     loop {

@@ -1,8 +1,8 @@
 //! Reads the rows of a split as fields, which need no parsing.
 //!
-//! The columns that a condition tests are read first. An entry of a dictionary is tested once, and
-//! not for each row that has it. The other columns are read only where a row may fulfil the
-//! condition, so whole pages are skipped. So are row groups in which no row can match.
+//! The columns that a condition tests are read first. Each dictionary entry is tested once, not
+//! once per row. The other columns are read only where a row may fulfil the condition, so whole
+//! pages are skipped. So are row groups in which no row can match.
 
 use std::ops::Range;
 
@@ -41,7 +41,7 @@ pub(crate) struct FieldRows<'v> {
 /// A test, and its answers for the dictionary of the current row group.
 struct Tested<'v> {
     test: Box<dyn ColumnTest + 'v>,
-    /// The number of the column without parts.
+    /// The index of the leaf column.
     leaf: usize,
     of_entries: Vec<Answer>,
     of_missing: Answer,
@@ -49,7 +49,7 @@ struct Tested<'v> {
 
 impl<'v> FieldRows<'v> {
     /// Opens the rows of a file that belong to `split`. `is_seen` says for each column whether the
-    /// program sees it. `choice` uses the places of columns among these.
+    /// program sees it. The column indexes in `choice` count only those columns.
     pub fn new(
         file: Box<dyn InputReader>,
         split: &Range<u64>,
@@ -165,8 +165,8 @@ impl<'v> FieldRows<'v> {
         Ok(rows)
     }
 
-    /// Calls `pass` with each of the current rows that may fulfil the condition, and with whether
-    /// it surely does.
+    /// Calls `pass` with each current row that may fulfil the condition. The second argument is
+    /// true if the row is known to fulfil it.
     #[inline]
     pub fn each(
         &mut self,
