@@ -47,8 +47,8 @@ fn no_master(error: ClientError) -> Failure {
             .message
             .replacen("no leader answered", "no master answered", 1);
         if is_trusted {
-            let hint = "check --cluster and that the masters run. A new cluster answers only \
-                        after all its masters have started";
+            let hint = "check --cluster, and check that the masters are running. A new cluster \
+                        answers only after all its masters have started";
             failure.hint = hint.to_owned();
         }
     }

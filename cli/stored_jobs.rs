@@ -151,7 +151,7 @@ async fn describe(
 ) -> Result<(Vec<u8>, BTreeMap<JobId, u64>), Failure> {
     let nodes = client.list_workers_briefly().await?;
     if !nodes.iter().any(|node| node.worker.state.is_connected()) {
-        return Err(Failure::failed("no worker is there to take them"));
+        return Err(Failure::failed("no worker is connected to store them"));
     }
     let names = worker_names::of(&nodes);
     let (mut lines, mut ends) = (Vec::new(), BTreeMap::new());

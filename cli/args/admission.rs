@@ -45,7 +45,7 @@ pub enum RoleArg {
 /// How much a client may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum AccessArg {
-    /// Look at what it owns
+    /// View its own jobs and data
     Read,
     /// Submit jobs and keep data
     Submit,

@@ -135,7 +135,7 @@ pub async fn revoke(app: &App, args: &RevokeArgs) -> Result<(), Failure> {
             "jobs of {who} that are committing their output and cannot be cancelled: {left}"
         )),
         Ok(left) => app.note(&format!(
-            "jobs of {who} that go on: {left}. To cancel them:\n\n  \
+            "jobs of {who} that are still active: {left}. To cancel them:\n\n  \
              vivat cluster identity revoke {who} --cancel-jobs"
         )),
         Err(failure) => app.note(&format!(

@@ -307,7 +307,7 @@ fn slowest(facts: &Facts) -> Markup {
     html! {
         @if !summary.slowest.is_empty() {
             h2 { "Slowest attempts" }
-            p { "Half of all ran for " (span(summary.median_ms.into())) " or less." }
+            p { "Half of all attempts ran for " (span(summary.median_ms.into())) " or less." }
             (table("Slowest attempts", &heads, &rows))
         }
     }

@@ -109,7 +109,7 @@ def test_jobs_without_pairs_or_records_are_told() -> None:
         def reducer(self, key: str, values: Any) -> Any:
             return len(key)
 
-    with pytest.raises(vivat.FunctionFailed, match="is no pair of key and value"):
+    with pytest.raises(vivat.FunctionFailed, match="is not a key-value pair"):
         vivat.files(BOOKS).map_reduce(Words).collect()
     with pytest.raises(TypeError, match="it must yield records"):
         Words().shuffle().merged("key", iter([[1]]))
@@ -117,7 +117,7 @@ def test_jobs_without_pairs_or_records_are_told() -> None:
 
 def test_mistaken_calls_are_refused_before_a_job_starts() -> None:
     for call in (lambda: vivat.files(BOOKS).take(-1), lambda: vivat.files(BOOKS).top(-1)):
-        with pytest.raises(vivat.UsageError, match="-1 is no number of records"):
+        with pytest.raises(vivat.UsageError, match="-1 is not a valid number of records"):
             call()
     with pytest.raises(TypeError, match="a function is needed, not 'upper'"):
         vivat.files(BOOKS).map("upper")  # type: ignore[arg-type]

@@ -260,7 +260,7 @@ def _called(function: T) -> T:
 
 def _amount(number: int) -> int:
     if index(number) < 0:
-        raise UsageError(f"{number} is no number of records", code="usage", exit=2)
+        raise UsageError(f"{number} is not a valid number of records", code="usage", exit=2)
     return index(number)
 
 

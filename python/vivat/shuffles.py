@@ -87,7 +87,7 @@ class Grouping:
             try:
                 key, value = pair
             except (TypeError, ValueError):
-                raise TypeError(f"{pair!r:.100} is no pair of key and value") from None
+                raise TypeError(f"{pair!r:.100} is not a key-value pair") from None
             if key in groups:
                 groups[key].append(value)
             else:

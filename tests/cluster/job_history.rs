@@ -227,7 +227,7 @@ fn old_jobs_stay_and_are_named_while_no_worker_takes_them() {
         || Some(describe(&cluster.vivat(&["cluster", "status"]))),
         |told| told.contains("3 ended jobs could not be stored yet, job-1 to job-3"),
     );
-    assert!(told.contains("no worker is there"), "{told}");
+    assert!(told.contains("no worker is connected"), "{told}");
     assert_eq!(cluster.jobs().len(), 5);
     assert_eq!(cluster.metric(0, "jobs_unstored"), Some(3));
     submit("f");

@@ -215,7 +215,7 @@ fn masters_are_added_and_removed_the_leader_too_while_jobs_run() {
     cluster.restart_master(1);
     await_voters(&cluster, &[0, 1, 2, 3, 4]);
     let log = cluster.master(1).log();
-    assert!(log.contains("other masters than --peers"), "{log}");
+    assert!(log.contains("masters differ from --peers"), "{log}");
 
     // Workers follow a leader that their `--cluster` doesn't list, also when that leader is
     // removed.

@@ -176,7 +176,7 @@ fn command_without_a_network_is_refused_and_the_job_says_so() {
         |view| {
             view.0["notify"]
                 .to_string()
-                .contains("gives none to commands")
+                .contains("worker does not allow it")
         },
     );
 }

@@ -180,7 +180,7 @@ fn revoked_persons_jobs_go_on_until_they_are_cancelled_and_those_of_others_stay(
     let told = describe(&output);
     assert!(output.status.success(), "{told}");
     let next = "vivat cluster identity revoke client/alice --cancel-jobs";
-    assert!(told.contains("go on: 2") && told.contains(next), "{told}");
+    assert!(told.contains("active: 2") && told.contains(next), "{told}");
     let state =
         |job: &str| parse(&cluster.vivat(&["job", "show", job, "-o", "json"]))["state"].clone();
     assert_eq!(state(&first), "queued");

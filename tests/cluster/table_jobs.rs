@@ -276,7 +276,7 @@ fn a_category_that_the_model_has_never_seen_is_told_or_has_no_prediction() {
     ];
     let predict = [&predict[..], &flags].concat();
     let message = refused(&cluster, 1, &predict);
-    let expected = "unseen.csv: line 4: column `team`: `C\nD` is none of the texts";
+    let expected = "unseen.csv: line 4: column `team`: `C\nD` is not one of the values";
     assert!(message.replace("\\n", "\n").contains(expected), "{message}");
     let lenient = [&predict[..], &["-p", "unseen=missing"]].concat();
     let printed = cluster.run(&lenient);

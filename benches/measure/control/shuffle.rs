@@ -21,7 +21,7 @@ const WORDS: usize = 4;
 const LOG_FILTER: &str = "warn,vivat_worker::shuffle=debug";
 /// What a worker logs when it closes its stream to another worker, ten seconds after the last
 /// request.
-const CLOSED: &str = "line closed";
+const CLOSED: &str = "stream closed";
 const CLOSED_AFTER: Duration = Duration::from_secs(12);
 const LOOK: Duration = Duration::from_millis(10);
 

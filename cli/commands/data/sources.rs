@@ -350,7 +350,7 @@ fn no_file(path: &Path, kind: FileType) -> Failure {
         "a device"
     };
     Failure::usage(format!(
-        "{} is {what}: only files of a directory can be put",
+        "{} is {what}: only regular files can be put from a directory",
         shown(&path.to_string_lossy())
     ))
     .hint("move it away, or name the files one by one")
@@ -374,7 +374,7 @@ fn name_of(name: &OsStr, path: &Path) -> Result<String, Failure> {
             "name-not-text",
             crate::failure::exit::USAGE,
             format!(
-                "the name of {} is not UTF-8, and names in a dataset are",
+                "the name of {} is not UTF-8, but names in a dataset must be",
                 shown(&path.to_string_lossy())
             ),
         )
@@ -416,7 +416,7 @@ fn check_names(files: &[Source]) -> Result<(), Failure> {
                 "two sources have the name `{}`",
                 shown(&file.name)
             ))
-            .hint("put the directory that they are in, or a glob: then they keep their paths"));
+            .hint("name their parent directory or use a glob, so that they keep their paths"));
         }
     }
     Ok(())

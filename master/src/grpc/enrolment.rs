@@ -240,7 +240,7 @@ impl EnrolmentService for Services {
             shut_out,
         };
         self.change(&caller, command).await?;
-        tracing::info!(member = %who, shut_out, "member judged");
+        tracing::info!(member = %who, shut_out, "member revoked or allowed");
         Ok(Response::new(v1::ShutOutMemberResponse {}))
     }
 
@@ -287,7 +287,7 @@ impl EnrolmentService for Services {
             revoked,
         };
         self.change(&caller, command).await?;
-        tracing::info!(member = %who, %key, revoked, "key judged");
+        tracing::info!(member = %who, %key, revoked, "key revoked or allowed");
         Ok(Response::new(v1::RevokeKeyResponse {}))
     }
 }

@@ -121,7 +121,7 @@ impl Leader {
             healthy,
         };
         if let Err(error) = self.propose_one(command).await {
-            tracing::debug!(attempt = %map, error = %error, "judgement not taken");
+            tracing::debug!(attempt = %map, error = %error, "cannot record the probe result");
         }
     }
 }

@@ -47,7 +47,7 @@ pub(super) fn follow(inner: &Inner, membership: &StoredMembership, is_told: &mut
         let seats: Vec<u32> = membership.nodes().map(|(_, node)| node.seat).collect();
         tracing::info!(
             ?seats,
-            "the cluster has other masters than --peers names, and its own list applies"
+            "the cluster's masters differ from --peers; using the cluster's own list"
         );
     }
 }

@@ -36,7 +36,7 @@ fn unclosed(offset: u64) -> ProgramError {
 fn behind_quote(offset: u64) -> ProgramError {
     ProgramError::at(
         offset,
-        "there is text behind a closing quote: write a quote within quotes twice, or name \
+        "there is text after a closing quote: double each quote inside a quoted field, or name \
          the character that escapes it with --escape",
     )
 }

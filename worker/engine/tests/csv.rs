@@ -303,7 +303,7 @@ fn what_is_wrong_with_a_file_is_told_with_file_and_line() {
         a field with a comma in it needs quotes (record at byte 13)";
     assert_eq!(text, expected);
     let text = refusal(b"a,b\n1,2\n\"3\"4\",5\n");
-    assert!(text.contains("line 3: there is text behind"), "{text}");
+    assert!(text.contains("line 3: there is text after"), "{text}");
     let text = refusal(b"a,b\n1,2\n3,\"4\n5,6\n");
     assert!(text.contains("line 3: the record has a quote"), "{text}");
     let text = refusal(&[b"a".repeat(40_000), b"\n1\n".to_vec()].concat());

@@ -147,7 +147,7 @@ fn network_finds_the_columns_that_it_has_learned_from_in_other_tables() {
     let swapped = [&model[..], &[("columns", "v,a")]].concat();
     let partly = tables(&[&table.replacen("a,b", "a,v", 1)]);
     let refused = refusal(&partly, "mlp-predict", &swapped);
-    assert!(refused.contains("`a` has another place"), "{refused}");
+    assert!(refused.contains("`a` is not at the same"), "{refused}");
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn first_weights_are_refused_for_columns_in_another_order() {
     let going_on = [&TRAINING[..], &[("init", init.as_str())]].concat();
     let turned = tables(&[&turned(&table)]);
     let refused = refusal(&turned, "mlp-train", &going_on);
-    assert!(refused.contains("`a` has another place"), "{refused}");
+    assert!(refused.contains("`a` is not at the same"), "{refused}");
     let listed = [&going_on[..], &[("columns", "a,b,class")]].concat();
     let found = turned.try_steps("mlp-train", &listed, WHOLE, 0).unwrap();
     let expected = tables(&[&table]).try_steps("mlp-train", &going_on, WHOLE, 0);

@@ -134,7 +134,7 @@ fn validation_file_with_another_order_of_columns_is_refused_unless_they_are_list
     ];
     let refused = table.try_steps("mlp-train", &training, WHOLE, 0);
     let refused = refused.unwrap_err().cause().to_string();
-    assert!(refused.contains("`a` has another place"), "{refused}");
+    assert!(refused.contains("`a` is not at the same"), "{refused}");
     let listed = [&training[..], &[("columns", "a,class")]].concat();
     let model = table.try_steps("mlp-train", &listed, WHOLE, 0).unwrap();
     assert!(!model.is_empty());

@@ -417,7 +417,7 @@ fn faulty_expressions_are_refused_with_the_place_and_the_nearest_column() {
         (
             "where",
             "length(user agent) > 1",
-            "names with blanks need braces\n  length(user agent) > 1\n              ^",
+            "names with spaces need braces\n  length(user agent) > 1\n              ^",
         ),
         (
             "where",

@@ -169,7 +169,7 @@ fn short_and_blank_rows_are_read_as_people_mean_them() {
     let sum = [("key", "k"), ("aggregate", "sum(v)")];
     let refused = table("k,v\n\"the \"cat\" sleeps\",1\n").try_run("group-by", &sum, ONE);
     let refused = refused.unwrap_err().cause().to_string();
-    assert!(refused.contains("text behind a closing quote"), "{refused}");
+    assert!(refused.contains("text after a closing quote"), "{refused}");
 }
 
 #[test]

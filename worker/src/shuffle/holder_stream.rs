@@ -171,7 +171,7 @@ impl HolderStream {
             ..
         } = self.tally;
         let holder = self.holder;
-        tracing::debug!(%holder, streams, orders, segments, bytes, "line closed");
+        tracing::debug!(%holder, streams, orders, segments, bytes, "stream closed");
     }
 
     async fn next_order(&mut self) -> Option<SegmentOrder> {

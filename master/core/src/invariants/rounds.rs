@@ -107,6 +107,6 @@ fn check_progress(old: &Job, new: &Job) -> Option<Violation> {
         (None | Some(_), None) | (None, Some(_)) => true,
     };
     ensure(kept && rises, "S3", || {
-        format!("a round of {} is done again, or told otherwise", old.id)
+        format!("a round of {} ran again, or its history changed", old.id)
     })
 }

@@ -174,7 +174,7 @@ impl Table {
         {
             "the files of a table need a column in common"
         } else if has_twins {
-            "columns are matched by name, and several have the same one"
+            "columns are matched by name, but several have the same name"
         } else if !is_added && new.iter().any(|name| is_value(name)) {
             "its first line looks like a record, not like the names of columns"
         } else {
@@ -347,7 +347,7 @@ mod tests {
         for (lines, problem) in [
             (["id,day", "name,city"], "need a column in common"),
             ([",day", ",city"], "need a column in common"),
-            (["id,day", "id,id"], "several have the same one"),
+            (["id,day", "id,id"], "several have the same name"),
             (["day,DE,7", "2026-01-02,DE,8"], "like the names of columns"),
             (["id,2025", "id,2026"], "like the names of columns"),
         ] {

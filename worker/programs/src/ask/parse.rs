@@ -47,7 +47,7 @@ pub(super) fn parse(text: &str) -> Result<(Node, Vec<Name>), Mistake> {
         Token::Sign(")") => Err(parser.mistake("this bracket was never opened")),
         Token::Sign(sign) => Err(parser.mistake(format!("`{sign}` does not fit here"))),
         Token::Number(_) | Token::Quoted(_) | Token::Word(_) | Token::Text(_) => {
-            Err(parser.mistake("an operator is missing before this; names with blanks need braces"))
+            Err(parser.mistake("an operator is missing before this; names with spaces need braces"))
         }
     }
 }
@@ -277,7 +277,7 @@ impl<'t> Parser<'t> {
             if !self.takes_sign(",") {
                 return Err(self.mistake(match self.peek() {
                     Token::Word(_) | Token::Quoted(_) | Token::Number(_) | Token::Text(_) => {
-                        "`,` or `)` is missing before this; names with blanks need braces"
+                        "`,` or `)` is missing before this; names with spaces need braces"
                     }
                     Token::Sign(_) | Token::End => "`,` or `)` is missing here",
                 }));

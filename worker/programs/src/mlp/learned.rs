@@ -82,7 +82,7 @@ impl Learned {
         match names.find(is_elsewhere) {
             None => Ok(()),
             Some((_, name)) => Err(ProgramError::new(format!(
-                "column `{name}` has another place than in the model; {}",
+                "column `{name}` is not at the same position as in the model; {}",
                 self.advice()
             ))),
         }

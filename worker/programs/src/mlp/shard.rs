@@ -143,8 +143,8 @@ pub(super) fn check_places(
         let column = String::from_utf8_lossy(column);
         if seen.column(&column).is_ok_and(|other| other != place) {
             return Err(ProgramError::new(format!(
-                "{name}: column `{column}` has another place than in the input; -p columns=... \
-                 names the columns to read, the class last"
+                "{name}: column `{column}` is not at the same position as in the input; \
+                 -p columns=... names the columns to read, the class last"
             )));
         }
     }

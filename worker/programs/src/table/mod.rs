@@ -174,7 +174,7 @@ impl Values<'_> {
             return Ok(None);
         }
         codes.place(text).map(Some).ok_or_else(|| {
-            let what = "is none of the texts that the column may have";
+            let what = "is not one of the values allowed in this column";
             self.refused(text.trim_ascii(), &self.names[column], what)
         })
     }

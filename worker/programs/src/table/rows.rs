@@ -107,7 +107,7 @@ fn fields(bytes: &[u8], at: &mut usize) -> io::Result<Vec<Vec<u8>>> {
                 *at += 1;
             }
             if !ends_field(*at) {
-                return Err(wrong("there is text behind a closing quote"));
+                return Err(wrong("there is text after a closing quote"));
             }
         }
         while !ends_field(*at) {

@@ -39,7 +39,7 @@ impl Sandbox {
     ) -> Result<Option<Self>, ProgramError> {
         if settings.network && !rules.network {
             return Err(ProgramError::refused(
-                "the command asks for a network, and this worker gives none to commands",
+                "the command asks for network access, but this worker does not allow it",
             ));
         }
         if rules.sandbox == SandboxMode::Off {
