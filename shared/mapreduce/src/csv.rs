@@ -15,6 +15,7 @@
 
 mod few;
 mod header;
+mod marks;
 mod repeated;
 mod row;
 

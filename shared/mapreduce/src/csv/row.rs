@@ -1,19 +1,17 @@
 //! The fields of records.
 
-use std::ops::Range;
-
 use csv_core::{ReadRecordResult, Reader};
 use memchr::{memchr, memchr_iter};
 use vivat_shared::passed_over::PassedOver;
 
-use super::few::{FewCommas, window_at};
+use super::few::FewCommas;
+use super::marks::{LineEnd, Marks, PIECE_BYTES_MAX};
 use super::{behind_quote, ragged, unclosed};
 use crate::context::MapContext;
 use crate::counter::Tally;
 use crate::csv_ends::{CsvSlice, behind_blank_lines, is_quoted_well, may_be_blank};
 use crate::error::ProgramError;
 use crate::record::{Block, Record};
-use crate::window::WINDOW_BYTES;
 
 /// Splits records into fields, one record at a time.
 pub struct CsvRow {
@@ -26,10 +24,9 @@ pub struct CsvRow {
     foreign: Tally,
     /// The columns whose fields are read, sorted, if the others need not be found.
     wanted: Option<Vec<usize>>,
-    /// The commas that are needed for them, in the blocks that [`Self::each`] reads now.
-    few: Option<FewCommas>,
-    /// The commas of the current record so far. They are counted only if few are needed.
-    commas: usize,
+    /// The commas that are needed for them, and the number of columns that this was computed for.
+    few: (Option<FewCommas>, usize),
+    marks: Marks,
 }
 
 impl std::fmt::Debug for CsvRow {
@@ -52,8 +49,8 @@ impl Default for CsvRow {
             short: Tally::default(),
             foreign: Tally::default(),
             wanted: None,
-            few: None,
-            commas: 0,
+            few: (None, 0),
+            marks: Marks::default(),
         }
     }
 }
@@ -87,6 +84,7 @@ impl CsvRow {
         columns.sort_unstable();
         Self {
             wanted: Some(columns),
+            few: (None, 0),
             ..self
         }
     }
@@ -180,9 +178,6 @@ impl CsvRow {
     /// Does the same for every line of a block.
     #[cold]
     fn look_for_foreign_lines(&self, block: &Block<'_>) {
-        if str::from_utf8(block.bytes).is_ok() {
-            return;
-        }
         let mut offset = block.offset;
         for line in block.bytes.split_inclusive(|byte| *byte == b'\n') {
             self.look_for_foreign(Record {
@@ -208,122 +203,100 @@ impl CsvRow {
         mut row: impl FnMut(Record<'_>, CsvFields<'_>) -> Result<(), ProgramError>,
     ) -> Result<u64, ProgramError> {
         let text = block.bytes;
-        if !text.is_ascii() {
+        if simdutf8::basic::from_utf8(text).is_err() {
             self.look_for_foreign_lines(block);
         }
-        let wanted = self.wanted.as_deref();
-        self.few = wanted.and_then(|wanted| FewCommas::of(wanted, columns));
-        // `start` is where the record begins, `base` is where to search next.
-        let (mut start, mut base, mut rows) = (0, 0, 0);
-        self.begin_record();
-        while base < text.len() {
-            let window = window_at(text, base);
-            if window.equal(b'"') != 0 {
-                // Records with quotes are read one by one, with the scanner that knows quotes.
-                let Some(slice) = CsvSlice::first(&text[start..]) else {
-                    return Ok(rows);
-                };
-                let record = Record {
-                    bytes: &text[start + slice.start..start + slice.end],
-                    offset: block.offset + (start + slice.start) as u64,
-                };
-                let gap = self.find_fields(record, columns)?;
-                let fields = self.found(columns, record, gap);
-                row(record, fields).map_err(|error| error.or_at(record.offset))?;
-                rows += 1;
-                start += slice.next;
-                base = start;
-                self.begin_record();
-                continue;
-            }
-            let mut commas = window.equal(b',');
-            let mut line_ends = window.equal(b'\n') | window.equal(b'\r');
-            while line_ends != 0 {
-                let before = (line_ends & line_ends.wrapping_neg()) - 1;
-                self.take_commas(commas & before, base, start);
-                commas &= !before;
-                let end = base + line_ends.trailing_zeros() as usize;
-                line_ends &= line_ends - 1;
-                // There is no record between the ends of two lines if nothing is between them.
-                if start < end {
-                    rows += self.give(block, start..end, columns, &mut row)?;
-                }
-                start = end + 1;
-            }
-            self.take_commas(commas, base, start);
-            base += WINDOW_BYTES;
+        if let Some(wanted) = self.wanted.as_deref().filter(|_| self.few.1 != columns) {
+            self.few = (FewCommas::of(wanted, columns), columns);
         }
-        if start < text.len() {
-            rows += self.give(block, start..text.len(), columns, &mut row)?;
+        // `start` is where the next record begins.
+        let (mut start, mut rows) = (0, 0);
+        while start < text.len() {
+            let base = start;
+            let piece = &text[base..text.len().min(base + PIECE_BYTES_MAX)];
+            self.marks.find(piece, base + piece.len() == text.len());
+            if self.marks.line_ends.is_empty() {
+                rows += self.parse(block, &mut start, columns, &mut row)?;
+            }
+            let mut before = LineEnd::default();
+            for index in 0..self.marks.line_ends.len() {
+                let line = self.marks.line_ends[index];
+                let (commas, quotes) = (line.commas - before.commas, line.quotes - before.quotes);
+                before = line;
+                let end = base + line.at;
+                if end < start {
+                    // This line end belongs to a record that was parsed.
+                    continue;
+                }
+                if quotes > 0 {
+                    rows += self.parse(block, &mut start, columns, &mut row)?;
+                    continue;
+                }
+                let record = Record {
+                    bytes: &text[start..end],
+                    offset: block.offset + start as u64,
+                };
+                let in_piece = start - base;
+                start = end + 1;
+                if !is_blank(record.bytes) {
+                    self.split(record, in_piece, commas as usize, columns)?;
+                    let fields = self.found(columns, record, 1);
+                    row(record, fields).map_err(|error| error.or_at(record.offset))?;
+                    rows += 1;
+                }
+            }
         }
         Ok(rows)
     }
 
-    #[inline]
-    fn begin_record(&mut self) {
-        self.commas = 0;
-        // If few ends are needed, they are written over those of the record before.
-        if self.few.is_none() {
-            self.ends.clear();
-        }
-    }
-
-    /// Adds commas of the current record, which begins at `start`.
-    #[inline]
-    fn take_commas(&mut self, commas: u64, base: usize, start: usize) {
-        match self.few {
-            Some(_) => self.commas += commas.count_ones() as usize,
-            None => push_places(&mut self.ends, commas, base, start),
-        }
-    }
-
-    /// Passes a record without quotes to `row`; its commas are already taken. Returns how many
-    /// records that were: 1, or 0 for a blank line.
-    #[inline]
-    fn give(
+    /// Passes the record at `start` to `row`, and moves `start` past it. This is the slow path, for
+    /// records with quotes and for very long ones. Returns 1, or 0 if only blank lines are left.
+    fn parse(
         &mut self,
         block: &Block<'_>,
-        range: Range<usize>,
+        start: &mut usize,
         columns: usize,
         row: &mut impl FnMut(Record<'_>, CsvFields<'_>) -> Result<(), ProgramError>,
     ) -> Result<u64, ProgramError> {
-        let record = Record {
-            offset: block.offset + range.start as u64,
-            bytes: &block.bytes[range.clone()],
-        };
-        if may_be_blank(record.bytes[0]) && behind_blank_lines(record.bytes).is_none() {
-            self.begin_record();
+        let rest = &block.bytes[*start..];
+        let Some(slice) = CsvSlice::first(rest) else {
+            *start = block.bytes.len();
             return Ok(0);
-        }
-        let is_usual = self.commas + 1 == columns;
-        match self.few.filter(|_| is_usual) {
-            Some(few) => {
-                if self.ends.len() != columns {
-                    self.ends.resize(columns, 0);
-                }
-                few.find(block.bytes, range, &mut self.ends);
-            }
-            None => self.find_all(record, columns)?,
-        }
-        let fields = CsvFields {
-            text: record.bytes,
-            ends: &self.ends,
-            gap: 1,
         };
+        let record = Record {
+            bytes: &rest[slice.start..slice.end],
+            offset: block.offset + (*start + slice.start) as u64,
+        };
+        *start += slice.next;
+        let gap = self.find_fields(record, columns)?;
+        let fields = self.found(columns, record, gap);
         row(record, fields).map_err(|error| error.or_at(record.offset))?;
-        self.begin_record();
         Ok(1)
     }
 
-    /// Completes the ends of all fields.
+    /// Finds the ends of the fields of a record without quotes. It begins at `start` in the piece
+    /// that was marked, and has this many commas.
     #[inline]
-    fn find_all(&mut self, record: Record<'_>, columns: usize) -> Result<(), ProgramError> {
-        if self.few.is_some() {
-            self.ends.clear();
-            self.ends.extend(memchr_iter(b',', record.bytes));
+    fn split(
+        &mut self,
+        record: Record<'_>,
+        start: usize,
+        commas: usize,
+        columns: usize,
+    ) -> Result<(), ProgramError> {
+        let (marks, ends) = (&self.marks, &mut self.ends);
+        // Ends that are not needed keep their values from an earlier record.
+        ends.resize(commas + 1, 0);
+        ends[commas] = record.bytes.len();
+        match self.few.0.filter(|_| commas + 1 == columns) {
+            Some(FewCommas { front, back }) => {
+                marks.first_commas(start, &mut ends[..front]);
+                let end = start + record.bytes.len();
+                marks.last_commas(start, end, &mut ends[commas - back..commas]);
+            }
+            None => marks.first_commas(start, &mut ends[..commas]),
         }
-        self.ends.push(record.bytes.len());
-        if self.ends.len() != columns {
+        if commas + 1 != columns {
             self.fit(record.offset, columns, 1)?;
         }
         Ok(())
@@ -355,18 +328,16 @@ impl CsvRow {
                 }
             }
         }
-        *self = Self::default();
+        self.reader = Self::default().reader;
         None
     }
 }
 
-/// Adds the position of each set bit, relative to the start of the record.
+/// Returns true if a line has nothing but commas and whitespace.
 #[inline]
-fn push_places(places: &mut Vec<usize>, mut bits: u64, base: usize, start: usize) {
-    while bits != 0 {
-        places.push(base + bits.trailing_zeros() as usize - start);
-        bits &= bits - 1;
-    }
+fn is_blank(line: &[u8]) -> bool {
+    let first = line.first();
+    first.is_none_or(|first| may_be_blank(*first) && behind_blank_lines(line).is_none())
 }
 
 /// The fields of one record.
@@ -449,6 +420,46 @@ impl RowBuffer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::Framing;
+
+    /// The offset of a record, and its first and last field.
+    type Ends = (u64, [Vec<u8>; 2]);
+
+    fn ends(record: Record<'_>, fields: CsvFields<'_>) -> Ends {
+        (record.offset, [0, 7].map(|at| fields.get(at).to_vec()))
+    }
+
+    #[test]
+    fn block_has_the_records_that_are_read_one_by_one_wherever_a_piece_ends() {
+        let long = "x".repeat(PIECE_BYTES_MAX + 70);
+        let lines = format!(
+            "a,b,c,d,e,f,g,h\r\n\"q\n,\"\"r\",2,3,4,5,6,7,8\r\n\n, ,\nshort,row\r\
+             1,2,3,4,5,6,7,8,,\n{long},2,3,4,5,6,7,\"\n\"\n1,2,3,4,5,6,7,{long}\n,,,,,,,z"
+        );
+        for padding in (0..3).chain(PIECE_BYTES_MAX - 90..PIECE_BYTES_MAX + 2) {
+            for end in ["", "\n", "\n \n"] {
+                let text = format!("{}\n{lines}{end}", "p".repeat(padding));
+                let block = Block {
+                    bytes: text.as_bytes(),
+                    offset: 1_000,
+                    framing: Framing::Csv,
+                };
+                let mut single = CsvRow::default();
+                let read = |record| ends(record, single.read(record, 8).unwrap());
+                let expected: Vec<Ends> = block.records().map(read).collect();
+                assert_eq!(expected.len(), 7 + usize::from(padding > 0));
+                for mut row in [CsvRow::default(), CsvRow::default().reading_only([0, 7])] {
+                    let mut found = Vec::new();
+                    let rows = row.each(&block, 8, |record, fields| {
+                        found.push(ends(record, fields));
+                        Ok(())
+                    });
+                    assert_eq!(rows.unwrap(), expected.len() as u64);
+                    assert!(found == expected, "{padding} {end:?}");
+                }
+            }
+        }
+    }
 
     #[test]
     fn row_has_the_fields_that_were_put_into_it() {

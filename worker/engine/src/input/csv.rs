@@ -18,8 +18,8 @@ use crate::error::{EngineError, InputProblem};
 
 /// Bytes of one read when searching for the end of a record.
 const PROBE_BYTES: usize = 16 * 1024;
-/// Bytes of one read when planning.
-pub(super) const READ_BYTES: usize = 1024 * 1024;
+/// Bytes of one read when planning. They are scanned while they are still in the CPU cache.
+pub(super) const READ_BYTES: usize = 128 * 1024;
 
 /// Returns the header from the plan, or else reads it from the file. Returns `None` if the file has
 /// no records.
