@@ -5,6 +5,8 @@
 //! is free, so a partitioner does it for every key. A task checks the bytes once when it starts,
 //! see [`Ranges::check`].
 
+use std::hint::select_unpredictable;
+
 use crate::key::DecodeError;
 
 /// The first bytes of an encoded set of cut points.
@@ -103,16 +105,12 @@ impl<'b> Ranges<'b> {
         let (mut low, mut high) = (0, self.cuts());
         while low < high {
             let middle = low.midpoint(high);
-            let is_not_above = match self.prefix(middle).cmp(&wanted) {
-                std::cmp::Ordering::Less => true,
-                std::cmp::Ordering::Greater => false,
-                std::cmp::Ordering::Equal => self.cut(middle) <= key,
+            let is_not_above = match self.prefix(middle) {
+                prefix if prefix == wanted => self.cut(middle) <= key,
+                prefix => prefix < wanted,
             };
-            if is_not_above {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
+            // Keys come in random order, so a branch would be mispredicted half of the time.
+            (low, high) = select_unpredictable(is_not_above, (middle + 1, high), (low, middle));
         }
         u32::try_from(low).unwrap_or(u32::MAX)
     }

@@ -37,6 +37,7 @@ pub use input::{
     describe, header_of_another_file, is_indivisible, json_tables, knows_encoding, plan_table,
     table_header, write_as_read, written_row,
 };
+pub use map::free_spare_memory;
 pub use runner::Runner;
 pub use segment::{
     SegmentCompression, SegmentError, SegmentFile, SegmentReader, SegmentWriter, verify,

@@ -40,10 +40,12 @@ impl<P: Program> Executable for Runner<P> {
     }
 
     fn reduce(&self, task: &mut ReduceTask<'_>) -> Result<ReduceReport, EngineError> {
+        map::free_spare_memory();
         reduce::run(&self.program, task)
     }
 
     fn close(&self, task: &mut CloseTask<'_>) -> Result<CloseReport, EngineError> {
+        map::free_spare_memory();
         close::run(&self.program, task)
     }
 

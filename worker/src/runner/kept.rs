@@ -27,9 +27,10 @@ pub(super) struct KeptForSlot {
 }
 
 impl KeptForSlot {
-    /// Drops everything.
+    /// Drops everything. Call it on the slot's thread, which keeps the engine's memory.
     pub(super) fn clear(&self) {
         self.file.close();
+        vivat_engine::free_spare_memory();
         self.replace_job(None);
     }
 

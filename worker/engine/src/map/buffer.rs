@@ -4,13 +4,15 @@
 //! sixteen bytes for each record, see [`super::order`]. An entry ends with the record's offset in
 //! the buffer, so that records with equal keys stay in their order.
 
+use std::hint::black_box;
+
 use vivat_mapreduce::{Combiner, Emit, EncodedKey, Key, Program, Value, Values};
 use vivat_shared::limits::KEY_BYTES_MAX;
 
 use super::order::{self, Item};
 use super::run::{Place, RunFile};
 use super::spill::{Spills, combine, decode};
-use super::{Gather, Gathered};
+use super::{Gather, Gathered, spare};
 use crate::error::EngineError;
 use crate::segment::VALUE_BYTES_MAX;
 
@@ -20,6 +22,9 @@ const RECORD_HEADER_BYTES: usize = 8;
 /// Headroom above the size at which the buffer counts as full. A record up to this size never
 /// forces the buffer to grow, which would double its memory.
 const ROOM_BYTES: usize = 64 * 1024;
+
+/// How many records are loaded into the cache at a time, before they are written.
+const PREFETCHED_RECORDS: usize = 64;
 
 /// Collects records to be sorted.
 pub(super) struct SortBuffer<'t, P: Program> {
@@ -105,8 +110,7 @@ impl<'t, P: Program> SortBuffer<'t, P> {
     #[cold]
     fn reserve(&mut self) {
         let room_bytes = ROOM_BYTES.min(self.data_bytes_max);
-        self.data.reserve_exact(self.data_bytes_max + room_bytes);
-        self.items.reserve_exact(self.items_max);
+        (self.data, self.items) = spare::take(self.data_bytes_max + room_bytes, self.items_max);
     }
 }
 
@@ -147,6 +151,7 @@ impl<P: Program> Gather<P> for SortBuffer<'_, P> {
             let written = self
                 .spills
                 .finish_in_memory(items.len(), |run| write_run(place, items, data, run))?;
+            spare::keep((self.data, self.items));
             return Ok(Gathered::of(emitted, written));
         }
         if !self.items.is_empty() {
@@ -165,11 +170,12 @@ impl<P: Program> Gather<P> for SortBuffer<'_, P> {
     }
 }
 
+#[inline]
 fn length(what: &'static str, bytes: usize, bytes_max: usize) -> Result<u32, EngineError> {
     u32::try_from(bytes)
         .ok()
         .filter(|_| bytes <= bytes_max)
-        .ok_or(EngineError::EmittedTooLarge {
+        .ok_or_else(|| EngineError::EmittedTooLarge {
             what,
             bytes,
             bytes_max,
@@ -195,6 +201,19 @@ fn record(data: &[u8], at: u32) -> (&[u8], &[u8]) {
     )
 }
 
+/// Loads the first cache lines of each record. Sorted records are spread over the buffer, so each
+/// one is a cache miss. In this short loop the processor waits for many of them at once.
+#[inline]
+fn prefetch(data: &[u8], items: &[Item]) {
+    let mut sum = 0;
+    for item in items {
+        for offset in [0, 64, 112] {
+            sum ^= data.get(item.at() as usize + offset).unwrap_or(&0);
+        }
+    }
+    black_box(sum);
+}
+
 fn write_run<P: Program>(
     place: Place<'_, P>,
     items: &mut [Item],
@@ -204,9 +223,12 @@ fn write_run<P: Program>(
     order::sort(items, &|at| record(data, at).0);
     match P::COMBINER {
         Combiner::None | Combiner::Merge => {
-            for item in &*items {
-                let (key, value) = record(data, item.at());
-                run.push(item.partition(), key, value)?;
+            for batch in items.chunks(PREFETCHED_RECORDS) {
+                prefetch(data, batch);
+                for item in batch {
+                    let (key, value) = record(data, item.at());
+                    run.push(item.partition(), key, value)?;
+                }
             }
         }
         Combiner::Combine => {

@@ -10,6 +10,7 @@ mod report;
 mod rows;
 mod run;
 mod several;
+mod spare;
 mod spill;
 mod table;
 
@@ -36,6 +37,7 @@ use spill::{SpillSums, Spills};
 use table::MergeTable;
 
 pub(crate) use run::storage;
+pub use spare::free_spare_memory;
 
 /// How many bytes the mapper gets at a time. The chunk must be small enough to stay in the CPU
 /// cache and to notice a cancelled task soon, and large enough for fast searches.

@@ -204,6 +204,7 @@ pub(super) struct MergeTable<'t, P: Program> {
 
 impl<'t, P: Program> MergeTable<'t, P> {
     pub fn new(place: Place<'t, P>, spills: Spills) -> Self {
+        super::free_spare_memory();
         Self {
             place,
             spills,
