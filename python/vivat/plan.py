@@ -52,7 +52,7 @@ class Flattening:
         function = self.function
         for record in records:
             made = function(record)
-            if not (hasattr(made, "__iter__") or hasattr(made, "__getitem__")):
+            if type(made) is not list and not _is_iterable(made):
                 name = getattr(function, "__qualname__", type(function).__name__)
                 raise TypeError(
                     f"{name} returned {made!r:.100} for a record: return a list of records, or "
@@ -82,6 +82,10 @@ class Plan:
     sources: dict[str, list[str]] = field(default_factory=dict)
     # Classes of notebook cells and scripts, by name. Records passed between tasks refer to them.
     classes: dict[str, type] = field(default_factory=dict)
+
+
+def _is_iterable(value: Any) -> bool:
+    return hasattr(value, "__iter__") or hasattr(value, "__getitem__")
 
 
 def applied(operations: Iterable[Operation], records: Iterable[Any]) -> Iterable[Any]:
