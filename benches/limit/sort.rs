@@ -1,4 +1,4 @@
-//! Sorts records of a hundred bytes by their first ten, in memory.
+//! Sorts records of a hundred bytes by their first ten, in memory. Syncs the output, as a job does.
 
 use std::fs::File;
 use std::io;
@@ -79,7 +79,8 @@ fn write(task: &Task, data: &[u8], entries: [[Vec<Entry>; THREADS]; THREADS]) ->
         let high = scope.spawn(|| write([high_left, high_right], low_bytes));
         write([low_left, low_right], 0)?;
         high.join().expect("a thread panicked")
-    })
+    })?;
+    output.sync_all()
 }
 
 /// Returns the record's number, which is in the bytes below the key.

@@ -22,15 +22,6 @@ class WordCount(MRJob):
         yield word, sum(counts)
 
 
-def main(inputs, output):
-    cores = ["--num-cores", str(peer.THREADS)]
-    job = WordCount(["-r", "local", "--no-conf", *cores, *inputs])
-    with job.make_runner() as runner, open(output, "w") as file:
-        runner.run()
-        counts = job.parse_output(runner.cat_output())
-        file.writelines(f"{word}\t{number}\n" for word, number in counts)
-
-
 if __name__ == "__main__":
     if sys.argv[1].startswith("--"):
         # The runner starts a copy of this file for each task.
@@ -38,4 +29,4 @@ if __name__ == "__main__":
     else:
         import peer
 
-        peer.run(main)
+        peer.mrjob(WordCount)

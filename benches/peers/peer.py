@@ -51,6 +51,19 @@ def dask(main):
             run(main, client)
 
 
+def mrjob(job_class):
+    """Runs a job with mrjob's local runner, and writes its pairs as lines."""
+
+    def main(inputs, output):
+        job = job_class(["-r", "local", "--no-conf", "--num-cores", str(THREADS), *inputs])
+        with job.make_runner() as runner, open(output, "w") as file:
+            runner.run()
+            pairs = job.parse_output(runner.cat_output())
+            file.writelines(f"{key}\t{value}\n" for key, value in pairs)
+
+    run(main)
+
+
 def tsv(frame, output):
     """Writes a Polars frame as lines without quotes."""
     frame.write_csv(output, separator="\t", include_header=False, quote_style="never")

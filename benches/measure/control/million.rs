@@ -13,8 +13,8 @@ use crate::options::Options;
 
 const TASKS: usize = 1_000_000;
 const PARTITIONS: &str = "8";
-const MEMORY_GOAL_KIB: u64 = 512 * 1024;
-const RESTART_GOAL: Duration = Duration::from_secs(2);
+const MEMORY_GOAL_KIB: u64 = 256 * 1024;
+const RESTART_GOAL: Duration = Duration::from_secs(1);
 const SNAPSHOT_GOAL_US: u64 = 2_000_000;
 /// The shortest time after which a follower would stand for election.
 const ELECTION_MIN_US: u64 = 300_000;

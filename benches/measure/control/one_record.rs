@@ -19,7 +19,7 @@ use crate::options::Options;
 const TIMES: usize = 50;
 /// Runs that are not counted, because they warm up the cluster.
 const WARM_UP: usize = 10;
-const GOAL: Duration = Duration::from_millis(15);
+const GOAL: Duration = Duration::from_millis(10);
 const BIN: Duration = Duration::from_millis(1);
 
 /// Measures both kinds of result, and what a single commit takes.

@@ -12,7 +12,7 @@ use crate::memory::peak_kib;
 use crate::options::Options;
 
 const TASKS: usize = 100_000;
-const GOAL_PER_S: f64 = 10_000.0;
+const GOAL_PER_S: f64 = 25_000.0;
 
 /// Runs the job, and counts its maps from the first that is done to the last.
 pub fn run(options: &Options) {

@@ -6,8 +6,11 @@ use super::rows::Row;
 use super::sides::{Ran, Side, needs_python};
 
 /// Goal: this many times faster than the fastest distributed peer.
-const FASTER_THAN_DISTRIBUTED: f64 = 4.0;
-/// Goal: at most this part of that peer's memory.
+const FASTER_THAN_DISTRIBUTED: f64 = 5.0;
+/// Goal for the classic jobs: at most this part of the time of a peer that runs as one process.
+/// Other workloads must only be faster.
+const PART_OF_SINGLE: f64 = 0.5;
+/// Goal: at most this part of the fastest distributed peer's memory.
 const MEMORY_PART: f64 = 0.25;
 /// Goals for functions in Python: at least this many times as fast as these peers.
 const FUNCTIONS_FASTER_THAN: [(&str, f64); 2] = [("dask", 1.0), ("mrjob", 3.0)];
@@ -115,9 +118,10 @@ fn goals(row: &Row, lines: &[Line], ours_s: f64, ours_kib: u64) {
             }
         } else if line.side.is_single() {
             let name = &line.side.name;
+            let goal = row.goal.map_or(1.0, |_| PART_OF_SINGLE);
             println!(
-                "  goal: faster than {name}: {ratio:.2} {}",
-                verdict(ratio < 1.0)
+                "  goal: <= {goal} x {name}: {ratio:.2} {}",
+                verdict(ratio <= goal)
             );
         }
     }

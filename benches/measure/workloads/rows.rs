@@ -150,8 +150,17 @@ const fn packed_word_count(name: &'static str, form: Form, tools: &'static [Tool
     }
 }
 
+/// Counts words. All sides but the hand-written program call functions in Python, ours by its
+/// Python module.
+const fn python_word_count(name: &'static str) -> Row {
+    Row {
+        program: "exec",
+        ..packed_word_count(name, Form::Generated, &[])
+    }
+}
+
 /// All workloads.
-pub const ROWS: [Row; 14] = [
+pub const ROWS: [Row; 15] = [
     Row {
         name: "word-count",
         program: "word-count",
@@ -166,17 +175,8 @@ pub const ROWS: [Row; 14] = [
         check: Check::Lines,
         goal: Some(1.5),
     },
-    // All sides but the hand-written program call functions in Python, ours by its Python module.
-    Row {
-        name: "word-count-python",
-        program: "exec",
-        args: &[],
-        input: WORDS,
-        limit: limit::word_count::run,
-        tools: &[],
-        check: Check::Lines,
-        goal: None,
-    },
+    python_word_count("word-count-python"),
+    python_word_count("word-pairs-python"),
     Row {
         name: "grep",
         program: "grep",
@@ -194,7 +194,7 @@ pub const ROWS: [Row; 14] = [
             },
         ],
         check: Check::LinesWithoutFile,
-        goal: Some(3.0),
+        goal: Some(1.5),
     },
     Row {
         name: "url-count",
@@ -215,7 +215,7 @@ pub const ROWS: [Row; 14] = [
                    {in} >{out}",
         }],
         check: Check::Lines,
-        goal: Some(3.0),
+        goal: Some(1.5),
     },
     Row {
         name: "group-by",
@@ -232,7 +232,7 @@ pub const ROWS: [Row; 14] = [
         limit: limit::group_by::run,
         tools: &[],
         check: Check::Lines,
-        goal: Some(3.0),
+        goal: Some(1.5),
     },
     Row {
         name: "inverted-index",
@@ -242,7 +242,7 @@ pub const ROWS: [Row; 14] = [
         limit: limit::inverted_index::run,
         tools: &[],
         check: Check::Lines,
-        goal: Some(2.0),
+        goal: Some(1.5),
     },
     Row {
         name: "sort",
@@ -259,7 +259,7 @@ pub const ROWS: [Row; 14] = [
         limit: limit::sort::run,
         tools: &[],
         check: Check::Bytes,
-        goal: Some(3.0),
+        goal: Some(1.5),
     },
     Row {
         name: "federated",
