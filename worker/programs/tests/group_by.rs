@@ -239,7 +239,7 @@ fn bad_input_is_told_with_file_and_line() {
     let with_order = [&sum[..], &[("ordinal", "points=low|high")]].concat();
     let text = refusal(b"team,points\nA,high\nA,middle\n", &with_order);
     assert!(
-        text.contains("line 3: column `points`: `middle` is none of"),
+        text.contains("line 3: column `points`: `middle` is not one of"),
         "{text}"
     );
 }

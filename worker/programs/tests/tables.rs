@@ -346,7 +346,7 @@ fn bad_tables_are_refused_by_regressions_with_what_is_wrong_and_where() {
         ),
         (
             "x,k,y\n\n1,\"a\n\",2\n1,c,2\n",
-            "line 5: column `k`: `c` is none of",
+            "line 5: column `k`: `c` is not one of",
         ),
         ("", "there is no header"),
         ("x,k,y\n", "there are no rows to learn from"),
