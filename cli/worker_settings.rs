@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 use vivat_client::NodeView;
 use vivat_shared::commands::{
-    COMMAND_PROGRAM, PROGRAMS_LABEL, PROGRAMS_SEPARATOR, may_run, refuses_commands,
+    COMMAND_PROGRAM, PROGRAMS_LABEL, PROGRAMS_SEPARATOR, may_run, needs_network, refuses_commands,
+    refuses_network,
 };
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::job::StepSpec;
@@ -61,11 +62,8 @@ pub fn opens(node: &NodeView, files: &[PathBuf]) -> bool {
 /// one.
 pub fn runs(node: &NodeView, step: &StepSpec) -> bool {
     let labels = &node.worker.labels;
-    let value = |label: &str| labels.get(label).map(String::as_str);
-    let asks = step.parameters.get("network").map(String::as_str) == Some("true");
-    let has_no_network = asks && value(COMMAND_NETWORK_LABEL) == Some(OFF);
-    let is_refused =
-        step.program == COMMAND_PROGRAM && (refuses_commands(labels) || has_no_network);
+    let is_refused = (step.program == COMMAND_PROGRAM && refuses_commands(labels))
+        || (needs_network(step) && refuses_network(labels));
     may_run(labels, &step.program) && !is_refused
 }
 

@@ -8,6 +8,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::job::StepSpec;
+use crate::settings::{COMMAND_NETWORK_LABEL, OFF};
+
 /// Whether commands are confined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum SandboxMode {
@@ -68,6 +71,19 @@ pub fn may_run(labels: &BTreeMap<String, String>, program: &str) -> bool {
         let mut known = only.split(PROGRAMS_SEPARATOR);
         known.any(|known| known == program)
     })
+}
+
+/// Returns true if a step runs commands and asks for a network for them.
+#[must_use]
+pub fn needs_network(step: &StepSpec) -> bool {
+    let asks = step.parameters.get("network");
+    step.program == COMMAND_PROGRAM && asks.is_some_and(|value| value == "true")
+}
+
+/// Returns true if a worker with these labels gives commands no network.
+#[must_use]
+pub fn refuses_network(labels: &BTreeMap<String, String>) -> bool {
+    labels.get(COMMAND_NETWORK_LABEL).map(String::as_str) == Some(OFF)
 }
 
 /// Separates the parts in [`SANDBOX_MISSING_LABEL`].

@@ -8,19 +8,17 @@ use std::path::Path;
 
 use vivat_shared::commands::{
     COMMAND_PROGRAM, PROGRAMS_LABEL, SANDBOX_LABEL, SANDBOX_MISSING_LABEL, SandboxMode, may_run,
-    refuses_commands,
+    needs_network, refuses_commands, refuses_network,
 };
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::ids::{TaskId, TaskKind};
 use vivat_shared::job::{InputPattern, JobSpec, OutputLocation, is_url};
 use vivat_shared::networks::{NETWORKS_LABEL, Networks};
 use vivat_shared::notify::Notify;
-use vivat_shared::settings::{COMMAND_NETWORK_LABEL, OFF};
+use vivat_shared::settings::COMMAND_NETWORK_LABEL;
 
 use crate::state::{Job, Worker};
 
-/// The parameter with which commands ask for a network.
-const NETWORK_PARAMETER: &str = "network";
 /// The labels that [`permits`] reads.
 const SETTINGS: [&str; 6] = [
     PROGRAMS_LABEL,
@@ -94,13 +92,10 @@ pub(crate) fn confines(worker: &Worker, spec: &JobSpec, task: TaskId) -> bool {
 /// do not report this, so they may refuse the task.
 pub(crate) fn gives_network(worker: &Worker, spec: &JobSpec, task: TaskId) -> bool {
     let setting = |label: &str| worker.info.labels.get(label).map(String::as_str);
-    let needs_network = match task.kind {
+    let is_needed = match task.kind {
         TaskKind::Map | TaskKind::Reduce => {
             let step = spec.steps.get(usize::from(task.round.step));
-            step.is_some_and(|step| {
-                let asks = step.parameters.get(NETWORK_PARAMETER);
-                step.program == COMMAND_PROGRAM && asks.is_some_and(|value| value == "true")
-            })
+            step.is_some_and(needs_network)
         }
         // Without a sandbox, a notification command has the worker's network.
         TaskKind::Notify => {
@@ -109,7 +104,7 @@ pub(crate) fn gives_network(worker: &Worker, spec: &JobSpec, task: TaskId) -> bo
         }
         TaskKind::Plan | TaskKind::Close | TaskKind::Commit => false,
     };
-    !needs_network || setting(COMMAND_NETWORK_LABEL) != Some(OFF)
+    !is_needed || !refuses_network(&worker.info.labels)
 }
 
 /// Returns true if the worker opens the files that the job names. Links are not followed here,
