@@ -221,10 +221,11 @@ impl Runner {
         let step = step(grant)?;
         let mut report =
             report.map_err(|error| fault_of(grant, self.with_line(grant, slice, step, error)))?;
+        // Tests make a map slow here, and the scheduler must see that in its elapsed time.
+        point("map-done").map_err(self.storage("a segment"))?;
         let (elapsed, cpu) = (counters::MAP_ELAPSED_US, counters::MAP_CPU_US);
         times.count(&mut report.counters, elapsed, cpu);
         count_read(&served, &mut report.counters);
-        point("map-done").map_err(self.storage("a segment"))?;
         Ok(Outcome::Mapped {
             log: None,
             segments: report
