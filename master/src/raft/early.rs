@@ -4,7 +4,7 @@
 //! time, because silence alone does not show whether a leader is dead or slow. A process that has
 //! exited can be recognized: its kernel closes its connections at once and refuses new ones, which
 //! neither a slow process nor a broken network does. A follower that sees both waits only for the
-//! lease.
+//! lease. A leader may also exit between two streams, so a follower checks, too, if none follows.
 //!
 //! No other condition is skipped. openraft asks for votes only after the lease has run out on this
 //! master, and each voter grants the pre-vote only after the lease has run out for it too. So a
@@ -17,8 +17,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Notify;
-use tokio::time::Instant;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout};
 use vivat_shared::ids::{NodeId, Seat};
 
 use super::api::Leadership;
@@ -27,9 +27,20 @@ use super::handle::Inner;
 /// How many times each follower tries before it leaves the election to the ordinary timeout.
 const ROUNDS: u32 = 3;
 
-/// Signals that a leader's stream of entries broke off.
+/// The leader is checked if no stream has ended for this many heartbeats. Each heartbeat is a
+/// stream.
+const SILENT_HEARTBEATS: u32 = 3;
+
+/// Signals the ends of a leader's streams of entries.
 #[derive(Debug, Clone, Default)]
-pub struct StreamEnds(Arc<Notify>);
+pub struct StreamEnds(Arc<Signals>);
+
+#[derive(Debug, Default)]
+struct Signals {
+    broken: Notify,
+    /// When the last stream ended, whether it broke off or was closed.
+    ended_at: watch::Sender<Option<Instant>>,
+}
 
 impl StreamEnds {
     /// Returns a guard that a stream must hold as long as it lasts.
@@ -39,6 +50,26 @@ impl StreamEnds {
             is_closed: false,
         }
     }
+
+    /// Waits until a stream breaks off, or until no other stream has ended for `silence` after the
+    /// last one. Returns when that stream ended.
+    async fn next(
+        &self,
+        ended_at: &mut watch::Receiver<Option<Instant>>,
+        silence: Duration,
+    ) -> Instant {
+        let silent = async {
+            // `changed` cannot fail, because `self` has the sender.
+            let _changed = ended_at.changed().await;
+            while timeout(silence, ended_at.changed()).await.is_ok() {}
+            ended_at.borrow().unwrap_or_else(Instant::now)
+        };
+        tokio::select! {
+            biased;
+            () = self.0.broken.notified() => Instant::now(),
+            at = silent => at,
+        }
+    }
 }
 
 /// Signals the end of a stream when it is dropped, unless the leader closed the stream. A leader
@@ -46,7 +77,7 @@ impl StreamEnds {
 /// whether it is alive would cost a TLS handshake.
 #[derive(Debug)]
 pub struct EndGuard {
-    ends: Arc<Notify>,
+    ends: Arc<Signals>,
     is_closed: bool,
 }
 
@@ -60,16 +91,18 @@ impl EndGuard {
 impl Drop for EndGuard {
     fn drop(&mut self) {
         if !self.is_closed {
-            self.ends.notify_one();
+            self.ends.broken.notify_one();
         }
+        self.ends.ended_at.send_replace(Some(Instant::now()));
     }
 }
 
-/// Waits for broken streams and reacts to them. Never returns.
+/// Waits for broken or missing streams and reacts to them. Never returns.
 pub async fn run(inner: Arc<Inner>, ends: StreamEnds) {
+    let silence = Duration::from_millis(inner.timing.heartbeat_ms) * SILENT_HEARTBEATS;
+    let mut last_end = ends.0.ended_at.subscribe();
     loop {
-        ends.0.notified().await;
-        let ended_at = Instant::now();
+        let ended_at = ends.next(&mut last_end, silence).await;
         let before = *inner.leadership.borrow();
         let Some(leader) = before.leader.filter(|_| !before.is_leader) else {
             continue;
@@ -157,18 +190,29 @@ fn step(inner: &Inner) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
-
     use super::*;
 
-    #[test]
-    fn only_a_stream_that_breaks_off_is_told() {
+    const SILENCE: Duration = Duration::from_millis(300);
+
+    #[tokio::test(start_paused = true)]
+    async fn broken_stream_is_signalled_at_once_and_a_closed_one_only_if_no_other_follows() {
         let ends = StreamEnds::default();
-        let mut closed = ends.guard();
-        closed.close();
-        drop(closed);
-        assert!(ends.0.notified().now_or_never().is_none());
+        let mut last_end = ends.0.ended_at.subscribe();
+        let began = Instant::now();
+        let heartbeats = async {
+            for _ in 0..10 {
+                tokio::time::sleep(SILENCE / 3).await;
+                ends.guard().close();
+            }
+        };
+        let (ended_at, ()) = tokio::join!(ends.next(&mut last_end, SILENCE), heartbeats);
+        assert_eq!(ended_at - began, SILENCE / 3 * 10);
+        assert_eq!(ended_at.elapsed(), SILENCE);
+        let again = timeout(SILENCE * 10, ends.next(&mut last_end, SILENCE));
+        assert!(again.await.is_err(), "one silence is signalled once");
+        let broken_at = Instant::now();
         drop(ends.guard());
-        assert!(ends.0.notified().now_or_never().is_some());
+        assert_eq!(ends.next(&mut last_end, SILENCE).await, broken_at);
+        assert_eq!(Instant::now(), broken_at);
     }
 }
