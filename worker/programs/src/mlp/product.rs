@@ -131,10 +131,13 @@ fn tile<S: Simd, const R: usize, const W: usize>(
 ) {
     let width = W * S::F64_LANES;
     let mut sums = [[simd.splat_f64s(0.0); W]; R];
-    for (sums, row) in sums.iter_mut().zip(out.chunks_exact(stride)) {
-        let (vectors, _) = S::as_simd_f64s(&start.unwrap_or(row)[at..at + width]);
-        for (sum, vector) in sums.iter_mut().zip(vectors) {
-            *sum = *vector;
+    // These loops must have a constant length. Otherwise the sums go through the stack, which costs
+    // a fifth of the time.
+    for (row, sums) in sums.iter_mut().enumerate() {
+        let first = start.unwrap_or(&out[row * stride..]);
+        let (vectors, _) = S::as_simd_f64s(&first[at..][..width]);
+        for (index, sum) in sums.iter_mut().enumerate() {
+            *sum = vectors[index];
         }
     }
     for (line, factors) in b.chunks_exact(stride).zip(factors) {
@@ -146,10 +149,10 @@ fn tile<S: Simd, const R: usize, const W: usize>(
             }
         }
     }
-    for (sums, row) in sums.iter().zip(out.chunks_exact_mut(stride)) {
-        let (vectors, _) = S::as_mut_simd_f64s(&mut row[at..at + width]);
-        for (vector, sum) in vectors.iter_mut().zip(sums) {
-            *vector = *sum;
+    for (row, sums) in sums.iter().enumerate() {
+        let (vectors, _) = S::as_mut_simd_f64s(&mut out[row * stride + at..][..width]);
+        for (index, sum) in sums.iter().enumerate() {
+            vectors[index] = *sum;
         }
     }
 }
