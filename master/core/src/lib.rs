@@ -27,8 +27,8 @@ pub use apply::apply;
 pub use duties::{Duties, job_has_ended};
 pub use level::Level;
 pub use query::{
-    Reconciliation, assignment, has_the_outcome, job_spec, location, locations, reconcile,
-    side_datasets,
+    Reconciliation, assignment, has_the_outcome, job_spec, location, locations, locations_among,
+    reconcile, side_datasets,
 };
 pub use scheduler::{
     AttemptLiveness, Demand, LastTurns, LivenessView, WorkerLiveness, backups, demand, overtaken,

@@ -399,10 +399,21 @@ pub fn has_the_outcome(state: &State, worker: WorkerEpoch, attempt: AttemptId) -
 /// order, including empty ones. Returns nothing if the round is over.
 #[must_use]
 pub fn locations(state: &State, round: RoundId, partition: u32) -> Vec<SegmentLocation> {
+    locations_among(state, round, partition, 0..u32::MAX)
+}
+
+/// Like [`locations`], for some of the maps.
+#[must_use]
+pub fn locations_among(
+    state: &State,
+    round: RoundId,
+    partition: u32,
+    maps: Range<u32>,
+) -> Vec<SegmentLocation> {
     let Some(round) = current_round(state, round) else {
         return Vec::new();
     };
-    (0..round.maps.len())
+    (maps.start..maps.end.min(round.maps.len()))
         .filter_map(|map| locate(round, map, partition))
         .collect()
 }

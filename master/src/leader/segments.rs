@@ -5,7 +5,7 @@
 //! If events were skipped, the stream sends everything again, including the segments that were lost
 //! meanwhile.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +22,8 @@ use crate::raft::AppliedEvents;
 
 /// Maximum number of locations in one message: about 100 KB.
 const LOCATIONS_MAX: usize = 4_000;
+/// Tests read fewer at once, so that their small jobs need several messages.
+const MAPS_AT_ONCE_SET_BY_TESTS: &str = "VIVAT_LOCATIONS_AT_ONCE";
 /// How long a slow reader has to take the last message.
 const LAST_WORD: Duration = Duration::from_secs(1);
 /// Maximum number of messages queued for a slow reader.
@@ -228,23 +230,35 @@ impl Stream {
         }
     }
 
-    /// Sends every location, and every segment that was sent before and is now gone.
+    /// Sends every location, and every segment that was sent before and is now gone. It reads them
+    /// message by message, because all of a million maps would take 50 MB for each stream.
     async fn tell_all(&mut self) -> Result<(), End> {
         let (round, partition) = (self.reducer.task.round, self.reducer.task.index);
-        let located = self
-            .leader
-            .raft
-            .read(|state| vivat_core::locations(state, round, partition));
-        let now: BTreeMap<u32, u16> = located
-            .iter()
-            .map(|location| (location.map, location.attempt))
-            .collect();
-        let lost = (0..)
-            .zip(&self.told)
-            .filter(|&(map, &attempt)| attempt != 0 && !now.contains_key(&map))
-            .map(|(map, &attempt)| (map, attempt))
-            .collect();
-        self.send(located, lost).await
+        let step = vivat_failpoint::setting(MAPS_AT_ONCE_SET_BY_TESTS, LOCATIONS_MAX);
+        let mut has_sent = false;
+        for first in (0..self.maps).step_by(step) {
+            let told = &self.told[first as usize..];
+            let told = &told[..step.min(told.len())];
+            let maps = first..first + u32::try_from(told.len()).unwrap_or(0);
+            let located = self
+                .leader
+                .raft
+                .read(|state| vivat_core::locations_among(state, round, partition, maps));
+            let is_located = |map| located.binary_search_by_key(&map, |it| it.map).is_ok();
+            let lost: Vec<(u32, u16)> = (first..)
+                .zip(told.iter().copied())
+                .filter(|&(map, attempt)| attempt != 0 && !is_located(map))
+                .collect();
+            if !located.is_empty() || !lost.is_empty() {
+                has_sent = true;
+                self.send(located, lost).await?;
+            }
+        }
+        if !has_sent {
+            // The reducer needs the number of maps, even if none is done.
+            self.send(Vec::new(), Vec::new()).await?;
+        }
+        Ok(())
     }
 
     /// Sends the location or the loss of each of these map attempts' segments.
