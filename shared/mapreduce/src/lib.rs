@@ -73,6 +73,7 @@
 
 mod attempt;
 mod close;
+mod coded;
 mod context;
 mod counter;
 mod csv;
@@ -91,6 +92,7 @@ mod window;
 
 pub use attempt::{Attempt, Host, NO_HOST, StopSignal};
 pub use close::{CloseContext, Closed, Part, PartSource, Parts};
+pub use coded::{CodedColumn, CodedRows};
 pub use context::{MapContext, NO_SIDE_FILES, ReduceContext, SideFiles};
 pub use counter::{Counter, CounterError, CounterSet, Tally};
 pub use csv::{BYTE_ORDER_MARK, CsvFields, CsvHeader, CsvRow, RepeatedHeaders, RowBuffer};

@@ -9,6 +9,7 @@
 use std::ops::Range;
 
 use crate::close::{CloseContext, Closed, Parts};
+use crate::coded::CodedRows;
 use crate::context::{MapContext, ReduceContext};
 use crate::csv::{CsvFields, CsvHeader};
 use crate::error::ProgramError;
@@ -240,6 +241,21 @@ pub trait Mapper<K: Key, V: Value> {
     ) -> Result<(), ProgramError> {
         let _ = (row, emit);
         Err(ProgramError::new("this program does not take rows"))
+    }
+
+    /// Maps many rows at once, for [`Program::TAKES_ROWS`]. Returns false if it has mapped none of
+    /// them, as the default does. They then come to [`Mapper::map_row`].
+    fn map_coded<E: Emit<K, V>>(&mut self, rows: &CodedRows<'_>, emit: &mut E) -> bool {
+        let _ = (rows, emit);
+        false
+    }
+
+    /// Returns offsets of the split in ascending order, if the mapper needs only the records that
+    /// contain these bytes. The engine may then leave out other records. Returns `None`, as the
+    /// default does, if the offsets would be less than `gap_bytes` apart on average.
+    fn wanted_offsets(&self, gap_bytes: u64) -> Option<Vec<u64>> {
+        let _ = gap_bytes;
+        None
     }
 
     /// Ends the task. This is the last chance to emit.

@@ -115,6 +115,40 @@ impl<'b> Ranges<'b> {
         u32::try_from(low).unwrap_or(u32::MAX)
     }
 
+    /// Returns the partition of a key if the records of a frequent key may be spread. A key that is
+    /// a cut may lie on either side of it. `split` of `splits` decides on which, so later splits
+    /// never choose earlier partitions, and records with equal keys stay in the order of the input.
+    ///
+    /// ```
+    /// use vivat_mapreduce::Ranges;
+    ///
+    /// let bytes = Ranges::encode([&b"cat"[..], b"cat", b"dog"]);
+    /// let ranges = Ranges::check(&bytes).unwrap();
+    /// assert_eq!([0, 1, 2, 3].map(|split| ranges.spread(b"cat", split, 4)), [0, 1, 1, 2]);
+    /// assert_eq!([0, 1, 2, 3].map(|split| ranges.spread(b"cow", split, 4)), [2; 4]);
+    /// ```
+    #[inline]
+    #[must_use]
+    pub fn spread(&self, key: &[u8], split: u32, splits: u32) -> u32 {
+        let last = self.partition(key);
+        let is_cut = |index: u32| self.cut(index as usize) == key;
+        if last == 0 || !is_cut(last - 1) {
+            return last;
+        }
+        let (mut first, mut high) = (0, last - 1);
+        while first < high {
+            let middle = first.midpoint(high);
+            match is_cut(middle) {
+                true => high = middle,
+                false => first = middle + 1,
+            }
+        }
+        // The first and the last partition have other keys, too, so they get half a share each.
+        let (cuts, splits) = (u64::from(last - first), u64::from(splits.max(1)));
+        let later = (cuts * (2 * u64::from(split) + 1) + splits) / (2 * splits);
+        u32::try_from(u64::from(first) + later).map_or(last, |found| found.min(last))
+    }
+
     #[inline]
     fn open(bytes: &'b [u8]) -> Option<Self> {
         let (header, rest) = bytes.split_at_checked(HEADER_BYTES)?;

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use vivat_mapreduce::{
-    Block, CsvFields, CsvHeader, Emit, Key, MapContext, Mapper, Program, ProgramError, Record,
-    RepeatedHeaders, Value,
+    Block, CodedRows, CsvFields, CsvHeader, Emit, Key, MapContext, Mapper, Program, ProgramError,
+    Record, RepeatedHeaders, Value,
 };
 use vivat_shared::reading::{Reading, TableFormat};
 
@@ -74,6 +74,11 @@ pub trait RowsOfTable {
         row: CsvFields<'r>,
         is_chosen: bool,
     ) -> Result<Option<CsvFields<'r>>, ProgramError>;
+
+    /// Returns true if the program sees the rows that fulfil the condition with the file's columns.
+    fn keeps_columns(&self) -> bool {
+        false
+    }
 }
 
 /// A program's mapper, together with the view that filters and extends its rows.
@@ -132,7 +137,7 @@ impl<'v> Columns<'v> {
     pub fn choice(&self) -> Result<RowChoice<'_>, ProgramError> {
         match self.view.zip(self.file.as_ref()) {
             Some((view, file)) => view.choice(file),
-            None => Ok(RowChoice::default()),
+            None => Ok(RowChoice::all()),
         }
     }
 }
@@ -211,6 +216,16 @@ impl<K: Key, V: Value, M: Mapper<K, V>> Mapper<K, V> for Viewer<'_, M> {
             None => complete(block),
             Some(repeated) => repeated.each(block, complete),
         }
+    }
+
+    /// All rows must be known to fulfil the view's condition.
+    fn map_coded<E: Emit<K, V>>(&mut self, rows: &CodedRows<'_>, emit: &mut E) -> bool {
+        self.rows.as_ref().is_none_or(|rows| rows.keeps_columns())
+            && self.mapper.map_coded(rows, emit)
+    }
+
+    fn wanted_offsets(&self, gap_bytes: u64) -> Option<Vec<u64>> {
+        self.mapper.wanted_offsets(gap_bytes)
     }
 
     fn finish<E: Emit<K, V>>(self, emit: &mut E) -> Result<(), ProgramError> {

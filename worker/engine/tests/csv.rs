@@ -267,8 +267,8 @@ fn records_are_those_of_the_csv_crate_however_the_file_is_cut() {
 #[test]
 fn records_larger_than_any_buffer_are_read_whole() {
     let mut text = b"key,value\n".to_vec();
-    for index in 0..40 {
-        let long = "x\n".repeat(index * 3_000);
+    for index in 0..12 {
+        let long = "x\n".repeat(index * 13_000);
         text.extend_from_slice(format!("{index},\"{long}\"\"\"\r\n").as_bytes());
     }
     let expected = expected(&text).unwrap();

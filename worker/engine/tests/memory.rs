@@ -130,7 +130,8 @@ fn twenty_times_the_memory_goes_through_and_the_memory_is_kept_to() {
         );
         assert!(report.counters[counters::MAP_SPILLS] >= 20, "{}", case.name);
 
-        // Uses the same segment twenty times, as if it came from twenty maps.
+        // Uses one segment twenty times, as if it came from twenty maps.
+        bench.map(&program, 0, 1, 0..bench.file.bytes / 8).unwrap();
         let path = bench.path("segment-0");
         let range = SegmentFile::open(&path).unwrap().partition_range(0);
         let (offset, bytes) = range.unwrap();

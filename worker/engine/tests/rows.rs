@@ -9,11 +9,11 @@ use std::sync::Arc;
 use vivat_engine::local::{self, LocalOptions};
 use vivat_engine::{
     Answer, ColumnTest, EngineError, Executable, RowChoice, RowsOfTable, Runner,
-    SegmentCompression, TableView,
+    SegmentCompression, TableOutput, TableView, write_table,
 };
 use vivat_mapreduce::{
-    Block, CsvFields, CsvHeader, CsvRow, Emit, Framing, MapContext, Mapper, Program, ProgramError,
-    Record, ReduceContext,
+    Block, CodedColumn, CodedRows, Counter, CsvFields, CsvHeader, CsvRow, Emit, Framing,
+    MapContext, Mapper, Program, ProgramError, Record, ReduceContext, RowBuffer,
 };
 use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::job::InputFormat;
@@ -24,9 +24,15 @@ use crate::parquet_pages::files;
 use crate::tables::PARQUET;
 
 /// Prints all rows in their order, and refuses records.
-struct CopyRows;
+struct CopyRows {
+    takes_codes: bool,
+}
+
+/// Counts the rows that came as codes.
+const CODED: &str = "test.coded";
 
 struct Rows {
+    coded: Option<Counter>,
     split: u32,
     count: u64,
 }
@@ -39,7 +45,9 @@ impl Program for CopyRows {
     const TAKES_ROWS: bool = true;
 
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<Rows, ProgramError> {
+        let coded = self.takes_codes.then(|| context.counter(CODED));
         Ok(Rows {
+            coded: coded.transpose()?,
             split: context.split,
             count: 0,
         })
@@ -67,6 +75,26 @@ impl Mapper<(u32, u64), Vec<u8>> for Rows {
         self.count += 1;
         copy((self.split, self.count), row, emit);
         Ok(())
+    }
+
+    fn map_coded<E: Emit<(u32, u64), Vec<u8>>>(
+        &mut self,
+        rows: &CodedRows<'_>,
+        emit: &mut E,
+    ) -> bool {
+        let columns: Option<Vec<CodedColumn<'_>>> = rows.columns.iter().copied().collect();
+        let (Some(coded), Some(columns)) = (&self.coded, columns) else {
+            return false;
+        };
+        coded.add(rows.chosen.len() as u64);
+        for row in rows.chosen {
+            let mut fields = RowBuffer::default();
+            for column in &columns {
+                fields.push(column.entry(column.code(*row)));
+            }
+            self.map_row(fields.fields(), emit).unwrap();
+        }
+        true
     }
 }
 
@@ -103,14 +131,29 @@ fn run(
 /// Checks that both ways give the same, and returns what they give.
 fn check(view: Option<&Arc<dyn TableView>>, file: &[u8], split_bytes: u64, name: &str) -> String {
     let records = Runner::new(Copy { in_blocks: true }).seeing(view.cloned());
-    let rows = Runner::new(CopyRows).seeing(view.cloned());
     let (expected, of_records) = run(&records, file, split_bytes).unwrap();
-    let (found, of_rows) = run(&rows, file, split_bytes).unwrap();
-    assert!(found == expected, "{name} in splits of {split_bytes}");
-    for counter in [counters::MAP_INPUT_RECORDS, counters::MAP_OUTPUT_RECORDS] {
-        assert_eq!(of_rows[counter], of_records[counter], "{name}: {counter}");
+    for takes_codes in [false, true] {
+        let rows = Runner::new(CopyRows { takes_codes }).seeing(view.cloned());
+        let (found, of_rows) = run(&rows, file, split_bytes).unwrap();
+        assert!(found == expected, "{name} in splits of {split_bytes}");
+        for counter in [counters::MAP_INPUT_RECORDS, counters::MAP_OUTPUT_RECORDS] {
+            assert_eq!(of_rows[counter], of_records[counter], "{name}: {counter}");
+        }
     }
-    found
+    expected
+}
+
+#[test]
+fn rows_come_as_codes_also_if_values_are_missing() {
+    let rows = (0..3_000).map(|row| format!("{row},{}\n", ["a", "", "b"][row % 3]));
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("table");
+    fs::write(&path, format!("id,kind\n{}", rows.collect::<String>())).unwrap();
+    let mut file = Vec::new();
+    write_table(&[path], TableOutput::Parquet, &mut file).unwrap();
+    check(None, &file, 4_000, "codes");
+    let program = Runner::new(CopyRows { takes_codes: true });
+    assert_eq!(run(&program, &file, 4_000).unwrap().1[CODED], 3_000);
 }
 
 #[test]
@@ -233,6 +276,10 @@ impl RowsOfTable for Chosen<'_> {
         let holds = self.condition.holds(row);
         assert!(holds || !is_chosen, "a row was chosen wrongly");
         Ok(holds.then_some(row))
+    }
+
+    fn keeps_columns(&self) -> bool {
+        true
     }
 }
 

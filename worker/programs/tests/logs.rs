@@ -99,7 +99,9 @@ fn access_logs_are_counted_by_every_field_as_the_oracle_counts() {
     for field in ["url", "host", "status", "user-agent", "method"] {
         for bytes in ["true", "false"] {
             let parameters = [("field", field), ("bytes", bytes)];
-            inputs.check("url-count", &parameters, &[1, 50, 1 << 20], &[300, LARGE]);
+            // Where lines are cut does not depend on what is counted.
+            let splits = &[1, 50, 1 << 20][usize::from(field != "url")..];
+            inputs.check("url-count", &parameters, splits, &[300, LARGE]);
         }
     }
 }

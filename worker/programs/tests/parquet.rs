@@ -182,6 +182,42 @@ fn long_table_is_grouped_as_in_csv_whatever_its_values_are() {
 }
 
 #[test]
+fn counts_and_sums_are_those_of_csv_across_dictionaries_and_with_very_many_groups() {
+    // Two row groups, whose dictionaries have the same texts in another order.
+    let mut table = "id,shop,kind,price\n".to_owned();
+    for row in 0..132_000_usize {
+        let (shop, kind) = (row * 7 % 13, ["a", "", "NA"][row % 3]);
+        let price = ["1.5", "", "-2", "0.25", "7"][row % 5];
+        table.push_str(&format!("{},{shop},{kind},{price}\n", row % 50_001));
+    }
+    let sums = ("aggregate", "count, sum(price), mean(shop)");
+    let questions: &[&[(&str, &str)]] = &[
+        &[("key", "shop, kind"), sums, ("missing", "7")],
+        &[("key", "id"), sums, ("where", "shop > 0")],
+    ];
+    check(&as_parquet(&table), questions, &[1 << 30]);
+}
+
+#[test]
+fn text_in_a_column_of_numbers_is_an_error_only_in_a_row_that_is_added_up() {
+    let table = as_parquet("kind,amount\na,1\nb,none of it\na,2\n");
+    let ask = |condition| {
+        let question = [
+            ("key", "kind"),
+            ("aggregate", "sum(amount)"),
+            ("where", condition),
+        ];
+        grouped((&table, &parquet()), &question, 1 << 30)
+    };
+    assert_eq!(ask("kind = 'a'").unwrap(), "kind,sum_amount\na,3\n");
+    let refused = ask("kind != 'c'").unwrap_err().to_string();
+    assert!(
+        refused.contains("line 2: ") && refused.contains("none of it"),
+        "{refused}"
+    );
+}
+
+#[test]
 fn value_that_does_not_fit_is_told_with_its_row() {
     for (condition, place) in [
         ("name > 5", "line 1: "),

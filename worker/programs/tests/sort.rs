@@ -154,8 +154,9 @@ impl std::io::Write for Parts {
     }
 }
 
-const KEYS: [&[(&str, &str)]; 9] = [
+const KEYS: [&[(&str, &str)]; 10] = [
     &[],
+    &[("key-bytes", "1"), ("spread", "true")],
     &[("reverse", "true")],
     &[("unique", "true")],
     &[("numeric", "true")],
@@ -304,6 +305,24 @@ fn parts_of_a_sort_are_even_and_its_input_and_output_add_up_to_the_same() {
     assert_eq!(after["records"], "4000");
     assert_eq!(after["out-of-order"], "0");
     assert_eq!(after["first-wrong"], "none");
+}
+
+#[test]
+fn frequent_key_is_spread_over_parts_only_on_request_and_keeps_its_order() {
+    let mut text = Vec::new();
+    generate::tera(400_000, 9, &mut text).unwrap();
+    for record in text.chunks_exact_mut(100).step_by(2) {
+        record[..10].copy_from_slice(b"HALF OF IT");
+    }
+    let mut job = Job::new(&[&text], InputFormat::Fixed(100));
+    job.split_bytes = 10_000;
+    for (spread, percent) in [("false", 50..=65), ("true", 12..=20)] {
+        let parameters = [("key-bytes", "10"), ("spread", spread)];
+        let sorted = job.run("sort", &parameters, 8);
+        assert!(sorted.whole() == job.expected("sort", &parameters));
+        let largest = sorted.parts.iter().map(Vec::len).max().unwrap() * 100 / text.len();
+        assert!(percent.contains(&largest), "{largest} % with {spread}");
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Splits files wherever they are stored, unites tables, and finds the line of a bad record.
 
+use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -41,6 +42,15 @@ const HOLDER_WAIT: Duration = Duration::from_secs(15);
 const HOLDER_PAUSE: Duration = Duration::from_secs(1);
 
 impl Runner {
+    /// Returns how many threads a plan may use: its own, and one for each idle slot.
+    pub(super) fn threads_of_plan(&self) -> NonZeroUsize {
+        let running = self.attempts.look(|held| held.running());
+        let at_work = running
+            .iter()
+            .filter(|it| !it.attempt.task.kind.is_control());
+        NonZeroUsize::MIN.saturating_add((self.slots as usize).saturating_sub(at_work.count()))
+    }
+
     /// Compares the columns of the files that the program reads as one table. Returns an error if a
     /// difference is surely a mistake.
     pub(super) fn united(

@@ -484,6 +484,7 @@ fn write_plan(
         },
         split_bytes,
         multiline,
+        threads: runner.threads_of_plan(),
     };
     runner.find_json_columns(grant, &mut files, options)?;
     let tables = runner.united(grant, &files, options.input)?;

@@ -143,6 +143,7 @@ fn cut(listed: Vec<Vec<PlannedFile>>, cutting: Cutting) -> Result<InputPreview, 
         },
         split_bytes,
         multiline,
+        threads: std::num::NonZeroUsize::MIN,
     };
     let lengths: Vec<usize> = listed.iter().map(Vec::len).collect();
     let files: Vec<PlannedFile> = listed.into_iter().flatten().collect();
@@ -162,7 +163,7 @@ fn cut(listed: Vec<Vec<PlannedFile>>, cutting: Cutting) -> Result<InputPreview, 
     for mut file in files {
         let is_here = matches!(file.file.origin, InputOrigin::FileSystem { .. });
         if format == InputFormat::Csv && table == TableFormat::Csv {
-            file = csv_file(file, split_bytes, multiline, None, &reading, &|| false)?;
+            file = csv_file(file, options, None, &|| false)?;
         } else if format == InputFormat::Csv && is_here {
             let parts = &mut Parts::default();
             file = divided(file, options, parts, &LocalFiles, &|| false)?;

@@ -3,9 +3,11 @@
 //! Each chunk is sent as soon as it is full, so a plan with millions of splits is never in memory
 //! as a whole.
 
+use std::num::NonZeroUsize;
+
 use vivat_engine::{
-    EngineError, InputOpener, InputOptions, LocalFiles, csv_cuts, csv_cuts_behind, csv_header_line,
-    is_indivisible, plan_table,
+    EngineError, InputOpener, InputOptions, LocalFiles, csv_cuts, csv_cuts_behind,
+    csv_cuts_in_parallel, csv_header_line, is_indivisible, plan_table,
 };
 use vivat_shared::attempt::{InputOrigin, PlanChunk, SplitRange};
 use vivat_shared::cause::FailureCause;
@@ -34,6 +36,8 @@ pub(crate) struct CutOptions<'t> {
     pub(crate) split_bytes: u64,
     /// Fields of CSV may contain line ends.
     pub(crate) multiline: bool,
+    /// How many threads may read a local CSV file.
+    pub(crate) threads: NonZeroUsize,
 }
 
 /// Returns a file with the offsets at which it may be split. Some files, such as compressed ones,
@@ -50,9 +54,7 @@ pub(crate) fn divided(
     stopped: &dyn Fn() -> bool,
 ) -> Result<PlannedFile, FailureCause> {
     let CutOptions {
-        input,
-        split_bytes,
-        multiline,
+        input, split_bytes, ..
     } = options;
     let is_cut = planned.file.bytes > split_bytes || !planned.cuts.is_empty();
     if !planned.is_whole && !input.reading.as_is && is_cut {
@@ -69,8 +71,7 @@ pub(crate) fn divided(
         }
         InputFormat::Csv => {
             parts.complete(&mut planned.file, opener, input.reading)?;
-            let (opener, reading) = (Some(opener), input.reading);
-            csv_file(planned, split_bytes, multiline, opener, reading, stopped)
+            csv_file(planned, options, Some(opener), stopped)
         }
         InputFormat::Text | InputFormat::WholeFile | InputFormat::Fixed(_) => Ok(planned),
     }
@@ -91,12 +92,16 @@ pub(crate) fn divided(
 /// Returns an error if the file cannot be read or has no header.
 pub(crate) fn csv_file(
     mut planned: PlannedFile,
-    split_bytes: u64,
-    multiline: bool,
+    options: CutOptions<'_>,
     opener: Option<&dyn InputOpener>,
-    reading: &Reading,
     stopped: &dyn Fn() -> bool,
 ) -> Result<PlannedFile, FailureCause> {
+    let CutOptions {
+        input: InputOptions { reading, .. },
+        split_bytes,
+        multiline,
+        threads,
+    } = options;
     let file = &planned.file;
     if planned.is_whole {
         return Ok(planned);
@@ -106,7 +111,7 @@ pub(crate) fn csv_file(
     let cuts = match (&file.origin, opener) {
         _ if !multiline => Ok(steps(file.bytes, &block_ends, split_bytes)),
         (InputOrigin::FileSystem { .. }, _) => {
-            csv_cuts(file, &LocalFiles, reading, split_bytes, stopped)
+            csv_cuts_in_parallel(file, &LocalFiles, reading, split_bytes, threads, stopped)
         }
         (InputOrigin::Remote { .. }, _) => Ok(Vec::new()),
         (InputOrigin::Dataset { .. }, None) => Ok(block_ends),

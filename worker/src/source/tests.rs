@@ -266,6 +266,7 @@ fn compressed_file_is_one_split_whatever_its_name_and_format() {
             },
             split_bytes: 10,
             multiline: true,
+            threads: std::num::NonZeroUsize::MIN,
         };
         let planned = PlannedFile::of(file);
         let parts = &mut Parts::default();

@@ -1,13 +1,10 @@
-//! Reads the headers of CSV files, and finds where to cut the files into splits.
+//! Reads the headers of CSV files.
 //!
-//! A CSV split follows the rule for lines: it begins after the first line end at or after its first
-//! byte, and ends with the first line end at or after its end. So the plan puts each cut *on* the
-//! last byte of a record's line end. Readers then need not know whether they begin within quotes.
 //! Every map task reads the header of a local file again from its start: headers are small, and a
 //! split then needs only its file, offset and length. For a file whose start is on another machine,
 //! the plan includes the header.
 
-use vivat_mapreduce::{CsvHeader, CsvScanner, CsvSlice};
+use vivat_mapreduce::{CsvHeader, CsvSlice};
 use vivat_shared::attempt::InputFile;
 use vivat_shared::job::InputFormat;
 pub use vivat_shared::limits::CSV_HEADER_BYTES_MAX;
@@ -16,8 +13,6 @@ use vivat_shared::reading::Reading;
 use super::{Input, InputError, InputOpener, InputOptions};
 use crate::error::{EngineError, InputProblem};
 
-/// Bytes of one read when searching for the end of a record.
-const PROBE_BYTES: usize = 16 * 1024;
 /// Bytes of one read when planning. They are scanned while they are still in the CPU cache.
 pub(super) const READ_BYTES: usize = 128 * 1024;
 
@@ -167,97 +162,4 @@ fn read_header(
             }
         }
     }
-}
-
-/// Returns the places where a CSV file is cut into splits of `split_bytes` or a little more, in
-/// ascending order. Reads the file once, and calls `stopped` between reads. If that returns true,
-/// the result is incomplete and must not be used.
-///
-/// # Errors
-///
-/// The file cannot be read, or has no header.
-pub fn csv_cuts(
-    file: &InputFile,
-    opener: &dyn InputOpener,
-    reading: &Reading,
-    split_bytes: u64,
-    stopped: &dyn Fn() -> bool,
-) -> Result<Vec<u64>, EngineError> {
-    let mut cuts = Vec::new();
-    let split_bytes = split_bytes.max(1);
-    if file.bytes <= split_bytes {
-        return Ok(cuts);
-    }
-    let mut input = Input::open(file, opener, table(reading), 0..file.bytes)?;
-    if input.reader.length().is_none() {
-        return Ok(cuts);
-    }
-    let Some(header) = csv_header(file, opener, reading)? else {
-        return Ok(cuts);
-    };
-    let mut at = header.end;
-    let mut scanner = CsvScanner::default();
-    let mut target = split_bytes;
-    let mut buffer = vec![0; READ_BYTES];
-    while target < file.bytes && at < file.bytes && !stopped() {
-        let got = input.read_at(&mut buffer, at)?;
-        if got == 0 {
-            return Err(input.problem(InputProblem::SizeChanged {
-                planned: file.bytes,
-                found: at,
-            }));
-        }
-        let mut piece = &buffer[..got];
-        while !piece.is_empty() {
-            let before = usize::try_from(target.saturating_sub(at)).unwrap_or(usize::MAX);
-            let before = before.min(piece.len());
-            scanner.last_end(&piece[..before]);
-            let end = scanner.first_end(&piece[before..]);
-            let read = end.map_or(piece.len(), |end| before + end);
-            at += read as u64;
-            piece = &piece[read..];
-            if end.is_some() && at < file.bytes {
-                cuts.push(at - 1);
-                target = at - 1 + split_bytes;
-            }
-        }
-    }
-    Ok(cuts)
-}
-
-/// Returns the places where a CSV file is cut into splits that begin near `places`. Each of
-/// `places` must be the start of a record, as the start of a block is. The cut is at the end of
-/// that record, so nearly all bytes of a split are in one block. `stopped` works as in
-/// [`csv_cuts`].
-///
-/// # Errors
-///
-/// The file cannot be read.
-pub fn csv_cuts_behind(
-    file: &InputFile,
-    opener: &dyn InputOpener,
-    reading: &Reading,
-    places: &[u64],
-    stopped: &dyn Fn() -> bool,
-) -> Result<Vec<u64>, EngineError> {
-    let mut cuts = Vec::with_capacity(places.len());
-    // Opened from byte 1 on, because the layers must not inspect the start of the file.
-    let mut input = Input::open(file, opener, table(reading), 1..file.bytes)?;
-    let mut buffer = vec![0; PROBE_BYTES];
-    for place in places {
-        let (mut at, mut scanner) = (*place, CsvScanner::default());
-        while at < file.bytes && !stopped() {
-            let got = input.read_at(&mut buffer, at)?;
-            let end = scanner.first_end(&buffer[..got]);
-            at += end.unwrap_or(got) as u64;
-            if got == 0 || end.is_some() {
-                break;
-            }
-        }
-        // If the record goes on to the end of the file, there is no split after it.
-        if at < file.bytes {
-            cuts.push(at - 1);
-        }
-    }
-    Ok(cuts)
 }

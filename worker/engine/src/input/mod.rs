@@ -8,6 +8,7 @@
 
 mod blocks;
 mod csv;
+mod csv_cuts;
 mod describe;
 mod file;
 mod json;
@@ -48,10 +49,9 @@ use self::split_lines::SplitLines;
 use crate::compression::Compression;
 use crate::error::{EngineError, InputProblem};
 
-pub use csv::{
-    CSV_HEADER_BYTES_MAX, csv_cuts, csv_cuts_behind, csv_header, csv_header_line,
-    header_of_another_file,
-};
+pub(crate) use self::parquet::forget_footer;
+pub use csv::{CSV_HEADER_BYTES_MAX, csv_header, csv_header_line, header_of_another_file};
+pub use csv_cuts::{csv_cuts, csv_cuts_behind, csv_cuts_in_parallel};
 pub use describe::{ColumnDescription, Count, Description, ResultKind, UNKNOWN_ENCODING, describe};
 pub use file::LocalFiles;
 pub use json_table::{ColumnSearch, JsonTable, json_tables};
@@ -202,6 +202,34 @@ impl<'t> Input<'t> {
     /// splits.
     pub fn is_unsplit(&self) -> bool {
         self.reader.packed().is_some() && self.planned.bytes >= UNSPLIT_BYTES
+    }
+
+    /// Returns true if the input needs no conversion, so that it can be read at any offset.
+    pub fn is_in_place(&self) -> bool {
+        self.reader.length().is_some() && !self.is_split
+    }
+
+    /// Returns the offset of the last line end in a range, if it has one.
+    pub fn last_line_end(&mut self, range: Range<u64>) -> Result<Option<u64>, EngineError> {
+        let mut buffer = [0; FRONT_BYTES];
+        let mut end = range.end;
+        while end > range.start {
+            let start = end.saturating_sub(FRONT_BYTES as u64).max(range.start);
+            let (mut at, mut found) = (start, None);
+            while at < end {
+                let wanted = usize::try_from(end - at).unwrap_or(FRONT_BYTES);
+                let got = self.read_at(&mut buffer[..wanted], at)?;
+                let last = memchr::memrchr(b'\n', &buffer[..got]);
+                found = last.map(|last| at + last as u64).or(found);
+                // A file that has become shorter is noticed when the task checks it.
+                at = if got == 0 { end } else { at + got as u64 };
+            }
+            if found.is_some() {
+                return Ok(found);
+            }
+            end = start;
+        }
+        Ok(None)
     }
 
     /// Returns how many lines were skipped because they do not belong to the log, and where the

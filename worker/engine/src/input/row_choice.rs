@@ -5,6 +5,7 @@
 //! leave it out, too: after a part gives an error, the later parts are not tested.
 
 use std::fmt;
+use std::hint::select_unpredictable;
 
 use super::kind::ValueKind;
 
@@ -26,21 +27,17 @@ impl Answer {
     /// ignored if this one is `No` or `Unclear`.
     #[inline]
     pub(super) fn and(self, next: Self) -> Self {
-        match self >= Self::No {
-            true => self,
-            false => self.max(next),
-        }
+        let is_open = (self as u8) < Self::No as u8;
+        select_unpredictable(is_open & (next as u8 > self as u8), next, self)
     }
 
     /// Returns the final answer after all tests: `Yes`, `No` or `Unclear`. `is_whole` is true if
     /// the tests are the whole condition.
     #[inline]
     pub(super) fn at_end(self, is_whole: bool) -> Self {
-        match (self, is_whole) {
-            (Self::Missing, true) => Self::No,
-            (Self::Yes | Self::Missing, false) => Self::Unclear,
-            (Self::Yes | Self::No | Self::Unclear, _) => self,
-        }
+        let last = if is_whole { Self::No } else { Self::Unclear };
+        let is_open = (self == Self::Missing) | (self == Self::Yes) & !is_whole;
+        select_unpredictable(is_open, last, self)
     }
 }
 
@@ -68,6 +65,17 @@ pub struct RowChoice<'v> {
     pub tests: Vec<Box<dyn ColumnTest + 'v>>,
     /// Whether they are the whole condition.
     pub is_whole: bool,
+}
+
+impl RowChoice<'_> {
+    /// Returns the choice for a program that sees all rows. The default chooses none in advance.
+    #[must_use]
+    pub fn all() -> Self {
+        Self {
+            tests: Vec::new(),
+            is_whole: true,
+        }
+    }
 }
 
 impl fmt::Debug for RowChoice<'_> {

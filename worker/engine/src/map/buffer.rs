@@ -89,9 +89,9 @@ impl<'t, P: Program> SortBuffer<'t, P> {
         if self.error.is_none() {
             let (items, data, place) = (&mut self.items, &self.data, self.place);
             let records = items.len();
-            let spilled = self
-                .spills
-                .spill(place, records, |run| write_run(place, items, data, run));
+            let spilled = self.spills.spill(place, records, &mut |run| {
+                write_run(place, items, data, run)
+            });
             self.error = spilled.err();
         }
         self.clear();
@@ -150,7 +150,7 @@ impl<P: Program> Gather<P> for SortBuffer<'_, P> {
             let (items, data) = (&mut self.items, &self.data);
             let written = self
                 .spills
-                .finish_in_memory(items.len(), |run| write_run(place, items, data, run))?;
+                .finish_in_memory(items.len(), &mut |run| write_run(place, items, data, run))?;
             spare::keep((self.data, self.items));
             return Ok(Gathered::of(emitted, written));
         }

@@ -6,6 +6,7 @@
 mod buffer;
 mod careful;
 mod order;
+mod probes;
 mod report;
 mod rows;
 mod run;
@@ -26,7 +27,7 @@ use vivat_shared::reading::{Reading, TableFormat};
 
 use crate::error::{EngineError, InputProblem};
 use crate::input::{
-    Input, InputOptions, csv_header, csv_line_of, lacks, own_and_table, with_columns,
+    Input, InputOptions, csv_header, csv_line_of, forget_footer, lacks, own_and_table, with_columns,
 };
 use crate::task::{MapReport, MapTask};
 use crate::view::{Columns, TableView, mapper};
@@ -37,7 +38,6 @@ use spill::{SpillSums, Spills};
 use table::MergeTable;
 
 pub(crate) use run::storage;
-pub use spare::free_spare_memory;
 
 /// How many bytes the mapper gets at a time. The chunk must be small enough to stay in the CPU
 /// cache and to notice a cancelled task soon, and large enough for fast searches.
@@ -50,6 +50,12 @@ trait Gather<P: Program>: Emit<P::Key, P::Value> {
 
     /// Writes everything that was collected.
     fn finish(self) -> Result<Gathered, EngineError>;
+}
+
+/// Returns true if a program needs the merge table. Ask with `if const`: otherwise the engine and
+/// the mapper are compiled for both ways to collect records.
+const fn merges<P: Program>() -> bool {
+    matches!(P::COMBINER, Combiner::Merge)
 }
 
 #[derive(Debug, Default)]
@@ -67,6 +73,13 @@ impl Gathered {
             spilled,
         }
     }
+}
+
+/// Frees the memory that this thread has kept from its last map. Call it when the thread has no
+/// more tasks to run.
+pub fn free_spare_memory() {
+    spare::free();
+    forget_footer();
 }
 
 pub(crate) fn run<P: Program>(
@@ -95,7 +108,9 @@ pub(crate) fn run<P: Program>(
         ..*task
     };
     let header = known.header.as_ref().filter(|_| known.table.is_none());
-    if let Some(report) = rows::run(program, view, task, (&reading, header))? {
+    if const { P::TAKES_ROWS }
+        && let Some(report) = rows::run(program, view, task, (&reading, header))?
+    {
         return Ok(report);
     }
     let columns = Columns::new(view, known.header, known.table.as_ref());
@@ -205,17 +220,14 @@ fn once<P: Program>(
     };
     let spills = Spills::new(task);
     let mut mapped = Mapped::default();
-    let gathered = match P::COMBINER {
-        Combiner::Merge => {
-            let mut table = MergeTable::new(place, spills);
-            drive(place, task, known, watch, &mut table, &mut mapped)?;
-            table.finish()
-        }
-        Combiner::None | Combiner::Combine => {
-            let mut buffer = SortBuffer::new(place, spills);
-            drive(place, task, known, watch, &mut buffer, &mut mapped)?;
-            buffer.finish()
-        }
+    let gathered = if const { merges::<P>() } {
+        let mut table = MergeTable::new(place, spills);
+        drive(place, task, known, watch, &mut table, &mut mapped)?;
+        table.finish()
+    } else {
+        let mut buffer = SortBuffer::new(place, spills);
+        drive(place, task, known, watch, &mut buffer, &mut mapped)?;
+        buffer.finish()
     };
     let gathered = gathered.map_err(|error| error.of(&task.file.display, None))?;
     mapped.add(task, &counter_set);
@@ -311,7 +323,9 @@ fn drive<P: Program, G: Gather<P>>(
     gather: &mut G,
     mapped: &mut Mapped,
 ) -> Result<(), EngineError> {
-    if let Some(is_seen) = known.is_seen {
+    if const { P::TAKES_ROWS }
+        && let Some(is_seen) = known.is_seen
+    {
         return rows::drive(place, task, (known, is_seen), gather, mapped);
     }
     let failed = |source| EngineError::Program { source };
@@ -352,25 +366,36 @@ fn pass<P: Program, G: Gather<P>, M: Mapper<P::Key, P::Value>>(
         place.context.passed_over(PassedOver::Unsplit).add(0);
     }
     let header_bytes = place.context.header.map_or(0, |header| header.end);
-    let mut blocks = input.blocks(task.range, task.format, header_bytes)?;
-    while let Some(block) = blocks.next()? {
-        let mut rest = block;
-        while let Some(chunk) = take_chunk(&mut rest) {
-            task.cancel.check()?;
-            let records = match watch {
-                None => mapper.map_block(&chunk, gather),
-                Some(watch) => watch.map(mapper, &chunk, gather),
-            };
-            // Check for a failed emit first, because it may have caused the program's own error.
-            gather
-                .check()
-                .map_err(|error| error.of(display, Some(chunk.offset)))?;
-            let records = records.map_err(failed)?;
-            let bytes = chunk.bytes.len() as u64;
-            task.progress.add(bytes, records);
-            mapped.bytes += bytes;
-            mapped.records += records;
+    let wanted = |gap_bytes| mapper.wanted_offsets(gap_bytes);
+    let ranges = probes::ranges(task, input, wanted)?;
+    let bytes_before = mapped.bytes;
+    for range in &ranges {
+        let mut blocks = input.blocks(*range, task.format, header_bytes)?;
+        while let Some(block) = blocks.next()? {
+            let mut rest = block;
+            while let Some(chunk) = take_chunk(&mut rest) {
+                task.cancel.check()?;
+                let records = match watch {
+                    None => mapper.map_block(&chunk, gather),
+                    Some(watch) => watch.map(mapper, &chunk, gather),
+                };
+                // Check for a failed emit first, because it may have caused the program's error.
+                gather
+                    .check()
+                    .map_err(|error| error.of(display, Some(chunk.offset)))?;
+                let records = records.map_err(failed)?;
+                let bytes = chunk.bytes.len() as u64;
+                task.progress.add(bytes, records);
+                mapped.bytes += bytes;
+                mapped.records += records;
+            }
         }
+    }
+    if ranges != [task.range] {
+        // A job's progress is measured in bytes, so those that were left out count as done.
+        let left_out = task.range.bytes.saturating_sub(mapped.bytes - bytes_before);
+        task.progress.add(left_out, 0);
+        mapped.bytes += left_out;
     }
     let (bad, first_bad) = input.bad_records();
     mapped.skip(task, bad, first_bad);

@@ -4,7 +4,7 @@
 //! to the same result. If a record causes an error, the task is mapped again as CSV, which reports
 //! the same error with its position.
 
-use vivat_mapreduce::{CsvHeader, Program};
+use vivat_mapreduce::{CsvHeader, Mapper, Program};
 use vivat_shared::reading::Reading;
 
 use super::report::Mapped;
@@ -28,7 +28,7 @@ pub(super) fn run<P: Program>(
         reading,
     };
     // Skipping bad records needs their offsets, which rows do not have.
-    let is_possible = P::TAKES_ROWS && task.skipped_max == 0 && options.has_fields();
+    let is_possible = task.skipped_max == 0 && options.has_fields();
     let Some(header) = header.filter(|_| is_possible) else {
         return Ok(None);
     };
@@ -89,6 +89,7 @@ pub(super) fn drive<P: Program, G: Gather<P>>(
         if count == 0 {
             break;
         }
+        rows.offer_coded(|rows| Mapper::<P::Key, P::Value>::map_coded(&mut viewer, rows, gather));
         let passed = rows
             .each(|row, is_chosen| viewer.pass_row::<P::Key, P::Value, G>(row, is_chosen, gather));
         gather

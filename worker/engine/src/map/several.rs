@@ -3,7 +3,7 @@
 //! Each file gets its own mapper and split number, so a program sees what it would see if each file
 //! had a task. Only a program that [joins files](Program::joins_files) has one mapper for all.
 
-use vivat_mapreduce::{Blame, Combiner, CounterSet, Mapper, Program, ProgramError};
+use vivat_mapreduce::{Blame, CounterSet, Mapper, Program, ProgramError};
 use vivat_shared::attempt::{CombinedFiles, InputFile, SplitRange};
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::Reading;
@@ -13,7 +13,7 @@ use super::report::Mapped;
 use super::run::Place;
 use super::spill::Spills;
 use super::table::MergeTable;
-use super::{Gather, Known, context, drive, in_csv, known_of, open, pass};
+use super::{Gather, Known, context, drive, in_csv, known_of, merges, open, pass};
 use crate::error::EngineError;
 use crate::task::{MapReport, MapTask};
 use crate::view::{Columns, TableView};
@@ -39,11 +39,10 @@ pub(super) fn run<P: Program>(
         cancel: task.cancel,
     };
     let spills = Spills::new(task);
-    match P::COMBINER {
-        Combiner::Merge => files(place, task, reads, MergeTable::new(place, spills)),
-        Combiner::None | Combiner::Combine => {
-            files(place, task, reads, SortBuffer::new(place, spills))
-        }
+    if const { merges::<P>() } {
+        files(place, task, reads, MergeTable::new(place, spills))
+    } else {
+        files(place, task, reads, SortBuffer::new(place, spills))
     }
 }
 

@@ -14,9 +14,7 @@ thread_local! {
     static SPARE: RefCell<Memory> = RefCell::default();
 }
 
-/// Frees the memory that this thread has kept from its last map. Call it when the thread has no
-/// more tasks to run.
-pub fn free_spare_memory() {
+pub(super) fn free() {
     drop(SPARE.take());
 }
 
@@ -53,7 +51,7 @@ mod tests {
         assert_eq!((take(50, 10).0.capacity(), kept_bytes()), (50, 0));
         keep(take(100, 10));
         assert_eq!(kept_bytes(), 100);
-        free_spare_memory();
+        free();
         assert_eq!(kept_bytes(), 0);
     }
 }

@@ -21,6 +21,9 @@ use vivat_failpoint::point;
 /// While records are collected, merges get `1 / MERGE_SHARE` of a task's memory.
 const MERGE_SHARE: usize = 8;
 
+/// Writes the records of a run. It is not generic, so that its callers are compiled only once.
+type WriteRecords<'w> = dyn FnMut(&mut RunFile<'_>) -> Result<(), EngineError> + 'w;
+
 /// The spills of one task.
 pub(super) struct Spills {
     scratch: PathBuf,
@@ -86,7 +89,7 @@ impl Spills {
         &mut self,
         place: Place<'_, P>,
         records: usize,
-        write: impl FnOnce(&mut RunFile<'_>) -> Result<(), EngineError>,
+        write: &mut WriteRecords<'_>,
     ) -> Result<(), EngineError> {
         place.cancel.check()?;
         self.sums.runs += 1;
@@ -102,7 +105,7 @@ impl Spills {
     pub fn finish_in_memory(
         self,
         records: usize,
-        write: impl FnOnce(&mut RunFile<'_>) -> Result<(), EngineError>,
+        write: &mut WriteRecords<'_>,
     ) -> Result<(Vec<u64>, SpillSums), EngineError> {
         if records == 0 {
             return Ok((vec![0; self.partitions as usize], self.sums));
@@ -191,7 +194,7 @@ impl Spills {
         self.sums.passes += 1;
         let level = group.iter().map(|run| run.level).max().unwrap_or(0) + 1;
         let (scratch, partitions) = (self.scratch.clone(), self.partitions);
-        self.write_run(level, |run| {
+        self.write_run(level, &mut |run| {
             merge_files(place, group, partitions, run, &scratch)
         })
     }
@@ -199,7 +202,7 @@ impl Spills {
     fn write_run(
         &mut self,
         level: u32,
-        write: impl FnOnce(&mut RunFile<'_>) -> Result<(), EngineError>,
+        write: &mut WriteRecords<'_>,
     ) -> Result<SpilledRun, EngineError> {
         let path = self.scratch.join(format!("spill-{}", self.made));
         self.made += 1;

@@ -204,7 +204,7 @@ pub(super) struct MergeTable<'t, P: Program> {
 
 impl<'t, P: Program> MergeTable<'t, P> {
     pub fn new(place: Place<'t, P>, spills: Spills) -> Self {
-        super::free_spare_memory();
+        super::spare::free();
         Self {
             place,
             spills,
@@ -330,9 +330,9 @@ impl<'t, P: Program> MergeTable<'t, P> {
         if self.error.is_none() {
             let (entries, arena, place) = (&mut self.entries, &self.arena, self.place);
             let records = entries.len();
-            let spilled = self
-                .spills
-                .spill(place, records, |run| write_run(place, entries, arena, run));
+            let spilled = self.spills.spill(place, records, &mut |run| {
+                write_run(place, entries, arena, run)
+            });
             self.error = spilled.err();
         }
         // After an error, the records are dropped: the next check ends the task.
@@ -408,9 +408,9 @@ impl<P: Program> Gather<P> for MergeTable<'_, P> {
         let (place, emitted) = (self.place, self.emitted);
         if self.spills.is_empty() {
             let (entries, arena) = (&mut self.entries, &self.arena);
-            let written = self
-                .spills
-                .finish_in_memory(entries.len(), |run| write_run(place, entries, arena, run))?;
+            let written = self.spills.finish_in_memory(entries.len(), &mut |run| {
+                write_run(place, entries, arena, run)
+            })?;
             return Ok(Gathered::of(emitted, written));
         }
         if !self.entries.is_empty() {

@@ -259,7 +259,7 @@ impl TableView for View {
     fn choice(&self, file: &CsvHeader) -> Result<RowChoice<'_>, ProgramError> {
         match &self.condition {
             Some(condition) => parts::choice(condition, &self.missing, file),
-            None => Ok(RowChoice::default()),
+            None => Ok(RowChoice::all()),
         }
     }
 }
@@ -405,5 +405,9 @@ impl RowsOfTable for Rows<'_> {
         choice.each_field(row, |text| made.push(text))?;
         choice.made = made;
         Ok(Some(choice.made.fields()))
+    }
+
+    fn keeps_columns(&self) -> bool {
+        !self.choice.is_written
     }
 }

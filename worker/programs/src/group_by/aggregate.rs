@@ -325,15 +325,11 @@ impl Group {
     }
 
     /// Builds a group from the totals of several rows. Each aggregate is either a row count, or a
-    /// count of integers with their sum.
-    pub(super) fn of_sums(aggregates: impl Iterator<Item = (u64, Option<i64>)>) -> Self {
+    /// count of numbers with their sum.
+    pub(super) fn of_sums(aggregates: impl Iterator<Item = (u64, Option<Total>)>) -> Self {
         let sums = aggregates.map(|(count, sum)| match sum {
             None => Sums::Count(count),
-            Some(sum) => {
-                let mut total = Total::default();
-                total.add(Number::whole(sum.into()));
-                Sums::Sum(count, Sum::Decimals(total))
-            }
+            Some(total) => Sums::Sum(count, Sum::Decimals(total)),
         });
         Self(sums.collect())
     }

@@ -6,10 +6,10 @@
 
 use vivat_mapreduce::{CsvFields, Emit};
 
-use super::aggregate::{Function, Group, GroupView};
-use super::plan::{CellPlan, FilePlan, Plan};
-use crate::table::number::whole;
-use crate::table::sheet::Source;
+use super::aggregate::{Group, GroupView};
+use super::plan::{FilePlan, Plan, Summed};
+use crate::table::number::{Number, whole};
+use crate::table::total::Total;
 
 /// Base-2 logarithm of the number of places (buckets). They all fit into a fast CPU cache.
 const PLACE_BITS: u32 = 9;
@@ -56,22 +56,14 @@ impl EarlyGroups {
         let (&[key], 1) = (&file.keys[..], plan.keys.names.len()) else {
             return None;
         };
-        let numbers = file.decimals.plain()?;
-        if numbers.len() > NUMBERS_MAX || plan.sheet.missing.has_numbers() {
+        let summed = Summed::of(plan, file)?;
+        if summed.columns.len() > NUMBERS_MAX || plan.sheet.missing.has_numbers() {
             return None;
         }
-        let cells = plan.measures.iter().zip(&file.cells);
-        let aggregates = cells.map(|(measure, cell)| match (measure.function, *cell) {
-            (Function::Count, CellPlan::Always) => Some(None),
-            (Function::Sum | Function::Mean, CellPlan::Decimal(Source::Column(index), None)) => {
-                Some(Some(index))
-            }
-            (_, _) => None,
-        });
         Some(Self {
             key,
-            numbers,
-            aggregates: aggregates.collect::<Option<_>>()?,
+            numbers: summed.columns,
+            aggregates: summed.aggregates,
             places: vec![Place::default(); PLACES],
             keys: Vec::new(),
             taken: 0,
@@ -150,8 +142,9 @@ impl EarlyGroups {
             let place = &self.places[*index];
             let sums = self.aggregates.iter().map(|number| match number {
                 Some(column) => {
-                    let count = u64::from(place.counts[*column]);
-                    (count, Some(place.sums[*column]))
+                    let mut total = Total::default();
+                    total.add(Number::whole(place.sums[*column].into()));
+                    (u64::from(place.counts[*column]), Some(total))
                 }
                 None => (u64::from(place.rows), None),
             });

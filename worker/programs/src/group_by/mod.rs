@@ -9,6 +9,7 @@
 
 mod aggregate;
 mod chosen;
+mod coded;
 mod early;
 mod extreme;
 mod oracle;
@@ -18,8 +19,8 @@ mod write;
 
 use vivat_engine::{Executable, Runner};
 use vivat_mapreduce::{
-    Block, Combiner, CsvFields, CsvHeader, CsvRow, Emit, EncodedKey, MapContext, Mapper, Output,
-    Program, ProgramError, Record, ReduceContext, Reducer, Value, Values as GroupValues,
+    Block, CodedRows, Combiner, CsvFields, CsvHeader, CsvRow, Emit, EncodedKey, MapContext, Mapper,
+    Output, Program, ProgramError, Record, ReduceContext, Reducer, Value, Values as GroupValues,
 };
 use vivat_shared::job::{InputFormat, StepSpec};
 
@@ -34,6 +35,7 @@ use crate::table::sheet::{DERIVE, Numbers, ORDINAL, codes_of};
 use crate::table::{MISSING, MULTILINE, Values, key_of, text, texts_of};
 use aggregate::{Cell, Group, GroupView};
 use chosen::{Chosen, Rules};
+use coded::CodedGroups;
 use early::EarlyGroups;
 use extreme::number_in;
 use plan::{CellPlan, FilePlan, Headers, Plan};
@@ -166,6 +168,7 @@ impl Program for GroupBy {
         Ok(ReadRows {
             reader: CsvRow::of(context).reading_only(file.columns()),
             columns: header.names().len(),
+            coded: CodedGroups::of(&self.plan, &file),
             rows: Rows {
                 plan: &self.plan,
                 names: header.names(),
@@ -242,6 +245,8 @@ fn part_of_notice(key: &[u8]) -> u32 {
 struct ReadRows<'t> {
     reader: CsvRow,
     columns: usize,
+    /// The groups of rows that come as codes, if the plan allows that.
+    coded: Option<CodedGroups>,
     rows: Rows<'t>,
     /// Number of partitions that contain groups.
     parts: u32,
@@ -332,7 +337,8 @@ impl Rows<'_> {
             });
         }
         let listed = self.plan.keys.names.len();
-        key_of(listed, &self.file.keys, fields, &mut self.key);
+        let keys = self.file.keys.iter().map(|column| fields.get(*column));
+        key_of(listed, keys, &mut self.key);
         emit.emit(&self.key, GroupView::Row(&self.plan.measures, &cells));
         self.cells = emptied(cells);
         Ok(())
@@ -367,8 +373,21 @@ impl Mapper<Vec<u8>, Group> for ReadRows<'_> {
         self.rows.emit(0, row, emit)
     }
 
+    fn map_coded<E: Emit<Vec<u8>, Group>>(&mut self, rows: &CodedRows<'_>, emit: &mut E) -> bool {
+        let values = Values {
+            missing: &self.rows.plan.sheet.missing,
+            names: self.rows.names,
+            offset: 0,
+        };
+        let coded = self.coded.as_mut();
+        coded.is_some_and(|coded| coded.take(rows, &values, emit))
+    }
+
     fn finish<E: Emit<Vec<u8>, Group>>(self, emit: &mut E) -> Result<(), ProgramError> {
         let plan = self.rows.plan;
+        if let Some(mut coded) = self.coded {
+            coded.flush(emit);
+        }
         if let Some(early) = self.rows.early {
             early.finish(emit);
         }

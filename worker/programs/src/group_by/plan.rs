@@ -199,6 +199,33 @@ impl FilePlan {
     }
 }
 
+/// The aggregates of a plan that only counts rows and adds up columns of the file.
+#[derive(Debug)]
+pub(super) struct Summed {
+    /// The columns to add up.
+    pub(super) columns: Vec<usize>,
+    /// For each aggregate, which of `columns` it needs. `None` counts the rows.
+    pub(super) aggregates: Vec<Option<usize>>,
+}
+
+impl Summed {
+    /// Returns `None` if the plan needs more.
+    pub(super) fn of(plan: &Plan, file: &FilePlan) -> Option<Self> {
+        let cells = plan.measures.iter().zip(&file.cells);
+        let aggregates = cells.map(|(measure, cell)| match (measure.function, *cell) {
+            (Function::Count, CellPlan::Always) => Some(None),
+            (Function::Sum | Function::Mean, CellPlan::Decimal(Source::Column(index), None)) => {
+                Some(Some(index))
+            }
+            (_, _) => None,
+        });
+        Some(Self {
+            columns: file.decimals.plain()?,
+            aggregates: aggregates.collect::<Option<_>>()?,
+        })
+    }
+}
+
 impl Aggregate {
     fn wants_text(&self) -> bool {
         matches!(

@@ -161,7 +161,8 @@ impl Mapper<CsvKey, (Vec<u8>, Vec<u8>)> for ReadRecords<'_> {
         emit: &mut E,
     ) -> Result<(), ProgramError> {
         let row = self.row.read(record, self.columns)?;
-        key_of(self.listed, &self.keys, row, &mut self.key);
+        let keys = self.keys.iter().map(|column| row.get(*column));
+        key_of(self.listed, keys, &mut self.key);
         self.line.clear();
         fields(
             self.others.iter().map(|column| row.get(*column)),

@@ -2,7 +2,8 @@
 //!
 //! With one partition, this step is enough. With several, a step before it takes a sample of the
 //! keys and broadcasts cut points, see [`sample`]. The range that a key lies in is its partition.
-//! So the sample does not affect the order, only how evenly the parts are filled.
+//! So the sample does not affect the order, only how evenly the parts are filled. With `spread`, a
+//! key that is a cut point lies in the ranges on both sides, and its split chooses among them.
 //!
 //! Sorting is stable: records with equal keys stay in the order of the input. `unique` keeps the
 //! first of them. `reverse` reverses the order of the keys, but not that of records with equal
@@ -65,6 +66,13 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
             default: Some("false"),
             help: "keep only the first of several records with equal keys",
         },
+        ParameterSpec {
+            name: "spread",
+            kind: ParameterKind::Boolean,
+            default: Some("false"),
+            help: "let the records of a frequent key fill several parts, if they are in many \
+                   splits of the input",
+        },
     ],
     formats: &[Format::Text, Format::Csv, Format::Fixed],
     example: "vivat run sort data/input/*.txt",
@@ -89,11 +97,25 @@ fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError>
         return Err(parameters.error(LIMIT_BY.name, detail.to_owned()));
     }
     let view = view_of(parameters)?.shared();
-    Ok(if parameters.is_true("unique") {
-        Box::new(Runner::new(Sort::<true> { rule, limit }).seeing(view))
-    } else {
-        Box::new(Runner::new(Sort::<false> { rule, limit }).seeing(view))
-    })
+    let spreads = parameters.is_true("spread");
+    if !parameters.is_true("unique") {
+        let sort = Sort::<false> {
+            rule,
+            limit,
+            spreads,
+        };
+        return Ok(Box::new(Runner::new(sort).seeing(view)));
+    }
+    if spreads {
+        let detail = "with unique=true a key has only one record: leave one of them out";
+        return Err(parameters.error("spread", detail.to_owned()));
+    }
+    let sort = Sort::<true> {
+        rule,
+        limit,
+        spreads,
+    };
+    Ok(Box::new(Runner::new(sort).seeing(view)))
 }
 
 /// Returns what a sort sees of its tables.
@@ -245,6 +267,8 @@ struct Sort<const UNIQUE: bool> {
     rule: KeyRule,
     /// Maximum number of records of the result, or of each group; 0 for all.
     limit: usize,
+    /// Whether records with equal keys may be in several parts.
+    spreads: bool,
 }
 
 impl<const UNIQUE: bool> Program for Sort<UNIQUE> {
@@ -320,9 +344,11 @@ impl<const UNIQUE: bool> Program for Sort<UNIQUE> {
 
     #[inline]
     fn partition(&self, key: EncodedKey<'_>, context: &MapContext<'_>) -> u32 {
+        let ranges = || Ranges::of(context.broadcast);
         match context.partitions {
             1 => 0,
-            _ => Ranges::of(context.broadcast).partition(key.bytes()),
+            _ if self.spreads => ranges().spread(key.bytes(), context.split, context.splits),
+            _ => ranges().partition(key.bytes()),
         }
     }
 }

@@ -5,6 +5,9 @@
 //! sample. So the sample depends on the input alone. A long record is drawn more often, so the
 //! parts get about the same number of bytes. The output of a map task and the size of the sample
 //! are bounded, however large the input is.
+//!
+//! Ranks do not depend on the records. So in a large file, a map knows in advance which few records
+//! can be in the sample, and the engine need not read the others.
 
 use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Range;
@@ -91,6 +94,12 @@ pub(super) fn keys_max(parts: u32) -> usize {
     (parts as usize * KEYS_PER_PART).clamp(KEYS_MIN, KEYS_MAX)
 }
 
+/// Returns the average distance of the candidates in a file whose ranks are low enough for the
+/// sample. With a quarter more of them than keys, a file practically never has too few.
+fn gap_bytes(file_bytes: u64, keys_max: usize) -> u64 {
+    file_bytes / (keys_max + keys_max / 4) as u64
+}
+
 struct SortSample {
     rule: KeyRule,
     parts: u32,
@@ -120,6 +129,8 @@ impl Program for SortSample {
             found: 0..0,
             key: Vec::new(),
             keys_max: share.max(SHARE_MIN).min(self.keys_max),
+            split: context.split_offset..context.split_offset + context.split_bytes,
+            gap_bytes: gap_bytes(context.file_bytes, self.keys_max),
         })
     }
 
@@ -163,6 +174,9 @@ struct Draw<'t> {
     /// The candidates with the lowest ranks so far, the highest rank on top.
     lowest: BinaryHeap<(u64, Vec<u8>)>,
     keys_max: usize,
+    split: Range<u64>,
+    /// See [`gap_bytes`].
+    gap_bytes: u64,
     /// The file range of the last record that was looked up; `key` caches its key. A long record is
     /// drawn many times, but read only once.
     found: Range<u64>,
@@ -272,6 +286,17 @@ impl Mapper<u64, Vec<u8>> for Draw<'_> {
         }
     }
 
+    fn wanted_offsets(&self, gap_bytes: u64) -> Option<Vec<u64>> {
+        if self.gap_bytes < gap_bytes.max(CELL_BYTES) {
+            return None;
+        }
+        let rank_max = u64::MAX / self.gap_bytes * CELL_BYTES;
+        let cells = self.split.start / CELL_BYTES..self.split.end.div_ceil(CELL_BYTES);
+        let drawn = cells.map(|cell| self.draw(cell));
+        let low = drawn.filter(|(rank, _)| *rank <= rank_max);
+        Some(low.map(|(_, place)| place).collect())
+    }
+
     fn finish<E: Emit<u64, Vec<u8>>>(self, emit: &mut E) -> Result<(), ProgramError> {
         for (rank, key) in self.lowest {
             emit.emit(rank, &key);
@@ -322,6 +347,34 @@ mod tests {
     use super::*;
     use crate::entry::validate_parameters;
 
+    #[test]
+    fn offsets_that_a_map_asks_for_include_all_of_the_sample() {
+        const FILE_BYTES: u64 = 4 << 20;
+        let parts = BTreeMap::from([("parts".to_owned(), "4".to_owned())]);
+        let parameters = validate_parameters(&ENTRY, &parts).expect("it takes parts");
+        let rule = KeyRule::of(&parameters).expect("they go together");
+        for seed in (0..4).map(mixed) {
+            let draw = Draw {
+                keys: Keys::of_lines(&rule),
+                seed,
+                lowest: BinaryHeap::new(),
+                keys_max: KEYS_MIN,
+                split: 0..FILE_BYTES,
+                gap_bytes: gap_bytes(FILE_BYTES, KEYS_MIN),
+                found: 0..0,
+                key: Vec::new(),
+            };
+            assert_eq!(draw.wanted_offsets(FILE_BYTES / 1_000), None);
+            let wanted = draw.wanted_offsets(0).expect("any gap will do");
+            assert!(wanted.len() < KEYS_MIN * 3 / 2, "{}", wanted.len());
+            let cells = 0..FILE_BYTES / CELL_BYTES;
+            let mut all: Vec<_> = cells.map(|cell| draw.draw(cell)).collect();
+            all.sort_unstable();
+            let is_wanted = |(_, place): &(u64, u64)| wanted.binary_search(place).is_ok();
+            assert!(all[..KEYS_MIN].iter().all(is_wanted));
+        }
+    }
+
     /// If each draw read the line again, a file of 2 MB with one long line would take 14 s.
     #[test]
     fn long_line_is_looked_up_once_however_often_it_is_drawn() {
@@ -336,6 +389,8 @@ mod tests {
             seed: 7,
             lowest: BinaryHeap::new(),
             keys_max: 1024,
+            split: 0..0,
+            gap_bytes: 0,
             found: 0..0,
             key: Vec::new(),
         };

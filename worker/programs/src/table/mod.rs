@@ -13,7 +13,7 @@ pub(crate) mod write;
 
 use std::borrow::Cow;
 
-use vivat_mapreduce::{Component, CsvFields, MapContext, ProgramError};
+use vivat_mapreduce::{Component, MapContext, ProgramError};
 use vivat_shared::reading::{TABLE_OF_STEP, TableFormat};
 
 use crate::parameters::{ParameterKind, ParameterSpec};
@@ -259,14 +259,12 @@ fn small(text: &[u8]) -> Option<f64> {
 /// Writes the key for some columns. A single column is its own key; several are encoded as a tuple.
 /// `listed` is the number of names that were typed. If they turned out to be one column with commas
 /// in its name, the key is still a tuple.
-pub(crate) fn key_of(listed: usize, columns: &[usize], fields: CsvFields<'_>, key: &mut Vec<u8>) {
+pub(crate) fn key_of<'f>(listed: usize, fields: impl Iterator<Item = &'f [u8]>, key: &mut Vec<u8>) {
     key.clear();
-    match columns {
-        [column] if listed == 1 => key.extend_from_slice(fields.get(*column)),
-        columns => {
-            for column in columns {
-                <Vec<u8> as Component>::encode_component(fields.get(*column), key);
-            }
+    for field in fields {
+        match listed {
+            1 => key.extend_from_slice(field),
+            _ => <Vec<u8> as Component>::encode_component(field, key),
         }
     }
 }

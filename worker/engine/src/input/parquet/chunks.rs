@@ -1,20 +1,23 @@
 //! The columns of the row groups that belong to a split.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use parquet::errors::Result;
-use parquet::file::reader::{FileReader, SerializedFileReader};
+use parquet::file::serialized_reader::SerializedPageReader;
 
 use super::file::Source;
+use super::footer::Footer;
 use super::leaf::{Form, Leaf};
 use super::schema::Column;
 
 /// How many rows are read at a time.
-const ROWS_AT_ONCE: usize = 1024;
+const ROWS_AT_ONCE: usize = 2048;
 
 /// Opens the row groups of a split, one after another.
 pub(super) struct Chunks {
-    reader: SerializedFileReader<Source>,
+    file: Arc<Source>,
+    footer: Arc<Footer>,
     /// The remaining row groups, each with the range of rows to read.
     groups: std::vec::IntoIter<(usize, Range<u64>)>,
     /// The form of each leaf column, or `None` if the column is not read.
@@ -27,11 +30,12 @@ pub(super) struct Chunks {
 
 impl Chunks {
     /// `groups` are the split's row groups, each with its range of rows in the split.
-    pub fn new(reader: SerializedFileReader<Source>, groups: Vec<(usize, Range<u64>)>) -> Self {
-        let schema = reader.metadata().file_metadata().schema_descr();
+    pub fn new(file: Source, footer: Arc<Footer>, groups: Vec<(usize, Range<u64>)>) -> Self {
+        let schema = footer.metadata.file_metadata().schema_descr();
         Self {
             forms: vec![None; schema.num_columns()],
-            reader,
+            file: Arc::new(file),
+            footer,
             groups: groups.into_iter(),
             leaves: Vec::new(),
             left: 0,
@@ -63,11 +67,16 @@ impl Chunks {
     }
 
     fn open(&mut self, group: usize, rows: &Range<u64>) -> Result<()> {
-        let group = self.reader.get_row_group(group)?;
+        let group = self.footer.metadata.row_group(group);
+        let all_rows = usize::try_from(group.num_rows())?;
         let leaves = self.forms.iter().enumerate().map(|(number, form)| {
-            let column = group.metadata().schema_descr().column(number);
+            let column = group.schema_descr().column(number);
             match form {
-                Some(form) => Leaf::new(column, group.get_column_page_reader(number)?, *form),
+                Some(form) => {
+                    let (file, chunk) = (Arc::clone(&self.file), group.column(number));
+                    let pages = SerializedPageReader::new(file, chunk, all_rows, None)?;
+                    Leaf::new(column, Box::new(pages), *form)
+                }
                 None => Ok(Leaf::unread(column)),
             }
         });

@@ -7,8 +7,7 @@
 use std::ops::Range;
 
 use parquet::errors::ParquetError;
-use parquet::file::reader::FileReader;
-use vivat_mapreduce::{CsvFields, ProgramError, RowBuffer};
+use vivat_mapreduce::{CodedRows, CsvFields, ProgramError, RowBuffer};
 
 use super::super::layer::Below;
 use super::super::reader::{InputError, InputReader};
@@ -18,6 +17,9 @@ use super::leaf::{Form, Leaf};
 use super::schema::Column;
 use super::statistics::leave_out_all;
 use super::{Open, damaged};
+
+/// How many rows are tested or chosen in one go.
+const BLOCK_ROWS: usize = u64::BITS as usize;
 
 /// The rows of a split.
 pub(crate) struct FieldRows<'v> {
@@ -35,6 +37,8 @@ pub(crate) struct FieldRows<'v> {
     answers: Vec<Answer>,
     /// The indexes of the current rows whose answer is not `No`.
     chosen: Vec<usize>,
+    /// How many row groups were opened.
+    opened: u64,
     row: RowBuffer,
 }
 
@@ -43,6 +47,7 @@ struct Tested<'v> {
     test: Box<dyn ColumnTest + 'v>,
     /// The index of the leaf column.
     leaf: usize,
+    /// The last answer is that for a missing value.
     of_entries: Vec<Answer>,
     of_missing: Answer,
 }
@@ -76,11 +81,11 @@ impl<'v> FieldRows<'v> {
         let count = rows_of(&groups);
         groups.retain(|(group, _)| {
             let tests = tests.iter().map(|it| (&*it.test, it.leaf));
-            let group = open.reader.metadata().row_group(*group);
+            let group = open.footer.metadata.row_group(*group);
             !is_whole || !leave_out_all(group, tests)
         });
         let left_out = count - rows_of(&groups);
-        let mut chunks = Chunks::new(open.reader, groups);
+        let mut chunks = open.chunks(groups);
         for column in &columns {
             chunks.need(column, Form::Field);
         }
@@ -94,6 +99,7 @@ impl<'v> FieldRows<'v> {
             tests,
             answers: Vec::new(),
             chosen: Vec::new(),
+            opened: 0,
             row: RowBuffer::default(),
         })
     }
@@ -124,12 +130,14 @@ impl<'v> FieldRows<'v> {
             answers,
             chosen,
             is_whole,
+            opened,
             ..
         } = self;
         if !chunks.is_open() {
             if !chunks.open_next()? {
                 return Ok(0);
             }
+            *opened += 1;
             for test in tests.iter_mut() {
                 test.begin(&chunks.leaves[test.leaf]);
             }
@@ -146,15 +154,7 @@ impl<'v> FieldRows<'v> {
         for test in tests.iter() {
             test.add_to(answers, &mut chunks.leaves[test.leaf]);
         }
-        // Without a branch on the answer, which would often be mispredicted.
-        chosen.resize(rows, 0);
-        let mut count = 0;
-        for (row, answer) in answers.iter_mut().enumerate() {
-            *answer = answer.at_end(*is_whole);
-            chosen[count] = row;
-            count += usize::from(*answer != Answer::No);
-        }
-        chosen.truncate(count);
+        let count = choose(answers, *is_whole, chosen);
         for (number, leaf) in chunks.leaves.iter_mut().enumerate() {
             match (is_tested(number), count > 0) {
                 (true, _) => leaf.rewind(),
@@ -163,6 +163,28 @@ impl<'v> FieldRows<'v> {
             }
         }
         Ok(rows)
+    }
+
+    /// Offers the current rows that fulfil the condition as codes, if it is known which do. If
+    /// `take` returns true, [`Self::each`] leaves them out.
+    pub fn offer_coded(&mut self, take: impl FnOnce(&CodedRows<'_>) -> bool) {
+        // Without an early end, so that the compiler can use vectors.
+        let answers = self.answers.iter();
+        let is_unclear = answers.fold(false, |found, it| found | (*it == Answer::Unclear));
+        if self.chosen.is_empty() || is_unclear {
+            return;
+        }
+        let (leaves, rows) = (&self.chunks.leaves, self.answers.len());
+        let columns = self.columns.iter();
+        let columns = columns.map(|column| leaves[column.part.leaf()?].coded(rows));
+        let rows = CodedRows {
+            columns: &columns.collect::<Vec<_>>(),
+            chosen: &self.chosen,
+            dictionaries: self.opened,
+        };
+        if take(&rows) {
+            self.chosen.clear();
+        }
     }
 
     /// Calls `pass` with each current row that may fulfil the condition. The second argument is
@@ -188,6 +210,39 @@ impl<'v> FieldRows<'v> {
         }
         Ok(())
     }
+}
+
+/// Makes the answers final, and lists the rows whose answer is not `No`. Returns their number.
+fn choose(answers: &mut [Answer], is_whole: bool, chosen: &mut Vec<usize>) -> usize {
+    for answer in answers.iter_mut() {
+        *answer = answer.at_end(is_whole);
+    }
+    chosen.clear();
+    let (blocks, rest) = answers.as_chunks::<BLOCK_ROWS>();
+    let mut last = [Answer::No; BLOCK_ROWS];
+    last[..rest.len()].copy_from_slice(rest);
+    for (number, block) in blocks.iter().chain([&last]).enumerate() {
+        // As bits, because a branch on each answer would often be mispredicted.
+        let mut bits = bits_of(block);
+        chosen.extend((0..bits.count_ones()).map(|_| {
+            let row = bits.trailing_zeros() as usize;
+            bits &= bits - 1;
+            number * BLOCK_ROWS + row
+        }));
+    }
+    chosen.len()
+}
+
+/// Returns a bit for each answer that is not `No`.
+#[inline]
+fn bits_of(block: &[Answer; BLOCK_ROWS]) -> u64 {
+    /// Multiplying by this moves the lowest bit of each byte into the highest byte.
+    const GATHER: u64 = 0x0102_0408_1020_4080;
+    let bytes = block.map(|answer| u8::from(answer != Answer::No));
+    let words = bytes.as_chunks::<8>().0.iter().enumerate();
+    words.fold(0, |bits, (index, word)| {
+        bits | (u64::from_le_bytes(*word).wrapping_mul(GATHER) >> 56) << (8 * index)
+    })
 }
 
 fn rows_of(groups: &[(usize, Range<u64>)]) -> u64 {
@@ -219,15 +274,25 @@ impl<'v> Tested<'v> {
     /// Tests the dictionary of a row group.
     fn begin(&mut self, leaf: &Leaf) {
         let answers = leaf.entries().map(|entry| self.test.answer(entry));
-        self.of_entries = answers.collect();
+        self.of_entries = answers.chain([self.of_missing]).collect();
     }
 
     /// Adds what the test says about each of the current rows.
     fn add_to(&self, answers: &mut [Answer], leaf: &mut Leaf) {
         let of_entry = |entry: usize| *self.of_entries.get(entry).unwrap_or(&Answer::Unclear);
-        if let Some(numbers) = leaf.entry_numbers(answers.len()) {
-            for (answer, number) in answers.iter_mut().zip(numbers) {
-                *answer = answer.and(of_entry(number.cast_unsigned() as usize));
+        if let Some(numbers) = leaf.codes(answers.len()) {
+            for (answers, numbers) in answers
+                .chunks_mut(BLOCK_ROWS)
+                .zip(numbers.chunks(BLOCK_ROWS))
+            {
+                // In two loops, so that the second can use vectors.
+                let mut own = [Answer::Yes; BLOCK_ROWS];
+                for (own, number) in own.iter_mut().zip(numbers) {
+                    *own = of_entry(number.cast_unsigned() as usize);
+                }
+                for (answer, own) in answers.iter_mut().zip(&own) {
+                    *answer = answer.and(*own);
+                }
             }
             return;
         }

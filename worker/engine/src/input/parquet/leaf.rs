@@ -13,6 +13,7 @@ use parquet::column::reader::{
 use parquet::data_type::{DataType, Int32Type};
 use parquet::errors::{ParquetError, Result};
 use parquet::schema::types::{ColumnDescPtr, ColumnDescriptor, Type};
+use vivat_mapreduce::CodedColumn;
 
 use super::super::rows::write_cell;
 use super::meaning::{Meaning, write_double, write_int96, write_single};
@@ -52,6 +53,9 @@ pub(super) struct Leaf {
     has_missing: bool,
     /// Dictionary indexes of the batch's leading values. The remaining values are in `values`.
     numbers: Vec<i32>,
+    /// If a value is missing and all others have a dictionary index: the index of each row. That of
+    /// a missing value is the number of entries.
+    spread: Vec<i32>,
     /// How many rows to skip before the next read.
     behind: usize,
     /// Indexes of the next value among the levels, and of the next value that is not missing.
@@ -145,6 +149,7 @@ impl Leaf {
             repeated: Vec::new(),
             has_missing: false,
             numbers: Vec::new(),
+            spread: Vec::new(),
             behind: 0,
             place: 0,
             value: 0,
@@ -195,8 +200,20 @@ impl Leaf {
         }
         self.rewind();
         self.pass(rows, Self::read)?;
-        let lowest = self.defined.iter().copied().min();
-        self.has_missing = lowest.is_some_and(|lowest| lowest < self.column.max_def_level());
+        self.spread.clear();
+        // The levels need not be searched if every row has a dictionary index.
+        let level = self.column.max_def_level();
+        self.has_missing = self.numbers.len() < rows
+            && self.defined.iter().copied().min().unwrap_or(level) < level;
+        if self.has_missing && self.coded.is_some() {
+            let missing = i32::try_from(self.entries.ends.len())?;
+            let mut numbers = self.numbers.iter().copied();
+            let codes = self.defined.iter().map(|defined| match *defined < level {
+                true => missing,
+                false => numbers.next().unwrap_or(missing),
+            });
+            self.spread.extend(codes);
+        }
         Ok(())
     }
 
@@ -291,9 +308,17 @@ impl Leaf {
         }
     }
 
-    /// Returns the dictionary index of each of the current `rows`, if every row has one.
-    pub fn entry_numbers(&self, rows: usize) -> Option<&[i32]> {
-        (self.numbers.len() == rows).then_some(&self.numbers)
+    /// Returns the dictionary index of each of the current `rows`, if every row has one. That of a
+    /// missing value is the number of entries.
+    pub fn codes(&self, rows: usize) -> Option<&[i32]> {
+        let mut all = [&self.numbers, &self.spread].into_iter();
+        all.find(|codes| codes.len() == rows).map(Vec::as_slice)
+    }
+
+    /// Returns the current `rows` with their dictionary, if every row has an entry.
+    pub fn coded(&self, rows: usize) -> Option<CodedColumn<'_>> {
+        let Texts { text, ends } = &self.entries;
+        Some(CodedColumn::new(text, ends, self.codes(rows)?))
     }
 
     /// Returns the text of a value that is not missing.

@@ -4,6 +4,7 @@
 mod chunks;
 mod fields;
 mod file;
+mod footer;
 mod groups;
 mod leaf;
 mod meaning;
@@ -16,12 +17,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use parquet::errors::ParquetError;
-use parquet::file::reader::{FileReader, SerializedFileReader};
 use vivat_shared::reading::Reading;
 
 use self::chunks::Chunks;
 use self::file::Source;
-use self::groups::Group;
+use self::footer::Footer;
 use self::leaf::Form;
 use self::meaning::Meaning;
 use self::schema::Column;
@@ -32,13 +32,14 @@ use super::rows::{end_row, header as header_of, write_cell};
 use crate::error::InputProblem;
 
 pub(crate) use self::fields::FieldRows;
+pub(crate) use self::footer::forget_footer;
 
 /// How every Parquet file begins and ends.
 pub(super) const MAGIC: &[u8] = b"PAR1";
 
 struct Open {
     below: Below,
-    reader: SerializedFileReader<Source>,
+    footer: Arc<Footer>,
 }
 
 impl Open {
@@ -51,26 +52,26 @@ impl Open {
             }));
         }
         let below = Below::new(Box::new(file));
-        let reader = SerializedFileReader::new(Source::new(below.clone()));
-        let reader = reader.map_err(|error| below.error(|| damaged(&error)))?;
-        Ok(Self { below, reader })
+        let footer = Footer::of(&Source::new(below.clone()));
+        let footer = footer.map_err(|error| below.error(|| damaged(&error)))?;
+        Ok(Self { below, footer })
     }
 
-    fn groups(&self) -> Vec<Group> {
-        let bytes = self.below.length().unwrap_or(0);
-        let groups = self.reader.metadata().row_groups().iter();
-        groups.map(|group| Group::new(group, bytes)).collect()
+    /// Returns a reader of these row groups, each with its range of rows.
+    fn chunks(&self, groups: Vec<(usize, Range<u64>)>) -> Chunks {
+        let file = Source::new(self.below.clone());
+        Chunks::new(file, Arc::clone(&self.footer), groups)
     }
 
     /// Returns the row groups of a split, each with its range of rows in the split.
     fn groups_in(&self, split: &Range<u64>) -> Vec<(usize, Range<u64>)> {
-        let groups = self.groups().into_iter();
+        let groups = self.footer.groups.iter();
         let groups = groups.map(|group| group.rows_in(split)).enumerate();
         groups.filter(|(_, rows)| !rows.is_empty()).collect()
     }
 
     fn columns(&self) -> Vec<Column> {
-        schema::columns(self.reader.metadata().file_metadata().schema())
+        schema::columns(self.footer.metadata.file_metadata().schema())
     }
 
     fn header(&self) -> Vec<u8> {
@@ -97,13 +98,15 @@ pub(super) fn plan(
     split_bytes: u64,
 ) -> Result<(Vec<u8>, Vec<u64>), InputError> {
     let open = Open::new(file)?;
-    Ok((open.header(), groups::cuts(open.groups(), split_bytes)))
+    let cuts = groups::cuts(open.footer.groups.clone(), split_bytes);
+    Ok((open.header(), cuts))
 }
 
 /// Returns the number of rows that belong to the splits before this offset.
 pub(super) fn rows_before(file: Box<dyn InputReader>, offset: u64) -> Result<u64, InputError> {
-    let groups = Open::new(file)?.groups();
-    Ok(groups.iter().map(|group| group.rows_before(offset)).sum())
+    let footer = Open::new(file)?.footer;
+    let groups = footer.groups.iter();
+    Ok(groups.map(|group| group.rows_before(offset)).sum())
 }
 
 /// Returns the number of rows, and the names and types of the columns.
@@ -111,7 +114,7 @@ pub(super) fn describe(
     file: Box<dyn InputReader>,
 ) -> Result<(u64, Vec<(String, ValueKind)>), InputError> {
     let open = Open::new(file)?;
-    let metadata = open.reader.metadata().file_metadata();
+    let metadata = open.footer.metadata.file_metadata();
     let schema = metadata.schema_descr();
     let columns = open.columns().into_iter().map(|column| {
         let kind = column
@@ -139,7 +142,7 @@ pub(super) fn as_table(
     let columns = open.columns();
     let groups = open.groups_in(&split);
     let mut code = Rows {
-        chunks: Chunks::new(open.reader, groups),
+        chunks: open.chunks(groups),
         needed: Vec::new(),
         commas: columns.len().saturating_sub(1),
         commas_behind: 0,
