@@ -67,6 +67,7 @@ async fn write(client: &LeaderClient, round: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_masters_keep_does_not_grow_with_what_was_written() {
     let mut cluster = faults_restart::start();
     let runtime = Runtime::new().expect("a runtime");

@@ -114,6 +114,7 @@ fn records_are_never_cut_whatever_their_format() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn empty_files_and_a_hundred_thousand_small_ones_come_back() {
     let cluster = Cluster::start(Shape::default());
     fs::write(cluster.path("empty"), "").unwrap();

@@ -214,6 +214,7 @@ fn commands_of_a_worker_are_contained_whoever_runs_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_of_a_worker_of_roots_are_users_of_their_own() {
     if !is_root() {
         return;
@@ -245,6 +246,7 @@ fn commands_of_a_worker_of_roots_are_users_of_their_own() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_of_a_worker_that_is_not_roots_are_contained() {
     if !is_root() {
         return;

@@ -43,6 +43,7 @@ fn slots_of(pid: u32) -> Vec<(bool, i32)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cores_that_are_full_of_tasks_cost_no_election_and_no_worker() {
     let slots = u32::try_from(FILES / 2).expect("few");
     let mut lab = Lab::with_slots(slots);

@@ -107,6 +107,7 @@ fn unreported(line: &str) -> u32 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replies_that_workers_never_get_leak_no_slot_though_the_leader_dies_over_them() {
     let mut cluster = Cluster::start_proxied_in_clear(SHAPE);
     let job = Job {

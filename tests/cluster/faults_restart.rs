@@ -60,6 +60,7 @@ fn assert_catches_up(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn masters_restarted_again_and_again_behind_short_logs_lose_nothing() {
     let mut cluster = start();
     let mut load = Load::new(&cluster);

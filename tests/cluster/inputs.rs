@@ -23,6 +23,7 @@ fn many(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn names_are_read_however_many_a_shell_makes() {
     let cluster = Cluster::start(three_workers());
     cluster.await_status("a level at which tasks read several files", |status| {

@@ -179,6 +179,7 @@ fn leader_killed_while_a_round_is_closed_changes_no_bit_of_the_model() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn workers_killed_in_several_rounds_change_no_bit_of_the_model() {
     let mut bench = Bench::start();
     for point in ["map-done", "part-done", "close-done"] {

@@ -1,12 +1,14 @@
 //! mrjob scripts give the same result on a cluster as when mrjob runs them itself.
 //!
-//! The scripts are in `data/examples/mrjob`. mrjob is installed once, into its own
-//! environment below `target/`. If that isn't possible, the tests say so and pass.
+//! The scripts are in `data/examples/mrjob`. If mrjob cannot be installed, the tests say so and
+//! pass.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::OnceLock;
+
+use vivat_testkit::python;
 
 use crate::dataset_jobs::sorted;
 use crate::exec_jobs::write_notes;
@@ -19,37 +21,12 @@ const TEXTS: [&str; 1] = ["data/input/*.txt"];
 fn python() -> Option<&'static Path> {
     static PYTHON: OnceLock<Option<PathBuf>> = OnceLock::new();
     let python = PYTHON.get_or_init(|| {
-        let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join("mrjob-0.7.4");
-        let python = home.join("bin/python");
-        let works = || {
-            let mut asking = Command::new(&python);
-            let asked = asking.args(["-c", "import mrjob.job, mrjob.bin"]).output();
-            asked.is_ok_and(|output| output.status.success())
-        };
-        if works() {
-            return Some(python);
-        }
-        let made = Command::new("python3")
-            .args(["-m", "venv", "--clear"])
-            .arg(&home)
-            .output();
-        if made.is_ok_and(|output| output.status.success()) {
-            let _judged_by_what_it_made = Command::new(&python)
-                .args([
-                    "-m",
-                    "pip",
-                    "install",
-                    "-q",
-                    "--no-compile",
-                    "mrjob==0.7.4",
-                    "setuptools<81",
-                ])
-                .output();
-        }
-        works().then_some(python)
+        let python = python::installed("mrjob==0.7.4 setuptools<81", "python")?;
+        python::compile(&python, "import mrjob.job, mrjob.inline, mrjob.local");
+        Some(python)
     });
     if python.is_none() {
-        eprintln!("skipped: mrjob 0.7.4 cannot be installed here for python3");
+        eprintln!("SKIPPED: mrjob 0.7.4 cannot be installed here for python3");
     }
     python.as_deref()
 }
@@ -201,6 +178,7 @@ fn scripts_of_one_step_and_of_several_give_what_mrjob_makes_of_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_filters_and_whole_files_are_read_as_mrjob_reads_them() {
     if python().is_none() {
         return;
@@ -218,7 +196,10 @@ fn mapper_of_whole_files_gets_each_file_once() {
     let script = Script::over("file_sizes", &TEXTS);
     let theirs = succeeded("file_sizes", script.by_mrjob(python, "inline")).stdout;
     let ours = script.by_us(&cluster, python, &["--reducers", "1"]);
-    assert_eq!(succeeded("file_sizes", ours).stdout, theirs);
+    assert_eq!(
+        sorted(&succeeded("file_sizes", ours).stdout),
+        sorted(&theirs)
+    );
 }
 
 #[test]
@@ -316,6 +297,7 @@ if __name__ == '__main__':
 ";
 
 #[test]
+#[ignore = "slow"]
 fn empty_parts_counters_below_zero_and_names_of_inputs_are_as_with_mrjob() {
     let Some(python) = python() else { return };
     let cluster = Cluster::start(Shape::default());

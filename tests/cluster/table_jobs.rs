@@ -59,6 +59,7 @@ fn put(cluster: &Cluster, name: &str, file: &str, format: &str, block: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn csv_of_a_dataset_is_cut_into_splits_and_gives_what_the_file_gives() {
     let cluster = Cluster::start(three_workers());
     fs::write(cluster.path("lines.csv"), table(600, "\n")).expect("the test owns it");

@@ -4,6 +4,7 @@
 use crate::project::Project;
 
 #[test]
+#[ignore = "slow"]
 fn words_are_counted_by_the_lines_of_the_readme() {
     let project = match Project::start(2) {
         Ok(project) => project,

@@ -7,6 +7,8 @@ const FILE_LINES_MAX: usize = 600;
 const LINE_CHARS_MAX: usize = 100;
 const PROSE_CHARS_MAX: usize = 140;
 const USE_LINES_MAX: usize = 25;
+/// The folders whose ignored tests `.ci/run slow` runs.
+const SLOW_TESTS: &[&str] = &["tests/cluster/", "tests/deploy/", "master/tests/power_cut/"];
 
 /// A name, the folders whose files may use it, and the reason.
 const BOUNDARIES: [(&str, &[&str], &str); 2] = [
@@ -191,9 +193,9 @@ fn check_habits(file: &SourceFile, violations: &mut Vec<String>) {
     let build_script = file.path.ends_with("build.rs");
     let habits = [
         (
-            !within(file, &["tests/cluster/", "master/tests/power_cut/"]),
+            !within(file, SLOW_TESTS),
             "#[ignore",
-            "a test that does not run is not a test; `.ci/run slow` knows only two test programs",
+            "a test that does not run is not a test; `.ci/run slow` knows only some test programs",
         ),
         (true, "#[allow(", "use `#[expect(lint, reason = ...)]`"),
         (

@@ -104,6 +104,7 @@ fn no_acknowledged_record_or_vote_is_missing_after_a_power_cut() {
 /// The database overwrites a segment once newer ones contain its data, and mistakes its own flush
 /// for an fsync.
 #[test]
+#[ignore = "slow"]
 fn writes_larger_than_a_segment_lose_nothing_acknowledged_and_no_disk() {
     if is_skipped() {
         return;

@@ -50,10 +50,11 @@ pub use vivat_testkit::ports::free_address;
 
 /// Far longer than anything takes on a busy machine with two cores.
 pub const DEADLINE: Duration = Duration::from_secs(300);
-/// Each poll starts a process, so polls become rarer after the first second.
+/// Each poll starts a process, so the pause between two is a share of the time waited so far,
+/// within these bounds.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const POLL_INTERVAL_LATER: Duration = Duration::from_millis(100);
-const POLL_SOON: Duration = Duration::from_secs(1);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(300);
+const POLL_SHARE: u32 = 8;
 /// How many starts are tried, because a port may be taken in the meantime.
 const STARTS_MAX: u32 = 5;
 /// The exit code of a server whose port is taken.
@@ -447,7 +448,7 @@ impl Cluster {
             if up {
                 return true;
             }
-            thread::sleep(POLL_INTERVAL_LATER);
+            thread::sleep(2 * POLL_INTERVAL);
         }
         panic!("the cluster did not come up\n{}", self.log_tails());
     }
@@ -468,10 +469,7 @@ impl Cluster {
                 last = Some(seen);
             }
             // Only a pause between two polls.
-            thread::sleep(match began.elapsed() < POLL_SOON {
-                true => POLL_INTERVAL,
-                false => POLL_INTERVAL_LATER,
-            });
+            thread::sleep((began.elapsed() / POLL_SHARE).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX));
         }
         panic!("{what}: did not happen within {DEADLINE:?}; last seen: {last:?}");
     }
@@ -497,7 +495,8 @@ fn run_master(setup: &Setup, dir: &Path, seat: usize, args: &[String]) -> Proces
     let settings = settings.map(|(name, number)| (*name, number.to_string()));
     // Backtraces take seconds in a debug build, and tests limit how long a master may take to exit.
     let backtrace = ("RUST_BACKTRACE", "0".to_owned());
-    let variables = std::iter::once(backtrace).chain(settings);
+    let locations = ("VIVAT_LOCATIONS_AT_ONCE", "7".to_owned());
+    let variables = [backtrace, locations].into_iter().chain(settings);
     let name = master_name(seat);
     let command = prepared(setup, dir, &name, args, variables);
     start(dir, &name, command)

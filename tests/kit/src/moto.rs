@@ -38,6 +38,8 @@ impl Moto {
         let port = free_port();
         let child = Command::new(server)
             .args(["-H", "127.0.0.1", "-p", &port.to_string()])
+            // Otherwise every server compiles its modules again.
+            .env_remove("PYTHONDONTWRITEBYTECODE")
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()

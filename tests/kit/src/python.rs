@@ -4,7 +4,7 @@
 //! Python or PyPI is not available, nothing is installed and the test prints that it is
 //! skipped.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -13,15 +13,28 @@ use std::process::{Command, Stdio};
 #[must_use]
 pub fn installed(package: &str, program: &str) -> Option<PathBuf> {
     let exe = std::env::current_exe().ok()?;
-    let target = exe.ancestors().find(|path| path.ends_with("target"))?;
+    // Tests are in `target/debug/deps`, whatever the first folder is called.
+    let target = exe.ancestors().nth(3)?;
     let name: String = package.chars().take_while(|c| !"=[".contains(*c)).collect();
     let venv = target.join(&name);
     let program = venv.join("bin").join(program);
     // Several tests may install the package at the same time.
     let lock = File::create(target.join(format!("{name}.lock"))).ok()?;
     lock.lock().ok()?;
-    let there = program.exists() || install(&venv, package);
+    // The environment has some programs even if the installation failed.
+    let mark = venv.join("installed");
+    let there = fs::read_to_string(&mark).is_ok_and(|installed| installed == package)
+        || install(&venv, package) && fs::write(&mark, package).is_ok();
     (there && program.exists()).then_some(program)
+}
+
+/// Compiles the modules that `import` loads, for a Python that will not or cannot keep them
+/// compiled itself. Compiling all modules of a package would take longer than installing it.
+pub fn compile(python: &Path, import: &str) {
+    let mut command = Command::new(python);
+    command.env_remove("PYTHONDONTWRITEBYTECODE");
+    // If it fails, the tests only take longer.
+    let _failed = command.args(["-c", import]).output();
 }
 
 fn install(venv: &Path, package: &str) -> bool {
@@ -30,7 +43,6 @@ fn install(venv: &Path, package: &str) -> bool {
         command.status().is_ok_and(|status| status.success())
     };
     run(Command::new("python3").args(["-m", "venv"]).arg(venv))
-        // Compiling all modules would take longer than installing them, and few are imported.
         && run(Command::new(venv.join("bin/pip"))
             .args(["install", "-q", "--no-compile"])
             .args(package.split(' ')))

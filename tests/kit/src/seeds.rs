@@ -16,6 +16,14 @@ pub fn number_from_environment(name: &str) -> Option<u64> {
     Some(number.unwrap_or_else(|_| panic!("{name}={text} is not a number")))
 }
 
+/// Returns the seeds of a simulation: from `VIVAT_FIRST_SEED` on, as many as `VIVAT_SEEDS` says, or
+/// else this many.
+#[must_use]
+pub fn of_simulation(count: u64) -> Range<u64> {
+    let first = number_from_environment("VIVAT_FIRST_SEED").unwrap_or(0);
+    first..first + number_from_environment("VIVAT_SEEDS").unwrap_or(count)
+}
+
 /// Returns the seeds of a test that cuts the power: the one in `POWER_CUT_SEED`, or as many
 /// as `POWER_CUT_LIVES` says, or else this many.
 #[must_use]

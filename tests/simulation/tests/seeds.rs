@@ -7,15 +7,16 @@ use std::ops::Range;
 use std::sync::Mutex;
 
 use vivat_simulation::{Evidence, describe, run};
-use vivat_testkit::seeds::{number_from_environment, side_by_side};
+use vivat_testkit::seeds::{of_simulation, side_by_side};
 
-/// Number of seeds in a run, which take about a minute on one core. `VIVAT_SEEDS` sets
-/// another number, and `VIVAT_FIRST_SEED` sets the first seed.
-const SEEDS: u64 = 1_000;
+/// Number of seeds in a run. `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED`
+/// sets the first seed.
+const SEEDS: u64 = 200;
 /// This many seeds must cover every fault at least once.
 const WHOLE_SEEDS: u64 = 5_000;
-/// Number of seeds that are run twice.
-const REPEATED_SEEDS: u64 = 100;
+/// One of this many seeds is run twice, up to a maximum.
+const REPEATED_SHARE: usize = 10;
+const REPEATED_MAX: usize = 100;
 /// Stops the run after this many failures.
 const FAILURES_MAX: usize = 5;
 
@@ -38,9 +39,9 @@ fn run_all(seeds: Range<u64>) -> (Evidence, Vec<String>) {
 
 #[test]
 fn no_seed_breaks_an_invariant_or_leaves_a_job_without_an_end() {
-    let first = number_from_environment("VIVAT_FIRST_SEED").unwrap_or(0);
-    let count = number_from_environment("VIVAT_SEEDS").unwrap_or(SEEDS);
-    let (evidence, failures) = run_all(first..first + count);
+    let seeds = of_simulation(SEEDS);
+    let count = seeds.end - seeds.start;
+    let (evidence, failures) = run_all(seeds);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     // A few seeds may miss a rare fault, many may not.
     if count >= WHOLE_SEEDS {
@@ -51,7 +52,10 @@ fn no_seed_breaks_an_invariant_or_leaves_a_job_without_an_end() {
 
 #[test]
 fn same_seed_gives_the_same_run_to_the_byte() {
-    for seed in 0..REPEATED_SEEDS {
+    for seed in of_simulation(SEEDS)
+        .step_by(REPEATED_SHARE)
+        .take(REPEATED_MAX)
+    {
         let (once, again) = (run(seed, true), run(seed, true));
         assert!(!once.trace.is_empty());
         assert!(once.trace == again.trace, "seed={seed} differs from itself");

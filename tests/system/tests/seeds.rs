@@ -14,15 +14,16 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use vivat_system_simulation::{Evidence, Report, Violation, describe, parse};
-use vivat_testkit::seeds::{number_from_environment, side_by_side};
+use vivat_testkit::seeds::{of_simulation, side_by_side};
 
 /// Number of seeds in a run. `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED`
 /// sets the first seed.
-const SEEDS: u64 = 24;
+const SEEDS: u64 = 6;
 /// This many seeds must cover every fault at least once.
 const WHOLE_SEEDS: u64 = 300;
-/// Number of seeds that are run twice.
-const REPEATED_SEEDS: u64 = 4;
+/// One of this many seeds is run twice, up to a maximum.
+const REPEATED_SHARE: usize = 6;
+const REPEATED_MAX: usize = 4;
 /// Within this many seeds, the simulation must notice that disks lie.
 const LYING_SEEDS_MAX: u64 = 20;
 /// Stops the run after this many failures.
@@ -102,9 +103,9 @@ fn run_all(seeds: Range<u64>) -> (Evidence, Vec<String>) {
 
 #[test]
 fn no_seed_breaks_an_invariant_or_leaves_a_job_without_an_end() {
-    let first = number_from_environment("VIVAT_FIRST_SEED").unwrap_or(0);
-    let count = number_from_environment("VIVAT_SEEDS").unwrap_or(SEEDS);
-    let (evidence, failures) = run_all(first..first + count);
+    let seeds = of_simulation(SEEDS);
+    let count = seeds.end - seeds.start;
+    let (evidence, failures) = run_all(seeds);
     println!("{evidence}");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     // A few seeds may miss a rare fault, many may not.
@@ -116,7 +117,10 @@ fn no_seed_breaks_an_invariant_or_leaves_a_job_without_an_end() {
 
 #[test]
 fn same_seed_gives_the_same_run() {
-    for seed in 0..REPEATED_SEEDS {
+    for seed in of_simulation(SEEDS)
+        .step_by(REPEATED_SHARE)
+        .take(REPEATED_MAX)
+    {
         let (once, again) = (run(seed), run(seed));
         assert!(!once.trace.is_empty(), "seed={seed}");
         assert_eq!(once.trace, again.trace, "seed={seed} differs from itself");

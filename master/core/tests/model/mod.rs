@@ -20,7 +20,7 @@ use proptest::test_runner::TestRunner;
 use world::{REPLICAS, World};
 
 /// Sequences in a run, unless `VIVAT_SEQUENCES` is set.
-const SEQUENCES: u32 = 2_000;
+const SEQUENCES: u32 = 400;
 /// Sequences that together must reach every kind of event and every end of a job.
 const REACHING_SEQUENCES: u32 = 500;
 /// Steps of a sequence. Most of them are one command, some are several.

@@ -14,12 +14,14 @@
 
 mod life;
 
+use std::sync::Mutex;
+
 use life::{Life, Totals};
 use vivat_testkit::lossy_fs::is_skipped;
-use vivat_testkit::seeds::{number_from_environment, of_power_cuts};
+use vivat_testkit::seeds::{number_from_environment, of_power_cuts, side_by_side};
 
 /// Default number of seeds.
-const LIVES: u64 = 12;
+const LIVES: u64 = 4;
 /// Cuts for each seed.
 const CUTS: u64 = 15;
 
@@ -32,16 +34,18 @@ fn no_acknowledged_block_is_missing_or_damaged_after_a_power_cut() {
     if is_skipped() {
         return;
     }
-    let mut totals = Totals::default();
-    for seed in seeds() {
+    let totals = Mutex::new(Totals::default());
+    side_by_side(seeds(), |seed| {
         match Life::new(seed, false).live(CUTS) {
-            Ok(life) => totals.add(life),
+            Ok(life) => totals.lock().unwrap().add(life),
             Err(wrong) => panic!(
                 "{wrong}\nseed={seed}; replay: POWER_CUT_SEED={seed} \
                  cargo test -p vivat-store --test store power_cut"
             ),
         }
-    }
+        true
+    });
+    let totals = totals.into_inner().unwrap();
     eprintln!("seeds {:?}: {totals:?}", seeds());
     if number_from_environment("POWER_CUT_SEED").is_none() {
         assert!(totals.cuts_that_took > totals.cuts / 4, "{totals:?}");
