@@ -1,7 +1,7 @@
 //! Skewed work: how long it takes, divided by the best possible time.
 //!
-//! - `key`: a sort in which half of all records have one key. The best time is that of the same
-//!   sort without such a key.
+//! - `key`: a sort in which half of all records have one key, with `spread`. The best time is
+//!   that of the same sort without such a key.
 //! - `split`: a task that takes ten times as long as each of the others, and is the last one in
 //!   the input. The tasks sleep, so more slots than cores can work.
 //! - `worker`: one of two workers at a tenth of its speed, because it is stopped for nine tenths
@@ -75,7 +75,7 @@ fn key(options: &Options) {
     fs::write(cluster.path("skewed.bin"), records).expect("a file can be written");
     let sort = |input| {
         let args = ["sort", input, "--format", "fixed:100", "-p", "key-bytes=10"];
-        finish(&cluster, &args)
+        finish(&cluster, &[&args[..], &["-p", "spread=true"]].concat())
     };
     // In turn, so that a slow minute of the machine hits both.
     let both = (0..options.runs).map(|_| (sort("even.bin"), sort("skewed.bin")));

@@ -21,11 +21,11 @@ use crate::plot::{Panel, Points, svg};
 const PROGRAMS: [&str; 3] = ["word-count", "group-by", "sort"];
 /// Sizes of the input in bytes, if the command line names none.
 const SIZES: [u64; 2] = [256 << 20, 2560 << 20];
-/// How many times the input's size a sort needs on disk: for the input, the segments of maps, the
-/// fetched segments and the output.
-const SORT_DISK_FACTOR: u64 = 4;
+/// The share of the input's size that a sort needs on disk: for the input, the output, and the
+/// segments, which are compressed to a fifth and of which half are fetched.
+const SORT_DISK_PERCENT: u64 = 235;
 /// The same for programs whose segments and output are small.
-const DISK_FACTOR: u64 = 2;
+const DISK_PERCENT: u64 = 120;
 const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/growth.tsv");
 const PLOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/growth.svg");
 const HEADER: &str = "program\tMiB\tseconds\tpeak MiB of the workers";
@@ -60,11 +60,11 @@ pub fn run(options: &Options, names: &[&str]) {
 /// Returns the median time, and the peak memory of both workers.
 fn measure(row: &Row, bytes: u64, runs: usize) -> (Duration, u64) {
     let mut cluster = cluster(&[]);
-    let factor = match row.program == "sort" {
-        true => SORT_DISK_FACTOR,
-        false => DISK_FACTOR,
+    let percent = match row.program == "sort" {
+        true => SORT_DISK_PERCENT,
+        false => DISK_PERCENT,
     };
-    assert_room(&cluster, bytes * factor);
+    assert_room(&cluster, bytes / 100 * percent);
     let inputs = Inputs::make(&cluster, row, bytes);
     let times = (0..runs).map(|_| run_once(row, &cluster, &inputs));
     let median = Times::new(times.collect()).at(50);
