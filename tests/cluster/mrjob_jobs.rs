@@ -22,8 +22,8 @@ fn python() -> Option<&'static Path> {
     static PYTHON: OnceLock<Option<PathBuf>> = OnceLock::new();
     let python = PYTHON.get_or_init(|| {
         let python = python::installed("mrjob==0.7.4 setuptools<81", "python")?;
-        python::compile(&python, "import mrjob.job, mrjob.inline, mrjob.local");
-        Some(python)
+        let modules = "import mrjob.job, mrjob.bin, mrjob.inline, mrjob.local";
+        python::imports(&python, modules).then_some(python)
     });
     if python.is_none() {
         eprintln!("SKIPPED: mrjob 0.7.4 cannot be installed here for python3");
@@ -140,15 +140,19 @@ fn one_reducer_prints_what_the_parts_of_mrjob_have_in_their_order() {
     let Some(python) = python() else { return };
     let cluster = Cluster::start(Shape::default());
     for name in ["word_freq", "shares"] {
-        let mut script = Script::over(name, &TEXTS);
-        let ours = script.by_us(&cluster, python, &["--reducers", "1"]);
-        let ours = succeeded(name, ours).stdout;
-        let directory = cluster.path(name);
-        let arguments = ["--output-dir", &directory.to_string_lossy()].map(str::to_owned);
-        script.more_arguments = arguments.into();
-        succeeded(name, script.by_mrjob(python, "inline"));
-        assert!(ours == parts(&directory), "{name}");
+        assert_same_in_order(&cluster, python, Script::over(name, &TEXTS));
     }
+}
+
+fn assert_same_in_order(cluster: &Cluster, python: &Path, mut script: Script) {
+    let name = script.name;
+    let ours = script.by_us(cluster, python, &["--reducers", "1"]);
+    let ours = succeeded(name, ours).stdout;
+    let directory = cluster.path(name);
+    let arguments = ["--output-dir", &directory.to_string_lossy()].map(str::to_owned);
+    script.more_arguments = arguments.into();
+    succeeded(name, script.by_mrjob(python, "inline"));
+    assert!(ours == parts(&directory), "{name}");
 }
 
 fn parts(directory: &Path) -> Vec<u8> {
@@ -194,12 +198,7 @@ fn mapper_of_whole_files_gets_each_file_once() {
     let Some(python) = python() else { return };
     let cluster = Cluster::start(Shape::default());
     let script = Script::over("file_sizes", &TEXTS);
-    let theirs = succeeded("file_sizes", script.by_mrjob(python, "inline")).stdout;
-    let ours = script.by_us(&cluster, python, &["--reducers", "1"]);
-    assert_eq!(
-        sorted(&succeeded("file_sizes", ours).stdout),
-        sorted(&theirs)
-    );
+    assert_same_in_order(&cluster, python, script);
 }
 
 #[test]

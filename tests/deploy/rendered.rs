@@ -67,12 +67,8 @@ impl Rendered {
 
     /// Renders the Helm chart. Returns `None` and prints the reason if a tool is missing.
     pub fn chart(values: &Value) -> Option<Self> {
-        let python = python::installed(HELM, "python").filter(|python| {
-            let tried = Command::new(python)
-                .args(["-c", "import helm_python"])
-                .output();
-            tried.is_ok_and(|tried| tried.status.success())
-        });
+        let python = python::installed(HELM, "python");
+        let python = python.filter(|python| python::imports(python, "import helm_python"));
         let Some(python) = python else {
             eprintln!("SKIPPED: no {HELM} (Python 3.10 and PyPI are needed)");
             return None;

@@ -28,13 +28,15 @@ pub fn installed(package: &str, program: &str) -> Option<PathBuf> {
     (there && program.exists()).then_some(program)
 }
 
-/// Compiles the modules that `import` loads, for a Python that will not or cannot keep them
-/// compiled itself. Compiling all modules of a package would take longer than installing it.
-pub fn compile(python: &Path, import: &str) {
+/// Returns true if a statement that imports modules succeeds. They stay compiled, also for a Python
+/// that will not or cannot keep them itself. Compiling all modules of a package would take longer
+/// than installing it.
+#[must_use]
+pub fn imports(python: &Path, statement: &str) -> bool {
     let mut command = Command::new(python);
     command.env_remove("PYTHONDONTWRITEBYTECODE");
-    // If it fails, the tests only take longer.
-    let _failed = command.args(["-c", import]).output();
+    let ran = command.args(["-c", statement]).output();
+    ran.is_ok_and(|ran| ran.status.success())
 }
 
 fn install(venv: &Path, package: &str) -> bool {
