@@ -114,3 +114,8 @@ fn other_lines_are_left_out_however_long_the_wanted_one_is() {
     let lengths: Vec<usize> = found.iter().map(|(_, _, line)| line.len()).collect();
     assert_eq!((lengths, bytes), (vec![5, 30_000, 4], bench.file.bytes));
 }
+
+#[test]
+fn split_of_one_line_end_counts_as_read() {
+    check(&Bench::new(b"aa\naa\n"), 5, &BTreeSet::new());
+}

@@ -367,9 +367,9 @@ fn pass<P: Program, G: Gather<P>, M: Mapper<P::Key, P::Value>>(
     }
     let header_bytes = place.context.header.map_or(0, |header| header.end);
     let wanted = |gap_bytes| mapper.wanted_offsets(gap_bytes);
-    let ranges = probes::ranges(task, input, wanted)?;
+    let probes = probes::ranges(task, input, wanted)?;
     let bytes_before = mapped.bytes;
-    for range in &ranges {
+    for range in probes.as_deref().unwrap_or(&[task.range]) {
         let mut blocks = input.blocks(*range, task.format, header_bytes)?;
         while let Some(block) = blocks.next()? {
             let mut rest = block;
@@ -391,7 +391,7 @@ fn pass<P: Program, G: Gather<P>, M: Mapper<P::Key, P::Value>>(
             }
         }
     }
-    if ranges != [task.range] {
+    if probes.is_some() {
         // A job's progress is measured in bytes, so those that were left out count as done.
         let left_out = task.range.bytes.saturating_sub(mapped.bytes - bytes_before);
         task.progress.add(left_out, 0);

@@ -11,19 +11,20 @@ use crate::task::MapTask;
 const GAP_BYTES_MIN: u64 = 128 * 1024;
 
 /// Returns the parts of the task's split that must be read. Each is a split of its own, and no
-/// record is in two. `wanted` returns the bytes whose records the mapper needs.
+/// record is in two. `wanted` returns the bytes whose records the mapper needs. Returns `None` if
+/// the whole split must be read.
 pub(super) fn ranges(
     task: &MapTask<'_>,
     input: &mut Input<'_>,
     wanted: impl FnOnce(u64) -> Option<Vec<u64>>,
-) -> Result<Vec<SplitRange>, EngineError> {
+) -> Result<Option<Vec<SplitRange>>, EngineError> {
     let whole = task.range;
     // Elsewhere every read is a request.
     let is_local = matches!(task.file.origin, InputOrigin::FileSystem { .. });
     let is_plain = matches!(task.format, InputFormat::Text | InputFormat::Fixed(_));
     let may_probe = is_local && is_plain && input.is_in_place();
     let Some(places) = may_probe.then(|| wanted(GAP_BYTES_MIN)).flatten() else {
-        return Ok(vec![whole]);
+        return Ok(None);
     };
     let end = whole.offset + whole.bytes;
     let places = places.into_iter();
@@ -40,7 +41,7 @@ pub(super) fn ranges(
             ..whole
         }));
         ranges.dedup();
-        return Ok(ranges);
+        return Ok(Some(ranges));
     }
     // A split of one byte that lies on a line end has the line behind it. At the start of the file
     // it has the first line, too.
@@ -56,5 +57,5 @@ pub(super) fn ranges(
         searched = place;
     }
     ranges.dedup();
-    Ok(ranges)
+    Ok(Some(ranges))
 }
