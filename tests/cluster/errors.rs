@@ -9,7 +9,9 @@ use std::process::{Command, Output};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, Shape, command, describe, free_address, output_bytes, parse, vivat};
+use crate::harness::{
+    Cluster, Shape, command, command_of, describe, free_address, output_bytes, parse, vivat,
+};
 
 /// A client gives up after 10 s without a leader. The rest is for a busy machine.
 const GIVES_UP_WITHIN: Duration = Duration::from_secs(25);
@@ -86,13 +88,8 @@ fn as_nobody(dir: &Path, args: &[&str]) -> Option<Output> {
     {
         return None;
     }
-    let mut command = Command::new("setpriv");
-    command
-        .args(nobody)
-        .arg(&binary)
-        .args(args)
-        .current_dir(dir);
-    command.env("XDG_CONFIG_HOME", dir.join("no-config"));
+    let mut command = command_of(Path::new("setpriv"), dir);
+    command.args(nobody).arg(&binary).args(args);
     Some(command.output().expect("setpriv was there a moment ago"))
 }
 
