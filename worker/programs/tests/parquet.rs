@@ -199,6 +199,22 @@ fn counts_and_sums_are_those_of_csv_across_dictionaries_and_with_very_many_group
 }
 
 #[test]
+fn long_keys_of_several_columns_are_grouped_as_in_csv() {
+    let long = "x".repeat(2_000);
+    let rows = (0..60).map(|row| format!("{long}{},{}\n", row % 2, row % 3));
+    let table = as_parquet(&format!("text,kind\n{}", rows.collect::<String>()));
+    check(&table, &[&[("key", "text, kind")]], &[1 << 30]);
+}
+
+#[test]
+fn row_with_a_missing_value_still_reaches_the_error_in_a_later_part_of_the_condition() {
+    let table = as_parquet("size,low,high\n,1,none of it\n5,1,2\n");
+    let question = [("key", "size"), ("where", "size > 0 and low + high > 0")];
+    let refused = grouped((&table, &parquet()), &question, 1 << 30).unwrap_err();
+    assert!(refused.to_string().contains("none of it"), "{refused}");
+}
+
+#[test]
 fn text_in_a_column_of_numbers_is_an_error_only_in_a_row_that_is_added_up() {
     let table = as_parquet("kind,amount\na,1\nb,none of it\na,2\n");
     let ask = |condition| {

@@ -56,6 +56,35 @@ struct ColumnSums {
     groups: Vec<(u64, Total)>,
 }
 
+impl ColumnSums {
+    /// Adds the number of each row to its group.
+    fn add(&mut self, column: CodedColumn<'_>, rows: &[usize], groups: &[usize]) {
+        let (entries, sums) = (&self.entries[..column.entries()], &mut self.groups[..]);
+        for (row, group) in rows.iter().zip(groups) {
+            let number = entries[column.code(*row)];
+            if !number.is_missing() {
+                let (count, total) = &mut sums[*group];
+                *count += 1;
+                total.add(number);
+            }
+        }
+    }
+}
+
+/// Replaces combinations by their groups, and counts their rows. Stops before the first one whose
+/// group is unknown, and returns how many it replaced.
+fn count_known(combinations: &mut [usize], by_codes: &[u32], rows: &mut [u64]) -> usize {
+    for (done, found) in combinations.iter_mut().enumerate() {
+        let group = by_codes[*found] as usize;
+        let Some(rows) = rows.get_mut(group) else {
+            return done;
+        };
+        *rows += 1;
+        *found = group;
+    }
+    combinations.len()
+}
+
 impl CodedGroups {
     /// Returns `None` if the plan needs more than counts and sums of columns.
     pub(super) fn of(plan: &Plan, file: &FilePlan) -> Option<Self> {
@@ -107,14 +136,7 @@ impl CodedGroups {
         }
         self.find_groups(&keys, rows.chosen);
         for (sums, column) in self.sums.iter_mut().zip(numbers) {
-            for (row, group) in rows.chosen.iter().zip(&self.groups) {
-                let number = sums.entries[column.code(*row)];
-                if !number.is_missing() {
-                    let (count, total) = &mut sums.groups[*group];
-                    *count += 1;
-                    total.add(number);
-                }
-            }
+            sums.add(column, rows.chosen, &self.groups);
         }
         if self.held_bytes > HELD_BYTES_MAX {
             self.flush(emit);
@@ -155,19 +177,27 @@ impl CodedGroups {
     /// Finds the group of each row, and counts the row.
     fn find_groups(&mut self, keys: &[CodedColumn<'_>], chosen: &[usize]) {
         let mut groups = std::mem::take(&mut self.groups);
-        groups.clear();
         groups.resize(chosen.len(), 0);
-        for column in keys {
-            for (combination, row) in groups.iter_mut().zip(chosen) {
-                *combination = *combination * column.entries() + column.code(*row);
+        match keys.split_first() {
+            Some((first, others)) => {
+                for (combination, row) in groups.iter_mut().zip(chosen) {
+                    *combination = first.code(*row);
+                }
+                for column in others {
+                    for (combination, row) in groups.iter_mut().zip(chosen) {
+                        *combination = *combination * column.entries() + column.code(*row);
+                    }
+                }
             }
+            None => groups.fill(0),
         }
-        for (found, row) in groups.iter_mut().zip(chosen) {
-            if self.by_codes[*found] == UNKNOWN {
-                self.by_codes[*found] = self.group_of(keys, *row);
-            }
-            *found = self.by_codes[*found] as usize;
-            self.rows[*found] += 1;
+        let mut done = 0;
+        loop {
+            done += count_known(&mut groups[done..], &self.by_codes, &mut self.rows);
+            let Some(combination) = groups.get(done) else {
+                break;
+            };
+            self.by_codes[*combination] = self.group_of(keys, chosen[done]);
         }
         self.groups = groups;
     }

@@ -12,11 +12,11 @@ use super::leaf::{Form, Leaf};
 use super::schema::Column;
 
 /// How many rows are read at a time.
-const ROWS_AT_ONCE: usize = 2048;
+pub(super) const ROWS_AT_ONCE: usize = 2048;
 
 /// Opens the row groups of a split, one after another.
 pub(super) struct Chunks {
-    file: Arc<Source>,
+    file: Source,
     footer: Arc<Footer>,
     /// The remaining row groups, each with the range of rows to read.
     groups: std::vec::IntoIter<(usize, Range<u64>)>,
@@ -34,7 +34,7 @@ impl Chunks {
         let schema = footer.metadata.file_metadata().schema_descr();
         Self {
             forms: vec![None; schema.num_columns()],
-            file: Arc::new(file),
+            file,
             footer,
             groups: groups.into_iter(),
             leaves: Vec::new(),
@@ -73,7 +73,8 @@ impl Chunks {
             let column = group.schema_descr().column(number);
             match form {
                 Some(form) => {
-                    let (file, chunk) = (Arc::clone(&self.file), group.column(number));
+                    let chunk = group.column(number);
+                    let file = Arc::new(self.file.of_chunk(chunk.byte_range())?);
                     let pages = SerializedPageReader::new(file, chunk, all_rows, None)?;
                     Leaf::new(column, Box::new(pages), *form)
                 }

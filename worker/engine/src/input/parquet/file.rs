@@ -1,6 +1,6 @@
 //! Gives the Parquet library the bytes of an input.
 
-use std::io::{BufReader, Read};
+use std::io::{BufReader, Chain, Cursor, Read};
 
 use bytes::Bytes;
 use parquet::errors::Result;
@@ -11,17 +11,45 @@ use super::super::layer::Below;
 /// Size of the buffer for sequential reads. The library uses them for headers of pages, which are
 /// short.
 const BUFFER_BYTES: usize = 1024;
+/// A column chunk of up to this size is read at once. Otherwise each page takes two reads.
+const HELD_BYTES_MAX: u64 = 256 * 1024;
 
 /// An input with random access, for the library.
 pub(super) struct Source {
     below: Below,
     bytes: u64,
+    /// A part of the input that was read already, and its offset.
+    held: (Bytes, u64),
 }
 
 impl Source {
     pub fn new(below: Below) -> Self {
         let bytes = below.length().unwrap_or(0);
-        Self { below, bytes }
+        let held = (Bytes::new(), 0);
+        Self { below, bytes, held }
+    }
+
+    /// Returns a source for the column chunk with this offset and length.
+    pub fn of_chunk(&self, (start, length): (u64, u64)) -> Result<Self> {
+        let held = match length <= HELD_BYTES_MAX {
+            // A chunk that exceeds the file is an error only if a page does so.
+            true => length.min(self.bytes.saturating_sub(start)),
+            false => 0,
+        };
+        Ok(Self {
+            held: (self.get_bytes(start, usize::try_from(held)?)?, start),
+            ..Self::new(self.below.clone())
+        })
+    }
+
+    /// Returns the bytes from an offset on that were read already.
+    fn held_from(&self, offset: u64) -> Bytes {
+        let (held, start) = &self.held;
+        let at = offset.checked_sub(*start).map(usize::try_from);
+        match at {
+            Some(Ok(at)) if at < held.len() => held.slice(at..),
+            _ => Bytes::new(),
+        }
     }
 }
 
@@ -32,14 +60,15 @@ impl Length for Source {
 }
 
 impl ChunkReader for Source {
-    type T = BufReader<FromOffset>;
+    type T = Chain<Cursor<Bytes>, BufReader<FromOffset>>;
 
     fn get_read(&self, start: u64) -> Result<Self::T> {
+        let held = self.held_from(start);
         let from_offset = FromOffset {
             below: self.below.clone(),
-            at: start,
+            at: start + held.len() as u64,
         };
-        Ok(BufReader::with_capacity(BUFFER_BYTES, from_offset))
+        Ok(Cursor::new(held).chain(BufReader::with_capacity(BUFFER_BYTES, from_offset)))
     }
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {
@@ -50,6 +79,10 @@ impl ChunkReader for Source {
                 "{length} bytes are wanted at {start}, the file has {}",
                 self.bytes
             )));
+        }
+        let held = self.held_from(start);
+        if length <= held.len() {
+            return Ok(held.slice(..length));
         }
         let mut bytes = vec![0; length];
         self.get_read(start)?.read_exact(&mut bytes)?;

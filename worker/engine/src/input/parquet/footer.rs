@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parquet::errors::Result;
-use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
+use parquet::file::metadata::{
+    ParquetMetaData, ParquetMetaDataOptions, ParquetMetaDataReader, ParquetStatisticsPolicy,
+};
 use parquet::file::reader::{ChunkReader, Length};
 
 use super::MAGIC;
@@ -47,8 +49,14 @@ impl Footer {
     }
 
     fn parse(file: &Source, stored: Option<(u64, Bytes)>) -> Result<Self> {
+        // Nothing here uses these statistics.
+        let options = ParquetMetaDataOptions::new()
+            .with_encoding_stats_policy(ParquetStatisticsPolicy::SkipAll)
+            .with_size_stats_policy(ParquetStatisticsPolicy::SkipAll);
         let metadata = match &stored {
-            Some((_, bytes)) => ParquetMetaDataReader::decode_metadata(bytes)?,
+            Some((_, bytes)) => {
+                ParquetMetaDataReader::decode_metadata_with_options(bytes, Some(&options))?
+            }
             // The library says what is wrong with the file's end.
             None => ParquetMetaDataReader::new().parse_and_finish(file)?,
         };

@@ -5,17 +5,16 @@
 
 use std::sync::Arc;
 
-use parquet::basic::{Encoding, Type as Physical};
+use parquet::basic::Encoding;
 use parquet::column::page::{Page, PageReader};
-use parquet::column::reader::{
-    ColumnReader, ColumnReaderImpl, get_column_reader, get_typed_column_reader,
-};
-use parquet::data_type::{DataType, Int32Type};
+use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader};
+use parquet::data_type::DataType;
 use parquet::errors::{ParquetError, Result};
-use parquet::schema::types::{ColumnDescPtr, ColumnDescriptor, Type};
+use parquet::schema::types::{ColumnDescPtr, ColumnDescriptor};
 use vivat_mapreduce::CodedColumn;
 
 use super::super::rows::write_cell;
+use super::codes::Codes;
 use super::meaning::{Meaning, write_double, write_int96, write_single};
 use super::pages::Pages;
 
@@ -39,26 +38,24 @@ pub(super) struct Leaf {
     column: ColumnDescPtr,
     writer: Writer,
     /// Reads the dictionary-encoded pages.
-    coded: Option<Coded>,
+    coded: Option<Codes>,
     /// Reads all other pages. This and `coded` are both `None` if the program does not need the
     /// column.
     values: Option<Box<dyn Values>>,
     /// The texts of the dictionary's entries.
     entries: Texts,
-    /// The levels of the current values. `defined` is empty if no value can be missing, and
+    /// The codes of the batch's leading rows. The remaining rows are in `values`.
+    codes: Vec<i32>,
+    /// The levels of the remaining rows. `defined` is empty if no value can be missing, and
     /// `repeated` is empty if the column has no lists.
     defined: Vec<i16>,
     repeated: Vec<i16>,
-    /// True if one of the current values is missing.
+    /// True if one of their values is missing.
     has_missing: bool,
-    /// Dictionary indexes of the batch's leading values. The remaining values are in `values`.
-    numbers: Vec<i32>,
-    /// If a value is missing and all others have a dictionary index: the index of each row. That of
-    /// a missing value is the number of entries.
-    spread: Vec<i32>,
     /// How many rows to skip before the next read.
     behind: usize,
-    /// Indexes of the next value among the levels, and of the next value that is not missing.
+    /// Indexes of the next code, of the next level, and of the next value that is not missing.
+    code: usize,
     place: usize,
     value: usize,
     /// The text of the last value that did not come from the dictionary.
@@ -77,13 +74,6 @@ struct Writer {
 struct Texts {
     text: Vec<u8>,
     ends: Vec<usize>,
-}
-
-struct Coded {
-    reader: ColumnReaderImpl<Int32Type>,
-    /// The dictionary as it is in the file.
-    page: Page,
-    pages: Pages,
 }
 
 /// Where definition and repetition levels are put, if the column has them.
@@ -145,12 +135,12 @@ impl Leaf {
             coded: None,
             values: None,
             entries: Texts::default(),
+            codes: Vec::new(),
             defined: Vec::new(),
             repeated: Vec::new(),
             has_missing: false,
-            numbers: Vec::new(),
-            spread: Vec::new(),
             behind: 0,
+            code: 0,
             place: 0,
             value: 0,
             text: Vec::new(),
@@ -173,12 +163,7 @@ impl Leaf {
             return Ok(leaf);
         };
         leaf.entries = entries_of(&leaf.column, &page, leaf.writer)?;
-        let pages = Pages::coded(numbers(page.num_values()), pages);
-        leaf.coded = Some(Coded {
-            reader: reader_of_numbers(&leaf.column, pages.clone())?,
-            page,
-            pages,
-        });
+        leaf.coded = Some(Codes::new(page, pages, leaf.column.max_def_level())?);
         Ok(leaf)
     }
 
@@ -194,26 +179,16 @@ impl Leaf {
         }
         self.defined.clear();
         self.repeated.clear();
-        self.numbers.clear();
+        if self.coded.is_none() {
+            self.codes.clear();
+        }
         if let Some(values) = &mut self.values {
             values.clear();
         }
         self.rewind();
         self.pass(rows, Self::read)?;
-        self.spread.clear();
-        // The levels need not be searched if every row has a dictionary index.
         let level = self.column.max_def_level();
-        self.has_missing = self.numbers.len() < rows
-            && self.defined.iter().copied().min().unwrap_or(level) < level;
-        if self.has_missing && self.coded.is_some() {
-            let missing = i32::try_from(self.entries.ends.len())?;
-            let mut numbers = self.numbers.iter().copied();
-            let codes = self.defined.iter().map(|defined| match *defined < level {
-                true => missing,
-                false => numbers.next().unwrap_or(missing),
-            });
-            self.spread.extend(codes);
-        }
+        self.has_missing = self.defined.iter().copied().min().unwrap_or(level) < level;
         Ok(())
     }
 
@@ -228,9 +203,9 @@ impl Leaf {
     fn pass(&mut self, rows: usize, by: fn(&mut Self, usize) -> Result<usize>) -> Result<()> {
         let mut found = by(self, rows)?;
         if found < rows
-            && let Some(Coded { page, pages, .. }) = self.coded.take()
+            && let Some(coded) = self.coded.take()
         {
-            let pages = Box::new(pages.rest(page));
+            let pages = Box::new(coded.into_rest());
             self.values = Some(values_of(self.column.clone(), pages, self.writer));
             found += by(self, rows - found)?;
         }
@@ -246,9 +221,11 @@ impl Leaf {
         let defined = (self.column.max_def_level() > 0).then_some(&mut self.defined);
         let repeated = (self.column.max_rep_level() > 0).then_some(&mut self.repeated);
         match (&mut self.coded, &mut self.values) {
-            (Some(Coded { reader, .. }), _) => {
-                let read = reader.read_records(rows, defined, repeated, &mut self.numbers);
-                read.map(|(found, _, _)| found)
+            (Some(coded), _) => {
+                self.codes.resize(rows, 0);
+                let found = coded.read(&mut self.codes)?;
+                self.codes.truncate(found);
+                Ok(found)
             }
             (None, Some(values)) => values.read(rows, (defined, repeated)),
             (None, None) => Ok(rows),
@@ -257,7 +234,7 @@ impl Leaf {
 
     fn leave_out(&mut self, rows: usize) -> Result<usize> {
         match (&mut self.coded, &mut self.values) {
-            (Some(Coded { reader, .. }), _) => reader.skip_records(rows),
+            (Some(coded), _) => coded.skip(rows),
             (None, Some(values)) => values.skip(rows),
             (None, None) => Ok(rows),
         }
@@ -265,7 +242,7 @@ impl Leaf {
 
     /// Returns to the first of the current values.
     pub fn rewind(&mut self) {
-        (self.place, self.value) = (0, 0);
+        (self.code, self.place, self.value) = (0, 0, 0);
     }
 
     /// Returns the levels of the next value.
@@ -278,14 +255,19 @@ impl Leaf {
     /// Takes the next value. Returns its text, or `None` if it is missing.
     #[inline]
     pub fn next(&mut self) -> Option<&[u8]> {
+        if let Some(code) = self.codes.get(self.code) {
+            self.code += 1;
+            return self.entries.get(code.cast_unsigned() as usize);
+        }
         let value = self.advance()?;
-        self.text(value)
+        self.text.clear();
+        self.values.as_ref()?.write(value, &mut self.text);
+        Some(&self.text)
     }
 
-    /// Takes the next value without its text. Returns its index among those that are not missing,
-    /// or `None` if it is missing.
+    /// Takes the next level. Returns the index of its value, or `None` if that is missing.
     #[inline]
-    pub fn advance(&mut self) -> Option<usize> {
+    fn advance(&mut self) -> Option<usize> {
         let defined = self.defined.get(self.place);
         self.place += 1;
         if defined.is_some_and(|defined| *defined < self.column.max_def_level()) {
@@ -295,50 +277,30 @@ impl Leaf {
         Some(self.value - 1)
     }
 
-    /// Moves past `count` values, like calling [`Self::advance`] that often.
+    /// Moves past `count` values, like calling [`Self::next`] that often.
     #[inline]
     pub fn advance_by(&mut self, count: usize) {
+        let coded = count.min(self.codes.len() - self.code);
+        self.code += coded;
         if self.has_missing {
-            for _ in 0..count {
+            for _ in coded..count {
                 self.advance();
             }
         } else {
-            self.place += count;
-            self.value += count;
+            self.place += count - coded;
+            self.value += count - coded;
         }
     }
 
-    /// Returns the dictionary index of each of the current `rows`, if every row has one. That of a
-    /// missing value is the number of entries.
-    pub fn codes(&self, rows: usize) -> Option<&[i32]> {
-        let mut all = [&self.numbers, &self.spread].into_iter();
-        all.find(|codes| codes.len() == rows).map(Vec::as_slice)
+    /// Returns the codes of the leading rows. That of a missing value is the number of entries.
+    pub fn codes(&self) -> &[i32] {
+        &self.codes
     }
 
-    /// Returns the current `rows` with their dictionary, if every row has an entry.
+    /// Returns the current `rows` with their dictionary, if every row has a code.
     pub fn coded(&self, rows: usize) -> Option<CodedColumn<'_>> {
         let Texts { text, ends } = &self.entries;
-        Some(CodedColumn::new(text, ends, self.codes(rows)?))
-    }
-
-    /// Returns the text of a value that is not missing.
-    #[inline]
-    pub fn text(&mut self, value: usize) -> Option<&[u8]> {
-        if let Some(entry) = self.entry(value) {
-            return Some(self.entries.get(entry).unwrap_or_default());
-        }
-        let values = self.values.as_ref()?;
-        self.text.clear();
-        values.write(value - self.numbers.len(), &mut self.text);
-        Some(&self.text)
-    }
-
-    /// Returns the dictionary index of a value, if it has one.
-    #[inline]
-    pub fn entry(&self, value: usize) -> Option<usize> {
-        let number = self.numbers.get(value)?;
-        // An invalid index yields an empty text.
-        Some(usize::try_from(*number).unwrap_or(usize::MAX))
+        (self.codes.len() == rows).then(|| CodedColumn::new(text, ends, &self.codes))
     }
 
     /// Returns the texts of the dictionary's entries.
@@ -407,7 +369,7 @@ fn entries_of(column: &ColumnDescriptor, page: &Page, writer: Writer) -> Result<
         statistics: None,
     };
     let column = ColumnDescriptor::new(column.self_type_ptr(), 0, 0, column.path().clone());
-    let pages = Box::new(Pages::of(entries));
+    let pages = Box::new(Pages::new([entries].into(), None));
     let mut values = values_of(Arc::new(column), pages, writer);
     let mut texts = Texts::default();
     while texts.ends.len() < count {
@@ -423,33 +385,6 @@ fn entries_of(column: &ColumnDescriptor, page: &Page, writer: Writer) -> Result<
         }
     }
     Ok(texts)
-}
-
-/// Returns a dictionary that maps each index to itself.
-fn numbers(count: u32) -> Page {
-    let numbers: Vec<u8> = (0..count).flat_map(u32::to_le_bytes).collect();
-    Page::DictionaryPage {
-        buf: numbers.into(),
-        num_values: count,
-        encoding: Encoding::PLAIN,
-        is_sorted: false,
-    }
-}
-
-/// Returns a reader that yields dictionary indexes instead of values.
-fn reader_of_numbers(
-    column: &ColumnDescriptor,
-    pages: Pages,
-) -> Result<ColumnReaderImpl<Int32Type>> {
-    let number = Type::primitive_type_builder(column.name(), Physical::INT32).build()?;
-    let numbers = ColumnDescriptor::new(
-        Arc::new(number),
-        column.max_def_level(),
-        column.max_rep_level(),
-        column.path().clone(),
-    );
-    let reader = get_column_reader(Arc::new(numbers), Box::new(pages));
-    Ok(get_typed_column_reader(reader))
 }
 
 impl Writer {

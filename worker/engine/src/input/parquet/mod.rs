@@ -1,7 +1,9 @@
 //! Reads Parquet files as tables. A field of a nested group becomes the column `outer.inner`; lists
 //! and maps are JSON.
 
+mod chosen;
 mod chunks;
+mod codes;
 mod fields;
 mod file;
 mod footer;
@@ -9,6 +11,7 @@ mod groups;
 mod leaf;
 mod meaning;
 mod pages;
+mod runs;
 mod schema;
 mod statistics;
 
