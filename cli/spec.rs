@@ -231,6 +231,11 @@ pub fn parameters(step: &StepSpec) -> Result<Parameters, Failure> {
     made(step).map(|(parameters, _)| parameters)
 }
 
+/// Returns true if the step's program takes rows that need no parsing.
+pub fn takes_rows(step: &StepSpec) -> bool {
+    made(step).is_ok_and(|(_, program)| program.takes_rows())
+}
+
 /// Returns whether small input files may share a task or a mapper. `slots` is the number of slots
 /// that can run the step's maps.
 pub fn sharing(step: &StepSpec, format: InputFormat, slots: u32) -> Sharing {

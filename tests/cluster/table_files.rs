@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::datasets::refused;
-use crate::harness::{Cluster, Shape};
+use crate::harness::{Cluster, Shape, parse};
 use crate::reading::gzip;
 use crate::table_jobs::serve;
 
@@ -135,5 +135,30 @@ fn results_datasets_and_urls_are_described_with_all_their_rows() {
         let found = description(&cluster, input);
         assert_eq!(found["compression"], json!(["gzip"]), "{found}");
         assert_eq!(found["rows"], 3, "{found}");
+    }
+}
+
+/// Where `sort` cuts its parts depends on the splits, and must not depend on the cluster.
+#[test]
+fn only_group_by_gets_fewer_splits_of_parquet_for_few_slots_as_its_plan_says() {
+    let cluster = one_master();
+    let rows: String = (0..3_000).map(|row| format!("{row}\n")).collect();
+    fs::write(cluster.path("ids.csv"), format!("id\n{rows}")).expect("the test owns it");
+    let as_parquet = ["--output-format", "parquet", "--output", "ids.parquet"];
+    let sort = ["run", "sort", "ids.csv", "--format", "csv"];
+    cluster.run(&[&sort[..], &as_parquet].concat());
+    let file = fs::metadata(cluster.path("ids.parquet")).expect("it was written");
+    let split_bytes = (file.len() / 10).to_string();
+    let input = ["ids.parquet", "--split-size", &split_bytes];
+    for (program, splits) in [
+        (["group-by", "-p", "key=id"], 9..=11),
+        (["sort", "-p", "order-by=id"], 36..=44),
+    ] {
+        let job = [&program[..], &input].concat();
+        let plan = cluster.vivat(&[&["job", "plan", "-o", "json"][..], &job].concat());
+        let done = cluster.await_success(&submit(&cluster, &job));
+        let maps = done.map("total");
+        assert!(splits.contains(&maps), "{program:?} has {maps} maps");
+        assert_eq!(parse(&plan)["splits"], maps, "{program:?}");
     }
 }

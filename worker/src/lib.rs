@@ -49,7 +49,7 @@ pub use sink::objects::{MARKERS, ObjectResult, ReadError};
 pub use source::{
     Cutting, DescribedFiles, GLOB_CHARACTERS, InputPreview, Preview, Sharing, Standing, UrlFile,
     UrlReader, alternatives, describe_files, describe_url, list_inputs, other_table_format,
-    preview, readable, standing,
+    preview, preview_for_slots, readable, standing,
 };
 pub use start_error::StartError;
 /// The error of [`write_table`].

@@ -11,7 +11,9 @@ use vivat_shared::dataset::SCHEME;
 use vivat_shared::job::{JobSpec, OutputLocation, StepInput, StepSpec};
 use vivat_shared::shown::shown;
 use vivat_shared::view::WorkerState;
-use vivat_worker::{Cutting, InputPreview, Preview, Sharing, Standing, UrlFile, preview, standing};
+use vivat_worker::{
+    Cutting, InputPreview, Preview, Sharing, Standing, UrlFile, preview_for_slots, standing,
+};
 
 use crate::app::App;
 use crate::args::job::PlanArgs;
@@ -22,7 +24,7 @@ use crate::failure::{Failure, exit};
 use crate::paths;
 use crate::quantity::ByteSize;
 use crate::reading::reading_of;
-use crate::spec::{Draft, sharing};
+use crate::spec::{Draft, sharing, takes_rows};
 use crate::worker_names::label_of;
 use crate::worker_settings::{opens, runs};
 
@@ -89,7 +91,11 @@ async fn inputs(
             Some(_) | None => Sharing::Nothing,
         },
     };
-    let found = preview(&spec.inputs, cutting, client).await;
+    let slots = match spec.steps.first().is_some_and(takes_rows) {
+        true => slots,
+        false => 0,
+    };
+    let found = preview_for_slots(&spec.inputs, cutting, slots, client).await;
     found.map_err(|cause| Failure::from(&cause))
 }
 

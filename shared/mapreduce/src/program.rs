@@ -57,7 +57,8 @@ pub trait Program: Send + Sync + 'static {
 
     /// Whether the mappers implement [`Mapper::map_row`]. If so, formats whose fields need no
     /// parsing, such as Parquet, reach the mappers row by row. If the program also sets
-    /// [`Self::NAMES_ITS_COLUMNS`], it sees only the named columns.
+    /// [`Self::NAMES_ITS_COLUMNS`], it sees only the named columns. The splits of such files then
+    /// depend on the number of slots, so the result must not depend on the splits.
     const TAKES_ROWS: bool = false;
 
     /// Whether the program implements [`Program::close`]. If it does not, the command line refuses

@@ -85,4 +85,8 @@ impl<P: Program> Executable for Runner<P> {
     fn joins_files(&self) -> bool {
         self.program.joins_files()
     }
+
+    fn takes_rows(&self) -> bool {
+        P::TAKES_ROWS
+    }
 }

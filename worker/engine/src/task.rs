@@ -87,6 +87,11 @@ pub trait Executable: Send + Sync {
     fn joins_files(&self) -> bool {
         false
     }
+
+    /// Returns true if the mappers take rows that need no parsing.
+    fn takes_rows(&self) -> bool {
+        false
+    }
 }
 
 /// How much of a task is done. The engine updates it, and the worker reads it.

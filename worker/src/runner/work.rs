@@ -33,7 +33,7 @@ use crate::leader::is_stale;
 use crate::sink::{OutputPaths, check_output};
 use crate::source::{
     Combining, CutOptions, Parts, PlanSums, PlanWriter, RemoteOpener, Sharing, above_glob,
-    leave_empty_tables, list, list_remote,
+    leave_empty_tables, list, list_remote, split_bytes_of,
 };
 
 /// The input of a map.
@@ -96,11 +96,11 @@ impl Runner {
                 checked.map_err(|cause| remote_files::unless_stopped(grant, cause))?
             }
         };
-        let split_bytes = reading_of(step(grant)?)?
-            .table
-            .split_bytes(spec.split_bytes);
+        let table = reading_of(step(grant)?)?.table;
+        let slots = slots.filter(|_| program.executable.takes_rows());
+        let split_bytes = split_bytes_of(&files, table, spec.split_bytes, slots.unwrap_or(0));
         let combining = Combining::of(&files, split_bytes, sharing);
-        let (sums, last) = write_plan(self, grant, files, combining, send)?;
+        let (sums, last) = write_plan(self, grant, files, split_bytes, combining, send)?;
         point("plan-done").map_err(self.storage("a plan"))?;
         if grant.cancel.is_cancelled() {
             return Err(Fault::Stopped);
@@ -461,6 +461,7 @@ fn write_plan(
     runner: &Runner,
     grant: &Arc<Grant>,
     mut files: Vec<PlannedFile>,
+    split_bytes: u64,
     combining: Combining,
     send: &mut SendChunk<'_>,
 ) -> Result<(PlanSums, Option<Piece>), Fault> {
@@ -475,7 +476,6 @@ fn write_plan(
     };
     let mut reading = reading_of(step(grant)?)?;
     reading.skips_bad = spec.skipped_max > 0;
-    let split_bytes = reading.table.split_bytes(spec.split_bytes);
     let mut writer = PlanWriter::new(format, split_bytes).combining(combining);
     let options = CutOptions {
         input: InputOptions {

@@ -16,7 +16,7 @@ use vivat_shared::job::{InputFormat, InputPattern, is_url};
 use super::combining::{Combining, Sharing};
 use super::parts::Parts;
 use super::remote::list_remote;
-use super::splits::{CutOptions, PlanWriter, csv_file, divided};
+use super::splits::{CutOptions, PlanWriter, csv_file, divided, split_bytes_of};
 use super::{list, urls};
 use crate::datasets::PlannedFile;
 use crate::remote::Stores;
@@ -69,11 +69,26 @@ pub async fn preview(
     cutting: Cutting,
     leader: Option<&LeaderClient>,
 ) -> Result<InputPreview, FailureCause> {
+    preview_for_slots(patterns, cutting, 0, leader).await
+}
+
+/// Like [`preview`], for a program that takes rows and whose maps can run in `slots`. Large Parquet
+/// files then have fewer splits.
+///
+/// # Errors
+///
+/// Returns the cause with which the job would fail.
+pub async fn preview_for_slots(
+    patterns: &[InputPattern],
+    cutting: Cutting,
+    slots: u32,
+    leader: Option<&LeaderClient>,
+) -> Result<InputPreview, FailureCause> {
     let mut listed = Vec::with_capacity(patterns.len());
     for pattern in patterns {
         listed.push(files_of(pattern, leader).await?);
     }
-    let cut = spawn_blocking(move || cut(listed, cutting)).await;
+    let cut = spawn_blocking(move || cut(listed, cutting, slots)).await;
     cut.unwrap_or_else(|_| Err(panicked()))
 }
 
@@ -123,7 +138,11 @@ async fn files_outside_the_cluster(
 
 /// Divides all files together, because a split may cover files of several patterns: a shell makes
 /// one pattern for each file of a glob.
-fn cut(listed: Vec<Vec<PlannedFile>>, cutting: Cutting) -> Result<InputPreview, FailureCause> {
+fn cut(
+    listed: Vec<Vec<PlannedFile>>,
+    cutting: Cutting,
+    slots: u32,
+) -> Result<InputPreview, FailureCause> {
     let Cutting {
         format,
         table,
@@ -131,7 +150,9 @@ fn cut(listed: Vec<Vec<PlannedFile>>, cutting: Cutting) -> Result<InputPreview, 
         multiline,
         sharing,
     } = cutting;
-    let split_bytes = table.split_bytes(split_bytes);
+    let lengths: Vec<usize> = listed.iter().map(Vec::len).collect();
+    let files: Vec<PlannedFile> = listed.into_iter().flatten().collect();
+    let split_bytes = split_bytes_of(&files, table, split_bytes, slots);
     let reading = Reading {
         table,
         ..Reading::default()
@@ -145,8 +166,6 @@ fn cut(listed: Vec<Vec<PlannedFile>>, cutting: Cutting) -> Result<InputPreview, 
         multiline,
         threads: std::num::NonZeroUsize::MIN,
     };
-    let lengths: Vec<usize> = listed.iter().map(Vec::len).collect();
-    let files: Vec<PlannedFile> = listed.into_iter().flatten().collect();
     let sizes: Vec<u64> = files.iter().map(|planned| planned.file.bytes).collect();
     // How many splits begin in each file.
     let mut begun = vec![0_u32; files.len()];

@@ -27,6 +27,24 @@ const CHUNK_OVERHEAD_BYTES: usize = 20;
 /// for record ends, so that they can be divided.
 const SPLITS_PER_BLOCK_MAX: u64 = 4;
 
+/// The small splits of a packed format grow as long as each slot still gets this many.
+const SPLITS_PER_SLOT_MIN: u64 = 4;
+
+/// Returns the size of the splits of a round. `of_text` is the job's split size. `slots` can run
+/// the maps. It is 0 if their number is unknown, or if the program does not take rows: the results
+/// of other programs may depend on the splits, and must not depend on the cluster.
+pub(crate) fn split_bytes_of(
+    files: &[PlannedFile],
+    table: TableFormat,
+    of_text: u64,
+    slots: u32,
+) -> u64 {
+    let all: u64 = files.iter().map(|planned| planned.file.bytes).sum();
+    let share = all.checked_div(u64::from(slots) * SPLITS_PER_SLOT_MIN);
+    let least = table.split_bytes(of_text);
+    share.unwrap_or(0).min(of_text).max(least)
+}
+
 /// How to divide a job's input.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CutOptions<'t> {
