@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::inputs::Inputs;
-use super::rows::{DISTRIBUTED, PEERS, Row, Tool};
-use crate::harness::{Cluster, describe, parse};
+use super::rows::{DISTRIBUTED, Form, PEERS, Row, Tool};
+use crate::harness::{Cluster, command, describe, parse};
 use crate::memory;
 
 /// What a peer's script prints before the seconds that it took.
@@ -22,6 +22,8 @@ const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/peers");
 pub const LIMIT: &str = "limit";
 /// The name of our side. A row with a script of this name measures our Python module.
 const OURS: &str = "vivat";
+/// The name of our side without a running cluster.
+const EMBEDDED: &str = "vivat-run";
 /// Our Python module, as it is in this checkout.
 const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python");
 
@@ -40,6 +42,8 @@ pub struct Peer {
 #[derive(Debug, Clone)]
 enum Kind {
     Ours,
+    /// `vivat run`, which starts a cluster of its own.
+    Embedded,
     Limit,
     Tool(Tool),
     Peer(PathBuf, PathBuf),
@@ -119,6 +123,9 @@ pub fn of(row: &Row, peers: &[Peer]) -> Vec<Side> {
         (false, _) => Kind::Ours,
     };
     let mut sides = vec![side(LIMIT, Kind::Limit), side(OURS, ours)];
+    if matches!(row.input.form, Form::Table(_)) {
+        sides.push(side(EMBEDDED, Kind::Embedded));
+    }
     for tool in row.tools {
         let kind = match has(tool.name) {
             true => Kind::Tool(*tool),
@@ -168,11 +175,16 @@ impl Side {
         self.name == OURS
     }
 
+    /// Returns true for `vivat run`.
+    pub fn is_embedded(&self) -> bool {
+        matches!(self.kind, Kind::Embedded)
+    }
+
     /// Returns why the side cannot run here.
     pub fn absence(&self) -> Option<&str> {
         match &self.kind {
             Kind::Absent(reason) => Some(reason),
-            Kind::Ours | Kind::Limit | Kind::Tool(_) | Kind::Peer(..) => None,
+            Kind::Ours | Kind::Embedded | Kind::Limit | Kind::Tool(_) | Kind::Peer(..) => None,
         }
     }
 
@@ -190,6 +202,13 @@ impl Side {
     pub fn run(&self, row: &Row, cluster: &Cluster, inputs: &Inputs, output: &Path) -> Ran {
         match &self.kind {
             Kind::Ours => ours(row, cluster, &inputs.formed, output),
+            Kind::Embedded => {
+                let mut command = command(cluster.dir());
+                command.args(["run", row.program, "--quiet"]);
+                command.args(&inputs.formed).args(row.args);
+                command.stdout(File::create(output).expect("a file can be made"));
+                ran(memory::run(&mut command))
+            }
             Kind::Limit => {
                 let this = std::env::current_exe().expect("this binary has a path");
                 let mut command = nice(&this);
