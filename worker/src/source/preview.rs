@@ -72,8 +72,8 @@ pub async fn preview(
     preview_for_slots(patterns, cutting, 0, leader).await
 }
 
-/// Like [`preview`], for a program that takes rows and whose maps can run in `slots`. Large Parquet
-/// files then have fewer splits.
+/// Like [`preview`], for a program that takes rows. `slots` is the number of slots that can run its
+/// maps. With few slots, large Parquet files have fewer splits.
 ///
 /// # Errors
 ///

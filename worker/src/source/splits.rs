@@ -30,9 +30,9 @@ const SPLITS_PER_BLOCK_MAX: u64 = 4;
 /// The small splits of a packed format grow as long as each slot still gets this many.
 const SPLITS_PER_SLOT_MIN: u64 = 4;
 
-/// Returns the size of the splits of a round. `of_text` is the job's split size. `slots` can run
-/// the maps. It is 0 if their number is unknown, or if the program does not take rows: the results
-/// of other programs may depend on the splits, and must not depend on the cluster.
+/// Returns the size of the splits of a round. `of_text` is the job's split size. `slots` is the
+/// number of slots that can run the maps, or 0 if that is unknown. Pass 0 unless the program takes
+/// rows: the results of others may depend on the splits, and must not depend on the cluster.
 pub(crate) fn split_bytes_of(
     files: &[PlannedFile],
     table: TableFormat,

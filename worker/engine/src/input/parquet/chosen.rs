@@ -137,7 +137,7 @@ impl RowList {
         self.places.resize(ROWS_AT_ONCE, 0);
         let (places, mut count) = (&mut self.places[..ROWS_AT_ONCE], 0);
         for (row, is_kept) in rows {
-            // A batch has no more rows. The remainder spares the check of the index.
+            // A batch is never longer than this, so the remainder only removes the bounds check.
             places[count % ROWS_AT_ONCE] = row;
             count += usize::from(is_kept);
         }

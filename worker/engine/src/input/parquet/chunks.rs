@@ -13,6 +13,8 @@ use super::schema::Column;
 
 /// How many rows are read at a time.
 pub(super) const ROWS_AT_ONCE: usize = 2048;
+/// The chunks of a row group that are read at once take at most this much, each an equal share.
+const HELD_BYTES_MAX: u64 = 2 * 1024 * 1024;
 
 /// Opens the row groups of a split, one after another.
 pub(super) struct Chunks {
@@ -69,12 +71,13 @@ impl Chunks {
     fn open(&mut self, group: usize, rows: &Range<u64>) -> Result<()> {
         let group = self.footer.metadata.row_group(group);
         let all_rows = usize::try_from(group.num_rows())?;
+        let share = HELD_BYTES_MAX / self.forms.iter().flatten().count().max(1) as u64;
         let leaves = self.forms.iter().enumerate().map(|(number, form)| {
             let column = group.schema_descr().column(number);
             match form {
                 Some(form) => {
                     let chunk = group.column(number);
-                    let file = Arc::new(self.file.of_chunk(chunk.byte_range())?);
+                    let file = Arc::new(self.file.of_chunk(chunk.byte_range(), share)?);
                     let pages = SerializedPageReader::new(file, chunk, all_rows, None)?;
                     Leaf::new(column, Box::new(pages), *form)
                 }

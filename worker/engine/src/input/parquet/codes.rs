@@ -129,7 +129,10 @@ impl Codes {
             return self.read_indexes(codes);
         }
         self.defined.resize(codes.len(), 0);
-        self.levels.read(&mut self.defined)?;
+        if self.levels.read(&mut self.defined)? > present.cast_unsigned() {
+            let what = "a level exceeds that of its column".to_owned();
+            return Err(ParquetError::General(what));
+        }
         let mut left = self.defined.iter().filter(|it| **it == present).count();
         self.read_indexes(&mut codes[..left])?;
         // Each index moves back to its row. Going from the end, none is overwritten too early.
@@ -247,9 +250,14 @@ mod tests {
         for (page, told) in [
             (coded(1, &[2, 2], &[2, 2, 3]), "not among the 3 entries"),
             (coded(1, &[2, 2], &[32, 2, 0, 0, 0, 0x80]), "not among"),
-            (coded(2, &[4, 2], &[2, 2, 0]), "too few values"),
-            (coded(2, &[2, 2], &[2, 4, 0]), "too few values"),
-            (coded(1, &[2, 2], &[]), "too few values"),
+            (coded(2, &[4, 2], &[2, 2, 0]), "too few valid values"),
+            (coded(2, &[2, 2], &[2, 4, 0]), "too few valid values"),
+            (coded(1, &[2, 2], &[]), "too few valid values"),
+            // A repeated number that exceeds its width, and a run behind an empty one.
+            (coded(1, &[2, 2], &[2, 2, 5]), "too few valid values"),
+            (coded(1, &[2, 4], &[2, 2, 0]), "too few valid values"),
+            (coded(1, &[2, 2], &[2, 0, 0, 8, 1]), "too few valid values"),
+            (coded(1, &[2, 3], &[2, 2, 0]), "a level exceeds"),
             (coded(1, &[2, 2], &[33, 2, 0]), "33 bits"),
             (too_long, "exceed their page"),
         ] {

@@ -11,8 +11,6 @@ use super::super::layer::Below;
 /// Size of the buffer for sequential reads. The library uses them for headers of pages, which are
 /// short.
 const BUFFER_BYTES: usize = 1024;
-/// A column chunk of up to this size is read at once. Otherwise each page takes two reads.
-const HELD_BYTES_MAX: u64 = 256 * 1024;
 
 /// An input with random access, for the library.
 pub(super) struct Source {
@@ -29,9 +27,10 @@ impl Source {
         Self { below, bytes, held }
     }
 
-    /// Returns a source for the column chunk with this offset and length.
-    pub fn of_chunk(&self, (start, length): (u64, u64)) -> Result<Self> {
-        let held = match length <= HELD_BYTES_MAX {
+    /// Returns a source for the column chunk with this offset and length. It reads a chunk of up to
+    /// `held_bytes_max` at once. In a larger one, each page takes two reads.
+    pub fn of_chunk(&self, (start, length): (u64, u64), held_bytes_max: u64) -> Result<Self> {
+        let held = match length <= held_bytes_max {
             // A chunk that exceeds the file is an error only if a page does so.
             true => length.min(self.bytes.saturating_sub(start)),
             false => 0,

@@ -11,7 +11,7 @@ use parquet::errors::{ParquetError, Result};
 /// How many numbers are written in one go. Runs are often short, and a loop that ends exactly with
 /// its run would be mispredicted each time.
 const GROUP: usize = 8;
-/// A group of numbers of this width fits a word, at whichever bit of a byte it may begin.
+/// A group of numbers of up to this width fits a word. Those of 8 bits always begin with a byte.
 #[cfg(target_arch = "x86_64")]
 const NARROW_BITS_MAX: usize = 8;
 /// Half a group of numbers of this width fits a word.
@@ -170,15 +170,21 @@ impl Runs {
         Ok(())
     }
 
+    /// Returns `None` at the end of the runs, or if the next one is damaged.
     #[inline(always)]
     fn begin_run(&mut self) -> Option<()> {
-        let header = self.header()?;
+        // Some writers fill up a page with zeros. No run follows those.
+        let header = self.header().filter(|header| *header > 0)?;
         let (count, bytes_left) = (header >> 1, self.bytes.len() - self.next);
         self.bit = self.next * 8;
         if header & 1 == 0 {
-            self.next += Some(self.width.div_ceil(8)).filter(|bytes| *bytes <= bytes_left)?;
-            self.repeated = Some(lowest(word_at(&self.bytes, self.bit), self.width));
-            self.left = count;
+            let bytes = Some(self.width.div_ceil(8)).filter(|bytes| *bytes <= bytes_left)?;
+            let number = lowest(word_at(&self.bytes, self.bit), bytes * 8);
+            if u64::from(number.cast_unsigned()) >> self.width > 0 {
+                return None;
+            }
+            self.next += bytes;
+            (self.repeated, self.left) = (Some(number), count);
             return Some(());
         }
         self.repeated = None;
@@ -209,7 +215,7 @@ impl Runs {
 
 #[cold]
 fn too_few() -> ParquetError {
-    ParquetError::General("a page has too few values".to_owned())
+    ParquetError::General("a page has too few valid values".to_owned())
 }
 
 /// Returns at least 57 bits from this one on. Those behind the end are 0.
