@@ -165,7 +165,12 @@ fn damaged_copies_are_never_served_and_are_made_anew() {
 
 #[test]
 fn check_finds_every_sort_of_damage() {
-    let cluster = Cluster::start(three_workers());
+    // Otherwise the scrubber may find the damage, and have it repaired, before the check looks.
+    let extras = Extras {
+        settings: vec![("VIVAT_SCRUB_PAUSED", 1)],
+        ..Extras::default()
+    };
+    let cluster = Cluster::start_with(three_workers(), &extras);
     fs::write(cluster.path("words.txt"), words::generate(512 * 1024, 26)).unwrap();
     cluster.run(&["data", "put", "words", "words.txt", "--block-size", "64KiB"]);
     await_agreement(&cluster);

@@ -303,8 +303,9 @@ fn open_blocks(
     // unchanged. Do it before the free space is measured.
     dir.empty_scratch().map_err(StartError::Dir)?;
     let blocks = Blocks::new(opened, config.disk_bytes, runtime_of_blocks).map_err(failed)?;
+    let is_paused = vivat_failpoint::setting("VIVAT_SCRUB_PAUSED", 0) > 0;
     let scrub = match config.ground.threads {
-        Threads::Own if config.scrub_bytes_per_second > 0 => {
+        Threads::Own if config.scrub_bytes_per_second > 0 && !is_paused => {
             let store = blocks.store().clone();
             let driver = ScrubDriver::start(store, config.scrub_bytes_per_second);
             Some(driver.map_err(StartError::Thread)?)

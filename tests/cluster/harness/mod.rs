@@ -411,7 +411,9 @@ impl Cluster {
         let extras = &self.setup.extras;
         let log = extras.worker_log.clone().map(|log| ("VIVAT_LOG", log));
         let path = extras.worker_path.clone().map(|path| ("PATH", path));
-        let variables = log.into_iter().chain(path);
+        let settings = extras.settings.iter();
+        let settings = settings.map(|(name, number)| (*name, number.to_string()));
+        let variables = log.into_iter().chain(path).chain(settings);
         let mut command = prepared(&self.setup, self.dir.path(), &name, args, variables);
         if let Some(user) = extras.worker_user {
             give_away(&self.path(&name), user);

@@ -27,7 +27,7 @@ pub struct Extras {
     pub worker_user: Option<u32>,
     /// For each master, the disk that it stores its data on; by default the cluster's directory.
     pub master_disks: Vec<Option<PathBuf>>,
-    /// Variables of every master with numbers that only tests set, see `vivat_failpoint::setting`.
+    /// Variables of all masters and workers that only tests set, see `vivat_failpoint::setting`.
     pub settings: Vec<(&'static str, u32)>,
     /// The binary for masters and workers, if it isn't the tested one.
     pub binary: Option<PathBuf>,
