@@ -411,9 +411,7 @@ impl Cluster {
         let extras = &self.setup.extras;
         let log = extras.worker_log.clone().map(|log| ("VIVAT_LOG", log));
         let path = extras.worker_path.clone().map(|path| ("PATH", path));
-        let settings = extras.settings.iter();
-        let settings = settings.map(|(name, number)| (*name, number.to_string()));
-        let variables = log.into_iter().chain(path).chain(settings);
+        let variables = log.into_iter().chain(path);
         let mut command = prepared(&self.setup, self.dir.path(), &name, args, variables);
         if let Some(user) = extras.worker_user {
             give_away(&self.path(&name), user);
@@ -493,12 +491,10 @@ impl Drop for Cluster {
 }
 
 fn run_master(setup: &Setup, dir: &Path, seat: usize, args: &[String]) -> Process {
-    let settings = setup.extras.settings.iter();
-    let settings = settings.map(|(name, number)| (*name, number.to_string()));
     // Backtraces take seconds in a debug build, and tests limit how long a master may take to exit.
     let backtrace = ("RUST_BACKTRACE", "0".to_owned());
     let locations = ("VIVAT_LOCATIONS_AT_ONCE", "7".to_owned());
-    let variables = [backtrace, locations].into_iter().chain(settings);
+    let variables = [backtrace, locations];
     let name = master_name(seat);
     let command = prepared(setup, dir, &name, args, variables);
     start(dir, &name, command)
@@ -517,6 +513,8 @@ fn prepared(
     };
     command.env(VARIABLE, dir.join(orders_name(name)));
     command.envs(variables);
+    let settings = setup.extras.settings.iter();
+    command.envs(settings.map(|(name, number)| (*name, number.to_string())));
     // If this process is killed, the clusters that it started end by themselves.
     let parent = std::process::id().to_string();
     command.args(args).args(["--parent", &parent]);
