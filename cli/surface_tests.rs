@@ -226,9 +226,11 @@ fn released_variables_and_counters_have_their_names() {
             r#"pub const [A-Z_]+: &str = "([a-z.]+)";"#,
         ),
     ];
+    // A release does not read these variables, so nobody can rely on them.
+    let of_tests = Regex::new(r"const \w+_SET_BY_TESTS: [^;]+;").unwrap();
     let mut now = Lines::new();
     for (folder, pattern) in names {
-        let text = sources(folder);
+        let text = of_tests.replace_all(&sources(folder), "").into_owned();
         let found = Regex::new(pattern).unwrap();
         let found = found.captures_iter(&text).map(|found| found[1].to_owned());
         let before = now.len();

@@ -32,6 +32,8 @@ use crate::start_error::StartError;
 const END_DEADLINE: Duration = Duration::from_secs(3);
 /// The directory of blocks, below the worker's directory.
 const STORE_DIR: &str = "store";
+/// Tests pause the scrubber, so that it does not repair the damage that they want to find.
+const SCRUB_PAUSE_SET_BY_TESTS: &str = "VIVAT_SCRUB_PAUSED";
 
 /// Starts workers.
 #[derive(Debug)]
@@ -303,7 +305,7 @@ fn open_blocks(
     // unchanged. Do it before the free space is measured.
     dir.empty_scratch().map_err(StartError::Dir)?;
     let blocks = Blocks::new(opened, config.disk_bytes, runtime_of_blocks).map_err(failed)?;
-    let is_paused = vivat_failpoint::setting("VIVAT_SCRUB_PAUSED", 0) > 0;
+    let is_paused = vivat_failpoint::setting(SCRUB_PAUSE_SET_BY_TESTS, 0) > 0;
     let scrub = match config.ground.threads {
         Threads::Own if config.scrub_bytes_per_second > 0 && !is_paused => {
             let store = blocks.store().clone();
