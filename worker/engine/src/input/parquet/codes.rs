@@ -8,11 +8,9 @@ use parquet::basic::Encoding;
 use parquet::column::page::{Page, PageReader};
 use parquet::errors::{ParquetError, Result};
 
+use super::chunks::ROWS_AT_ONCE;
 use super::pages::Pages;
 use super::runs::Runs;
-
-/// How many rows are decoded at a time to skip a part of a page.
-const SKIPPED_AT_ONCE: usize = 2048;
 
 pub(super) struct Codes {
     dictionary: Page,
@@ -61,7 +59,7 @@ impl Codes {
 
     /// Skips rows as [`Self::read`] would read them. Whole pages are not decompressed.
     pub fn skip(&mut self, rows: usize) -> Result<usize> {
-        let (mut left, mut codes) = (rows, [0; SKIPPED_AT_ONCE]);
+        let (mut left, mut codes) = (rows, [0; ROWS_AT_ONCE]);
         while left > 0 {
             if self.rows <= left {
                 left -= std::mem::take(&mut self.rows);
@@ -70,7 +68,7 @@ impl Codes {
             if left == 0 || !self.find_page()? {
                 break;
             }
-            let taken = left.min(self.rows).min(SKIPPED_AT_ONCE);
+            let taken = left.min(self.rows).min(ROWS_AT_ONCE);
             self.decode(&mut codes[..taken])?;
             left -= taken;
         }
