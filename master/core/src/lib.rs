@@ -31,8 +31,8 @@ pub use query::{
     reconcile, side_datasets,
 };
 pub use scheduler::{
-    AttemptLiveness, Demand, LastTurns, LivenessView, WorkerLiveness, backups, demand, overtaken,
-    permits, schedule, suits,
+    AttemptLiveness, Demand, LastTurns, LivenessView, WorkerLiveness, backups, demand, grant_ahead,
+    next_control, overtaken, permits, schedule, suits,
 };
 pub use snapshot::SnapshotError;
 pub use state::{HashPoint, State};

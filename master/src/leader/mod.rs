@@ -11,6 +11,7 @@
 //! events that `apply` returned. So a leader that is wrong or late may waste a proposal, but cannot
 //! break a rule.
 
+mod ahead;
 mod alarm;
 pub(crate) mod data;
 mod duties;

@@ -12,6 +12,7 @@ use vivat_shared::dataset::ReplicatedBlock;
 use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
 
 use super::Leader;
+use super::ahead::Ahead;
 use super::error::LeaderError;
 use super::proposer;
 
@@ -59,6 +60,8 @@ impl Leader {
         let replies = if commands.is_empty() {
             Vec::new()
         } else {
+            let ahead = Ahead::of_reports(self, &commands);
+            commands.extend(ahead.command());
             self.propose(commands).await?
         };
         self.sessions().note_reported(worker, &attempts);

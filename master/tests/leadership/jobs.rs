@@ -4,8 +4,9 @@ use vivat_proto::error::detail_of;
 use vivat_proto::v1;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_proto::v1::job_service_client::JobServiceClient;
+use vivat_shared::ids::TaskKind;
 
-use crate::cluster::{Cluster, spec};
+use crate::cluster::{Cluster, eventually, get, spec};
 use crate::worker::{REDUCERS, Worker, is_not_leader};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -41,7 +42,7 @@ async fn follower_sends_callers_to_the_leader() {
     let leader = cluster.leader().await;
     let expected = &cluster.master(leader).addresses().client;
     let follower = cluster.channel(cluster.follower().await);
-    crate::cluster::eventually("the follower knows where the leader is", async || {
+    eventually("the follower knows where the leader is", async || {
         let mut jobs = JobServiceClient::new(follower.clone());
         let refused = jobs
             .list_jobs(v1::ListJobsRequest::default())
@@ -149,4 +150,44 @@ async fn job_without_workers_says_why_it_waits() {
     let explained = explained.into_inner();
     assert_eq!(explained.reason, "WAITING_FOR_WORKERS");
     assert!(!explained.lines.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commit_is_granted_in_the_entry_of_the_last_report() {
+    let cluster = Cluster::start().await;
+    let mut worker = Worker::register(&cluster, "w").await;
+    cluster.submit("key", REDUCERS).await;
+    worker.finish_plan(&cluster, 1).await;
+    worker.pull_until(&cluster, 1 + REDUCERS as usize).await;
+    let mut held: Vec<_> = worker.held.iter().copied().collect();
+    let last = held.pop().unwrap();
+    for attempt in held {
+        assert!(worker.finish(&cluster, attempt, 1).await);
+    }
+    let (channel, request) = (cluster.leader_channel().await, worker.request(0, 30_000));
+    let waiting =
+        tokio::spawn(async move { crate::worker::client(channel).pull_attempts(request).await });
+    let leader = cluster.master(cluster.leader().await);
+    let http = leader.addresses().http.clone().unwrap();
+    let metric = async |name: &str| {
+        let (_, body) = get(&http, "/metrics").await;
+        let value = body.lines().find_map(|line| line.strip_prefix(name));
+        value.unwrap().trim().parse::<u64>().unwrap()
+    };
+    eventually("the pull waits", async || {
+        (metric("vivat_master_pulls_waiting ").await == 1).then_some(())
+    })
+    .await;
+    let request = v1::ListJobsRequest {
+        only_index: true,
+        ..v1::ListJobsRequest::default()
+    };
+    let mut jobs = cluster.jobs().await;
+    let before = jobs.list_jobs(request.clone()).await.unwrap().into_inner();
+    assert!(worker.finish(&cluster, last, 1).await);
+    let pulled = worker.take(waiting.await.unwrap().unwrap().into_inner());
+    let kinds: Vec<_> = pulled.granted.iter().map(|it| it.task.kind).collect();
+    assert_eq!(kinds, [TaskKind::Commit]);
+    let after = jobs.list_jobs(request).await.unwrap().into_inner();
+    assert_eq!(after.applied_index, before.applied_index + 1);
 }

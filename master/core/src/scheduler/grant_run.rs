@@ -11,6 +11,7 @@ use super::candidates::{Candidates, by_policy};
 use super::capacity::{Capacities, TaskRequest};
 use super::input_availability::{InputAvailability, input_availability};
 use super::locality::{PassedOver, has_waited, holders};
+use super::next_control::control;
 use super::permission::suits;
 use super::turns::Turns;
 use crate::command::Grant;
@@ -127,10 +128,11 @@ impl<'a> GrantRun<'a> {
         else {
             return false;
         };
+        let task = |kind| control(active.round().id, kind);
         match active.phase {
-            Phase::Plan => self.place_control(job, active, TaskKind::Plan),
-            Phase::Close => self.place_control(job, active, TaskKind::Close),
-            Phase::Commit => self.place_control(job, active, TaskKind::Commit),
+            Phase::Plan => self.place_control(job, active, task(TaskKind::Plan)),
+            Phase::Close => self.place_control(job, active, task(TaskKind::Close)),
+            Phase::Commit => self.place_control(job, active, task(TaskKind::Commit)),
             Phase::Work => {
                 self.place_map(job, active)
                     || (self.may_fetch(job, active) && self.place_reduce(job, active))
@@ -138,12 +140,7 @@ impl<'a> GrantRun<'a> {
         }
     }
 
-    fn place_control(&mut self, job: &'a Job, active: &'a Active, kind: TaskKind) -> bool {
-        let task = TaskId {
-            round: active.round().id,
-            kind,
-            index: 0,
-        };
+    pub(super) fn place_control(&mut self, job: &'a Job, active: &'a Active, task: TaskId) -> bool {
         // A job has one control task at a time. In the job's second turn it is already placed.
         if self.controlled.contains(&job.id) {
             return false;

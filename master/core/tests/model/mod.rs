@@ -9,6 +9,7 @@
 mod admission;
 mod data;
 mod drained;
+mod forecast;
 mod outcomes;
 mod world;
 
@@ -89,6 +90,8 @@ fn random_sequences_reach_every_kind_of_event_and_every_end() {
         "backup granted",
         "backup race decided",
         "broadcast stored",
+        "close foreseen",
+        "commit foreseen",
         "dataset changed",
         "dataset gone",
         "dataset in use",
@@ -105,6 +108,7 @@ fn random_sequences_reach_every_kind_of_event_and_every_end() {
         "not allowed",
         "output lost",
         "output visible",
+        "plan foreseen",
         "read dataset replaced",
         "round closed",
         "round repeated",

@@ -16,7 +16,7 @@ use vivat_shared::ids::{
 use vivat_shared::view::JobState;
 
 use super::outcomes::segments;
-use super::{admission, drained};
+use super::{admission, drained, forecast};
 use crate::script::build;
 
 /// Worker processes. One of them can't see the jobs' paths.
@@ -97,6 +97,8 @@ impl World {
         violations.extend(invariants::check_step(&before, &self.first));
         assert!(violations.is_empty(), "{violations:#?} after {proposal:#?}");
         drained::check(&self.first);
+        let foreseen = forecast::check(&before, &proposal.commands, &applied, &self.first);
+        self.seen.extend(foreseen);
         self.note(&proposal.commands, &applied);
         self.note_outputs(&applied.events);
         applied

@@ -406,6 +406,7 @@ impl Runner {
                 let grants = vivat_core::schedule(state, &self.liveness(words), self.age_ms, limit);
                 render::grants(&grants)
             }
+            "ahead" => self.ahead(words),
             "overtaken" => self.overtaken(words),
             "backups" | "queues" | "tasks-waiting" | "timeline" | "scores" => self.history(words),
             "duties" => render::duties(&vivat_core::duties::due(state, self.age_ms)),
@@ -468,6 +469,17 @@ impl Runner {
             }
             _ => render::scores(state),
         }
+    }
+
+    /// Returns the grant that follows the reports of these reduces in the entry of the last one.
+    fn ahead(&self, words: &Words<'_>) -> String {
+        let reported: Vec<TaskId> = words.positional[1..].iter().map(|it| task(it)).collect();
+        let (last, outcome) = (reported[reported.len() - 1], build::reduced(0, Vec::new()));
+        let reported = reported.into_iter().collect();
+        let next = vivat_core::next_control(&self.state, last, &outcome, &reported);
+        let waiting = self.liveness(words);
+        let grant = next.and_then(|next| vivat_core::grant_ahead(&self.state, &waiting, next));
+        render::grants(grant.as_slice())
     }
 
     /// Takes the attempts beyond a worker's slots as those that it has not started.

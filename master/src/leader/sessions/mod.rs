@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use vivat_core::{AttemptLiveness, LastTurns};
-use vivat_shared::ids::{AttemptId, Epoch, JobId, WorkerEpoch, WorkerId};
+use vivat_shared::ids::{AttemptId, Epoch, JobId, TaskId, WorkerEpoch, WorkerId};
 use vivat_shared::limits::{STATUS_BYTES_MAX, STATUSES_SHOWN_MAX};
 use vivat_shared::view::AttemptStatus;
 
@@ -98,6 +98,8 @@ pub(super) struct Sessions {
     opened_age_ms: u64,
     pub(super) last_turns: LastTurns,
     by_worker: BTreeMap<WorkerId, Session>,
+    /// Reduces whose results were proposed and not answered yet.
+    reporting: BTreeSet<TaskId>,
     pulls: u64,
     /// When leases were last checked. Time after that, for example while this process was
     /// suspended, is not held against any worker.
@@ -116,6 +118,7 @@ impl Sessions {
             opened_age_ms,
             last_turns: LastTurns::default(),
             by_worker: BTreeMap::new(),
+            reporting: BTreeSet::new(),
             pulls: 0,
             looked_at: None,
             valid_until: None,
@@ -250,6 +253,22 @@ impl Sessions {
             } = session;
             progress.retain(|attempt, _| held.contains(attempt));
             statuses.retain(|attempt, _| held.contains(attempt));
+        }
+    }
+
+    /// Notes reduces whose results are about to be proposed. Returns all such reduces of their
+    /// rounds.
+    pub(super) fn reporting(&mut self, reduces: &[TaskId]) -> BTreeSet<TaskId> {
+        self.reporting.extend(reduces);
+        let rounds: BTreeSet<_> = reduces.iter().map(|task| task.round).collect();
+        let all = self.reporting.iter().copied();
+        all.filter(|task| rounds.contains(&task.round)).collect()
+    }
+
+    /// Forgets these reduces, because their proposal was answered.
+    pub(super) fn reported(&mut self, reduces: &[TaskId]) {
+        for task in reduces {
+            self.reporting.remove(task);
         }
     }
 

@@ -56,17 +56,15 @@ impl Sessions {
             && sessions.any(|session| !session.expiring && has_room(session))
     }
 
-    /// Returns the first workers that wait with a free control slot, at most `limit`.
-    pub(in crate::leader) fn with_free_control(&self, limit: usize) -> Vec<WorkerEpoch> {
-        let waits = |session: &Session| !session.expiring && session.liveness().control_free;
-        let all = self.by_worker.iter();
-        all.filter(|(_, session)| waits(session))
-            .take(limit)
-            .map(|(&worker, session)| WorkerEpoch {
-                worker,
-                epoch: session.epoch,
-            })
-            .collect()
+    /// Returns a view of the first workers that wait with a free control slot, at most `limit`.
+    pub(in crate::leader) fn with_free_control(&self, limit: usize) -> LivenessView {
+        let live = self.by_worker.iter().filter(|(_, it)| !it.expiring);
+        let live = live.map(|(&worker, session)| (worker, session.liveness()));
+        let waiting = live.filter(|(_, seen)| seen.control_free);
+        LivenessView {
+            workers: waiting.take(limit).collect(),
+            ..LivenessView::default()
+        }
     }
 
     /// Returns what the scheduler needs to know about workers.

@@ -101,10 +101,11 @@ fn free_slots_count_only_for_tasks_of_their_kind() {
     );
     let _pull = sessions.wait(worker(1), Vec::new(), 0, true).unwrap();
     assert!(sessions.have_room(control) && !sessions.have_room(work));
-    assert_eq!(sessions.with_free_control(1), [worker(1)]);
+    let waiting = sessions.with_free_control(1).workers;
+    assert!(waiting.keys().eq([&worker(1).worker]));
     let _pull = sessions.wait(worker(1), Vec::new(), 1, false).unwrap();
     assert!(sessions.have_room(work) && !sessions.have_room(control));
-    assert!(sessions.with_free_control(1).is_empty());
+    assert!(sessions.with_free_control(1).workers.is_empty());
     assert!(!sessions.have_room(Demand::default()));
 }
 
@@ -375,4 +376,16 @@ fn progress_counts_from_the_first_heartbeat_and_its_age_from_the_last_new_byte()
     // The attempt is reported or no longer in a slot, so there is nothing to compare.
     sessions.note_reported(worker(1), &[attempt(0)]);
     assert!(sessions.liveness_of_attempts().attempts.is_empty());
+}
+
+#[test]
+fn reduces_of_a_round_count_as_reported_until_their_proposal_is_answered() {
+    let mut sessions = sessions(Instant::now());
+    let [first, second] = [0, 1].map(|index| task(TaskKind::Reduce, index));
+    let mut of_another_job = first;
+    of_another_job.round.job = JobId(2);
+    sessions.reporting(&[first, of_another_job]);
+    assert_eq!(sessions.reporting(&[second]), [first, second].into());
+    sessions.reported(&[first]);
+    assert_eq!(sessions.reporting(&[second]), [second].into());
 }

@@ -1,5 +1,5 @@
 //! Grants the plan attempt of a job that is still being submitted, modelled after
-//! `vivat_master::leader::submit`.
+//! `vivat_master::leader::ahead`.
 //!
 //! The grant is in the same log entry as the submission. It names the id that the job
 //! gets if nobody else submits a job at the same time. Otherwise `apply` refuses it.
