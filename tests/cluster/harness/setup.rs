@@ -1,11 +1,11 @@
 //! The addresses and command lines that a cluster is started with.
 
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use vivat_identity::Keyring;
 use vivat_identity::files::AUTHORITY_FILE;
+use vivat_testkit::ports::{free_port, is_free};
 
 use super::network::{HOST, MasterAddresses, Network};
 use super::{Shape, free_address, master_name, web, worker_name};
@@ -175,10 +175,9 @@ impl Setup {
     /// Returns a free address. With proxies, its port is free on [`HOST`] too.
     fn free(&self) -> String {
         for _ in 0..TRIES_MAX {
-            let address = free_address();
-            let (_, port) = address.split_once(':').expect("HOST:PORT");
-            if !self.proxied || TcpListener::bind(format!("{HOST}:{port}")).is_ok() {
-                return address;
+            let (host, port) = (HOST.parse().expect("an address"), free_port());
+            if !self.proxied || is_free(host, port) {
+                return format!("127.0.0.1:{port}");
             }
         }
         panic!("no port that is free on 127.0.0.1 and on {HOST}");

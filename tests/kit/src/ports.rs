@@ -10,8 +10,11 @@
 use std::collections::HashSet;
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
-use std::net::TcpListener;
+use std::io;
+use std::net::Ipv4Addr;
 use std::sync::Mutex;
+
+use tokio::net::TcpSocket;
 
 const PORT_FIRST: u16 = 11_000;
 const PORT_LAST: u16 = 31_999;
@@ -34,11 +37,27 @@ pub fn free_port() -> u16 {
         // port.
         let draw = RandomState::new().build_hasher().finish() % range;
         let port = PORT_FIRST + u16::try_from(draw).expect("a remainder of a port range");
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() && given.insert(port) {
+        if is_free(Ipv4Addr::LOCALHOST, port) && given.insert(port) {
             return port;
         }
     }
     panic!("no free port in {PORT_FIRST}..={PORT_LAST}");
+}
+
+/// Returns true if no server listens on this port.
+#[must_use]
+pub fn is_free(host: Ipv4Addr, port: u16) -> bool {
+    probe(host, port).is_ok()
+}
+
+/// Binds a port without listening. If another thread starts a process meanwhile, that
+/// process keeps the socket for a moment. A listener would then accept the connection of
+/// a test that waits for its server, and keep that server from binding the port.
+fn probe(host: Ipv4Addr, port: u16) -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((host, port).into())?;
+    Ok(socket)
 }
 
 /// Returns a free address of the form `127.0.0.1:PORT`.
@@ -53,7 +72,18 @@ pub fn free_address() -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::net::{TcpListener, TcpStream};
+
     use super::*;
+
+    #[test]
+    fn probe_that_outlives_its_call_is_no_server_and_hinders_none() {
+        let address = (Ipv4Addr::LOCALHOST, free_port());
+        let _in_another_process = probe(address.0, address.1).unwrap();
+        assert!(TcpStream::connect(address).is_err());
+        let _server = TcpListener::bind(address).unwrap();
+        assert!(!is_free(address.0, address.1));
+    }
 
     #[test]
     fn no_port_is_handed_out_twice() {
