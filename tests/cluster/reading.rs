@@ -120,6 +120,12 @@ fn cases() -> Vec<Case> {
             PRICES,
             "ok,count,sum_price\n,1,\nfalse,1,-0.05\ntrue,2,15.5\n",
         ),
+        of(
+            "trials.csv",
+            "PAR1,Region,Amount\n1,Köln,14\n2,Lyon,7.25\n".into(),
+            &["group-by"],
+            REGIONS,
+        ),
         of("table.csv", table.into(), &["group-by"], REGIONS),
         of(
             "western.csv",

@@ -98,7 +98,7 @@ fn seems_text(bytes: &[u8]) -> bool {
         // The last character may be incomplete, because the text is cut there.
         Err(error) => error.error_len().is_none(),
     };
-    is_utf_8 && !front.contains(&0) && !front.starts_with(b"PAR1")
+    is_utf_8 && !front.contains(&0) && !front.starts_with(b"PAR1\x15")
 }
 
 #[cfg(test)]
@@ -108,6 +108,7 @@ mod tests {
     #[test]
     fn text_is_told_from_data_that_needs_its_end() {
         assert!(seems_text("a,b\nä,ö".as_bytes()));
+        assert!(seems_text(b"PAR1,PAR2\n"));
         assert!(seems_text("ä".repeat(600).as_bytes()));
         assert!(seems_text(
             &"xä".repeat(TEXT_BYTES).as_bytes()[..TEXT_BYTES]

@@ -4,12 +4,14 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use vivat_engine::{
-    EngineError, InputOptions, LocalFiles, TableOutput, ValueKind, describe, write_as_read,
-    write_table,
+    EngineError, InputError, InputOpener, InputOptions, InputReader, LocalFiles, TableOutput,
+    ValueKind, describe, table_format_of, write_as_read, write_table,
 };
-use vivat_shared::attempt::counters;
+use vivat_shared::attempt::{InputFile, counters};
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{Reading, TableFormat};
 
@@ -241,4 +243,58 @@ fn result_in_parts_is_one_table_in_every_format() {
     let read = as_csv(&written(TableOutput::Parquet), TableFormat::Parquet);
     let expected = "id,price,day,note\r1,0.10,2026-11-21,\"a\"\"b\"\n2,12.50,,\n";
     assert_eq!(read, expected);
+}
+
+/// Opens local files, and counts the bytes that are read from them.
+#[derive(Debug, Default)]
+struct Counting(Arc<AtomicU64>);
+
+#[derive(Debug)]
+struct Counted(Box<dyn InputReader>, Arc<AtomicU64>);
+
+impl InputOpener for Counting {
+    fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
+        Ok(Box::new(Counted(LocalFiles.open(file)?, self.0.clone())))
+    }
+}
+
+impl InputReader for Counted {
+    fn length(&self) -> Option<u64> {
+        self.0.length()
+    }
+
+    fn check(&mut self) -> Result<(), InputError> {
+        self.0.check()
+    }
+
+    fn read_at(&mut self, buffer: &mut [u8], offset: u64) -> Result<usize, InputError> {
+        let read = self.0.read_at(buffer, offset)?;
+        self.1.fetch_add(read as u64, Ordering::Relaxed);
+        Ok(read)
+    }
+}
+
+#[test]
+fn format_is_found_from_the_first_bytes_in_any_encoding() {
+    const ROWS: usize = 200_000;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("table");
+    let utf_16 = |line: &str| {
+        let line: Vec<u8> = line.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        [&b"\xFF\xFE"[..], &line.repeat(ROWS)].concat()
+    };
+    for (bytes, expected) in [
+        (utf_16("city,price\n"), None),
+        (utf_16("{\"price\":1}\n"), Some(TableFormat::JsonLines)),
+        (b"PAR1,PAR2\n".repeat(ROWS), None),
+        (LOG.into(), Some(TableFormat::Log)),
+        (PARQUET.into(), Some(TableFormat::Parquet)),
+    ] {
+        fs::write(&path, &bytes).unwrap();
+        let file = LocalFiles::describe(&path, "table").unwrap();
+        let opener = Counting::default();
+        assert_eq!(table_format_of(&file, &opener).unwrap(), expected);
+        let read = opener.0.load(Ordering::Relaxed);
+        assert!(read < 1 << 20, "{read} of {} bytes", bytes.len());
+    }
 }

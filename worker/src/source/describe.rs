@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::thread;
 
-use vivat_engine::{Description, InputOpener, LocalFiles, ResultKind, describe};
+use vivat_engine::{Description, InputOpener, LocalFiles, ResultKind, describe, table_format_of};
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{InputFormat, InputPattern};
@@ -17,9 +17,6 @@ use crate::remote::Stores;
 
 /// Approximate number of bytes of an input that are sampled.
 const LOOKED_BYTES: u64 = 64 * 1024 * 1024;
-
-/// Number of bytes that are read to detect a file's format.
-const FRONT_BYTES: u64 = 64 * 1024;
 
 /// Files of the same format, with the same columns.
 #[derive(Debug, Clone, PartialEq)]
@@ -71,9 +68,7 @@ pub fn other_table_format(pattern: &InputPattern) -> Option<TableFormat> {
     let files = list(std::slice::from_ref(pattern), &|| false).ok()?;
     let mut files = files.into_iter().map(|file| PlannedFile::of(file).file);
     let first = files.find(|file| file.bytes > 0)?;
-    let found = describe(&first, &LocalFiles, &Reading::default(), FRONT_BYTES, None).ok()?;
-    let is_other = found.format == InputFormat::Csv && found.table != TableFormat::Csv;
-    is_other.then_some(found.table)
+    table_format_of(&first, &LocalFiles).ok()?
 }
 
 /// Describes the files at a URL, with the credentials of this environment. Must be called within a

@@ -188,7 +188,7 @@ pub fn describe(
     let failed = |error| of_input(&file.display, error);
     let raw = opener.open(file).map_err(failed)?;
     let (front, compressions) = unpacked(raw, name_of(file), TABLE_FRONT_BYTES).map_err(failed)?;
-    let is_parquet = front.front().starts_with(parquet::MAGIC) && compressions.is_empty();
+    let is_parquet = parquet::begins(front.front()) && compressions.is_empty();
     if is_parquet || reading.table == TableFormat::Parquet {
         return of_parquet(file, opener, bytes_max);
     }
@@ -249,6 +249,31 @@ pub fn describe(
     let looked = look(&seen, opener, &reading, bytes_max, &mut described)?;
     extrapolate(&mut described.records, looked.min(file.bytes), file.bytes);
     Ok(described)
+}
+
+/// Returns the table format that a file's first bytes show, or `None` for CSV and for files that
+/// are not tables. Unlike [`describe`], it reads no records.
+///
+/// # Errors
+///
+/// The file cannot be read, or is of a type without records.
+pub fn table_format_of(
+    file: &InputFile,
+    opener: &dyn InputOpener,
+) -> Result<Option<TableFormat>, EngineError> {
+    let failed = |error| of_input(&file.display, error);
+    let raw = opener.open(file).map_err(failed)?;
+    let raw = PeekedReader::new(raw, TABLE_FRONT_BYTES).map_err(failed)?;
+    if parquet::begins(raw.front()) {
+        return Ok(Some(TableFormat::Parquet));
+    }
+    let options = InputOptions {
+        format: InputFormat::Text,
+        reading: &Reading::default(),
+    };
+    let input = Input::open(file, opener, options, 0..file.bytes)?;
+    let text = PeekedReader::new(input.reader, TABLE_FRONT_BYTES).map_err(failed)?;
+    Ok(recognize::format_of(text.front()))
 }
 
 /// Detects the format of a text from its first bytes. Used unless the user names a format other

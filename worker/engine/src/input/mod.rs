@@ -52,7 +52,9 @@ use crate::error::{EngineError, InputProblem};
 pub(crate) use self::parquet::forget_footer;
 pub use csv::{CSV_HEADER_BYTES_MAX, csv_header, csv_header_line, header_of_another_file};
 pub use csv_cuts::{csv_cuts, csv_cuts_behind, csv_cuts_in_parallel};
-pub use describe::{ColumnDescription, Count, Description, ResultKind, UNKNOWN_ENCODING, describe};
+pub use describe::{
+    ColumnDescription, Count, Description, ResultKind, UNKNOWN_ENCODING, describe, table_format_of,
+};
 pub use file::LocalFiles;
 pub use json_table::{ColumnSearch, JsonTable, json_tables};
 pub use kept_file::KeptFile;

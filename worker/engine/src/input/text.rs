@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader};
 use encoding_rs::{CoderResult, Decoder, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 use super::layer::{Below, Layer, PeekedReader, Rewrite, unexpected};
+use super::parquet;
 use crate::error::InputProblem;
 
 /// How many bytes are decoded at a time.
@@ -21,7 +22,7 @@ pub fn knows_encoding(label: &str) -> bool {
 /// Returns an error that names the file's type, if it is a type without records.
 pub(super) fn refuse_foreign(front: &[u8]) -> Result<(), InputProblem> {
     const ARCHIVE: &str = "unpack it, and name the folder with its files";
-    let known: [(&[u8], &str, &str); 13] = [
+    let known: [(&[u8], &str, &str); 12] = [
         (b"PK\x03\x04", "a zip archive", ARCHIVE),
         (b"PK\x05\x06", "an empty zip archive", ARCHIVE),
         (b"7z\xBC\xAF\x27\x1C", "a 7-Zip archive", ARCHIVE),
@@ -32,11 +33,6 @@ pub(super) fn refuse_foreign(front: &[u8]) -> Result<(), InputProblem> {
             b"\xD0\xCF\x11\xE0\xA1\xB1",
             "an old Excel or Word file",
             "save it as CSV or text",
-        ),
-        (
-            super::parquet::MAGIC,
-            "a Parquet file",
-            "programs over tables read it with --format parquet",
         ),
         (
             b"Obj\x01",
@@ -64,12 +60,17 @@ pub(super) fn refuse_foreign(front: &[u8]) -> Result<(), InputProblem> {
             "convert it: iconv -f utf-32 -t utf-8",
         ),
     ];
-    let is_tar = front
-        .get(TAR_MAGIC_AT..)
-        .is_some_and(|rest| rest.starts_with(b"ustar"));
-    let tar = is_tar.then_some(("a tar archive", ARCHIVE));
+    // The letters alone also occur in text, as in "mustard".
+    let is_tar = |rest: &[u8]| rest.starts_with(b"ustar\0") || rest.starts_with(b"ustar  \0");
+    let tar = front.get(TAR_MAGIC_AT..).is_some_and(is_tar);
+    let tar = tar.then_some(("a tar archive", ARCHIVE));
+    let parquet = parquet::begins(front).then_some((
+        "a Parquet file",
+        "programs over tables read it with --format parquet",
+    ));
     let found = known.iter().find(|(magic, ..)| front.starts_with(magic));
-    let found = found.map(|(_, what, advice)| (*what, *advice)).or(tar);
+    let found = found.map(|(_, what, advice)| (*what, *advice));
+    let found = found.or(parquet).or(tar);
     let Some((mut what, mut advice)) = found else {
         return Ok(());
     };
@@ -216,9 +217,12 @@ mod tests {
     fn what_has_no_lines_is_refused_by_name() {
         let mut tar = vec![0; 512];
         tar[TAR_MAGIC_AT..TAR_MAGIC_AT + 5].copy_from_slice(b"ustar");
+        let mut gnu_tar = tar.clone();
+        gnu_tar[TAR_MAGIC_AT + 5..][..2].fill(b' ');
         let workbook = b"PK\x03\x04\x14\0[Content_Types].xml";
         for (front, word) in [
             (tar.as_slice(), "tar"),
+            (&gnu_tar, "tar"),
             (b"PK\x03\x04abc", "zip"),
             (workbook, "workbook"),
             (b"PAR1\x15", "Parquet"),
@@ -226,6 +230,19 @@ mod tests {
             let problem = refuse_foreign(front).unwrap_err();
             assert!(problem.to_string().contains(word), "{problem}");
         }
-        assert_eq!(refuse_foreign(b"PKW is a car"), Ok(()));
+    }
+
+    #[test]
+    fn text_that_has_the_letters_of_a_signature_is_not_refused() {
+        let mustard = format!("{}mustard", " ".repeat(TAR_MAGIC_AT - 1));
+        for text in [
+            "PKW is a car",
+            "PAR1,PAR2\n",
+            "PAR1\t2\r\n",
+            "PAR1",
+            &mustard,
+        ] {
+            assert_eq!(refuse_foreign(text.as_bytes()), Ok(()), "{text}");
+        }
     }
 }
