@@ -223,6 +223,14 @@ impl FromStr for Cores {
     }
 }
 
+/// Returns a number with its noun, whose plural must end in `s`.
+pub fn counted(count: u64, what: &str) -> String {
+    match count {
+        1 => format!("1 {what}"),
+        _ => format!("{count} {what}s"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

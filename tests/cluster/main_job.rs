@@ -55,6 +55,22 @@ fn word_count_of_the_samples_is_what_grep_and_sort_make_of_them() {
 }
 
 #[test]
+fn last_line_counts_the_tasks_of_one_step_or_the_steps() {
+    let last_line = |more: &[&str]| {
+        let args = ["run", "group-by", "data/input/teams.csv", "-p", "key=CITY"];
+        let output = vivat(&root(), None, &[&args, more].concat());
+        assert!(output.status.success(), "{}", describe(&output));
+        let notes = String::from_utf8(output.stderr).unwrap();
+        notes.lines().last().unwrap().to_owned()
+    };
+    let line = last_line(&[]);
+    assert!(line.contains(": 1 map over "), "{line}");
+    assert!(line.ends_with(", 4 reduces"), "{line}");
+    let line = last_line(&["-p", "limit=1"]);
+    assert!(line.contains(": 2 steps over "), "{line}");
+}
+
+#[test]
 fn word_count_knows_its_parameters() {
     assert_same_lines(
         &run(&["-p", "fold-case=true"], "word-count"),

@@ -22,7 +22,7 @@ use crate::commands::submit::is_far;
 use crate::embedded;
 use crate::failure::{Failure, exit};
 use crate::paths;
-use crate::quantity::ByteSize;
+use crate::quantity::{ByteSize, counted};
 use crate::reading::reading_of;
 use crate::spec::{Draft, sharing, takes_rows};
 use crate::worker_names::label_of;
@@ -420,11 +420,4 @@ fn of(found: Preview) -> String {
         counted(u64::from(found.splits), "split"),
     );
     format!("{files}, {}, {splits}", ByteSize(found.bytes))
-}
-
-fn counted(count: u64, what: &str) -> String {
-    match count {
-        1 => format!("1 {what}"),
-        _ => format!("{count} {what}s"),
-    }
 }

@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::form;
 use crate::job_text;
 use crate::passed_over;
-use crate::quantity::{ByteSize, TimeSpan};
+use crate::quantity::{ByteSize, TimeSpan, counted};
 use crate::table::{Sheet, number, state, text};
 use crate::unrecognised;
 use crate::worker_names::{WorkerNames, in_failure, label};
@@ -345,13 +345,16 @@ fn tasks(counts: &TaskCounts, waiting: u32) -> String {
 
 /// Summarises a job that succeeded, in one line.
 pub fn summary(job: &JobView) -> String {
-    let took = form::took(job).unwrap_or_default();
-    format!(
-        "{} succeeded in {}: {} maps over {}, {} reduces",
-        job.job_id,
-        TimeSpan(took),
-        job.map.total,
-        ByteSize(job.input_bytes),
-        job.reduce.total
-    )
+    let took = TimeSpan(form::took(job).unwrap_or_default());
+    let input = ByteSize(job.input_bytes);
+    // The counts of tasks are those of the last step, which may not have read the input.
+    let work = match job.step {
+        0 => {
+            let maps = counted(job.map.total.into(), "map");
+            let reduces = counted(job.reduce.total.into(), "reduce");
+            format!("{maps} over {input}, {reduces}")
+        }
+        last => format!("{} steps over {input}", u32::from(last) + 1),
+    };
+    format!("{} succeeded in {took}: {work}", job.job_id)
 }
