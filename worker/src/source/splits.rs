@@ -28,7 +28,11 @@ const CHUNK_OVERHEAD_BYTES: usize = 20;
 const SPLITS_PER_BLOCK_MAX: u64 = 4;
 
 /// The small splits of a packed format grow as long as each slot still gets this many.
-const SPLITS_PER_SLOT_MIN: u64 = 4;
+const GROWN_SPLITS_PER_SLOT: u64 = 4;
+/// They shrink until each slot gets this many. With more, the cost of tasks outweighs the balance.
+const SHRUNK_SPLITS_PER_SLOT: u64 = 2;
+/// They shrink to this part of their usual size at most.
+const SHRINKING_MAX: u64 = 4;
 
 /// Returns the size of the splits of a round. `of_text` is the job's split size. `slots` is the
 /// number of slots that can run the maps, or 0 if that is unknown. Pass 0 unless the program takes
@@ -39,10 +43,14 @@ pub(crate) fn split_bytes_of(
     of_text: u64,
     slots: u32,
 ) -> u64 {
+    let usual = table.split_bytes(of_text);
+    if slots == 0 || usual >= of_text {
+        return usual;
+    }
     let all: u64 = files.iter().map(|planned| planned.file.bytes).sum();
-    let share = all.checked_div(u64::from(slots) * SPLITS_PER_SLOT_MIN);
-    let least = table.split_bytes(of_text);
-    share.unwrap_or(0).min(of_text).max(least)
+    let share = |splits| all / (u64::from(slots) * splits);
+    let size = usual.clamp(share(GROWN_SPLITS_PER_SLOT), share(SHRUNK_SPLITS_PER_SLOT));
+    size.clamp(usual.div_ceil(SHRINKING_MAX), of_text)
 }
 
 /// How to divide a job's input.
