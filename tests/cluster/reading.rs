@@ -31,6 +31,11 @@ fn utf_16(text: &str) -> Vec<u8> {
 const SUMS: &[&str] = &["-p", "key=Region", "-p", "aggregate=sum(Amount)"];
 const REGIONS: &str = "Region,sum_Amount\nKöln,14\nLyon,7.25\n";
 
+const EXCEL: &str = "sep=;\r\nRegion;Amount;Remark\r\nKöln;12,5;\"late; very\"\r\n;;\r\n\
+    Lyon;7,25\r\nKöln;1,5\r\n";
+/// A table that begins with the magic bytes of Parquet.
+const TRIALS: &str = "PAR1,Region,Amount\n1,Köln,14\n2,Lyon,7.25\n";
+
 const ACCESS_LOG: &str = "::1 - - [21/Nov/2026:16:48:21 +0000] \"GET /a HTTP/1.1\" 200 5\n\
     started\n\
     ::1 - - [21/Nov/2026:16:48:22 +0000] \"GET /b HTTP/1.1\" 404 9\n\
@@ -66,8 +71,6 @@ fn cases() -> Vec<Case> {
         program,
         answer,
     };
-    let excel = "sep=;\r\nRegion;Amount;Remark\r\nKöln;12,5;\"late; very\"\r\n;;\r\n\
-        Lyon;7,25\r\nKöln;1,5\r\n";
     let report = "Sales, all shops\nRegion|Amount\n# provisional\nKöln|12.5\n\
         Lyon|7.25\nKöln|1.5\n";
     let lines = "{\"Amount\":12.5,\"Region\":\"Köln\"}\n{\"Region\":\"Lyon\",\"Amount\":7.25}\n\
@@ -92,7 +95,7 @@ fn cases() -> Vec<Case> {
         of("plain.txt", utf_16(words), &["word-count"], counted),
         of(
             "excel.csv",
-            excel.into(),
+            EXCEL.into(),
             &["group-by", "--decimal", "comma"],
             REGIONS,
         ),
@@ -120,12 +123,7 @@ fn cases() -> Vec<Case> {
             PRICES,
             "ok,count,sum_price\n,1,\nfalse,1,-0.05\ntrue,2,15.5\n",
         ),
-        of(
-            "trials.csv",
-            "PAR1,Region,Amount\n1,Köln,14\n2,Lyon,7.25\n".into(),
-            &["group-by"],
-            REGIONS,
-        ),
+        of("trials.csv", TRIALS.into(), &["group-by"], REGIONS),
         of("table.csv", table.into(), &["group-by"], REGIONS),
         of(
             "western.csv",
