@@ -87,6 +87,7 @@ mod program;
 mod ranges;
 mod record;
 mod rehearsal;
+mod spelling;
 mod value;
 mod window;
 
@@ -105,6 +106,7 @@ pub use program::{Combiner, Emit, EmitValue, Mapper, Program, Reducer, Values};
 pub use ranges::Ranges;
 pub use record::{Block, Framing, Record, Records};
 pub use rehearsal::{Rehearsal, Rehearsed};
+pub use spelling::edits;
 pub use value::Value;
 pub use vivat_shared::passed_over::PassedOver;
 pub use window::{WINDOW_BYTES, Window};

@@ -3,12 +3,13 @@
 
 use std::sync::OnceLock;
 
+use vivat_mapreduce::edits;
 use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::limits::NAME_BYTES_MAX;
 use vivat_shared::reading::PREFIX;
 
 use crate::entry::{ProgramEntry, Steps, validate_parameters};
-use crate::parameters::{ParameterError, Parameters, edits};
+use crate::parameters::{ParameterError, Parameters};
 use crate::{
     column_codes, distinct, exec, grep, group_by, inverted_index, join, k_means, linear_regression,
     mlp, reverse_links, sample, sort, term_vector, url_count, validate_sort, word_count,

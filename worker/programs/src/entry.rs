@@ -6,10 +6,10 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use vivat_engine::{Executable, Runner};
-use vivat_mapreduce::{Program, SideFiles};
+use vivat_mapreduce::{Program, SideFiles, edits};
 use vivat_shared::job::{InputFormat, StepSpec};
 
-use crate::parameters::{ParameterError, ParameterSpec, Parameters, edits};
+use crate::parameters::{ParameterError, ParameterSpec, Parameters};
 
 /// A program that is ready to run, or the error about a parameter that it refuses.
 pub type Built = Result<Box<dyn Executable>, ParameterError>;

@@ -222,14 +222,3 @@ impl Parameters {
         }
     }
 }
-
-/// Returns how many letters must be inserted, deleted or replaced to turn `a` into `b`. `_` counts
-/// as `-`.
-pub(crate) fn edits(a: &str, b: &str) -> usize {
-    let plain = |text: &str| -> String {
-        let letters = text.chars().take(SHOWN_CHARS_MAX);
-        let letters = letters.map(|letter| if letter == '_' { '-' } else { letter });
-        letters.collect::<String>().to_ascii_lowercase()
-    };
-    strsim::levenshtein(&plain(a), &plain(b))
-}

@@ -7,6 +7,7 @@ use super::{BYTE_ORDER_MARK, CsvRow, unclosed};
 use crate::csv_ends::CsvSlice;
 use crate::error::ProgramError;
 use crate::record::Record;
+use crate::spelling::edits;
 
 /// The first record of a file: the names of its columns.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,6 +102,18 @@ impl CsvHeader {
         others.collect()
     }
 
+    /// Returns the column that somebody probably meant who typed `name`.
+    #[must_use]
+    pub fn nearest(&self, name: &str) -> Option<String> {
+        let edits_max = match name.chars().count() {
+            0..=3 => 1,
+            letters => (letters / 3).max(2),
+        };
+        let names = self.names.iter().map(|name| String::from_utf8_lossy(name));
+        let (edits, known) = names.map(|known| (edits(&known, name), known)).min()?;
+        (edits <= edits_max).then(|| known.into_owned())
+    }
+
     /// Returns the index of a column.
     ///
     /// # Errors
@@ -137,8 +150,12 @@ impl CsvHeader {
                     0..=SHOWN_NAMES_MAX => "",
                     _ => ", ...",
                 };
+                let there_are = match self.nearest(name) {
+                    Some(near) => format!("did you mean `{near}`? There are"),
+                    None => "there are".to_owned(),
+                };
                 refuse(format!(
-                    "there is no column `{name}`, there are: {}{more}",
+                    "there is no column `{name}`, {there_are}: {}{more}",
                     names.join(", ")
                 ))
             }
@@ -152,6 +169,21 @@ const SHOWN_NAMES_MAX: usize = 100;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn misspelt_column_is_answered_with_the_nearest_one() {
+        let header = CsvHeader::parse(b"team,score,user_id", true).expect("it is one");
+        let header = header.expect("it is whole");
+        for (typed, meant) in [
+            ("taem", "team"),
+            ("Scores", "score"),
+            ("user-id", "user_id"),
+        ] {
+            let missing = header.column(typed).expect_err("there is none").detail;
+            let told = format!("did you mean `{meant}`? There are: team, score, user_id");
+            assert!(missing.ends_with(&told), "{missing}");
+        }
+    }
 
     #[test]
     fn flags_of_csv_are_proposed_for_csv_of_the_user_alone() {

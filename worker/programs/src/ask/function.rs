@@ -1,6 +1,6 @@
 //! The names of functions in expressions.
 
-use crate::parameters::edits;
+use vivat_mapreduce::edits;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Function {

@@ -35,7 +35,7 @@ pub(crate) use node::Node;
 pub(crate) use time::{is_ambiguous, sorted_text, time_key};
 pub(crate) use value::Value;
 
-use crate::parameters::{ParameterError, ParameterKind, ParameterSpec, Parameters, edits};
+use crate::parameters::{ParameterError, ParameterKind, ParameterSpec, Parameters};
 use crate::table::names::{self, definition, items};
 use crate::table::{Missing, text};
 use parse::Name;
@@ -338,13 +338,7 @@ fn nearest(name: &str, header: &CsvHeader) -> Option<String> {
     if let Some(known) = names.iter().find(|known| is_whole(known)) {
         return Some(format!("{{{known}}}"));
     }
-    let near = names.iter().map(|known| (edits(known, name), known));
-    let (edits, known) = near.min()?;
-    let edits_max = match name.chars().count() {
-        0..=3 => 1,
-        letters => (letters / 3).max(2),
-    };
-    (edits <= edits_max).then(|| format!("`{known}`"))
+    header.nearest(name).map(|known| format!("`{known}`"))
 }
 
 /// Parses the condition of a parameter, or returns `None` if it is empty.
