@@ -5,6 +5,7 @@
 //! the process.
 
 mod async_slots;
+mod column_check;
 mod commit;
 mod json_columns;
 mod kept;

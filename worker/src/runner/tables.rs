@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use vivat_engine::{
-    EngineError, InputOpener, InputOptions, InputProblem, LocalFiles, UnitedTables,
-    columns_of_table, csv_header_line, csv_line_of, table_header,
+    EngineError, InputOpener, InputOptions, InputProblem, LocalFiles, UnitedTables, csv_line_of,
+    table_header,
 };
 use vivat_mapreduce::CsvHeader;
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::job::{InputFormat, StepSpec};
-use vivat_shared::reading::{Reading, TableFormat};
+use vivat_shared::reading::Reading;
 
 use super::programs::reading_of;
-use super::work::{Slice, step};
+use super::work::Slice;
 use super::{Fault, Runner, remote_files};
 use crate::datasets::{DatasetOpener, PlannedFile, Served, located};
 use crate::held::Grant;
@@ -192,50 +192,6 @@ impl Runner {
                 self.check_columns(grant, &cut.file, opener, input.reading)?;
             }
             Ok(cut)
-        })
-    }
-
-    /// Checks that a table has the columns that expressions use, so that a mistake in a name ends
-    /// the job before its maps begin.
-    fn check_columns(
-        &self,
-        grant: &Arc<Grant>,
-        file: &InputFile,
-        opener: &dyn InputOpener,
-        reading: &Reading,
-    ) -> Result<(), Fault> {
-        let line = match file.header.is_empty() {
-            false => file.header.clone(),
-            // A map finds out whether the file can be read at all.
-            true if reading.table == TableFormat::Csv => {
-                csv_header_line(file, opener, reading).unwrap_or_default()
-            }
-            true => return Ok(()),
-        };
-        let of_file = || CsvHeader::parse(&line, true).ok().flatten();
-        let Some(header) = columns_of_table(file).or_else(of_file) else {
-            return Ok(());
-        };
-        let header = header.read_as(reading);
-        let program = self.programs.get(grant.attempt.task.round, &grant.spec)?;
-        let checked = program.executable.check_columns(&header);
-        let step = step(grant)?;
-        // Name the program that the user typed, such as a sort, not its hidden sampling step.
-        let later = usize::from(grant.attempt.task.round.step);
-        let mut programs = grant.spec.steps.iter().skip(later).map(|it| &it.program);
-        let hidden = vivat_programs::hidden();
-        let typed = programs.find(|name| hidden.iter().all(|it| it.name != name.as_str()));
-        checked.map_err(|error| {
-            // The message quotes the expression, which identifies the parameter.
-            let quoted = error.detail.lines().nth(1).unwrap_or_default().trim();
-            let mut parameters = step.parameters.iter();
-            let parameter = parameters.find(|(_, value)| value.contains(quoted));
-            let cause = FailureCause::InvalidParameter {
-                program: typed.unwrap_or(&step.program).clone(),
-                parameter: parameter.map_or("where", |(name, _)| name).to_owned(),
-                detail: format!("{}: {}", file.display, error.detail),
-            };
-            cause.into()
         })
     }
 

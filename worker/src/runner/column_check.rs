@@ -1,0 +1,98 @@
+//! Checks in a plan that a table has the columns that a step's parameters name.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use vivat_engine::{InputOpener, columns_of_table, csv_header_line};
+use vivat_mapreduce::CsvHeader;
+use vivat_shared::attempt::InputFile;
+use vivat_shared::cause::FailureCause;
+use vivat_shared::reading::{Reading, TableFormat};
+
+use super::work::step;
+use super::{Fault, Runner};
+use crate::held::Grant;
+
+impl Runner {
+    /// Checks that a table has the columns that expressions use, so that a mistake in a name ends
+    /// the job before its maps begin.
+    pub(super) fn check_columns(
+        &self,
+        grant: &Arc<Grant>,
+        file: &InputFile,
+        opener: &dyn InputOpener,
+        reading: &Reading,
+    ) -> Result<(), Fault> {
+        let line = match file.header.is_empty() {
+            false => file.header.clone(),
+            // A map finds out whether the file can be read at all.
+            true if reading.table == TableFormat::Csv => {
+                csv_header_line(file, opener, reading).unwrap_or_default()
+            }
+            true => return Ok(()),
+        };
+        let of_file = || CsvHeader::parse(&line, true).ok().flatten();
+        let Some(header) = columns_of_table(file).or_else(of_file) else {
+            return Ok(());
+        };
+        let header = header.read_as(reading);
+        let program = self.programs.get(grant.attempt.task.round, &grant.spec)?;
+        let checked = program.executable.check_columns(&header);
+        let step = step(grant)?;
+        // Name the program that the user typed, such as a sort, not its hidden sampling step.
+        let later = usize::from(grant.attempt.task.round.step);
+        let mut programs = grant.spec.steps.iter().skip(later).map(|it| &it.program);
+        let hidden = vivat_programs::hidden();
+        let typed = programs.find(|name| hidden.iter().all(|it| it.name != name.as_str()));
+        checked.map_err(|error| {
+            let parameter = parameter_of(&error.detail, &step.parameters);
+            let cause = FailureCause::InvalidParameter {
+                program: typed.unwrap_or(&step.program).clone(),
+                parameter: parameter.unwrap_or("where").to_owned(),
+                detail: format!("{}: {}", file.display, error.detail),
+            };
+            cause.into()
+        })
+    }
+}
+
+/// Returns the parameter that a message is about. The message quotes an expression in its second
+/// line, or else a name in backticks.
+fn parameter_of<'p>(message: &str, parameters: &'p BTreeMap<String, String>) -> Option<&'p str> {
+    let quoted = message.lines().nth(1);
+    let quoted = quoted.or_else(|| message.split('`').nth(1))?.trim();
+    let is_of_name = |letter: char| letter.is_alphanumeric() || letter == '_';
+    let mentions = |value: &str| {
+        value.match_indices(quoted).any(|(at, _)| {
+            let (before, behind) = (&value[..at], &value[at + quoted.len()..]);
+            !before.ends_with(is_of_name) && !behind.starts_with(is_of_name)
+        })
+    };
+    let found = parameters.iter().find(|(_, value)| mentions(value));
+    found.map(|(name, _)| name.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mistake_is_told_with_the_parameter_that_has_it() {
+        let given = [
+            ("batch", "8"),
+            ("columns", "height, wdth, class"),
+            ("derive", "area = height * depth"),
+            ("order-by", "a desc"),
+        ];
+        let given = given.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let given = BTreeMap::from(given);
+        for (message, parameter) in [
+            ("there is no column `wdth`, there are: x", Some("columns")),
+            ("there is no column `depth`, there are: x", Some("derive")),
+            ("there is no column `a`\n  a\n  ^", Some("order-by")),
+            ("there is no header", None),
+        ] {
+            assert_eq!(parameter_of(message, &given), parameter, "{message}");
+        }
+    }
+}
