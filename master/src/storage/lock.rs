@@ -18,7 +18,7 @@ const FILE: &str = "lock";
 /// The exclusive right to use a directory, until it is dropped.
 #[derive(Debug)]
 pub struct DirLock {
-    _file: File,
+    file: File,
 }
 
 impl DirLock {
@@ -38,12 +38,19 @@ impl DirLock {
             .open(&path)
             .map_err(io("open", &path))?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Self { _file: file }),
+            Ok(()) => Ok(Self { file }),
             Err(Errno::WOULDBLOCK) => Err(StorageError::DirInUse {
                 path: directory.to_owned(),
             }),
             Err(error) => Err(io("lock", &path)(error.into())),
         }
+    }
+}
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process has a copy of the file until it runs its program.
+        let _closed_anyway = flock(&self.file, FlockOperation::Unlock);
     }
 }
 
@@ -60,6 +67,7 @@ mod tests {
             DirLock::take(&path),
             Err(StorageError::DirInUse { .. })
         ));
+        let _of_a_child = first.file.try_clone().unwrap();
         drop(first);
         assert!(DirLock::take(&path).is_ok());
     }

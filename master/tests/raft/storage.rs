@@ -66,6 +66,24 @@ fn everything_acknowledged_is_there_after_reopening() {
     assert_eq!(records[25], record(31, 10));
 }
 
+/// Threads of sled may still have the file of a database that was dropped.
+#[test]
+fn log_opens_once_the_one_before_it_has_let_go_of_its_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = SledLog::open(dir.path()).unwrap();
+    append(&log, vec![record(1, 10)]);
+    drop(log);
+    let held = fs::File::open(dir.path().join("db")).unwrap();
+    held.lock().unwrap();
+    let (sender, opened) = mpsc::channel();
+    let path = dir.path().to_owned();
+    std::thread::spawn(move || sender.send(SledLog::open(&path).map(|log| log.range())));
+    let early = opened.recv_timeout(Duration::from_millis(200));
+    assert!(early.is_err(), "{early:?}");
+    held.unlock().unwrap();
+    assert_eq!(opened.recv_timeout(TIMEOUT).unwrap().unwrap(), 1..2);
+}
+
 #[test]
 fn blobs_stay_empty_with_entries_of_every_size_up_to_the_limit() {
     let dir = tempfile::tempdir().unwrap();

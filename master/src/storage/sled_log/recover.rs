@@ -1,9 +1,10 @@
 //! Opens the database, and checks that it has not lost data.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use sled::{Db, Tree};
@@ -23,6 +24,9 @@ const CACHE_BYTES: u64 = 32 * 1024 * 1024;
 const BACKGROUND_FLUSH_MS: u64 = 500;
 /// The file in sled's directory that holds the data.
 const DATA_FILE: &str = "db";
+/// Maximum wait for sled to close a database that was dropped. That usually takes microseconds.
+const CLOSE_WAIT: Duration = Duration::from_secs(10);
+const CLOSE_PAUSE: Duration = Duration::from_millis(2);
 
 /// The file in sled's directory that holds its settings.
 const CONFIGURATION_FILE: &str = "conf";
@@ -47,6 +51,7 @@ pub fn recover(
 ) -> Result<(Recovered, Index, BTreeMap<MetaKey, Bytes>), StorageError> {
     point("open-begin")?;
     create_directory(directory)?;
+    wait_until_closed(directory);
     let guarded = Guard::load(directory)?;
     remove_unfinished(directory)?;
     let db = open_database(directory)?;
@@ -103,6 +108,20 @@ pub fn recover(
         path,
     };
     Ok((recovered, index, metas))
+}
+
+/// Waits while the database is locked. Threads of sled's pool keep its file, and with it the lock,
+/// for a moment after the database is dropped. If the lock stays, sled's open reports that.
+fn wait_until_closed(directory: &Path) {
+    let Ok(file) = File::open(directory.join(DATA_FILE)) else {
+        return;
+    };
+    let deadline = Instant::now() + CLOSE_WAIT;
+    while matches!(file.try_lock(), Err(TryLockError::WouldBlock)) && Instant::now() < deadline {
+        std::thread::sleep(CLOSE_PAUSE);
+    }
+    // A child process may have a copy of the file, so closing it may not release the lock.
+    let _closed_anyway = file.unlock();
 }
 
 fn load_progress(directory: &Path, tree: &Tree) -> Result<Option<Progress>, StorageError> {
