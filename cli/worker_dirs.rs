@@ -5,10 +5,12 @@
 //! blocks in it. A file lock marks a directory as taken; the system releases it when the process
 //! exits.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::symlink;
 use std::path::Path;
+
+use vivat_store::FileLock;
 
 /// The file in each directory that its worker locks.
 const LOCK: &str = "taken";
@@ -18,7 +20,7 @@ const DIRS_MAX: u32 = 1024;
 /// A directory that was taken. It is free again when this is dropped.
 #[derive(Debug)]
 pub struct Taken {
-    _lock: File,
+    _lock: FileLock,
 }
 
 /// Takes a directory below `all`, and makes `dir` a link to it. Does nothing if `dir` is a
@@ -48,17 +50,13 @@ pub fn take(dir: &Path, all: &Path) -> io::Result<Option<Taken>> {
 }
 
 /// Returns `None` if another process has the directory.
-fn lock(dir: &Path) -> io::Result<Option<File>> {
+fn lock(dir: &Path) -> io::Result<Option<FileLock>> {
     fs::create_dir_all(dir)?;
     let file = File::options()
         .create(true)
         .append(true)
         .open(dir.join(LOCK))?;
-    match file.try_lock() {
-        Ok(()) => Ok(Some(file)),
-        Err(TryLockError::WouldBlock) => Ok(None),
-        Err(TryLockError::Error(error)) => Err(error),
-    }
+    FileLock::take(file)
 }
 
 fn link(target: &Path, dir: &Path) -> io::Result<()> {

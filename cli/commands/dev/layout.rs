@@ -4,7 +4,7 @@
 //! A port is reserved by a socket that is bound and never listens. The kernel does not assign such
 //! a port to a process that asks for any free port, but a child can still bind it by its number.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -13,6 +13,7 @@ use tokio::net::TcpSocket;
 use vivat_identity::Validity;
 use vivat_identity::files::{AUTHORITY_FILE, IDENTITY_FILE};
 use vivat_shared::identity::{Identity, Role as Part};
+use vivat_store::FileLock;
 
 use crate::args::process::DevArgs;
 use crate::failure::Failure;
@@ -34,7 +35,7 @@ pub struct Layout {
     pub members: Vec<Member>,
     /// Whether the directory had no cluster before.
     pub is_new: bool,
-    _lock: File,
+    _lock: FileLock,
     _held: Vec<TcpSocket>,
 }
 
@@ -268,18 +269,14 @@ impl Ports {
     }
 }
 
-fn lock(directory: &Path) -> Result<File, Failure> {
+fn lock(directory: &Path) -> Result<FileLock, Failure> {
     let path = directory.join(LOCK);
     let file = File::create(&path).map_err(|error| Failure::file("write", &path, &error))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => Err(Failure::conflict(format!(
-            "another `vivat dev` runs in {}",
-            directory.display()
-        ))
-        .hint("choose another --dir")),
-        Err(TryLockError::Error(error)) => Err(Failure::file("lock", &path, &error)),
-    }
+    let lock = FileLock::take(file).map_err(|error| Failure::file("lock", &path, &error))?;
+    lock.ok_or_else(|| {
+        let taken = format!("another `vivat dev` runs in {}", directory.display());
+        Failure::conflict(taken).hint("choose another --dir")
+    })
 }
 
 fn load(directory: &Path) -> Result<Option<Memory>, Failure> {

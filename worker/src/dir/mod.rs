@@ -36,7 +36,7 @@ use vivat_ground::Threads;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, ClusterId, JobId};
 use vivat_shared::job::is_url;
-use vivat_store::is_full;
+use vivat_store::{FileLock, is_full};
 
 pub(crate) use checked::{ReadError, decode as decode_note, encode as encode_note};
 pub(crate) use running::{CELL_CONTROL, RunningCells, decode as decode_cells};
@@ -134,7 +134,7 @@ pub(crate) struct WorkerDir {
     threads: Threads,
     /// See [`crate::WorkerConfig::temporary`].
     temporary: Option<PathBuf>,
-    _lock: File,
+    _lock: FileLock,
 }
 
 impl WorkerDir {
@@ -397,7 +397,7 @@ impl WorkerDir {
     }
 }
 
-fn lock(root: &Path) -> Result<File, DirError> {
+fn lock(root: &Path) -> Result<FileLock, DirError> {
     let path = root.join("lock");
     let file = File::options()
         .create(true)
@@ -405,13 +405,10 @@ fn lock(root: &Path) -> Result<File, DirError> {
         .write(true)
         .open(&path)
         .map_err(DirError::io("open", &path))?;
-    match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(DirError::InUse {
-            path: root.to_owned(),
-        }),
-        Err(errno) => Err(DirError::io("lock", &path)(errno.into())),
-    }
+    let lock = FileLock::take(file).map_err(DirError::io("lock", &path))?;
+    lock.ok_or_else(|| DirError::InUse {
+        path: root.to_owned(),
+    })
 }
 
 fn is_below(directory: Option<&Path>, path: &Path) -> bool {

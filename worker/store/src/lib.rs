@@ -26,6 +26,7 @@
 
 pub mod cut;
 mod error;
+mod file_lock;
 mod format;
 mod layout;
 mod open;
@@ -42,6 +43,7 @@ mod system;
 mod system;
 
 pub use error::{Damage, Limit, StoreError, is_full};
+pub use file_lock::FileLock;
 pub use format::{CHUNK_BYTES, FORMAT_VERSION};
 pub use open::Opened;
 pub use scrub::{ScrubDriver, ScrubStep, Scrubber, TokenBucket};

@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex};
 use vivat_shared::ids::BlockId;
 
 use crate::error::{Damage, StoreError, is_disk_fault};
+use crate::file_lock::FileLock;
 use crate::format::{FOOTER_BYTES, FOOTER_SIZE, Footer, HEADER_BYTES};
 use crate::layout::{Layout, SHARDS, parse_file_name};
 use crate::quarantine::Quarantine;
@@ -261,7 +262,7 @@ fn sync_directories(layout: &Layout) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn take_lock(layout: &Layout) -> Result<File, StoreError> {
+fn take_lock(layout: &Layout) -> Result<FileLock, StoreError> {
     let path = layout.lock();
     let mut options = File::options();
     let file = options
@@ -270,13 +271,10 @@ fn take_lock(layout: &Layout) -> Result<File, StoreError> {
         .write(true)
         .open(&path)
         .map_err(StoreError::io("open", &path))?;
-    match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(StoreError::InUse {
-            path: layout.root().to_owned(),
-        }),
-        Err(errno) => Err(StoreError::io("lock", &path)(errno.into())),
-    }
+    let lock = FileLock::take(file).map_err(StoreError::io("lock", &path))?;
+    lock.ok_or_else(|| StoreError::InUse {
+        path: layout.root().to_owned(),
+    })
 }
 
 /// Deletes unfinished files. No block in them has been acknowledged.

@@ -20,6 +20,7 @@ use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{BlockId, DatasetId};
 
 use crate::error::{Damage, StoreError};
+use crate::file_lock::FileLock;
 use crate::layout::{Layout, shard_of};
 use crate::quarantine::Quarantine;
 use crate::space::{Space, Usage, block_charge};
@@ -96,7 +97,7 @@ pub(crate) struct Inner {
     pub(crate) next_number: AtomicU64,
     /// False if the store is temporary: it ends with the process, so nothing is synced.
     pub(crate) syncs: bool,
-    pub(crate) _lock: File,
+    pub(crate) _lock: FileLock,
 }
 
 /// An open block store. Clones share it.
