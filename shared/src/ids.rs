@@ -232,6 +232,18 @@ pub struct TaskId {
     pub index: u32,
 }
 
+impl TaskId {
+    /// Returns a round's control task of this kind. There is only one.
+    #[must_use]
+    pub fn control(round: RoundId, kind: TaskKind) -> Self {
+        Self {
+            round,
+            kind,
+            index: 0,
+        }
+    }
+}
+
 impl fmt::Display for TaskId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}-{}", self.round, self.kind, self.index)

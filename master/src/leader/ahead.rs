@@ -39,11 +39,7 @@ impl<'l> Ahead<'l> {
                 step: 0,
                 round: 0,
             };
-            let task = TaskId {
-                round,
-                kind: TaskKind::Plan,
-                index: 0,
-            };
+            let task = TaskId::control(round, TaskKind::Plan);
             let mut workers = waiting.workers.keys().filter_map(|id| state.worker(*id));
             let worker = workers.find(|worker| {
                 waiting.of(worker).is_some() && vivat_core::permits(worker, spec, task)

@@ -144,11 +144,7 @@ fn first_of(job: JobId) -> AttemptId {
         round: 0,
     };
     AttemptId {
-        task: TaskId {
-            round,
-            kind: TaskKind::Plan,
-            index: 0,
-        },
+        task: TaskId::control(round, TaskKind::Plan),
         number: 0,
     }
 }

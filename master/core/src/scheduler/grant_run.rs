@@ -11,7 +11,6 @@ use super::candidates::{Candidates, by_policy};
 use super::capacity::{Capacities, TaskRequest};
 use super::input_availability::{InputAvailability, input_availability};
 use super::locality::{PassedOver, has_waited, holders};
-use super::next_control::control;
 use super::permission::suits;
 use super::turns::Turns;
 use crate::command::Grant;
@@ -128,7 +127,7 @@ impl<'a> GrantRun<'a> {
         else {
             return false;
         };
-        let task = |kind| control(active.round().id, kind);
+        let task = |kind| TaskId::control(active.round().id, kind);
         match active.phase {
             Phase::Plan => self.place_control(job, active, task(TaskKind::Plan)),
             Phase::Close => self.place_control(job, active, task(TaskKind::Close)),

@@ -31,7 +31,7 @@ pub fn next_control(
     }
     match outcome {
         Outcome::Reduced { .. } if !is_last(round, reported) => None,
-        Outcome::Reduced { .. } if step.closes => Some(control(round.id, TaskKind::Close)),
+        Outcome::Reduced { .. } if step.closes => Some(TaskId::control(round.id, TaskKind::Close)),
         Outcome::Closed { again: true, .. } if round.id.round + 1 < step.rounds_max => None,
         Outcome::Reduced { .. } | Outcome::Closed { .. } => after_step(job, round.id),
         Outcome::Planned { .. }
@@ -81,20 +81,12 @@ fn after_step(job: &Job, last: RoundId) -> Option<TaskId> {
             step,
             round: 0,
         };
-        return Some(control(first, TaskKind::Plan));
+        return Some(TaskId::control(first, TaskKind::Plan));
     }
     match job.spec.output {
         OutputLocation::Dataset { .. } => None,
         OutputLocation::Directory { .. } | OutputLocation::Objects { .. } => {
-            Some(control(last, TaskKind::Commit))
+            Some(TaskId::control(last, TaskKind::Commit))
         }
-    }
-}
-
-pub(super) fn control(round: RoundId, kind: TaskKind) -> TaskId {
-    TaskId {
-        round,
-        kind,
-        index: 0,
     }
 }

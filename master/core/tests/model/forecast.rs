@@ -56,9 +56,5 @@ fn control_of(state: &State, job: JobId) -> Option<TaskId> {
         Phase::Commit => TaskKind::Commit,
         Phase::Work => return None,
     };
-    Some(TaskId {
-        round: active.round().id,
-        kind,
-        index: 0,
-    })
+    Some(TaskId::control(active.round().id, kind))
 }

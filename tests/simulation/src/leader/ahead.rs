@@ -30,11 +30,7 @@ impl World {
             round: 0,
         };
         let grant = Grant {
-            task: TaskId {
-                round,
-                kind: TaskKind::Plan,
-                index: 0,
-            },
+            task: TaskId::control(round, TaskKind::Plan),
             worker: WorkerEpoch {
                 worker: *worker,
                 epoch: seen.epoch,

@@ -116,11 +116,7 @@ fn unsettled_commit(active: &Active, end: &JobEnd) -> Option<AttemptId> {
         return active.unsettled.filter(|_| *end != JobEnd::Succeeded);
     }
     Some(AttemptId {
-        task: TaskId {
-            round: active.round().id,
-            kind: TaskKind::Commit,
-            index: 0,
-        },
+        task: TaskId::control(active.round().id, TaskKind::Commit),
         number: active.commit.granted(0),
     })
 }
