@@ -56,6 +56,6 @@ pub use start_error::StartError;
 pub use vivat_engine::EngineError as TableWriteError;
 pub use vivat_engine::{
     ColumnDescription, Compression, Count, Description, SegmentCompression, TableOutput,
-    UNKNOWN_ENCODING, check_log_pattern, knows_encoding, write_table,
+    UNKNOWN_ENCODING, begins_like_parquet, check_log_pattern, knows_encoding, write_table,
 };
 pub use worker::{Worker, WorkerHandle};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use tokio::runtime::Handle;
 use vivat_shared::dataset::Shape;
-use vivat_worker::Compression;
+use vivat_worker::{Compression, begins_like_parquet};
 
 use super::get::{Checked, Fetched, Target, open};
 use crate::app::App;
@@ -98,7 +98,7 @@ fn seems_text(bytes: &[u8]) -> bool {
         // The last character may be incomplete, because the text is cut there.
         Err(error) => error.error_len().is_none(),
     };
-    is_utf_8 && !front.contains(&0) && !front.starts_with(b"PAR1\x15")
+    is_utf_8 && !front.contains(&0) && !begins_like_parquet(front)
 }
 
 #[cfg(test)]

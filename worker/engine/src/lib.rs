@@ -32,10 +32,11 @@ pub use error::{EngineError, InputProblem, StorageUse};
 pub use input::{
     Answer, CSV_HEADER_BYTES_MAX, ColumnDescription, ColumnSearch, ColumnTest, Count, Description,
     InputError, InputOpener, InputOptions, InputReader, JsonTable, KeptFile, LocalFiles,
-    ResultKind, RowChoice, TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind, check_log_pattern,
-    columns_of_table, csv_cuts, csv_cuts_behind, csv_cuts_in_parallel, csv_header, csv_header_line,
-    csv_line_of, describe, header_of_another_file, is_indivisible, json_tables, knows_encoding,
-    plan_table, table_format_of, table_header, write_as_read, written_row,
+    ResultKind, RowChoice, TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind,
+    begins_like_parquet, check_log_pattern, columns_of_table, csv_cuts, csv_cuts_behind,
+    csv_cuts_in_parallel, csv_header, csv_header_line, csv_line_of, describe,
+    header_of_another_file, is_indivisible, json_tables, knows_encoding, plan_table,
+    table_format_of, table_header, write_as_read, written_row,
 };
 pub use map::free_spare_memory;
 pub use runner::Runner;

@@ -188,7 +188,7 @@ pub fn describe(
     let failed = |error| of_input(&file.display, error);
     let raw = opener.open(file).map_err(failed)?;
     let (front, compressions) = unpacked(raw, name_of(file), TABLE_FRONT_BYTES).map_err(failed)?;
-    let is_parquet = parquet::begins(front.front()) && compressions.is_empty();
+    let is_parquet = parquet::begins_like_parquet(front.front()) && compressions.is_empty();
     if is_parquet || reading.table == TableFormat::Parquet {
         return of_parquet(file, opener, bytes_max);
     }
@@ -264,7 +264,7 @@ pub fn table_format_of(
     let failed = |error| of_input(&file.display, error);
     let raw = opener.open(file).map_err(failed)?;
     let raw = PeekedReader::new(raw, TABLE_FRONT_BYTES).map_err(failed)?;
-    if parquet::begins(raw.front()) {
+    if parquet::begins_like_parquet(raw.front()) {
         return Ok(Some(TableFormat::Parquet));
     }
     let options = InputOptions {

@@ -49,6 +49,7 @@ use self::split_lines::SplitLines;
 use crate::compression::Compression;
 use crate::error::{EngineError, InputProblem};
 
+pub use self::parquet::begins_like_parquet;
 pub(crate) use self::parquet::forget_footer;
 pub use csv::{CSV_HEADER_BYTES_MAX, csv_header, csv_header_line, header_of_another_file};
 pub use csv_cuts::{csv_cuts, csv_cuts_behind, csv_cuts_in_parallel};

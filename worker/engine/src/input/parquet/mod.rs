@@ -42,7 +42,8 @@ const MAGIC: &[u8] = b"PAR1";
 
 /// Returns true if a file begins like Parquet. The magic bytes alone do not tell, because a text
 /// may begin with them. In Parquet, a binary header or length follows.
-pub(super) fn begins(front: &[u8]) -> bool {
+#[must_use]
+pub fn begins_like_parquet(front: &[u8]) -> bool {
     let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
     let rest = front.strip_prefix(MAGIC).unwrap_or_default();
     rest.iter().take(size_of::<u32>()).any(is_binary)
