@@ -27,6 +27,8 @@ fn printed(cluster: &Cluster, args: &[&str]) -> String {
 #[test]
 fn clusters_of_older_releases_keep_their_jobs_and_data() {
     for release in releases() {
+        let is_first = release.ends_with("0.1.0");
+        let submitter = if is_first { "" } else { "0@laptop" };
         let cluster = Cluster::start_as(&Setup {
             plain: true,
             extras: Extras {
@@ -54,11 +56,11 @@ fn clusters_of_older_releases_keep_their_jobs_and_data() {
             "hello again"
         );
 
-        // Older releases didn't store these fields with a job. They come from its specification.
+        // 0.1.0 didn't store these fields with a job. They come from its specification.
         let job = parse(&cluster.vivat(&["job", "show", "job-1", "-o", "json"]));
         assert_eq!(job["comment"], "a remark", "{job}");
         assert_eq!(*at(&job, "/inputs/0"), "vivat://lines", "{job}");
-        assert_eq!(job["submitted_by"], "", "{job}");
+        assert_eq!(job["submitted_by"], submitter, "{job}");
         cluster.await_status("the newest level", |status| status.level() == 1);
         let args = [
             "submit",

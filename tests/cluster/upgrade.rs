@@ -3,13 +3,16 @@
 //!
 //! `VIVAT_RELEASED` names the older release's binary. Without it, these tests do nothing.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::harness::{Cluster, Extras, JobView, Setup, Status, describe};
+use crate::harness::{Cluster, Extras, JobView, Setup, Status, command_of, describe};
 
 /// Time limit for a process that was asked to end.
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
+
+/// The level of the tested binary.
+const LEVEL: u64 = 1;
 
 fn released() -> Option<PathBuf> {
     let binary = std::env::var_os("VIVAT_RELEASED").map(PathBuf::from);
@@ -17,6 +20,13 @@ fn released() -> Option<PathBuf> {
         eprintln!("skipped: VIVAT_RELEASED names no binary of a former release");
     }
     binary
+}
+
+/// Returns the highest level that a release reads.
+fn level_of(binary: &Path) -> u64 {
+    let output = command_of(binary, Path::new(".")).arg("--version").output();
+    let output = output.expect("VIVAT_RELEASED names a program");
+    u64::from(!output.stdout.starts_with(b"vivat 0.1.0"))
 }
 
 fn start(binary: PathBuf) -> Cluster {
@@ -94,9 +104,8 @@ fn cluster_of_a_former_release_is_upgraded_while_it_works() {
         write(&cluster, &mut written);
         replace_master(&mut cluster, seat, None);
         let status = cluster.await_status("a leader", |status| status.leader().is_some());
-        assert_eq!(
-            status.level(),
-            0,
+        assert!(
+            status.level() <= level_of(&binary),
             "the level rose although one master cannot read the next one"
         );
     }
@@ -105,7 +114,7 @@ fn cluster_of_a_former_release_is_upgraded_while_it_works() {
     write(&cluster, &mut written);
     replace_killed_master(&mut cluster, followers[0], None);
     replace_master(&mut cluster, leader, None);
-    cluster.await_status("the newest level", |status| status.level() == 1);
+    cluster.await_status("the newest level", |status| status.level() == LEVEL);
     write(&cluster, &mut written);
     for index in 0..2 {
         cluster.worker(index).terminate();
@@ -121,11 +130,56 @@ fn cluster_of_a_former_release_is_upgraded_while_it_works() {
     cluster.assert_serves_another_job();
 }
 
+/// Hands leadership over to a seat, and returns the term in which it leads.
+fn hand_over(cluster: &Cluster, seat: usize) -> u64 {
+    cluster.run(&["cluster", "transfer-leader", "--to", &seat.to_string()]);
+    let leads = |status: &Status| status.leader() == Some(seat) && status.is_serving();
+    cluster
+        .await_status_of(seat, "the asked leader", leads)
+        .term()
+}
+
+#[test]
+fn masters_of_two_releases_hand_over_to_each_other_and_elect_each_other() {
+    let Some(binary) = released() else { return };
+    let mut cluster = start(binary.clone());
+    let mut written = Vec::new();
+    let binaries = [None, Some(binary.clone()), Some(binary)];
+    replace_master(&mut cluster, 0, None);
+    // Seat 2 is away, so every majority has a master of each release.
+    let mut term = hand_over(&cluster, 1);
+    cluster.kill_master(2);
+    for seat in [0, 1] {
+        term += 1;
+        assert_eq!(hand_over(&cluster, seat), term, "the first election failed");
+        write(&cluster, &mut written);
+    }
+    start_master(&mut cluster, 2, binaries[2].clone());
+    // The voter misses an entry, so only the candidate can win when seat 2 dies.
+    for (candidate, voter) in [(0, 1), (1, 0)] {
+        let term = hand_over(&cluster, 2);
+        cluster.kill_master(voter);
+        write(&cluster, &mut written);
+        cluster.kill_master(2);
+        cluster.run_with(binaries[voter].clone());
+        cluster.restart_master(voter);
+        let is_elected = |it: &Status| it.leader() == Some(candidate) && it.term() > term;
+        cluster.await_status("the candidate as leader", is_elected);
+        write(&cluster, &mut written);
+        start_master(&mut cluster, 2, binaries[2].clone());
+    }
+    assert_written(&cluster, &written);
+    cluster.run(&["cluster", "check"]);
+    cluster.assert_serves_another_job();
+}
+
 #[test]
 fn master_of_a_former_release_refuses_the_directory_of_a_cluster_whose_level_has_risen() {
-    let Some(binary) = released() else { return };
+    let Some(binary) = released().filter(|binary| level_of(binary) < LEVEL) else {
+        return;
+    };
     let mut cluster = Cluster::start(crate::harness::Shape::default());
-    cluster.await_status("the newest level", |status| status.level() == 1);
+    cluster.await_status("the newest level", |status| status.level() == LEVEL);
     let identity = cluster.master_dir(1).join("identity");
     cluster.poll(
         "an identity that former releases refuse",

@@ -16,7 +16,7 @@ use crate::script;
 use vivat_core::State;
 use vivat_core::snapshot::{SnapshotError, decode, encode};
 
-fn scripts() -> Vec<PathBuf> {
+pub fn scripts() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
     let mut paths: Vec<PathBuf> = fs::read_dir(folder)
         .unwrap()
@@ -28,8 +28,7 @@ fn scripts() -> Vec<PathBuf> {
 }
 
 /// Runs one file and returns it with its current outputs.
-fn run(text: &str) -> String {
-    let mut runner = script::Runner::default();
+pub fn run(runner: &mut script::Runner, text: &str) -> String {
     let mut output = String::new();
     for block in text.split("\n\n") {
         let commands: Vec<&str> = block
@@ -66,7 +65,7 @@ fn every_script_gives_what_is_recorded_in_it() {
     assert!(paths.len() >= 7, "scripts are missing: {paths:?}");
     for path in paths {
         let recorded = fs::read_to_string(&path).unwrap();
-        let given = run(&recorded);
+        let given = run(&mut script::Runner::default(), &recorded);
         if record {
             fs::write(&path, given).unwrap();
         } else {

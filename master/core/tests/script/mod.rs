@@ -17,7 +17,7 @@ mod sharing;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use vivat_core::command::{Command, Grant, HeldSegments, LeaderRecord, Proposal};
+use vivat_core::command::{Command, Grant, HeldSegments, LeaderRecord, Proposal, encoding};
 use vivat_core::{AttemptLiveness, LastTurns, Level, LivenessView, State, WorkerLiveness};
 use vivat_shared::attempt::{FetchFailure, Outcome, PlanChunk, SkippedRecord, counters};
 use vivat_shared::ids::{
@@ -35,6 +35,8 @@ pub struct Runner {
     now_ms: u64,
     age_ms: u64,
     chunks: BTreeMap<AttemptId, Vec<PlanChunk>>,
+    /// The entries so far, as a log has them.
+    pub entries: Vec<Vec<u8>>,
 }
 
 /// The words of a line: positional ones and `name=value` options.
@@ -184,6 +186,8 @@ impl Runner {
                 .into_iter()
                 .collect(),
         };
+        self.entries
+            .push(encoding::encode(&proposal, self.state.level()));
         let applied = vivat_core::apply(&mut self.state, index, &proposal);
         let mut violations = vivat_core::invariants::check(&self.state);
         violations.extend(vivat_core::invariants::check_step(&before, &self.state));
