@@ -16,18 +16,18 @@ use std::sync::Arc;
 use std::sync::mpsc;
 
 use bytes::Bytes;
-use openraft::Membership;
 use openraft::entry::RaftEntry;
 use vivat_core::State;
 use vivat_core::command::{Proposal, SeatCommand};
 use vivat_shared::ids::{ClusterId, NodeId, Seat};
 
 use super::bootstrap::draw_node_id;
+use super::codec::{decode, encode};
 use super::handle::Handle;
-use super::log::{RaftLog, decode, encode};
+use super::log::RaftLog;
 use super::machine::{apply_entry, stored};
 use super::types::{
-    Entry, LogId, MemberNode, SnapshotMeta, StoredMembership, Vote, committed_leader,
+    Entry, LogId, MemberNode, Membership, SnapshotMeta, StoredMembership, Vote, committed_leader,
 };
 use crate::disk::{Directory, Disk};
 use crate::identity::{Identity, Stage};

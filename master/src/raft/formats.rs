@@ -1,20 +1,19 @@
 //! The binary formats of Raft: what it stores in the log, and what it sends to its peers.
 //!
-//! The types behind them are openraft's and stay in this folder. Code that only checks bytes, such
-//! as the fuzzer, names a format instead.
+//! The types behind them stay in this folder. Code that only checks bytes, such as the
+//! fuzzer, names a format instead.
 
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use prost::Message;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use vivat_core::command::encoding;
 use vivat_proto::raft::v1 as proto;
 
+use super::codec::{self, Codec};
 use super::types::{Entry, LogId, SnapshotMeta, TypeConfig, Vote};
-use super::{log, wire};
+use super::wire;
 
 /// What the bytes should contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,24 +75,24 @@ impl Format {
     #[must_use]
     pub fn reencode(self, bytes: &[u8]) -> Option<Vec<u8>> {
         match self {
-            Self::LogEntry => kept::<Entry>(bytes),
-            Self::LogMark => kept::<LogId>(bytes),
-            Self::Vote => kept::<Vote>(bytes),
+            Self::LogEntry => reencode::<Entry>(bytes),
+            Self::LogMark => reencode::<LogId>(bytes),
+            Self::Vote => reencode::<Vote>(bytes),
             Self::Proposal => {
                 let proposal = encoding::decode(bytes).ok()?;
                 let (level, _) = encoding::split(bytes);
                 Some(encoding::encode(&proposal, level))
             }
-            Self::SnapshotMeta => kept::<SnapshotMeta>(bytes),
-            Self::AppendRequest => sent::<AppendEntriesRequest<TypeConfig>>(bytes),
-            Self::AppendResponse => sent::<AppendEntriesResponse<TypeConfig>>(bytes),
-            Self::StreamAppendResponse => sent::<StreamAppendResult<TypeConfig>>(bytes),
-            Self::VoteRequest => sent::<VoteRequest<TypeConfig>>(bytes),
-            Self::VoteResponse => sent::<VoteResponse<TypeConfig>>(bytes),
-            Self::SnapshotHeader => sent::<(Vote, SnapshotMeta)>(bytes),
-            Self::SnapshotResponse => sent::<SnapshotResponse<TypeConfig>>(bytes),
-            Self::TransferRequest => sent::<TransferLeaderRequest<TypeConfig>>(bytes),
-            Self::TransferResponse => sent::<TransferLeaderResponse<TypeConfig>>(bytes),
+            Self::SnapshotMeta => reencode::<SnapshotMeta>(bytes),
+            Self::AppendRequest => reencode::<AppendEntriesRequest<TypeConfig>>(bytes),
+            Self::AppendResponse => reencode::<AppendEntriesResponse<TypeConfig>>(bytes),
+            Self::StreamAppendResponse => reencode::<StreamAppendResult<TypeConfig>>(bytes),
+            Self::VoteRequest => reencode::<VoteRequest<TypeConfig>>(bytes),
+            Self::VoteResponse => reencode::<VoteResponse<TypeConfig>>(bytes),
+            Self::SnapshotHeader => reencode::<(Vote, SnapshotMeta)>(bytes),
+            Self::SnapshotResponse => reencode::<SnapshotResponse<TypeConfig>>(bytes),
+            Self::TransferRequest => reencode::<TransferLeaderRequest<TypeConfig>>(bytes),
+            Self::TransferResponse => reencode::<TransferLeaderResponse<TypeConfig>>(bytes),
             Self::Description => {
                 let message = proto::DescribeMasterResponse::decode(bytes).ok()?;
                 let description = wire::description_from_proto(message).ok()?;
@@ -103,12 +102,7 @@ impl Format {
     }
 }
 
-fn kept<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<Vec<u8>> {
-    let value: T = log::decode(bytes).ok()?;
-    Some(log::encode(&value).to_vec())
-}
-
-fn sent<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<Vec<u8>> {
-    let value: T = wire::decode(bytes).ok()?;
-    Some(wire::encode(&value).to_vec())
+fn reencode<T: Codec>(bytes: &[u8]) -> Option<Vec<u8>> {
+    let value: T = codec::decode(bytes).ok()?;
+    Some(codec::encode(&value).to_vec())
 }

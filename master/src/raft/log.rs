@@ -1,22 +1,20 @@
 //! openraft's log on top of any [`LogStore`].
 //!
-//! Records are openraft's entries encoded with postcard. This module only converts: the store
-//! guarantees order, durability and that nothing is written after the first error.
+//! This module only converts: the store guarantees order, durability and that nothing is written
+//! after the first error.
 
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
+use super::codec::{Codec, decode, encode};
 use super::types::{Entry, LogId, TypeConfig, Vote};
-use crate::storage::{LogStore, MetaKey, Record, StorageError};
+use crate::storage::{Done, LogStore, MetaKey, Record, StorageError};
 
 /// openraft's log. Clones share one store.
 #[derive(Clone)]
@@ -64,6 +62,11 @@ impl RaftLog {
         Ok(None)
     }
 
+    /// Waits until all earlier writes are durable.
+    pub async fn sync(&self) -> Result<(), io::Error> {
+        durable(|done| self.store.append(Vec::new(), done)).await
+    }
+
     async fn read(&self, range: std::ops::Range<u64>) -> Result<Vec<Entry>, io::Error> {
         let records = match self.store.read_cached(range.clone()) {
             Some(records) => records,
@@ -78,7 +81,7 @@ impl RaftLog {
         records.iter().map(|record| decode(&record.bytes)).collect()
     }
 
-    fn read_meta<T: DeserializeOwned>(&self, key: MetaKey) -> Result<Option<T>, io::Error> {
+    fn read_meta<T: Codec>(&self, key: MetaKey) -> Result<Option<T>, io::Error> {
         self.store.meta(key).map(|bytes| decode(&bytes)).transpose()
     }
 }
@@ -146,16 +149,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        let (sender, receiver) = oneshot::channel();
-        let done = move |outcome| {
-            // The core may have stopped while it waited.
-            let _ = sender.send(outcome);
-        };
-        self.store.save_vote(encode(vote), Box::new(done));
-        receiver
-            .await
-            .map_err(io::Error::other)?
-            .map_err(io::Error::other)
+        durable(|done| self.store.save_vote(encode(vote), done)).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
@@ -203,12 +197,13 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     }
 }
 
-pub(super) fn encode<T: Serialize>(value: &T) -> Bytes {
-    postcard::to_stdvec(value)
-        .expect("raft's types are plain data of known lengths, which postcard always encodes")
-        .into()
-}
-
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, io::Error> {
-    postcard::from_bytes(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+/// Starts a write, and waits until it is durable.
+async fn durable(write: impl FnOnce(Done)) -> Result<(), io::Error> {
+    let (sender, receiver) = oneshot::channel();
+    write(Box::new(move |outcome| {
+        // The caller may have stopped while it waited.
+        let _ = sender.send(outcome);
+    }));
+    let outcome = receiver.await.map_err(io::Error::other)?;
+    outcome.map_err(io::Error::other)
 }

@@ -23,6 +23,7 @@ use vivat_failpoint::point;
 use vivat_ground::Threads;
 
 use super::api::{AppliedEvents, AppliedMembership};
+use super::codec;
 use super::latency::LatencyRecord;
 use super::membership;
 use super::replay::Replay;
@@ -424,20 +425,16 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 }
 
 pub(super) fn stored(meta: &SnapshotMeta, content: Bytes) -> StoredSnapshot {
-    let bytes = postcard::to_stdvec(meta)
-        .expect("raft's types are plain data of known lengths, which postcard always encodes");
     StoredSnapshot {
         index: meta.last_log_id.map_or(0, |last| last.index),
-        meta: bytes.into(),
+        meta: codec::encode(meta),
         content,
     }
 }
 
 fn snapshot(stored: StoredSnapshot) -> Result<Snapshot, io::Error> {
-    let meta = postcard::from_bytes(&stored.meta)
-        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     Ok(Snapshot {
-        meta,
+        meta: codec::decode(&stored.meta)?,
         snapshot: stored.content,
     })
 }

@@ -12,6 +12,7 @@ mod age;
 pub mod api;
 pub mod backup;
 pub mod bootstrap;
+mod codec;
 mod duties;
 mod early;
 mod following;

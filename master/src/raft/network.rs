@@ -23,7 +23,6 @@ use openraft::raft::{
     StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
-use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -32,6 +31,7 @@ use vivat_proto::raft::v1 as proto;
 use vivat_proto::raft::v1::raft_service_client::RaftServiceClient;
 use vivat_shared::ids::{ClusterId, NodeId, Seat};
 
+use super::codec::{self, Codec};
 use super::following::Following;
 use super::peers::{KeepAliveTimeout, Peers};
 use super::types::{MemberNode, Snapshot, TypeConfig, Vote};
@@ -177,7 +177,7 @@ impl RaftNetworkV2<C> for Connection {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<C>, Failure> {
         let message = proto::AppendEntriesRequest {
-            payload: wire::encode(&rpc),
+            payload: codec::encode(&rpc),
         };
         let request = self.request(message, &option);
         let mut client = self.client()?;
@@ -204,7 +204,7 @@ impl RaftNetworkV2<C> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<C>, Failure> {
         let message = proto::RequestVoteRequest {
-            payload: wire::encode(&rpc),
+            payload: codec::encode(&rpc),
         };
         let request = self.request(message, &option);
         let mut client = self.client()?;
@@ -220,7 +220,7 @@ impl RaftNetworkV2<C> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<C>, Failure> {
         let message = proto::RequestPreVoteRequest {
-            payload: wire::encode(&rpc),
+            payload: codec::encode(&rpc),
         };
         let request = self.request(message, &option);
         let mut client = self.client()?;
@@ -238,7 +238,7 @@ impl RaftNetworkV2<C> for Connection {
         option: RPCOption,
     ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
         let header = proto::SnapshotHeader {
-            payload: wire::encode(&(vote, &snapshot.meta)),
+            payload: codec::encode(&(vote, snapshot.meta)),
             content_bytes: snapshot.snapshot.len() as u64,
             checksum: crc32c::crc32c(&snapshot.snapshot),
         };
@@ -265,7 +265,7 @@ impl RaftNetworkV2<C> for Connection {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<C>, Failure> {
         let message = proto::TransferLeaderRequest {
-            payload: wire::encode(&rpc),
+            payload: codec::encode(&rpc),
         };
         let request = self.request(message, &option);
         let mut client = self.client()?;
@@ -303,7 +303,7 @@ impl Connection {
             .map(move |rpc| {
                 counted.fetch_add(1, Ordering::Relaxed);
                 proto::StreamAppendRequest {
-                    payload: wire::encode(&rpc),
+                    payload: codec::encode(&rpc),
                 }
             });
         // Set no deadline in the metadata, because it would apply to the whole stream.
@@ -443,7 +443,7 @@ async fn within<T>(
     }
 }
 
-fn decoded<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Failure> {
+fn decoded<T: Codec>(payload: &[u8]) -> Result<T, Failure> {
     wire::decode(payload).map_err(|status| unreachable(&status))
 }
 

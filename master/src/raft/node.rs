@@ -314,7 +314,7 @@ async fn run(
     let threads = parts.ground.threads;
     let snapshots = Arc::clone(&found.snapshots);
     let machine = Machine::new(Arc::clone(&shared), snapshots, threads);
-    let raft = OurRaft::build(target.node_id.0, config, network, log, machine)
+    let raft = OurRaft::build(target.node_id.0, config, network, log.clone(), machine)
         .await
         .map_err(|error| refused(&error))?;
     // The state is restored, so the snapshot need not stay in memory.
@@ -348,6 +348,7 @@ async fn run(
     let _ = running.set(Running {
         target,
         raft: raft.clone(),
+        log,
         ends,
         shared: Arc::clone(&inner.shared),
     });

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::Raft;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Server;
@@ -26,7 +26,9 @@ use vivat_shared::caller::Holder;
 use super::api::FatalReason;
 use super::bootstrap::Local;
 use super::bootstrap::local::PeerServer;
+use super::codec;
 use super::early::{EndGuard, StreamEnds};
+use super::log::RaftLog;
 use super::machine::{Machine, Shared};
 use super::peers::{BULK_SILENCE_MAX, Peers};
 use super::types::{Snapshot, SnapshotMeta, TypeConfig, Vote};
@@ -45,6 +47,8 @@ pub struct Running {
     pub target: Target,
     /// openraft's handle.
     pub raft: OurRaft,
+    /// Its log.
+    pub log: RaftLog,
     /// Signals broken streams of entries.
     pub ends: StreamEnds,
     /// Records when the leader last sent a message.
@@ -138,7 +142,7 @@ impl RaftService for RaftServer {
         let rpc: AppendEntriesRequest<TypeConfig> = wire::decode(&request.get_ref().payload)?;
         running.shared.latency().heard(&rpc.vote);
         let answer = running.raft.append_entries(rpc).await.map_err(stopped)?;
-        let payload = wire::encode(&answer);
+        let payload = codec::encode(&answer);
         Ok(Response::new(proto::AppendEntriesResponse { payload }))
     }
 
@@ -155,7 +159,7 @@ impl RaftService for RaftServer {
             .stream_append(appends)
             .map(|answer| match answer {
                 Ok(answer) => Ok(proto::StreamAppendResponse {
-                    payload: wire::encode(&answer),
+                    payload: codec::encode(&answer),
                 }),
                 Err(error) => Err(stopped(error)),
             });
@@ -168,7 +172,7 @@ impl RaftService for RaftServer {
     ) -> Result<Response<proto::RequestVoteResponse>, Status> {
         let raft = self.raft(request.metadata())?;
         let rpc = wire::decode(&request.get_ref().payload)?;
-        let payload = wire::encode(&raft.vote(rpc).await.map_err(stopped)?);
+        let payload = codec::encode(&raft.vote(rpc).await.map_err(stopped)?);
         Ok(Response::new(proto::RequestVoteResponse { payload }))
     }
 
@@ -178,7 +182,7 @@ impl RaftService for RaftServer {
     ) -> Result<Response<proto::RequestPreVoteResponse>, Status> {
         let raft = self.raft(request.metadata())?;
         let rpc = wire::decode(&request.get_ref().payload)?;
-        let payload = wire::encode(&raft.pre_vote(rpc).await.map_err(stopped)?);
+        let payload = codec::encode(&raft.pre_vote(rpc).await.map_err(stopped)?);
         Ok(Response::new(proto::RequestPreVoteResponse { payload }))
     }
 
@@ -186,13 +190,10 @@ impl RaftService for RaftServer {
         &self,
         request: Request<Streaming<proto::InstallSnapshotRequest>>,
     ) -> Result<Response<proto::InstallSnapshotResponse>, Status> {
-        let raft = self.raft(request.metadata())?;
+        let running = self.running(request.metadata())?;
         let (vote, snapshot) = receive_snapshot(request.into_inner()).await?;
-        let answer = raft
-            .install_full_snapshot(vote, snapshot)
-            .await
-            .map_err(stopped)?;
-        let payload = wire::encode(&answer);
+        let answer = install(&running.raft, &running.log, vote, snapshot).await?;
+        let payload = codec::encode(&answer);
         Ok(Response::new(proto::InstallSnapshotResponse { payload }))
     }
 
@@ -203,7 +204,7 @@ impl RaftService for RaftServer {
         let raft = self.raft(request.metadata())?;
         let rpc = wire::decode(&request.get_ref().payload)?;
         let answer = raft.handle_transfer_leader(rpc).await.map_err(stopped)?;
-        let payload = wire::encode(&answer);
+        let payload = codec::encode(&answer);
         Ok(Response::new(proto::TransferLeaderResponse { payload }))
     }
 }
@@ -261,6 +262,21 @@ async fn receive_snapshot(
         snapshot: content,
     };
     Ok((vote, snapshot))
+}
+
+/// Installs a snapshot, and returns when everything that it covers is durable.
+pub(super) async fn install(
+    raft: &OurRaft,
+    log: &RaftLog,
+    vote: Vote,
+    snapshot: Snapshot,
+) -> Result<SnapshotResponse<TypeConfig>, Status> {
+    let answer = raft.install_full_snapshot(vote, snapshot).await;
+    let answer = answer.map_err(stopped)?;
+    // If the log has the snapshot's entries already, openraft answers at once, even if they are not
+    // synced yet. The leader would count them as durable.
+    log.sync().await.map_err(stopped)?;
+    Ok(answer)
 }
 
 fn stopped<E: std::fmt::Display>(error: E) -> Status {

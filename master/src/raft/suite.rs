@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::raft::AppendEntriesRequest;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::testing::blank_ent;
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -12,13 +13,17 @@ use openraft::{RaftLogReader, StorageError};
 use tempfile::TempDir;
 use vivat_core::command::Command;
 use vivat_ground::{Ground, Threads};
-use vivat_shared::ids::{JobId, Seat};
+use vivat_shared::ids::{ClusterId, JobId, Seat};
 
 use super::api::FatalReason;
+use super::following::Following;
 use super::log::RaftLog;
 use super::machine::{Machine, Shared};
-use super::types::{Entry, Payload, TypeConfig};
-use super::{Node, NodeConfig, RaftLimits, Timing};
+use super::network::Network;
+use super::peers::Peers;
+use super::server::{self, OurRaft};
+use super::types::{Entry, Payload, Snapshot, SnapshotMeta, TypeConfig, Vote};
+use super::{Node, NodeConfig, RaftLimits, Timing, settings};
 use crate::disk::{Disk, Memory};
 use crate::storage::memory_log::SyncMode;
 use crate::storage::{LogStore, MemoryLog, SledLog, SnapshotFiles};
@@ -80,6 +85,59 @@ async fn replication_is_given_nothing_from_behind_what_was_purged() {
     // Other readers get the entries that exist.
     let rest = log.try_get_log_entries(3..8).await.unwrap();
     assert_eq!(indexes(rest), [6, 7]);
+}
+
+/// Starts a replica without a membership, which calls nobody.
+async fn learner(log: RaftLog) -> OurRaft {
+    let timing = Timing::default();
+    let config = settings::openraft_config(&timing, &RaftLimits::default()).unwrap();
+    let transport = Ground::default().transport;
+    let peers = Peers::new(Seat(0), BTreeMap::new(), transport, || unreachable!());
+    let following = Arc::new(Following::new(timing.lease()));
+    let network = Network::new(ClusterId(1), Arc::new(peers), following, timing.lease());
+    let snapshots = Arc::new(Memory::default());
+    let machine = Machine::new(Arc::new(Shared::new()), snapshots, Threads::Callers);
+    let raft = OurRaft::build(1, Arc::new(config), network, log, machine).await;
+    let raft = raft.unwrap();
+    raft.run();
+    raft
+}
+
+#[tokio::test(start_paused = true)]
+async fn snapshot_of_entries_that_are_not_synced_is_not_acknowledged() {
+    let store = MemoryLog::new(SyncMode::OnDemand);
+    let log = RaftLog::new(Arc::new(store.clone()));
+    let raft = learner(log.clone()).await;
+    let vote = Vote::new_committed(1, 2);
+    let entries = Vec::from_iter((0..3).map(|index| blank_ent::<TypeConfig>(1, 2, index)));
+    let last = Some(entries[2].log_id);
+    let append = AppendEntriesRequest {
+        vote,
+        prev_log_id: None,
+        entries,
+        leader_commit: last,
+    };
+    let follower = raft.clone();
+    let appending = tokio::spawn(async move { follower.append_entries(append).await });
+    // The vote is synced, and the entries after it are not.
+    store.written().await;
+    store.sync();
+    until("the entries", || store.range().end == 3).await;
+
+    let snapshot = Snapshot {
+        meta: SnapshotMeta {
+            last_log_id: last,
+            ..SnapshotMeta::default()
+        },
+        snapshot: bytes::Bytes::new(),
+    };
+    let mut installing = std::pin::pin!(server::install(&raft, &log, vote, snapshot));
+    // The clock is paused, so this time passes only when nothing else can happen.
+    let early = tokio::time::timeout(TIMEOUT, &mut installing).await;
+    assert!(early.is_err(), "acknowledged before the sync: {early:?}");
+    store.sync();
+    assert_eq!(installing.await.unwrap().vote, vote);
+    assert!(appending.await.unwrap().unwrap().is_success());
 }
 
 async fn lone_node(dir: &TempDir, limits: RaftLimits) -> Node {

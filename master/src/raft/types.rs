@@ -27,6 +27,7 @@ openraft::declare_raft_types!(
 pub type LogId = alias::LogIdOf<TypeConfig>;
 pub type Vote = alias::VoteOf<TypeConfig>;
 pub type Entry = alias::EntryOf<TypeConfig>;
+pub type Membership = openraft::Membership<u64, MemberNode>;
 pub type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 pub type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 pub type Snapshot = alias::SnapshotOf<TypeConfig, Bytes>;
@@ -102,7 +103,7 @@ impl<'de> Visitor<'de> for PayloadVisitor {
 }
 
 /// The replies of `apply` to the proposer. Empty for entries without commands.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ApplyReply {
     /// One reply for each command.
     pub replies: Vec<Reply>,

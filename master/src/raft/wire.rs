@@ -1,13 +1,9 @@
 //! The wire format of messages between masters.
 //!
-//! openraft's own types are sent as postcard in a bytes field. This works because both ends use the
-//! same pinned version of openraft, and the name of the proto package carries the version of the
-//! format. Every call of `RaftService` names the cluster and the node that it is for.
+//! Raft's messages travel in a bytes field, as `codec` encodes them. Every call of `RaftService`
+//! names the cluster and the node that it is for.
 
-use bytes::Bytes;
 use prost::Message;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 use vivat_core::{HashPoint, Level};
@@ -15,6 +11,7 @@ use vivat_proto::raft::v1 as proto;
 use vivat_shared::ids::{ClusterId, NodeId, Seat};
 
 use super::api::{AppliedMembership, Caller, Formation, PeerDescription, PeerRaft, Role};
+use super::codec::{self, Codec};
 use super::following;
 
 /// The size of a snapshot's chunks. It is small, so that progress shows even on a slow link.
@@ -66,16 +63,9 @@ impl Target {
     }
 }
 
-/// Encodes one of openraft's messages.
-pub fn encode<T: Serialize>(message: &T) -> Bytes {
-    postcard::to_stdvec(message)
-        .expect("raft's types are plain data of known lengths, which postcard always encodes")
-        .into()
-}
-
-/// Decodes one of openraft's messages.
-pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Status> {
-    postcard::from_bytes(bytes)
+/// Decodes the payload of a message.
+pub fn decode<T: Codec>(bytes: &[u8]) -> Result<T, Status> {
+    codec::decode(bytes)
         .map_err(|error| Status::invalid_argument(format!("payload does not decode: {error}")))
 }
 

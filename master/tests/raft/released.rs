@@ -1,6 +1,5 @@
 //! Tests that data of earlier releases stays readable: a log, votes, marks and a snapshot are
-//! decoded and must encode to the same bytes. This fails if a new version of openraft encodes its
-//! types differently.
+//! decoded and must encode to the same bytes.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -35,7 +35,7 @@ fn plain(format: Format, body: &impl Serialize) -> Vec<u8> {
     of(format, &postcard::to_stdvec(body).expect("plain data"))
 }
 
-/// This crate cannot name the types of openraft. It uses tuples of their fields
+/// This crate cannot name the types of these formats. It uses tuples of their fields
 /// instead, which postcard encodes in the same way.
 fn values() -> Vec<Vec<u8>> {
     let proposal = &history::values_of_proposals()[2];
