@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::compare::Pair;
 use crate::figures::Times;
 use crate::harness::{Cluster, Shape};
 use crate::load::Chain;
@@ -19,6 +20,18 @@ pub fn run(times: usize, names: &[&str]) {
             measure(times, name == "full");
         }
     }
+}
+
+/// Returns the stalls of clusters without work, on an operator's call.
+pub fn compare(pair: &Pair) -> [Times; 2] {
+    let mut clusters = pair.clusters();
+    pair.in_turn(|side, _| {
+        let writer = Writer::start(&clusters[side]);
+        writer.settle();
+        let stall = by_call(&mut clusters[side], &writer);
+        writer.finish();
+        stall
+    })
 }
 
 fn measure(times: usize, busy: bool) {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 
 use crate::attempts::{self, Attempts, Pauses};
+use crate::compare::Pair;
 use crate::figures::{Times, ms};
 use crate::harness::{Cluster, Extras, Shape};
 use crate::load::Chain;
@@ -65,6 +66,17 @@ pub fn run(kills: usize, names: &[&str]) {
             measure(series, kills);
         }
     }
+}
+
+/// Returns the stalls of clusters without work.
+pub fn compare(pair: &Pair) -> [Times; 2] {
+    let mut clusters = pair.clusters();
+    pair.in_turn(|side, run| {
+        let writer = Writer::start(&clusters[side]);
+        let (_, stall) = kill_and_wait(&mut clusters[side], &writer, run);
+        writer.finish();
+        stall
+    })
 }
 
 /// Arguments of masters in the fast profile.

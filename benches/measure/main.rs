@@ -12,15 +12,17 @@
 //! `cargo bench --bench measure -- control [ROW ...] [--runs 3]`
 //! `cargo bench --bench measure -- control workers [--workers 10000]`
 //! `cargo bench --bench measure -- control shuffle [--workers 1000]`
+//! `cargo bench --bench measure -- compare [ROW ...] --old BINARY [--new BINARY] [--runs 9]`
 //!
 //! They are run by hand, on a machine with nothing else to do. No test measures times. A benchmark
 //! fails if something happens that must not happen, but a missed goal is only printed. Without a
-//! name, everything runs.
+//! name, everything but `compare` runs.
 
 #![expect(clippy::print_stdout, reason = "its output is what it is for")]
 
 mod attempts;
 mod client;
+mod compare;
 mod control;
 mod figures;
 mod hand_over;
@@ -74,6 +76,7 @@ fn main() {
         Some("large-sort") => workloads::large_sort::run(&options),
         Some("skew") => skew::run(&options, &options.words_from(1)),
         Some("control") => control::run(&options, &options.words_from(1)),
+        Some("compare") => compare::run(&options, &options.words_from(1)),
         // A side of a workload, in a process of its own.
         Some("limit") => workloads::run_limit(&options.words_from(1)),
         None => {
@@ -91,7 +94,7 @@ fn main() {
         Some(other) => {
             panic!(
                 "`{other}`: leader-kill, hand-over, long-job, put, security, workloads, growth, \
-                 large-sort, skew or control"
+                 large-sort, skew, control or compare"
             )
         }
     }

@@ -16,12 +16,16 @@ pub struct Options {
     pub words: Vec<String>,
     /// Bytes of input, if the command line names them.
     pub size_asked: Option<u64>,
-    /// Runs of each side.
-    pub runs: usize,
+    /// Runs of each side, if the command line names them.
+    pub runs_asked: Option<usize>,
     /// Number of simulated workers; `None` for several numbers, one after another.
     pub workers: Option<usize>,
     /// A Python that has the peers.
     pub python: Option<PathBuf>,
+    /// The binary to compare with.
+    pub old: Option<PathBuf>,
+    /// The binary that is compared with it, if it is not the one of this build.
+    pub new: Option<PathBuf>,
 }
 
 impl Options {
@@ -30,30 +34,39 @@ impl Options {
         let mut options = Self {
             words: Vec::new(),
             size_asked: None,
-            runs: RUNS_DEFAULT,
+            runs_asked: None,
             workers: None,
             python: std::env::var_os(PYTHON).map(PathBuf::from),
+            old: None,
+            new: None,
         };
         let mut args = args.filter(|arg| arg != "--bench");
         while let Some(arg) = args.next() {
             let mut value = || args.next().unwrap_or_else(|| panic!("{arg} needs a value"));
             match arg.as_str() {
                 "--size" => options.size_asked = Some(bytes(&value())),
-                "--runs" => options.runs = value().parse().expect("--runs is a number"),
+                "--runs" => options.runs_asked = Some(value().parse().expect("--runs is a number")),
                 "--workers" => {
                     options.workers = Some(value().parse().expect("--workers is a number"));
                 }
                 "--python" => options.python = Some(value().into()),
+                "--old" => options.old = Some(value().into()),
+                "--new" => options.new = Some(value().into()),
                 _ => options.words.push(arg),
             }
         }
-        assert!(options.runs > 0, "--runs 0 measures nothing");
+        assert!(options.runs() > 0, "--runs 0 measures nothing");
         options
     }
 
     /// Returns the bytes of input of a workload.
     pub fn size(&self) -> u64 {
         self.size_asked.unwrap_or(SIZE_DEFAULT)
+    }
+
+    /// Returns how often each side runs.
+    pub fn runs(&self) -> usize {
+        self.runs_asked.unwrap_or(RUNS_DEFAULT)
     }
 
     /// Returns the number after the name of the benchmark.

@@ -35,10 +35,10 @@ fn shuffle(options: &Options, secured: &Setup, clear: &Setup) {
     println!(
         "sort of {} MiB, 2 workers of 1 slot, {} runs of each in turn",
         options.size() >> 20,
-        options.runs
+        options.runs()
     );
     let mut times = [Vec::new(), Vec::new()];
-    for run in 0..=options.runs {
+    for run in 0..=options.runs() {
         for (cluster, times) in clusters.iter().zip(&mut times) {
             let output = format!("out-{run}");
             let began = Instant::now();

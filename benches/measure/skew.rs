@@ -78,7 +78,7 @@ fn key(options: &Options) {
         finish(&cluster, &[&args[..], &["-p", "spread=true"]].concat())
     };
     // In turn, so that a slow minute of the machine hits both.
-    let both = (0..options.runs).map(|_| (sort("even.bin"), sort("skewed.bin")));
+    let both = (0..options.runs()).map(|_| (sort("even.bin"), sort("skewed.bin")));
     let (even, skewed) = both.unzip();
     let best = Times::new(even).at(50).as_secs_f64();
     print("one key with half of all records", skewed, best);
@@ -98,7 +98,7 @@ fn split(options: &Options) {
         "-p",
         "mapper=while read -r seconds; do sleep $seconds; done",
     ];
-    let took = (0..options.runs).map(|_| finish(&cluster, &args));
+    let took = (0..options.runs()).map(|_| finish(&cluster, &args));
     let took = took.collect();
     let seconds = |line: &str| line.trim_end().parse::<f64>().expect("it is a number");
     let sum = seconds(SHORT) * SHORT_TASKS as f64 + seconds(LONG);
@@ -113,7 +113,7 @@ fn worker(options: &Options) {
     generate(&cluster, "words", bytes, "words.txt");
     let args = ["word-count", "words.txt"];
     let (mut even, mut skewed) = (Vec::new(), Vec::new());
-    for _ in 0..options.runs {
+    for _ in 0..options.runs() {
         even.push(finish(&cluster, &args));
         let mut client = submit(&cluster, &args);
         let slow = cluster.worker(1);

@@ -7,6 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::{cluster, submit_noops, verdict, write_lines};
+use crate::compare::Pair;
+use crate::figures::Times;
 use crate::harness::{Cluster, JobView};
 use crate::memory::peak_kib;
 use crate::options::Options;
@@ -24,26 +26,18 @@ const RESTARTS_AT: [u64; 2] = [250_000, 750_000];
 const LOOK: Duration = Duration::from_millis(250);
 const JOB_DEADLINE: Duration = Duration::from_secs(900);
 
-/// Submits the job, restarts a follower twice amid it, and waits for the maps.
+/// Runs the job, and prints what it cost each master.
 pub fn run(_options: &Options) {
     println!("a job of {TASKS} tasks and {PARTITIONS} partitions, 3 masters, 2 workers");
     let mut cluster = cluster();
-    write_lines(&cluster, "lines.txt", TASKS);
-    let began = Instant::now();
-    let job = submit_noops(&cluster, "out", PARTITIONS);
-    for count in RESTARTS_AT {
-        let reached = |job: &JobView| job.map("completed") >= count;
-        await_maps(&cluster, &job, began, &reached);
-        let took = restart_follower(&mut cluster);
+    let (took, restarts) = run_maps(&mut cluster);
+    for (count, took) in RESTARTS_AT.into_iter().zip(restarts) {
         println!(
             "  restart of a master at {count} maps: {:.2} s {}",
             took.as_secs_f64(),
             verdict(took <= RESTART_GOAL)
         );
     }
-    let done = |job: &JobView| job.map("completed") == job.map("total");
-    await_maps(&cluster, &job, began, &done);
-    let took = began.elapsed();
     let rate = TASKS as f64 / took.as_secs_f64();
     println!("  all maps after {:.1} s, {rate:.0}/s", took.as_secs_f64());
     for seat in 0..3 {
@@ -52,8 +46,27 @@ pub fn run(_options: &Options) {
         let met = verdict(kib <= MEMORY_GOAL_KIB);
         println!("  memory of seat {seat}, at most: {} MiB {met}", kib / 1024);
     }
-    let cancelled = cluster.vivat(&["job", "cancel", &job, "--yes"]);
-    drop(cancelled);
+}
+
+/// Returns the times of the job's maps, each on a new cluster.
+pub fn compare(pair: &Pair) -> [Times; 2] {
+    pair.in_turn(|side, _| run_maps(&mut pair.cluster(side)).0)
+}
+
+/// Submits the job, restarts a follower twice amid it, and waits for the maps. Returns the time of
+/// all that, and of each restart.
+fn run_maps(cluster: &mut Cluster) -> (Duration, [Duration; 2]) {
+    write_lines(cluster, "lines.txt", TASKS);
+    let began = Instant::now();
+    let job = submit_noops(cluster, "out", PARTITIONS);
+    let restarts = RESTARTS_AT.map(|count| {
+        let reached = |job: &JobView| job.map("completed") >= count;
+        await_maps(cluster, &job, began, &reached);
+        restart_follower(cluster)
+    });
+    let done = |job: &JobView| job.map("completed") == job.map("total");
+    await_maps(cluster, &job, began, &done);
+    (began.elapsed(), restarts)
 }
 
 /// Prints a master's figures about its snapshots, and the longest time without a message from its

@@ -2,11 +2,11 @@
 //! nothing to compute.
 
 mod embedded;
-mod million;
+pub mod million;
 mod one_record;
 mod pages;
 mod shuffle;
-mod tasks;
+pub mod tasks;
 mod workers;
 
 use std::fs;

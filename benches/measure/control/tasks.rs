@@ -7,6 +7,8 @@ use tokio::runtime::Builder;
 use vivat_shared::ids::JobId;
 
 use super::{cluster, median, submit_noops, verdict, write_lines};
+use crate::compare::Pair;
+use crate::figures::Times;
 use crate::harness::{Cluster, DEADLINE};
 use crate::memory::peak_kib;
 use crate::options::Options;
@@ -20,7 +22,7 @@ pub fn run(options: &Options) {
     let mut cluster = cluster();
     write_lines(&cluster, "lines.txt", TASKS);
     let mut rates = Vec::new();
-    for turn in 0..options.runs {
+    for turn in 0..options.runs() {
         let job = submit_noops(&cluster, &format!("out-{turn}"), "1");
         let seen = watch(&cluster, &job, Instant::now());
         println!(
@@ -38,6 +40,19 @@ pub fn run(options: &Options) {
         verdict(rate >= GOAL_PER_S)
     );
     metrics(&mut cluster);
+}
+
+/// Returns the times of all maps, at the rate that was seen.
+pub fn compare(pair: &Pair) -> [Times; 2] {
+    let clusters = pair.clusters();
+    for cluster in &clusters {
+        write_lines(cluster, "lines.txt", TASKS);
+    }
+    pair.in_turn(|side, run| {
+        let job = submit_noops(&clusters[side], &format!("out-{run}"), "1");
+        let seen = watch(&clusters[side], &job, Instant::now());
+        Duration::from_secs_f64(TASKS as f64 / seen.rate)
+    })
 }
 
 struct Seen {

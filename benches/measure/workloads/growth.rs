@@ -41,13 +41,13 @@ pub fn run(options: &Options, names: &[&str]) {
     }
     let sizes = options.size_asked.map_or(SIZES.to_vec(), |size| vec![size]);
     let mut table = read();
-    println!("{HEADER}, {} runs", options.runs);
+    println!("{HEADER}, {} runs", options.runs());
     for name in PROGRAMS {
         if !names.is_empty() && !names.contains(&name) {
             continue;
         }
         for &bytes in &sizes {
-            let (took, peak_kib) = measure(&row(name), bytes, options.runs);
+            let (took, peak_kib) = measure(&row(name), bytes, options.runs());
             let figures = (took.as_secs_f64(), peak_kib / 1024);
             println!("{}", line(name, bytes >> 20, figures));
             table.insert((name.to_owned(), bytes >> 20), figures);

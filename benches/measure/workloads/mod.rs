@@ -20,6 +20,8 @@ use std::io;
 use std::path::PathBuf;
 
 use crate::attempts::LOG_FILTER;
+use crate::compare::Pair;
+use crate::figures::Times;
 use crate::harness::{Cluster, Extras, Shape, vivat};
 use crate::limit;
 use crate::memory;
@@ -47,9 +49,24 @@ pub fn run(options: &Options, names: &[&str]) {
         }
         match missing(&row, &peers) {
             Some(missing) => println!("{}: skipped, there is no {missing} yet\n", row.name),
-            None => Bench::start(row, options, &peers).run(options.runs),
+            None => Bench::start(row, options, &peers).run(options.runs()),
         }
     }
+}
+
+/// Returns the times of a workload with two binaries. Fails if their outputs differ.
+pub fn compare(pair: &Pair, name: &str, options: &Options) -> [Times; 2] {
+    let (row, clusters) = (row(name), pair.clusters());
+    let inputs = Inputs::make(&clusters[0], &row, row.bytes(options));
+    let mut first = None;
+    pair.in_turn(|side, run| {
+        let output = clusters[side].path(&format!("out-{run}"));
+        let ran = sides::ours(&row, &clusters[side], &inputs.formed, &output);
+        let wrote = check::checksum(&output);
+        assert_eq!(*first.get_or_insert(wrote), wrote, "{name}: outputs differ");
+        remove(&output);
+        ran.took.expect("our side always runs")
+    })
 }
 
 /// Runs the hand-written program of a workload. The words are its name, the output and the inputs.
@@ -123,15 +140,14 @@ struct Bench {
 impl Bench {
     fn start(row: Row, options: &Options, peers: &[sides::Peer]) -> Self {
         let cluster = cluster(&[]);
-        let asked = options.size() * row.input.factor;
-        let bytes = row.input.fixed.unwrap_or(asked);
+        let bytes = row.bytes(options);
         println!(
             "{}: {:.1} MiB of {} in {} file(s), {} runs of each side in turn",
             row.name,
             bytes as f64 / f64::from(1 << 20),
             row.input.kind,
             row.input.files,
-            options.runs
+            options.runs()
         );
         let inputs = Inputs::make(&cluster, &row, bytes);
         let sides = sides::of(&row, peers);

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::check::Check;
 use crate::limit;
+use crate::options::Options;
 
 /// What a workload reads.
 #[derive(Debug, Clone, Copy)]
@@ -86,6 +87,14 @@ pub struct Row {
     /// program reads another form of the input, or does not run Python, so that the times say
     /// little.
     pub goal: Option<f64>,
+}
+
+impl Row {
+    /// Returns the bytes of its input.
+    pub fn bytes(&self, options: &Options) -> u64 {
+        let asked = options.size() * self.input.factor;
+        self.input.fixed.unwrap_or(asked)
+    }
 }
 
 /// The peers. A workload without a script for a peer leaves it out.

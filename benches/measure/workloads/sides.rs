@@ -246,7 +246,8 @@ fn ran(ended: memory::Ended) -> Ran {
     }
 }
 
-fn ours(row: &Row, cluster: &Cluster, inputs: &[PathBuf], output: &Path) -> Ran {
+/// Runs a workload on our cluster, as a user does.
+pub fn ours(row: &Row, cluster: &Cluster, inputs: &[PathBuf], output: &Path) -> Ran {
     let inputs = inputs.iter().map(|input| text(input));
     let mut args = vec!["submit", row.program];
     args.extend(inputs);

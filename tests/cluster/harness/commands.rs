@@ -13,7 +13,9 @@ const COMMAND_DEADLINE: Duration = Duration::from_secs(300);
 impl Cluster {
     /// Runs a client command against this cluster.
     pub fn vivat(&self, args: &[&str]) -> Output {
-        vivat(self.dir(), Some(&self.addresses()), args)
+        let client = self.setup.extras.client.as_deref();
+        let client = client.map_or_else(|| command(self.dir()), |it| command_of(it, self.dir()));
+        output(client, Some(&self.addresses()), args)
     }
 
     /// Runs a client command that must succeed, and returns its stdout.
@@ -26,7 +28,11 @@ impl Cluster {
 
 /// Runs the binary once in a directory, as a user would, but without a terminal.
 pub fn vivat(dir: &Path, cluster: Option<&str>, args: &[&str]) -> Output {
-    let mut command = assert_cmd::Command::from_std(command(dir));
+    output(command(dir), cluster, args)
+}
+
+fn output(command: Command, cluster: Option<&str>, args: &[&str]) -> Output {
+    let mut command = assert_cmd::Command::from_std(command);
     if let Some(addresses) = cluster {
         command.env("VIVAT_CLUSTER", addresses);
     }

@@ -31,6 +31,8 @@ pub struct Extras {
     pub settings: Vec<(&'static str, u32)>,
     /// The binary for masters and workers, if it isn't the tested one.
     pub binary: Option<PathBuf>,
+    /// The binary that `Cluster::vivat` runs, if it isn't the tested one.
+    pub client: Option<PathBuf>,
     /// A folder whose files are copied into the cluster's directory before the start.
     pub files: Option<PathBuf>,
 }
