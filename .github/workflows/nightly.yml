@@ -1,4 +1,4 @@
-# The long form of the tests, every night: what a gate of an hour has no time for.
+# The long form of the tests, every night: what the gate has no time for.
 name: nightly
 
 on:
@@ -14,6 +14,16 @@ permissions:
   contents: read
 
 jobs:
+  all:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - run: .ci/run all
+
   long:
     runs-on: ubuntu-24.04
     timeout-minutes: 350
@@ -21,6 +31,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # The upgrade tests build the last release from the history.
+          fetch-depth: 0
       - run: rustup toolchain install
       - run: cargo install cargo-fuzz --version 0.13.2 --locked
       - run: tests/long "$HOURS"

@@ -10,7 +10,7 @@ permissions:
   contents: read
 
 jobs:
-  # From source: the crates, and a git URL.
+  # From source: a checkout, a git URL, and the crates.
   source:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -19,7 +19,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
-      - run: .ci/install git crates
+      - run: .ci/install checkout git crates
 
   # Wheels and packages run on systems as old as the one that they are built on.
   files:

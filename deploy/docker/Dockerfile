@@ -4,7 +4,7 @@
 #   docker build -f deploy/docker/Dockerfile --target worker -t vivat-worker .
 #
 # Around a binary that was built outside, without any registry:
-#   deploy/docker/around target/release/vivat
+#   cargo build --release --package vivat && deploy/docker/around target/release/vivat
 #
 # Each has one binary and what it links to: no shell, no package manager. It runs as user
 # 65532 with a root file system that nobody needs to write to; all state is in /var/lib/vivat.
@@ -22,7 +22,7 @@ COPY . .
 # Links everything into one static file. The explicit target keeps the flag away from build scripts.
 RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
     && RUSTFLAGS='-C target-feature=+crt-static' \
-        cargo build --release --locked --features wasm --bin vivat --target "$target" \
+        cargo build --release --locked --package vivat --features wasm --target "$target" \
     && mkdir -p /state /image/etc/ssl/certs \
     && cp "target/$target/release/vivat" /image/vivat \
     && cp /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/

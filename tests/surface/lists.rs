@@ -16,7 +16,7 @@ pub type Lines = BTreeSet<String>;
 /// If this variable is set, new lines are recorded instead of refused.
 const VARIABLE: &str = "VIVAT_RECORD";
 /// The command that updates the lists for the next version.
-const COMMAND: &str = "VIVAT_RECORD=1 cargo test -p vivat --lib --test cluster surface";
+const COMMAND: &str = "VIVAT_RECORD=1 cargo test --lib --test cluster surface";
 const RELEASED: &str = "released";
 const UNRELEASED: &str = "unreleased";
 

@@ -8,6 +8,7 @@
 
 mod circles;
 mod code;
+mod features;
 mod manifests;
 mod sources;
 mod tree;
@@ -31,6 +32,17 @@ fn every_crate_depends_only_on_what_it_may_know() {
 #[test]
 fn every_member_takes_the_lints_of_the_workspace() {
     assert_none(&manifests::check_lints(&Tree::load()));
+}
+
+#[test]
+fn cargo_run_and_cargo_test_share_what_they_build() {
+    assert_none(&features::check_sharing());
+}
+
+#[test]
+fn release_builds_have_no_features_of_tests() {
+    assert_none(&features::check_shipped());
+    assert_none(&features::check_commands(&Tree::load()));
 }
 
 #[test]
