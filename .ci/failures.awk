@@ -13,6 +13,8 @@ title != "" { said[title] = said[title] "    " $0 "\n"; next }
 /^    `-.*`$/ {
     gsub(/`/, "")
     sub(/^ +/, "")
+    # One package alone has other features, and would be built again.
+    sub(/^-p [^ ]+/, "--workspace")
     targets[++listed] = $0
 }
 

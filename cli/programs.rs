@@ -13,9 +13,8 @@ pub fn find(name: &str) -> Result<&'static ProgramEntry, Failure> {
         };
         let failure = Failure::from(&cause);
         if name == vivat_programs::exec::MODULE_NAME {
-            return failure.hint(
-                "this vivat was built without it: `cargo install --locked --path . --features wasm`",
-            );
+            let install = "cargo install --locked --path . --features wasm";
+            return failure.hint(format!("this vivat was built without it: `{install}`"));
         }
         let known = vivat_programs::catalogue().iter().map(|entry| entry.name);
         match crate::suggest::closest(name, known) {

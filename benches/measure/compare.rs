@@ -1,13 +1,8 @@
-//! Compares two binaries: each has a cluster of its own, and they do the same work in turn.
-//!
-//! This is the check that a change is no slower than a release.
+//! Compares the times of two binaries. This is the check that a change is no slower than a release.
 
-use std::path::PathBuf;
-use std::time::Duration;
-
-use crate::figures::{Times, ms};
-use crate::harness::{Cluster, Extras, Shape};
+use crate::figures::ms;
 use crate::options::Options;
+use crate::pair::Pair;
 use crate::{control, hand_over, leader_kill, workloads};
 
 /// The new binary may take this many times as long as the old one.
@@ -27,55 +22,13 @@ const ROWS: [&str; 10] = [
     "hand-over",
 ];
 
-/// The old binary and the new one, and how often each runs.
-pub struct Pair {
-    binaries: [PathBuf; 2],
-    runs: usize,
-}
-
-impl Pair {
-    /// Starts the cluster of one side, which is also called with that side's binary.
-    pub fn cluster(&self, side: usize) -> Cluster {
-        let extras = Extras {
-            binary: Some(self.binaries[side].clone()),
-            client: Some(self.binaries[side].clone()),
-            ..Extras::default()
-        };
-        Cluster::start_with(Shape::default(), &extras)
-    }
-
-    /// Starts the clusters of both sides.
-    pub fn clusters(&self) -> [Cluster; 2] {
-        [0, 1].map(|side| self.cluster(side))
-    }
-
-    /// Calls `measure` with the side and the number of the run. The sides take turns in going
-    /// first, because the second one finds the first one's files still being written back.
-    pub fn in_turn(&self, mut measure: impl FnMut(usize, usize) -> Duration) -> [Times; 2] {
-        let mut times = [Vec::new(), Vec::new()];
-        for run in 0..self.runs {
-            for side in [run % 2, (run + 1) % 2] {
-                times[side].push(measure(side, run));
-            }
-        }
-        times.map(Times::new)
-    }
-}
-
 /// Compares the rows of these names, or the usual ones.
 pub fn run(options: &Options, names: &[&str]) {
     let old = options.old.clone().expect("compare needs --old BINARY");
     let new = options.new.clone();
     let new = new.unwrap_or_else(|| env!("CARGO_BIN_EXE_vivat").into());
-    let pair = Pair {
-        // The processes start in other directories.
-        binaries: [old, new].map(|path| {
-            let whole = path.canonicalize();
-            whole.unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-        }),
-        runs: options.runs_asked.unwrap_or(RUNS_DEFAULT),
-    };
-    let runs = pair.runs;
+    let runs = options.runs_asked.unwrap_or(RUNS_DEFAULT);
+    let pair = Pair::new([old, new], runs);
     println!("medians of {runs} in ms, with the least and the most; goal: new <= {GOAL} x old");
     for name in if names.is_empty() { &ROWS[..] } else { names } {
         let [old, new] = match *name {

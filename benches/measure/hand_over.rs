@@ -3,10 +3,10 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::compare::Pair;
 use crate::figures::Times;
 use crate::harness::{Cluster, Shape};
 use crate::load::Chain;
+use crate::pair::Pair;
 use crate::writer::Writer;
 
 const BIN: Duration = Duration::from_millis(5);

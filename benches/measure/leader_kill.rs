@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 
 use crate::attempts::{self, Attempts, Pauses};
-use crate::compare::Pair;
 use crate::figures::{Times, ms};
 use crate::harness::{Cluster, Extras, Shape};
 use crate::load::Chain;
+use crate::pair::Pair;
 use crate::writer::Writer;
 
 /// Bins of the histogram of stalls.

@@ -40,6 +40,7 @@ mod load;
 mod long_job;
 mod memory;
 mod options;
+mod pair;
 mod plot;
 mod put;
 mod security;

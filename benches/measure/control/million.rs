@@ -7,11 +7,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::{cluster, submit_noops, verdict, write_lines};
-use crate::compare::Pair;
 use crate::figures::Times;
 use crate::harness::{Cluster, JobView};
 use crate::memory::peak_kib;
 use crate::options::Options;
+use crate::pair::Pair;
 
 const TASKS: usize = 1_000_000;
 const PARTITIONS: &str = "8";

@@ -7,11 +7,11 @@ use tokio::runtime::Builder;
 use vivat_shared::ids::JobId;
 
 use super::{cluster, median, submit_noops, verdict, write_lines};
-use crate::compare::Pair;
 use crate::figures::Times;
 use crate::harness::{Cluster, DEADLINE};
 use crate::memory::peak_kib;
 use crate::options::Options;
+use crate::pair::Pair;
 
 const TASKS: usize = 100_000;
 const GOAL_PER_S: f64 = 25_000.0;

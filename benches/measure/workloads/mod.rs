@@ -20,12 +20,12 @@ use std::io;
 use std::path::PathBuf;
 
 use crate::attempts::LOG_FILTER;
-use crate::compare::Pair;
 use crate::figures::Times;
 use crate::harness::{Cluster, Extras, Shape, vivat};
 use crate::limit;
 use crate::memory;
 use crate::options::Options;
+use crate::pair::Pair;
 use check::assert_same;
 use inputs::Inputs;
 use phases::Phases;

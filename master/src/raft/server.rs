@@ -4,14 +4,12 @@
 //! joining a cluster, and because the first votes would otherwise hit a closed port. Until Raft
 //! runs, its calls are answered with UNAVAILABLE.
 
-use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt, stream};
-use openraft::Raft;
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
@@ -26,19 +24,19 @@ use vivat_shared::caller::Holder;
 use super::api::FatalReason;
 use super::bootstrap::Local;
 use super::bootstrap::local::PeerServer;
-use super::codec;
 use super::early::{EndGuard, StreamEnds};
 use super::log::RaftLog;
 use super::machine::{Machine, Shared};
 use super::peers::{BULK_SILENCE_MAX, Peers};
 use super::types::{Snapshot, SnapshotMeta, TypeConfig, Vote};
-use super::wire::{self, Target};
+use super::wire::Target;
+use super::{codec, wire};
 
 /// After this much silence the server pings a connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// Raft with our types.
-pub type OurRaft = Raft<TypeConfig, Machine>;
+pub type OurRaft = openraft::Raft<TypeConfig, Machine>;
 
 /// A running Raft, and the identity of its node.
 #[derive(Clone)]
@@ -67,7 +65,7 @@ pub fn serve(
     peers: Arc<Peers>,
     running: Arc<OnceLock<Running>>,
     fatal: watch::Sender<Option<FatalReason>>,
-) -> io::Result<()> {
+) -> std::io::Result<()> {
     let address = listener.address()?;
     let incoming = listener.incoming()?;
     let raft = RaftServiceServer::new(RaftServer::new(running))

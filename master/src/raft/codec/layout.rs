@@ -1,8 +1,8 @@
 //! The bytes of Raft's records on disk, and of its messages between masters.
 //!
-//! These types are encoded with postcard, which writes no names. So the order of fields and variants
-//! is the format, and every release reads it. Do not change it: new facts go into the protobuf
-//! message around a payload. This module must not know openraft.
+//! These types are encoded with postcard, which writes no names. So the order of fields and
+//! variants is the format, and every release reads it. Do not change it: new facts go into the
+//! protobuf message around a payload. This module must not know openraft.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! Encodes openraft's values for the disk and the wire, and decodes them.
 //!
 //! The bytes are those of our own types in `layout`, so a new version of openraft cannot change
-//! them. openraft is built without its feature `serde`: its types have no other way to become bytes.
+//! them. openraft is built without its feature `serde`: its types cannot become bytes otherwise.
 
 mod layout;
 mod messages;

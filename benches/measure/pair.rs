@@ -1,0 +1,52 @@
+//! Two binaries that do the same work in turn, each on a cluster of its own.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::figures::Times;
+use crate::harness::{Cluster, Extras, Shape};
+
+/// The old binary and the new one, and how often each runs.
+pub struct Pair {
+    binaries: [PathBuf; 2],
+    runs: usize,
+}
+
+impl Pair {
+    /// Fails if a binary does not exist.
+    pub fn new(binaries: [PathBuf; 2], runs: usize) -> Self {
+        // The processes start in other directories.
+        let binaries = binaries.map(|path| {
+            let whole = path.canonicalize();
+            whole.unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+        });
+        Self { binaries, runs }
+    }
+
+    /// Starts the cluster of one side, which is also called with that side's binary.
+    pub fn cluster(&self, side: usize) -> Cluster {
+        let extras = Extras {
+            binary: Some(self.binaries[side].clone()),
+            client: Some(self.binaries[side].clone()),
+            ..Extras::default()
+        };
+        Cluster::start_with(Shape::default(), &extras)
+    }
+
+    /// Starts the clusters of both sides.
+    pub fn clusters(&self) -> [Cluster; 2] {
+        [0, 1].map(|side| self.cluster(side))
+    }
+
+    /// Calls `measure` with the side and the number of the run. The sides take turns in going
+    /// first, because the second one finds the first one's files still being written back.
+    pub fn in_turn(&self, mut measure: impl FnMut(usize, usize) -> Duration) -> [Times; 2] {
+        let mut times = [Vec::new(), Vec::new()];
+        for run in 0..self.runs {
+            for side in [run % 2, (run + 1) % 2] {
+                times[side].push(measure(side, run));
+            }
+        }
+        times.map(Times::new)
+    }
+}
