@@ -48,24 +48,28 @@ impl<'w> Output<'w> {
     }
 
     /// Writes `line` and a line end: one record.
+    #[inline]
     pub fn line(&mut self, line: &[u8]) {
         self.raw(line);
         self.end_record();
     }
 
     /// Writes `bytes` as they are: one record.
+    #[inline]
     pub fn record(&mut self, bytes: &[u8]) {
         self.raw(bytes);
         self.records += 1;
     }
 
     /// Writes a line end and counts one record, which consists of the bytes written before.
+    #[inline]
     pub fn end_record(&mut self) {
         self.buffer.push(b'\n');
         self.records += 1;
     }
 
     /// Writes bytes as they are, without counting a record.
+    #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         if self.buffer.len() + bytes.len() > BUFFER_BYTES {
             self.drain();

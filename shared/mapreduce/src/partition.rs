@@ -35,12 +35,14 @@ impl<'a> EncodedKey<'a> {
     }
 
     /// Returns the `xxh3_64` of the bytes, with seed 0.
+    #[inline]
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.hash.unwrap_or_else(|| xxh3_64(self.bytes))
     }
 
     /// Returns the key's default partition. `partitions` is at least 1.
+    #[inline]
     #[must_use]
     #[expect(
         clippy::cast_possible_truncation,
@@ -56,6 +58,7 @@ impl<'a> EncodedKey<'a> {
 /// ```
 /// assert_eq!(vivat_mapreduce::partition_of(b"whale", 4), 3);
 /// ```
+#[inline]
 #[must_use]
 pub fn partition_of(key: &[u8], partitions: u32) -> u32 {
     EncodedKey::new(key).partition(partitions)
