@@ -1,12 +1,13 @@
 //! A worker dies after it has finished some maps.
 //!
 //! All of those maps run again, and no others. The output equals the oracle's byte for byte,
-//! and the cluster continues with the remaining workers.
+//! and the cluster continues with the remaining workers. If the worker returns in time, none of
+//! them runs again.
 
 use std::fs;
 use std::path::Path;
 
-use crate::faults::assert_none_failed;
+use crate::faults::{SHAPE, assert_none_failed, await_true, begin_reduces, many_reduces};
 use crate::harness::{Cluster, Extras, Job, Shape, assert_same_as_oracle};
 
 /// How many segment files of finished maps are on a worker's disk.
@@ -66,6 +67,46 @@ fn worker_killed_with_finished_maps_costs_exactly_those_maps() {
     let status = cluster.await_status("one worker lost", |status| status.workers_lost() == 1);
     assert_eq!(status.workers_live(), 1, "{}", status.0);
 
+    assert_same_as_oracle(&cluster, &job);
+    cluster.assert_serves_another_job();
+}
+
+#[test]
+fn workers_that_restart_in_turn_repeat_no_finished_map() {
+    // A busy machine must not make a restart outlast the lease.
+    let extras = Extras {
+        settings: vec![("VIVAT_LEASE_MS", 120_000)],
+        ..Extras::default()
+    };
+    let mut cluster = Cluster::start_with(SHAPE, &extras);
+    let job = many_reduces("out");
+    let (id, held) = begin_reduces(&cluster, &job, 13);
+    for index in 0..SHAPE.workers {
+        cluster.kill_worker(index);
+        if index == 0 {
+            // The next reduces of worker 1 miss segments, and the leader probes in vain.
+            held.release_worker(1);
+            await_true("a probe without an answer", || {
+                (0..3).any(|seat| {
+                    cluster
+                        .master(seat)
+                        .log()
+                        .contains("holder does not answer")
+                })
+            });
+        }
+        held.release_worker(index);
+        cluster.restart_worker(index);
+        // Worker 2 holds its reduce until its turn, so the job cannot end before.
+        await_true("its segments given back", || {
+            let log = cluster.worker(index).log();
+            log.contains("segments on the disk reported again")
+        });
+    }
+
+    let view = cluster.await_success(&id);
+    assert_eq!(view.attempts("reruns_of_completed"), 0, "{}", view.0);
+    assert_none_failed(&view);
     assert_same_as_oracle(&cluster, &job);
     cluster.assert_serves_another_job();
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use tokio::time::Instant;
 use vivat_core::command::Command;
 use vivat_core::duties;
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
@@ -16,6 +17,8 @@ use super::probe::{self, Finding};
 
 /// How often duties are computed. Events wake the loop earlier.
 const TICK: Duration = Duration::from_millis(500);
+/// How often the session of a holder that does not answer is looked at.
+const WORD_TICK: Duration = Duration::from_millis(100);
 /// Maximum number of concurrent probes.
 const PROBES_MAX: usize = 64;
 /// Maximum number of jobs that one pass ends or forgets. The next pass takes the rest.
@@ -94,15 +97,37 @@ impl Leader {
         });
     }
 
+    /// Returns `None` if the holder's epoch has ended. Its segments are recorded as lost then.
+    async fn probe(&self, map: AttemptId, holder: WorkerEpoch) -> Option<Finding> {
+        let address = self.raft.read(|state| super::address_of(state, holder))?;
+        let transport = &self.raft.ground().transport;
+        Some(probe::segments(transport, &address, holder, map).await)
+    }
+
+    /// Waits until a worker calls again or its epoch ends. Its lease bounds the wait.
+    async fn await_word(&self, worker: WorkerEpoch) {
+        let since = Instant::now();
+        while self.raft.read(|state| super::is_current(state, worker))
+            && !self.sessions().has_heard(worker, since)
+        {
+            tokio::time::sleep(WORD_TICK).await;
+        }
+    }
+
     async fn judge_segment(&self, (map, holder): Suspect) {
-        let finding = match self.raft.read(|state| super::address_of(state, holder)) {
-            Some(address) => {
-                let transport = &self.raft.ground().transport;
-                probe::segments(transport, &address, holder, map).await
-            }
-            // The holder has expired, and its segments are already recorded as lost.
-            None => return,
+        let Some(mut finding) = self.probe(map, holder).await else {
+            return;
         };
+        // A silent holder may be restarting, with its segments on its disk. Its lease decides that.
+        // Only a holder that still calls the leader, and yet does not answer, has to be replaced.
+        if finding == Finding::Unreachable {
+            tracing::info!(attempt = %map, worker_id = %holder.worker, "holder does not answer");
+            self.await_word(holder).await;
+            let Some(again) = self.probe(map, holder).await else {
+                return;
+            };
+            finding = again;
+        }
         let healthy = match &finding {
             Finding::Healthy => true,
             Finding::Damaged { .. } | Finding::Unreachable => false,

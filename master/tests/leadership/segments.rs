@@ -1,5 +1,7 @@
 //! Tests of streams of segment locations, and of segments that cannot be fetched.
 
+use std::time::Duration;
+
 use vivat_proto::v1;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind};
 
@@ -70,7 +72,7 @@ async fn stream_tells_every_map_once_known_and_ends_with_the_reduce() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn map_whose_holder_does_not_answer_two_probes_runs_again() {
+async fn map_whose_holder_calls_the_leader_but_answers_no_probe_runs_again() {
     let (cluster, worker, job, reducer) = reducing().await;
     let request = v1::WatchSegmentsRequest {
         worker: Some(worker.epoch.into()),
@@ -94,13 +96,27 @@ async fn map_whose_holder_does_not_answer_two_probes_runs_again() {
         gone: false,
     };
     client.report_fetch_failure(failure).await.unwrap();
-    let lost = loop {
-        // The reduce may be moved to another worker first, which ends its stream.
-        match stream.message().await.unwrap() {
-            Some(update) if update.lost.is_empty() => {}
-            Some(update) => break update.lost,
-            None => break Vec::new(),
+    let told = async {
+        loop {
+            // The reduce may be moved to another worker first, which ends its stream.
+            match stream.message().await.unwrap() {
+                Some(update) if update.lost.is_empty() => {}
+                Some(update) => break update.lost,
+                None => break Vec::new(),
+            }
         }
+    };
+    let beat = async {
+        let mut beats = tokio::time::interval(Duration::from_millis(100));
+        loop {
+            beats.tick().await;
+            let channel = cluster.leader_channel().await;
+            worker.heartbeat(channel, &[]).await.unwrap();
+        }
+    };
+    let lost = tokio::select! {
+        lost = told => lost,
+        never = beat => never,
     };
     assert!(lost.iter().all(|lost| lost.map == location.map));
     eventually("the map is no longer completed", async || {

@@ -351,6 +351,12 @@ impl Sessions {
                 .all(|session| now.saturating_duration_since(quiet_since(session)) >= silence)
     }
 
+    /// Returns true if a worker has sent anything after this time.
+    pub(super) fn has_heard(&self, worker: WorkerEpoch, since: Instant) -> bool {
+        let session = self.by_worker.get(&worker.worker);
+        session.is_some_and(|session| session.heard_at > Some(since))
+    }
+
     /// Returns how long ago each worker last sent something.
     pub(super) fn silences(&self, now: Instant) -> BTreeMap<WorkerId, Duration> {
         self.by_worker
