@@ -143,6 +143,7 @@ pub fn job(job: &JobView, names: &WorkerNames) -> Value {
         "output_path": job.output_path,
         "priority": job.priority,
         "retries": job.retries,
+        "reduce_resets": job.reduce_resets,
         "notify": job.notify.as_ref().map(notify),
         "statuses": statuses.collect::<Vec<_>>(),
         "comment": job.comment,

@@ -193,6 +193,9 @@ fn progress(facts: &Facts) -> Markup {
                 (thousands(job.attempts.failed)) " failed, "
                 (thousands(job.attempts.lost)) " lost, "
                 (thousands(job.attempts.reruns_of_completed)) " done again"
+                @if job.reduce_resets > 0 {
+                    "; all reduces began again, because a repeated map wrote other records"
+                }
             }
             dt { "Input" } dd { (ByteSize(job.input_bytes)) }
             dt { "Output" } dd { (text(&job.output)) }

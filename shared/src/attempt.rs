@@ -281,6 +281,18 @@ pub struct SkippedRecord {
     pub problem: String,
 }
 
+/// Tells whether two attempts of a map wrote the same records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum MapDigest {
+    /// The worker does not say, so they count as different.
+    #[default]
+    Unknown,
+    /// The program promises that the reduces' result is the same with each attempt.
+    Deterministic,
+    /// A hash of the uncompressed records and their partitions.
+    Checksum(u64),
+}
+
 /// How an attempt ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
@@ -302,6 +314,9 @@ pub enum Outcome {
     Mapped {
         /// Stored size of the segment of each partition.
         segments: Vec<SizeCode>,
+        /// Identifies the records in them. The log has it in its list of added fields.
+        #[serde(skip)]
+        digest: MapDigest,
         /// Sums.
         counters: Counters,
         /// Some of the skipped records, at most [`crate::limits::SKIPPED_RECORDS_MAX`]. A counter

@@ -264,6 +264,8 @@ pub struct JobView {
     pub skipped: Vec<SkippedRecord>,
     /// How often it was retried.
     pub retries: u32,
+    /// How often all reduces of a round began again, because a repeated map wrote other records.
+    pub reduce_resets: u32,
     /// The state of the notification of its end; `None` if none was requested.
     pub notify: Option<NotifyState>,
     /// Status lines that workers have reported to this leader for the job's attempts; at most

@@ -20,6 +20,7 @@ mod disk_load;
 mod disk_mounts;
 mod equal_bytes;
 mod errors;
+mod exactly_once;
 mod exec_contained;
 mod exec_hostile;
 mod exec_jobs;

@@ -12,7 +12,7 @@ use crate::harness::{Cluster, Extras, JobView, Setup, Status, command_of, descri
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 
 /// The level of the tested binary.
-const LEVEL: u64 = 1;
+const LEVEL: u64 = 2;
 
 fn released() -> Option<PathBuf> {
     let binary = std::env::var_os("VIVAT_RELEASED").map(PathBuf::from);
@@ -184,7 +184,7 @@ fn master_of_a_former_release_refuses_the_directory_of_a_cluster_whose_level_has
     cluster.poll(
         "an identity that former releases refuse",
         || std::fs::read_to_string(&identity).ok(),
-        |text| text.contains("level 1"),
+        |text| text.contains(&format!("level {LEVEL}")),
     );
     cluster.master(1).terminate();
     cluster.master(1).await_end(ENDS_WITHIN);

@@ -189,6 +189,10 @@ fn describe(job: &JobView, names: &WorkerNames) -> String {
             attempts.reruns_of_completed
         ),
     ));
+    if job.reduce_resets > 0 {
+        let why = "all reduces began again, because a repeated map wrote other records";
+        lines.push(("resets", format!("{}: {why}", job.reduce_resets)));
+    }
     if job.retries > 0 {
         lines.push(("retries", job.retries.to_string()));
     }

@@ -3,6 +3,7 @@
 //! One log entry carries a batch: the commands that arrived while the previous entry was being
 //! written to disk. Replies are in the order of the commands.
 
+mod added;
 mod admission;
 mod batch;
 mod data;

@@ -19,6 +19,9 @@
 //! | 1 | 0.2.0 | a worker with a new key can replace one that was lost |
 //! | 1 | 0.2.0 | the only worker can back up its own stragglers |
 //! | 1 | 0.2.0 | ended jobs move to a dataset |
+//! | 2 | 0.3.0 | entries and snapshots (format 10) end with a list of added fields |
+//! | 2 | 0.3.0 | a repeated map with other records begins the reduces again |
+//! | 2 | 0.3.0 | the maps of a lost worker wait a moment for its return |
 //!
 //! The level rises through the log, after every master said that it can read the next one. It never
 //! falls. Until it rises, any master can go back to the previous release. A master that meets a
@@ -71,8 +74,14 @@ impl Level {
     pub const OWN_BACKUPS: Self = Self(1);
     /// A dataset of ended jobs is sealed in the same step in which the jobs are forgotten.
     pub const STORED_JOBS: Self = Self(1);
+    /// Entries and snapshots have a list of the fields that were added to their types.
+    pub const ADDED_FIELDS: Self = Self(2);
+    /// The records of a repeated map are compared with those before.
+    pub const CHECKED_MAPS: Self = Self(2);
+    /// The maps of a lost worker run again only after it has had a moment to return.
+    pub const AWAITED_SEGMENTS: Self = Self(2);
     /// The newest level that this program reads and writes.
-    pub const NEWEST: Self = Self(1);
+    pub const NEWEST: Self = Self(2);
 
     /// Returns the first version of vivat that reads this level, or this program's own version if
     /// it does not know the level.
@@ -81,6 +90,7 @@ impl Level {
         match self.0 {
             0 => "0.1.0",
             1 => "0.2.0",
+            2 => "0.3.0",
             _ => env!("CARGO_PKG_VERSION"),
         }
     }

@@ -32,6 +32,9 @@ pub const EARLY_REDUCES_PER_SLOT: u32 = 2;
 /// After that their maps run again. The worker first verifies all segments, which may be gigabytes.
 /// Its first pull ends the wait, so this limit only matters if the worker hangs.
 pub const RESTORE_GRACE_MS: u64 = 10_000;
+/// How long the finished maps of a lost worker wait for its return, in milliseconds. A restart may
+/// take a little longer than the lease. Every job whose worker is really gone pays this once.
+pub const LATE_RETURN_MS: u64 = 5_000;
 /// How long to wait for blocks whose holders are all lost, in milliseconds. Restarting a worker or
 /// a machine takes about that long.
 pub const RETURN_WAIT_MS: u64 = 45_000;

@@ -13,7 +13,7 @@ use vivat_core::limits::TIMELINE_ROWS_MAX;
 use vivat_core::view::{AttemptReader, JobMark, PartitionSizes, Step};
 use vivat_core::{State, apply, snapshot};
 use vivat_shared::activity::AttemptTimes;
-use vivat_shared::attempt::{InputFile, InputOrigin, Outcome, PlanChunk, SplitRange};
+use vivat_shared::attempt::{InputFile, InputOrigin, MapDigest, Outcome, PlanChunk, SplitRange};
 use vivat_shared::caller::Caller;
 use vivat_shared::ids::{
     AttemptId, ClusterId, JobId, NodeId, RoundId, Seat, TaskId, TaskKind, WorkerEpoch,
@@ -192,6 +192,7 @@ fn task_of_a_large_job_costs_64_bytes_and_one_for_each_partition() {
         .map(|index| attempt(TaskKind::Map, index))
         .collect();
     let mapped = Outcome::Mapped {
+        digest: MapDigest::Deterministic,
         log: None,
         segments: vec![SizeCode(200); REDUCERS as usize],
         counters: BTreeMap::new(),

@@ -281,6 +281,17 @@ fn snapshot_of_format_9_is_read_and_written_to_the_byte() {
     assert_golden(9, runner.state());
 }
 
+#[test]
+fn snapshot_of_format_10_is_read_and_written_to_the_byte() {
+    let mut runner = script::Runner::default();
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/other_records.txt");
+    let script = fs::read_to_string(path).unwrap();
+    let (until, _) = script.split_once("# The next attempts").unwrap();
+    run(&mut runner, until);
+    assert!(runner.run("show job-1").contains("resets: 1"));
+    assert_golden(10, runner.state());
+}
+
 /// Versions 2 to 7 were used only before the first release, so no code for reading them is kept.
 #[test]
 fn snapshot_of_a_former_format_is_refused_by_its_version() {
@@ -290,7 +301,7 @@ fn snapshot_of_a_former_format_is_refused_by_its_version() {
         assert!(
             matches!(
                 refused,
-                SnapshotError::Version { found, supported: 9 } if found == version
+                SnapshotError::Version { found, supported: 10 } if found == version
             ),
             "{refused}"
         );
@@ -313,9 +324,9 @@ fn snapshot_of_a_later_release_is_refused_with_the_version_that_reads_it() {
     let mut runner = rich();
     runner.run("raise-level 1");
     let mut later = encode(runner.state());
-    later[8] = 10;
+    later[8] = 11;
     later[13..18].copy_from_slice(b"9.8.7");
     let refused = decode(&later).unwrap_err();
-    assert!(matches!(refused, SnapshotError::Newer { found: 10, .. }));
+    assert!(matches!(refused, SnapshotError::Newer { found: 11, .. }));
     assert!(refused.to_string().contains("vivat 9.8.7"), "{refused}");
 }

@@ -172,7 +172,7 @@ impl Proposer {
 ///
 /// Returns [`LeaderError::TooLarge`] if no entry can hold it.
 pub(super) fn size_of(command: &Command) -> Result<usize, LeaderError> {
-    let bytes = postcard::experimental::serialized_size(command).unwrap_or(usize::MAX);
+    let bytes = command.encoded_bytes();
     if bytes > COMMANDS_BYTES_MAX {
         return Err(LeaderError::TooLarge {
             bytes,

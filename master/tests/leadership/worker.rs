@@ -12,7 +12,7 @@ use vivat_proto::v1;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_proto::v1::worker_service_client::WorkerServiceClient;
 use vivat_shared::attempt::{
-    Assignment, InputFile, InputOrigin, Outcome, PartOutput, PlanChunk, SplitRange, Work,
+    Assignment, InputFile, InputOrigin, MapDigest, Outcome, PartOutput, PlanChunk, SplitRange, Work,
 };
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
 use vivat_shared::plan::checksum;
@@ -182,6 +182,7 @@ impl Worker {
         let outcome = match assignment.work {
             Work::Plan { .. } => self.plan(cluster, attempt, maps).await,
             Work::Map { .. } => Outcome::Mapped {
+                digest: MapDigest::Deterministic,
                 log: None,
                 segments: vec![SizeCode::of(100); REDUCERS as usize],
                 counters: BTreeMap::new(),

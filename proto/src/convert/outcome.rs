@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use vivat_shared::attempt::{
-    AttemptFailure, ClosedBroadcast, Metric, Metrics, Outcome, SkippedRecord,
+    AttemptFailure, ClosedBroadcast, MapDigest, Metric, Metrics, Outcome, SkippedRecord,
 };
 use vivat_shared::ids::AttemptId;
 use vivat_shared::size_code::SizeCode;
@@ -12,6 +12,7 @@ use vivat_shared::size_code::SizeCode;
 use super::logs::log_from_wire;
 use crate::error::{WireError, collect, required};
 use crate::v1;
+use crate::v1::mapped_outcome::Digest;
 
 /// Converts size codes to one byte each.
 #[must_use]
@@ -103,6 +104,22 @@ fn broadcast_from_wire(
     })
 }
 
+fn digest_to_wire(digest: MapDigest) -> Option<Digest> {
+    match digest {
+        MapDigest::Unknown => None,
+        MapDigest::Deterministic => Some(Digest::Deterministic(true)),
+        MapDigest::Checksum(checksum) => Some(Digest::Checksum(checksum)),
+    }
+}
+
+fn digest_from_wire(digest: Option<Digest>) -> MapDigest {
+    match digest {
+        None | Some(Digest::Deterministic(false)) => MapDigest::Unknown,
+        Some(Digest::Deterministic(true)) => MapDigest::Deterministic,
+        Some(Digest::Checksum(checksum)) => MapDigest::Checksum(checksum),
+    }
+}
+
 /// Converts a report to its message.
 #[must_use]
 pub fn report_to_wire(attempt: AttemptId, outcome: Outcome) -> v1::Report {
@@ -126,11 +143,13 @@ pub fn report_to_wire(attempt: AttemptId, outcome: Outcome) -> v1::Report {
         }
         Outcome::Mapped {
             segments,
+            digest,
             counters,
             skipped,
             log,
         } => Wire::Mapped(v1::MappedOutcome {
             sizes: sizes_to_wire(&segments),
+            digest: digest_to_wire(digest),
             counters: counters.into_iter().collect(),
             skipped: skipped.into_iter().map(Into::into).collect(),
             log: log.map(Into::into),
@@ -187,6 +206,7 @@ pub fn report_from_wire(report: v1::Report) -> Result<(AttemptId, Outcome), Wire
         },
         Wire::Mapped(mapped) => Outcome::Mapped {
             segments: sizes_from_wire(&mapped.sizes),
+            digest: digest_from_wire(mapped.digest),
             counters: mapped.counters.into_iter().collect(),
             skipped: mapped.skipped.into_iter().map(Into::into).collect(),
             log: log_from_wire(mapped.log)?,

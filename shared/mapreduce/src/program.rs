@@ -51,6 +51,11 @@ pub trait Program: Send + Sync + 'static {
     /// What happens to records between map and shuffle.
     const COMBINER: Combiner = Combiner::None;
 
+    /// Whether a map task leads to the same result whenever it runs. If not, the records of a task
+    /// that runs again are compared with those before, and all reduces begin again if they differ.
+    /// Set this only if it is true: a mapper that uses chance or a clock would lose records.
+    const DETERMINISTIC: bool = false;
+
     /// Whether the program uses only columns whose names occur in its parameters. The other columns
     /// of a table may then be read as empty.
     const NAMES_ITS_COLUMNS: bool = false;

@@ -96,8 +96,13 @@ impl Cluster {
     /// reduces, and holds another reduce. Other reduces are still idle, if the job has at least
     /// five for each worker.
     pub fn submit_amid_reduces(&self, job: &Job) -> (String, HeldTasks) {
+        self.amid_reduces(|| self.submit_without_backups(job))
+    }
+
+    /// Like [`Self::submit_amid_reduces`], for the job whose id `submit` returns.
+    pub fn amid_reduces(&self, submit: impl FnOnce() -> String) -> (String, HeldTasks) {
         let maps = HeldTasks::order(self, MAP, None);
-        let id = self.submit_without_backups(job);
+        let id = submit();
         // Otherwise one worker might run all maps.
         maps.await_each(self);
         let held = HeldTasks::order(self, REDUCE, Some(once(REDUCE, LONG)));

@@ -8,8 +8,8 @@ use vivat_core::command::{
 };
 use vivat_core::{State, apply, invariants, snapshot, view};
 use vivat_shared::attempt::{
-    AttemptFailure, FetchFailure, InputFile, InputOrigin, Outcome, PartOutput, PlanChunk,
-    SplitRange,
+    AttemptFailure, FetchFailure, InputFile, InputOrigin, MapDigest, Outcome, PartOutput,
+    PlanChunk, SplitRange,
 };
 use vivat_shared::cause::{FailureCause, InputRange};
 use vivat_shared::dataset::{
@@ -171,6 +171,7 @@ fn chunk() -> PlanChunk {
 
 fn mapped() -> Outcome {
     Outcome::Mapped {
+        digest: MapDigest::Unknown,
         log: None,
         segments: vec![SizeCode::of(100), SizeCode::of(0)],
         counters: BTreeMap::from([("map.input.records".to_owned(), 3)]),

@@ -68,6 +68,7 @@ vivat_testkit::facts! {
     MapRestored,
     SegmentProbed,
     ReduceMoved,
+    ReduceReset,
     JobSucceeded,
     JobFailed,
     JobRetried,

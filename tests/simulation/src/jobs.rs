@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use vivat_shared::attempt::{
-    Counters, InputFile, InputOrigin, PartOutput, PlanChunk, SplitRange, counters,
+    Counters, InputFile, InputOrigin, MapDigest, PartOutput, PlanChunk, SplitRange, counters,
 };
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, DatasetId, RoundId, TaskId, TaskKind};
@@ -43,16 +43,19 @@ pub enum Nature {
     Empty,
     /// One map task of the second step fails until the job is retried.
     Mended,
+    /// Maps write other records in every attempt.
+    Varying,
 }
 
 impl Nature {
-    const WORDS: [(Self, &'static str); 6] = [
+    const WORDS: [(Self, &'static str); 7] = [
         (Self::Honest, "honest"),
         (Self::Flaky, "flaky"),
         (Self::Broken, "broken"),
         (Self::Poisonous, "poisonous"),
         (Self::Empty, "empty"),
         (Self::Mended, "mended"),
+        (Self::Varying, "varying"),
     ];
 
     fn word(self) -> &'static str {
@@ -78,6 +81,17 @@ impl Nature {
         self == Self::Poisonous && task.kind == TaskKind::Map && task.index == 0
     }
 
+    /// Returns what a worker says about the records of a map attempt.
+    #[must_use]
+    pub fn digest(self, map: AttemptId) -> MapDigest {
+        match (self == Self::Varying, map.job().0.is_multiple_of(2)) {
+            (true, true) if map.number.is_multiple_of(2) => MapDigest::Unknown,
+            (true, _) => MapDigest::Checksum(u64::from(map.number)),
+            (false, true) => MapDigest::Deterministic,
+            (false, false) => MapDigest::Checksum(u64::from(map.task.index) + 1),
+        }
+    }
+
     /// Returns why an attempt fails, or `None` if it succeeds.
     #[must_use]
     pub fn failure(self, attempt: AttemptId, sick: bool) -> Option<FailureCause> {
@@ -99,7 +113,8 @@ impl Nature {
             | Self::Broken
             | Self::Poisonous
             | Self::Empty
-            | Self::Mended => sick.then(|| FailureCause::Storage {
+            | Self::Mended
+            | Self::Varying => sick.then(|| FailureCause::Storage {
                 detail: "the worker is sick".to_owned(),
             }),
         }
@@ -121,6 +136,7 @@ pub fn draw(dice: &mut Prng, number: usize) -> JobSpec {
         3 | 4 => Nature::Poisonous,
         5 => Nature::Empty,
         6 | 7 => Nature::Mended,
+        8..=13 => Nature::Varying,
         _ => Nature::Honest,
     };
     let policies = [

@@ -1,6 +1,7 @@
 //! Runs one simulation of masters, workers and clients, from its first event to its
 //! last.
 
+use vivat_core::Level;
 use vivat_core::limits::RETURN_WAIT_MS;
 use vivat_shared::ids::WorkerId;
 
@@ -57,6 +58,8 @@ pub struct World {
     pub uploads: Vec<Upload>,
     pub operator: Operator,
     pub oracle: Oracle,
+    /// The level that all masters of this run can read.
+    pub level: Level,
     /// True while faults are injected.
     pub faulty: bool,
     pub healed_at_ms: u64,
@@ -82,6 +85,12 @@ impl World {
             uploads: Vec::new(),
             operator: Operator::default(),
             oracle: Oracle::default(),
+            // Clusters stay at older levels during an upgrade.
+            level: match seed % 8 {
+                0 => Level(0),
+                1 => Level(1),
+                _ => Level::NEWEST,
+            },
             faulty: true,
             healed_at_ms: 0,
             openings: 0,

@@ -51,6 +51,7 @@ vivat_testkit::facts! {
     ReadAnswered,
     WorkerExpired,
     TaskRanAgain,
+    ReducesReset,
     JobSucceeded,
 }
 

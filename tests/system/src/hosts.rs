@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use vivat_ground::{Ground, Threads, WallClock};
 use vivat_master::config::{Listen, MasterConfig};
 use vivat_master::process::Master;
 use vivat_master::raft::RaftLimits;
+use vivat_programs::ProgramEntry;
 use vivat_shared::ids::Seat;
 use vivat_worker::{Worker, WorkerConfig};
 
 use crate::disk::SimulatedDisk;
-use crate::network;
 use crate::town::Town;
+use crate::{network, random_keys};
 
 /// Number of masters in a cluster.
 pub const MASTERS: u32 = 3;
@@ -31,6 +32,9 @@ const SLOTS: u32 = 2;
 const DISK_BYTES: u64 = 1024 * 1024 * 1024;
 /// Duration of an attempt, in milliseconds.
 const PACE_MS: (u64, u64) = (50, 1_500);
+
+static CATALOGUE: LazyLock<Vec<ProgramEntry>> =
+    LazyLock::new(|| [vivat_programs::catalogue(), &[random_keys::ENTRY]].concat());
 
 /// Returns the name of a master's host.
 pub fn master_name(seat: u32) -> String {
@@ -96,6 +100,7 @@ pub async fn worker(number: u32, town: Town) -> turmoil::Result {
     let name = worker_name(number);
     let mut config = WorkerConfig::new(PathBuf::from(&name), endpoints());
     config.slots = SLOTS;
+    config.catalogue = &CATALOGUE;
     // A fixed size instead of that of the real disk, so that two runs of the same seed
     // are equal.
     config.disk_bytes = Some(DISK_BYTES);

@@ -12,6 +12,8 @@ use std::time::{Duration, SystemTime};
 use vivat_shared::job::{InputPattern, JobSpec, OutputLocation, Policy, StepSpec, Visibility};
 use vivat_testkit::dice::Dice;
 
+use crate::random_keys;
+
 const HERE: &str = "/proc/self/cwd";
 const WORDS: [&str; 12] = [
     "ash", "birch", "cedar", "elm", "fir", "hazel", "larch", "maple", "oak", "pine", "willow",
@@ -35,7 +37,11 @@ pub fn spec(key: &str) -> JobSpec {
         display: input,
         visibility: Visibility::Everyone,
     }];
-    let steps = vec![StepSpec::once("word-count", 2)];
+    let step = match key.ends_with(['1', '3']) {
+        true => StepSpec::once(random_keys::ENTRY.name, 6),
+        false => StepSpec::once("word-count", 2),
+    };
+    let steps = vec![step];
     let output = OutputLocation::Directory {
         path: output.clone(),
         display: output,

@@ -19,6 +19,7 @@ mod jobs;
 mod links;
 mod network;
 mod observer;
+mod random_keys;
 mod town;
 mod world;
 

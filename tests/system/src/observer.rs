@@ -169,6 +169,9 @@ impl Observer {
             };
             self.judge_output(id, &submitted.key, &seen, expected);
             let lost = seen.attempts.lost + seen.attempts.reruns_of_completed;
+            if seen.reduce_resets > 0 {
+                self.town.note(Fact::ReducesReset);
+            }
             if lost > 0 {
                 self.town.note(Fact::TaskRanAgain);
             }

@@ -18,7 +18,7 @@ use vivat_shared::attempt::{PartOutput, counters};
 use crate::error::{EngineError, StorageUse};
 use crate::map::storage;
 use crate::merge::{Groups, Merge, MergeError, group_len};
-use crate::segment::{SegmentError, SegmentFile, SegmentReader, SegmentWriter};
+use crate::segment::{Finished, SegmentError, SegmentFile, SegmentReader, SegmentWriter};
 use crate::task::{ReduceReport, ReduceTask, SegmentSource};
 use vivat_failpoint::point;
 
@@ -273,7 +273,11 @@ fn merge_group(
             task.cancel.check()?;
         }
     }
-    let (stored_bytes, reader_bytes) = writer.finish_measured().map_err(failed)?;
+    let Finished {
+        stored_bytes,
+        reader_bytes,
+        ..
+    } = writer.finish_measured().map_err(failed)?;
     let file = SegmentFile::open(&path).map_err(failed)?;
     fs::remove_file(&path).map_err(|source| failed(SegmentError::Io { source }))?;
     passes.count += 1;

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use vivat_mapreduce::{Closed, CsvHeader, Host, ProgramError, SideFiles, StopSignal};
 use vivat_shared::attempt::{
-    CombinedFiles, Counters, InputFile, PartOutput, SkippedRecord, SplitRange,
+    CombinedFiles, Counters, InputFile, MapDigest, PartOutput, SkippedRecord, SplitRange,
 };
 use vivat_shared::job::InputFormat;
 
@@ -208,6 +208,8 @@ pub struct MapTask<'t> {
 pub struct MapReport {
     /// Stored bytes of each partition.
     pub stored_bytes: Vec<u64>,
+    /// Tells whether another attempt wrote the same records.
+    pub digest: MapDigest,
     /// Some of the skipped records. A counter has their number.
     pub skipped: Vec<SkippedRecord>,
     /// Built-in counters and the program's own.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::common::{self, Bench, ByFirstByte, in_memory, stored};
 use vivat_engine::{EngineError, InputProblem, Runner, SegmentData, SegmentSource, SegmentWriter};
-use vivat_shared::attempt::counters;
+use vivat_shared::attempt::{MapDigest, counters};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputFormat;
 
@@ -334,4 +334,26 @@ fn fixed_records_and_whole_files_belong_to_one_split_each() {
     bench.format = InputFormat::Csv;
     let rows = bench.map(&PLAIN, 0, 1, 0..6).unwrap();
     assert_eq!(rows.counters[counters::MAP_INPUT_RECORDS], 0);
+}
+
+#[test]
+fn checksum_of_a_map_depends_on_its_records_and_not_on_memory_or_compression() {
+    let lines: String = (0..60_000_u32)
+        .map(|n| format!("{}\n", n * 7_919))
+        .collect();
+    let report = |text: &str, change: fn(&mut Bench)| {
+        let mut bench = Bench::new(text.as_bytes());
+        change(&mut bench);
+        bench.map_all(&PLAIN).unwrap()
+    };
+    let usual = report(&lines, |_| {}).digest;
+    assert!(matches!(usual, MapDigest::Checksum(_)), "{usual:?}");
+    let spilled = report(&lines, |bench| bench.memory_bytes = 256 * 1024);
+    assert!(spilled.counters["map.spills"] > 0, "{:?}", spilled.counters);
+    assert_eq!(spilled.digest, usual);
+    let packed = report(&lines, |bench| bench.compression = "zstd".parse().unwrap());
+    assert_eq!(packed.digest, usual);
+    let other = lines.replacen("7919\n", "7918\n", 1);
+    assert_ne!(report(&other, |_| {}).digest, usual);
+    assert_ne!(report(&lines, |bench| bench.partitions += 1).digest, usual);
 }

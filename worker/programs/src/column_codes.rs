@@ -92,6 +92,8 @@ impl Program for ColumnCodes {
     type Value = ();
     type Mapper<'t> = Collect<'t>;
     type Reducer<'t> = Number<'t>;
+
+    const DETERMINISTIC: bool = true;
     const NAMES_ITS_COLUMNS: bool = true;
 
     /// All files are one table.

@@ -46,6 +46,8 @@ impl Program for Distinct {
     type Value = u64;
     type Mapper<'t> = Lines;
     type Reducer<'t> = Print;
+
+    const DETERMINISTIC: bool = true;
     const COMBINER: Combiner = Combiner::Merge;
 
     fn mapper<'t>(&'t self, _: &'t MapContext<'t>) -> Result<Lines, ProgramError> {

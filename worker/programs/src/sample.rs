@@ -105,6 +105,8 @@ impl Program for Sample {
     type Value = u64;
     type Mapper<'t> = Choose;
     type Reducer<'t> = Print;
+
+    const DETERMINISTIC: bool = true;
     const COMBINER: Combiner = Combiner::Merge;
 
     fn mapper<'t>(&'t self, _: &'t MapContext<'t>) -> Result<Choose, ProgramError> {

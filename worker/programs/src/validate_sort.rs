@@ -76,6 +76,8 @@ impl Program for ValidateSort {
     type Mapper<'t> = Look<'t>;
     type Reducer<'t> = Join;
 
+    const DETERMINISTIC: bool = true;
+
     /// All files are one table.
     fn table_of(&self, _: &str) -> Option<u32> {
         Some(0)

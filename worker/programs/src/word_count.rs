@@ -54,6 +54,8 @@ impl Program for WordCount {
     type Value = u64;
     type Mapper<'t> = CountWords;
     type Reducer<'t> = SumCounts;
+
+    const DETERMINISTIC: bool = true;
     const COMBINER: Combiner = Combiner::Merge;
 
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<CountWords, ProgramError> {

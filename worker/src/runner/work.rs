@@ -234,6 +234,7 @@ impl Runner {
                 .copied()
                 .map(SizeCode::of)
                 .collect(),
+            digest: report.digest,
             counters: report.counters,
             skipped: report.skipped,
         })

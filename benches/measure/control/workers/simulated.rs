@@ -16,7 +16,7 @@ use vivat_proto::error::detail_of;
 use vivat_proto::v1;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_proto::v1::worker_service_server::WorkerService;
-use vivat_shared::attempt::{InputFile, InputOrigin, Outcome, PlanChunk, SplitRange};
+use vivat_shared::attempt::{InputFile, InputOrigin, MapDigest, Outcome, PlanChunk, SplitRange};
 use vivat_shared::files::OPEN_FILES_LABEL;
 use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
 use vivat_shared::limits::PREFETCH_PER_SLOT_MAX;
@@ -228,6 +228,7 @@ impl<S: WorkerService> Worker<S> {
             let outcome = match id.task.kind {
                 TaskKind::Plan => self.plan(id).await,
                 TaskKind::Map => Outcome::Mapped {
+                    digest: MapDigest::Deterministic,
                     segments: vec![SizeCode::of(100); self.shared.load.reducers as usize],
                     counters: BTreeMap::new(),
                     skipped: Vec::new(),

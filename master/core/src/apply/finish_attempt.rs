@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use vivat_shared::attempt::{
-    AttemptFailure, Counters, Outcome, OutputIdentity, PartOutput, SkippedRecord,
+    AttemptFailure, Counters, MapDigest, Outcome, OutputIdentity, PartOutput, SkippedRecord,
 };
 use vivat_shared::cause::{FailureCause, JobFailure};
 use vivat_shared::dataset::ReplicatedBlock;
@@ -21,7 +21,7 @@ use super::Context;
 use super::append_blocks::known_holders;
 use super::effects::{
     LogOf, Lost, accept, charge_loss, end_job, end_work, fail_job, input_of, keep_first, keep_log,
-    release,
+    release, reset_reduces, supersedes,
 };
 use super::finish_close::{CloseResult, check_blocks, finish_close};
 use super::finish_notice::finish_notice;
@@ -80,10 +80,11 @@ fn take(
         }
         Outcome::Mapped {
             segments,
+            digest,
             counters,
             skipped,
             log: _,
-        } => finish_map(context, attempt, worker, segments, counters)
+        } => finish_map(context, attempt, worker, segments, *digest, counters)
             .map(|()| note_skipped(context, attempt, skipped)),
         Outcome::Reduced {
             output,
@@ -263,6 +264,7 @@ fn finish_map(
     attempt: AttemptId,
     worker: WorkerEpoch,
     segments: &[SizeCode],
+    digest: MapDigest,
     counters: &Counters,
 ) -> Result<(), FailureCause> {
     expect_kind(attempt, TaskKind::Map)?;
@@ -274,11 +276,15 @@ fn finish_map(
         return Err(contradiction("a map needs one segment for each partition"));
     }
     round.set_sizes(attempt.task.index, segments);
+    let supersedes = supersedes(context.state, attempt.task, digest);
     accept(context, attempt, worker, counters);
     context.events.push(Event::SegmentsLocated {
         map: attempt,
         holder: worker,
     });
+    if supersedes {
+        reset_reduces(context, attempt.job());
+    }
     Ok(())
 }
 

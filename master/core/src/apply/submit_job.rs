@@ -64,6 +64,7 @@ pub(super) fn apply(
         submitted_age_ms: state.age_ms,
         started_at_ms: None,
         counts: AttemptCounts::default(),
+        reduce_resets: 0,
         counters: BTreeMap::new(),
         input_bytes: 0,
         history: History::default(),

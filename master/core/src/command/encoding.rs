@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! level 0:       the proposal (postcard)
-//! later levels:  ten bytes ff | level (u32) | the proposal (postcard)
+//! level 1:       ten bytes ff | level (u32) | the proposal (postcard)
+//! later levels:  the same | added fields, each with the position of its command (postcard)
 //! ```
 //!
 //! A proposal begins with a variable-length integer, which never has ten bytes with the
@@ -10,6 +11,7 @@
 //! only knows level 0 refuses later ones. New commands, replies and events are appended to their
 //! enums and existing ones never change, so levels differ only in which of them may occur.
 
+use super::added::Added;
 use super::{Command, Proposal};
 use crate::level::{Level, newer_is_needed};
 
@@ -39,8 +41,14 @@ pub fn encode(proposal: &Proposal, level: Level) -> Vec<u8> {
         bytes.extend(MARK);
         bytes.extend(level.0.to_le_bytes());
     }
-    postcard::to_extend(proposal, bytes)
-        .expect("a proposal is plain data of known lengths, which postcard always encodes")
+    let encoded = if level >= Level::ADDED_FIELDS {
+        let commands = proposal.commands.iter().enumerate();
+        let added = commands.flat_map(|(at, command)| command.added().map(move |it| (at, it)));
+        postcard::to_extend(&(proposal, Vec::from_iter(added)), bytes)
+    } else {
+        postcard::to_extend(proposal, bytes)
+    };
+    encoded.expect("a proposal is plain data of known lengths, which postcard always encodes")
 }
 
 /// Decodes what [`encode`] wrote, at any level that this program knows.
@@ -57,13 +65,25 @@ pub fn decode(bytes: &[u8]) -> Result<Proposal, ProposalError> {
             needs: String::new(),
         });
     }
-    let proposal: Proposal = postcard::from_bytes(body).map_err(ProposalError::Damaged)?;
+    let proposal = decode_body(level, body).map_err(ProposalError::Damaged)?;
     for command in &proposal.commands {
         if let Command::RaiseLevel { to, needs, .. } = command
             && *to > Level::NEWEST
         {
             let (level, needs) = (*to, needs.clone());
             return Err(ProposalError::Newer { level, needs });
+        }
+    }
+    Ok(proposal)
+}
+
+fn decode_body(level: Level, body: &[u8]) -> Result<Proposal, postcard::Error> {
+    let (mut proposal, rest) = postcard::take_from_bytes::<Proposal>(body)?;
+    if level >= Level::ADDED_FIELDS {
+        for (at, added) in postcard::from_bytes::<Vec<(usize, Added)>>(rest)? {
+            let command = proposal.commands.get_mut(at);
+            let set = command.and_then(|command| command.set(added));
+            set.ok_or(postcard::Error::DeserializeBadEncoding)?;
         }
     }
     Ok(proposal)
@@ -82,6 +102,9 @@ pub fn split(bytes: &[u8]) -> (Level, &[u8]) {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+
+    use vivat_shared::attempt::{MapDigest, Outcome};
+    use vivat_shared::ids::{Epoch, WorkerEpoch, WorkerId};
 
     use super::*;
 
@@ -123,5 +146,42 @@ mod tests {
         };
         let refused = decode(&encode(&proposal(vec![raise]), Level::NEWEST)).unwrap_err();
         assert!(refused.to_string().contains("vivat 9.8.7"), "{refused}");
+    }
+
+    fn mapped(digest: MapDigest) -> Command {
+        Command::FinishAttempt {
+            attempt: "job-1.0.0.map-0.1".parse().unwrap(),
+            worker: WorkerEpoch {
+                worker: WorkerId(1),
+                epoch: Epoch(1),
+            },
+            outcome: Outcome::Mapped {
+                segments: Vec::new(),
+                digest,
+                counters: BTreeMap::new(),
+                skipped: Vec::new(),
+                log: None,
+            },
+        }
+    }
+
+    #[test]
+    fn added_fields_follow_the_proposal_and_are_left_out_at_older_levels() {
+        let digests = [
+            MapDigest::Deterministic,
+            MapDigest::Unknown,
+            MapDigest::Checksum(7),
+        ];
+        let told = proposal(digests.map(mapped).to_vec());
+        let untold = proposal(vec![mapped(MapDigest::Unknown); 3]);
+        assert_eq!(encode(&told, Level(1)), encode(&untold, Level(1)));
+        let mut bytes = encode(&told, Level(2));
+        assert!(bytes.ends_with(&[2, 0, 0, 1, 2, 0, 2, 7]), "{bytes:?}");
+        assert_eq!(decode(&bytes).unwrap(), told);
+        let commands: usize = told.commands.iter().map(Command::encoded_bytes).sum();
+        assert!(bytes.len() <= encode(&proposal(Vec::new()), Level(2)).len() + commands);
+        let position = bytes.len() - 4;
+        bytes[position] = 3;
+        assert!(matches!(decode(&bytes), Err(ProposalError::Damaged(_))));
     }
 }

@@ -1,5 +1,5 @@
 //! What must hold in every state, with one file for each property. ARCHITECTURE.md lists the
-//! properties S1 to S15.
+//! properties S1 to S16.
 //!
 //! The model test and the simulation check these. Cheap checks are also assertions in the code that
 //! writes the state: S2 at the end of a job, S4 before an outcome is recorded, S8 at the end of an
@@ -13,6 +13,7 @@ mod final_states;
 mod immutable;
 mod indexes;
 mod once;
+mod repeats;
 mod rounds;
 mod tables;
 
@@ -55,6 +56,7 @@ pub fn check_step(before: &State, after: &State) -> Vec<Violation> {
         immutable::check_step,
         datasets::check_step,
         rounds::check_step,
+        repeats::check_step,
     ];
     properties
         .into_iter()

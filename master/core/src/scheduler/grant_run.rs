@@ -12,9 +12,9 @@ use super::capacity::{Capacities, TaskRequest};
 use super::input_availability::{InputAvailability, input_availability};
 use super::locality::{PassedOver, has_waited, holders};
 use super::permission::suits;
+use super::restoring::awaited_holder;
 use super::turns::Turns;
 use crate::command::Grant;
-use crate::limits::RESTORE_GRACE_MS;
 use crate::state::{Active, Job, Lane, Phase, State, TaskTable};
 
 /// How many idle tasks a job's turn may skip because they must wait or have failed somewhere.
@@ -184,7 +184,7 @@ impl<'a> GrantRun<'a> {
             let Some(index) = maps.next_idle(progress.next_map) else {
                 break;
             };
-            if self.may_be_restored(maps, index) {
+            if awaited_holder(self.state, self.liveness, maps, index, self.age_ms).is_some() {
                 steps += 1;
                 progress.next_map = index + 1;
                 continue;
@@ -256,9 +256,8 @@ impl<'a> GrantRun<'a> {
 
     /// Returns true if the round's reduces may be granted, after what this run has placed.
     fn may_fetch(&self, job: &Job, active: &Active) -> bool {
-        let round = active.round();
         let placed = self.maps_placed.get(&job.id).copied().unwrap_or(0);
-        round.may_fetch() || round.maps.counts().idle == placed
+        active.round().may_fetch_after(placed)
     }
 
     fn place_reduce(&mut self, job: &'a Job, active: &'a Active) -> bool {
@@ -294,18 +293,6 @@ impl<'a> GrantRun<'a> {
         }
         self.progress.insert(job.id, progress);
         placed
-    }
-
-    /// Returns true if a lost map's segments may still be reported by the worker that wrote them:
-    /// it registered again a short while ago and has not pulled yet.
-    fn may_be_restored(&self, maps: &TaskTable, index: u32) -> bool {
-        maps.may_return_with(index)
-            .and_then(|worker| self.state.worker(worker))
-            .is_some_and(|worker| {
-                let waited_ms = self.age_ms.saturating_sub(worker.registered_age_ms);
-                let told = self.liveness.of(worker).is_some_and(|seen| seen.pulled);
-                worker.is_registered() && !told && waited_ms < RESTORE_GRACE_MS
-            })
     }
 
     /// Takes a job's entry out of `self.progress`. The caller must put it back.

@@ -18,6 +18,7 @@ mod locality;
 mod next_control;
 mod overtaking;
 mod permission;
+mod restoring;
 mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +36,7 @@ pub use next_control::{grant_ahead, next_control};
 pub use overtaking::overtaken;
 pub(crate) use permission::{confines, gives_network, opens_files, reaches_urls, runs_program};
 pub use permission::{permits, suits};
+pub(crate) use restoring::awaited_holder;
 
 /// What the leader knows about the workers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

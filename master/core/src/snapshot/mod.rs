@@ -17,11 +17,13 @@
 //! | 8 | 0.1.0 | seats of masters that change; numbers left out by a restored backup |
 //! | 9 | 0.2.0 | the cluster's level; what was typed for jobs; members' keys |
 //! | 9 | 0.2.0 | stopped workers; shares; what members gave and used |
+//! | 10 | 0.3.0 | a list of added fields: checksums of maps, resets of reduces |
 //!
 //! Each released version stays readable: it has its own module, and golden bytes in the tests pin
 //! it. The cluster's level decides which version is written: until the level rises, masters of the
 //! previous release can read the snapshots of this one.
 
+mod v10;
 mod v8;
 mod v9;
 
@@ -31,7 +33,7 @@ use crate::level::{Level, newer_is_needed};
 use crate::state::State;
 
 /// The newest version. [`encode`] writes it at [`Level::NEWEST`].
-pub const FORMAT_VERSION: u32 = v9::VERSION;
+pub const FORMAT_VERSION: u32 = v10::VERSION;
 
 const MAGIC: &[u8; 8] = b"VIVATSNP";
 const HEADER_BYTES: usize = 12;
@@ -103,10 +105,10 @@ pub fn encode(state: &State) -> Vec<u8> {
 pub fn encode_in(state: &State, expected_bytes: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(expected_bytes);
     bytes.extend_from_slice(MAGIC);
-    let mut bytes = if state.level == Level(0) {
-        v8::encode(state, bytes)
-    } else {
-        v9::encode(state, bytes)
+    let mut bytes = match state.level {
+        Level(0) => v8::encode(state, bytes),
+        Level(1) => v9::encode(state, bytes),
+        Level(2..) => v10::encode(state, bytes),
     };
     let checksum = xxh3_64(&bytes);
     bytes.extend(checksum.to_le_bytes());
@@ -136,6 +138,7 @@ pub fn decode(bytes: &[u8]) -> Result<State, SnapshotError> {
     let decode: Decode = match format {
         v8::VERSION => v8::decode,
         v9::VERSION => v9::decode,
+        v10::VERSION => v10::decode,
         found if found > FORMAT_VERSION => return Err(newer()),
         found => {
             let supported = FORMAT_VERSION;

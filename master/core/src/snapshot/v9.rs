@@ -35,6 +35,11 @@ struct Added {
 /// Appends version and body to `bytes`.
 pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.extend(VERSION.to_le_bytes());
+    encode_body(state, bytes)
+}
+
+/// Appends the body to `bytes`.
+pub(super) fn encode_body(state: &State, bytes: Vec<u8>) -> Vec<u8> {
     let added = Added {
         level: state.level,
         submissions: state.submissions.clone(),

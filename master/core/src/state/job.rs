@@ -244,6 +244,10 @@ pub struct Job {
     pub numbers: u16,
     /// Whether it has ended.
     pub stage: Stage,
+    /// How often all reduces of a round began again (S16). Snapshots have it in their list of added
+    /// fields.
+    #[serde(skip)]
+    pub reduce_resets: u32,
 }
 
 impl Active {

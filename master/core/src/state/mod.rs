@@ -19,6 +19,7 @@ mod logs;
 mod member_keys;
 mod notice;
 mod owners;
+mod repeats;
 mod resume;
 mod round;
 mod shares;
@@ -53,6 +54,7 @@ pub use member_keys::MemberKey;
 pub use notice::{Notice, NoticeStage};
 pub use owners::{Lane, Owners, Turn, Usage};
 pub(crate) use owners::{Part, turn_of};
+pub use repeats::Repeats;
 pub use resume::{Resume, SumsBefore};
 pub use round::{Plan, PlanDraft, Round, Suspicion};
 pub use shares::Shares;
@@ -379,7 +381,8 @@ impl State {
             plan.splits.capacity() * size_of::<vivat_shared::attempt::SplitRange>()
         });
         let sizes = round.sizes.len();
-        round.maps.memory_bytes() + round.reduces.memory_bytes() + (splits + sizes) as u64
+        let tables = round.maps.memory_bytes() + round.reduces.memory_bytes();
+        tables + round.repeats.memory_bytes() + (splits + sizes) as u64
     }
 
     /// Returns a job for writing. Its turn is computed again when the entry ends.

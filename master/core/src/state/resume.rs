@@ -8,6 +8,7 @@ use vivat_shared::attempt::{Counters, OutputIdentity};
 use vivat_shared::ids::{AttemptId, DatasetId, RoundId};
 
 use super::job::{Active, Job, Phase, StoredBroadcast};
+use super::repeats::Repeats;
 use super::round::Plan;
 use super::tasks::TaskTable;
 use super::{Round, column::ByteColumn};
@@ -95,5 +96,6 @@ fn stripped(active: &Active) -> Active {
     round.close = TaskTable::new(1, 0);
     round.suspicions.clear();
     round.preferred.clear();
+    round.repeats = Repeats::default();
     kept
 }

@@ -11,6 +11,7 @@ use vivat_shared::ids::{DatasetId, RoundId, WorkerEpoch, WorkerId};
 use vivat_shared::size_code::SizeCode;
 
 use super::column::ByteColumn;
+use super::repeats::Repeats;
 use super::tasks::TaskTable;
 
 /// A sealed plan. Never changes (S14), so clones of the state share it.
@@ -138,6 +139,9 @@ pub struct Round {
     pub preferred: BTreeMap<u32, WorkerId>,
     /// Attempts are numbered after this number.
     pub numbers_from: u16,
+    /// What is needed if a map runs again. Snapshots have it in their list of added fields.
+    #[serde(skip)]
+    pub repeats: Repeats,
 }
 
 impl Round {
@@ -157,6 +161,7 @@ impl Round {
             suspicions: BTreeMap::new(),
             preferred: BTreeMap::new(),
             numbers_from,
+            repeats: Repeats::default(),
         }
     }
 
@@ -194,8 +199,17 @@ impl Round {
     /// because every map is running.
     #[must_use]
     pub fn may_fetch(&self) -> bool {
+        self.may_fetch_after(0)
+    }
+
+    /// Like [`Self::may_fetch`], once this many idle maps are granted too.
+    pub(crate) fn may_fetch_after(&self, granted: u32) -> bool {
+        // Each further map that runs again would reset the reduces that had begun.
+        if self.repeats.maps_vary {
+            return self.maps.all_completed();
+        }
         let maps = self.maps.counts();
-        maps.completed > 0 || maps.idle == 0
+        maps.completed > 0 || maps.idle == granted
     }
 
     /// Returns true if a map wrote anything. A map without output stays completed even when its

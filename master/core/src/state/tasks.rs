@@ -41,6 +41,10 @@ const COMPLETED: u8 = 2;
 const COUNTED: u8 = 4;
 /// The task is idle, and its worker may still have the completed attempt's output.
 const RESTORABLE: u8 = 8;
+/// The task's counters were taken out of the sums again.
+const TAKEN_BACK: u8 = 16;
+/// The flags that outlast an attempt.
+const LASTING: u8 = COUNTED | TAKEN_BACK;
 
 /// A granted attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -300,7 +304,7 @@ impl TaskTable {
         let at = index as usize;
         let number = self.granted[at].checked_add(1)?;
         self.granted[at] = number;
-        self.status[at] = (self.status[at] & COUNTED) | RUNNING;
+        self.status[at] = (self.status[at] & LASTING) | RUNNING;
         self.idle.remove(index);
         self.running.insert(index, vec![Running { number, worker }]);
         self.times.grant(index, number, at_ms);
@@ -361,7 +365,7 @@ impl TaskTable {
             return false;
         }
         self.running.remove(&index);
-        self.status[index as usize] &= COUNTED;
+        self.status[index as usize] &= LASTING;
         self.idle.insert(index);
         true
     }
@@ -372,12 +376,12 @@ impl TaskTable {
         live.find(|other| other.number != number)
     }
 
-    /// Running -> Completed by the only granted attempt. Returns true if the task was never
-    /// completed before, so its counters must be added.
+    /// Running -> Completed by the only granted attempt. Returns true if the sums lack the task's
+    /// counters, so they must be added.
     pub(crate) fn complete(&mut self, index: u32, running: Running, at_ms: u32) -> bool {
         self.running.remove(&index);
         let at = index as usize;
-        let first = self.status[at] & COUNTED == 0;
+        let first = self.status[at] & LASTING != COUNTED;
         self.status[at] = COMPLETED | COUNTED;
         self.accepted[at] = running.number;
         self.holder[at] = self.holder_index(running.worker);
@@ -385,6 +389,15 @@ impl TaskTable {
         self.completed += 1;
         self.times.accept(index, running.number, at_ms);
         first
+    }
+
+    /// Records that the counters of all tasks were taken out of the sums.
+    pub(crate) fn count_again(&mut self) {
+        for index in 0..self.len() {
+            if self.was_completed(index) {
+                self.status[index as usize] |= TAKEN_BACK;
+            }
+        }
     }
 
     fn holder_index(&mut self, worker: WorkerEpoch) -> u32 {

@@ -95,6 +95,7 @@ fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
         rounds: Vec::new(),
         skipped: Vec::new(),
         retries: job.retries,
+        reduce_resets: job.reduce_resets,
         notify: job.notice.as_ref().map(Notice::view),
         // Workers report these to the leader, not to the log. The leader fills them in.
         statuses: Vec::new(),

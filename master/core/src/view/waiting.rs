@@ -8,8 +8,8 @@ use vivat_shared::view::WaitReason;
 
 use crate::limits::RETURN_WAIT_MS;
 use crate::scheduler::{
-    InputAvailability, LivenessView, WorkerLiveness, confines, gives_network, holders,
-    input_availability, missing_holders, opens_files, permits, reaches_urls, runs_program,
+    InputAvailability, LivenessView, WorkerLiveness, awaited_holder, confines, gives_network,
+    holders, input_availability, missing_holders, opens_files, permits, reaches_urls, runs_program,
 };
 use crate::state::{Active, Job, Phase, State, Worker, turn_of};
 
@@ -27,7 +27,8 @@ pub fn wait_reason(state: &State, job: JobId, liveness: &LivenessView) -> Option
     if is_away(state, job, next) {
         return Some(WaitReason::InputAway);
     }
-    let reason = unmet(state, job, active, next, liveness)?;
+    let awaits = || awaited(state, active, next, liveness).map(|_| WaitReason::InputAway);
+    let reason = unmet(state, job, active, next, liveness).or_else(awaits)?;
     let runs = active.running > 0;
     (reason != WaitReason::SlotsBusy || !runs).then_some(reason)
 }
@@ -84,9 +85,12 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
     let whose = whose.map_or_else(String::new, |owner| format!(" of {owner}"));
     lines.push(format!("jobs{whose} that come before it: {before}"));
     lines.extend(away.then(|| return_wait(state, job, active, next)));
+    let awaited = awaited(state, active, next, liveness);
+    lines.extend(awaited.map(|it| format!("it ran on {it}, which may return with its output")));
     let away = away.then_some(WaitReason::InputAway);
     let unmet = || unmet(state, job, active, next, liveness);
-    lines.push(match away.or_else(unmet) {
+    let awaits = awaited.map(|_| WaitReason::InputAway);
+    lines.push(match away.or_else(unmet).or(awaits) {
         Some(reason) => format!("reason: {}", reason.word()),
         None => "a worker has room: the task is about to start".to_owned(),
     });
@@ -109,6 +113,17 @@ fn local_input(state: &State, job: &Job, next: TaskId) -> Option<String> {
 fn is_away(state: &State, job: &Job, next: TaskId) -> bool {
     next.kind == TaskKind::Map
         && input_availability(state, job, next.index, state.age_ms) == InputAvailability::Away
+}
+
+/// Returns the worker whose return a finished map waits for, before it runs again.
+fn awaited(
+    state: &State,
+    active: &Active,
+    next: TaskId,
+    liveness: &LivenessView,
+) -> Option<WorkerId> {
+    let maps = (next.kind == TaskKind::Map).then_some(&active.round().maps)?;
+    awaited_holder(state, liveness, maps, next.index, state.age_ms)
 }
 
 /// Says which input a map waits for, and which lost workers have it.

@@ -18,6 +18,8 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
+use vivat_core::Level;
+use vivat_core::command::Command;
 use world::{REPLICAS, World};
 
 /// Sequences in a run, unless `VIVAT_SEQUENCES` is set.
@@ -59,8 +61,11 @@ proptest! {
     fn no_sequence_of_commands_breaks_an_invariant_or_tells_replicas_apart(
         steps in steps(),
         restarts in restarts(),
+        level in 0..=Level::NEWEST.0,
     ) {
         let mut world = World::new();
+        let (term, to, needs) = (1, Level(level), String::new());
+        world.one(Command::RaiseLevel { term, to, needs });
         for (at, (kind, dice)) in steps.into_iter().enumerate() {
             for (_, replica) in restarts.iter().filter(|(before, _)| *before == at) {
                 world.restart_replica(*replica);

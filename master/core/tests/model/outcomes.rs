@@ -1,7 +1,7 @@
 //! Chooses the outcomes of attempts, both successful and not.
 
 use vivat_core::command::{Command, Reply};
-use vivat_shared::attempt::{Outcome, PlanChunk};
+use vivat_shared::attempt::{MapDigest, Outcome, PlanChunk};
 use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
 use vivat_shared::logs::AttemptLog;
 use vivat_shared::plan::checksum;
@@ -50,6 +50,10 @@ impl World {
                 Outcome::Mapped {
                     log: log_of(attempt, worker, size),
                     segments: segments(attempt, reducers),
+                    digest: match size % 3 {
+                        0 => MapDigest::Unknown,
+                        checksum => MapDigest::Checksum(u64::from(checksum)),
+                    },
                     counters: build::counters(1),
                     skipped: Vec::new(),
                 }

@@ -19,7 +19,7 @@ use std::fmt::Write as _;
 
 use vivat_core::command::{Command, Grant, HeldSegments, LeaderRecord, Proposal, encoding};
 use vivat_core::{AttemptLiveness, LastTurns, Level, LivenessView, State, WorkerLiveness};
-use vivat_shared::attempt::{FetchFailure, Outcome, PlanChunk, SkippedRecord, counters};
+use vivat_shared::attempt::{FetchFailure, MapDigest, Outcome, PlanChunk, SkippedRecord, counters};
 use vivat_shared::ids::{
     AttemptId, ClusterId, Epoch, JobId, NodeId, Seat, SegmentId, TaskId, WorkerEpoch, WorkerId,
 };
@@ -128,6 +128,11 @@ fn mapped(words: &Words<'_>) -> Outcome {
     Outcome::Mapped {
         log: log_of(words.parse(2), &words.options),
         segments: sizes(words.at(3)),
+        digest: match words.options.get("digest") {
+            None => MapDigest::Unknown,
+            Some(&"deterministic") => MapDigest::Deterministic,
+            Some(checksum) => MapDigest::Checksum(words.value(checksum)),
+        },
         counters,
         skipped: (0..skipped)
             .map(record_skipped)

@@ -105,6 +105,9 @@ pub fn job(job: &JobView) -> String {
         attempts.reruns_of_completed
     )
     .unwrap();
+    if job.reduce_resets > 0 {
+        writeln!(text, "resets: {}", job.reduce_resets).unwrap();
+    }
     for (name, sum) in &job.counters {
         writeln!(text, "{name}: {sum}").unwrap();
     }

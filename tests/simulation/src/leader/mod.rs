@@ -130,7 +130,7 @@ impl World {
         self.close(at);
         self.masters[at].leader = Some(leader);
         let barrier = self.barrier(at, term);
-        self.submit(at, Purpose::Barrier, vec![barrier]);
+        self.submit(at, Purpose::Barrier, barrier);
     }
 
     /// Drops the leader's soft state, and tells waiting callers that this master is not

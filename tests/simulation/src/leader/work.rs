@@ -14,9 +14,9 @@ use crate::raft::Origin;
 use crate::world::World;
 
 impl World {
-    pub(super) fn barrier(&self, at: MasterAt, term: u64) -> Command {
+    pub(super) fn barrier(&self, at: MasterAt, term: u64) -> Vec<Command> {
         let number = at as u64;
-        Command::OpenTerm {
+        let open = Command::OpenTerm {
             term,
             cluster: ClusterId(7),
             leader: LeaderRecord {
@@ -24,7 +24,9 @@ impl World {
                 seat: Seat(u32::try_from(at).unwrap_or(u32::MAX)),
                 client_address: format!("seat-{at}:1"),
             },
-        }
+        };
+        let (to, needs) = (self.level, self.level.needs().to_owned());
+        vec![open, Command::RaiseLevel { term, to, needs }]
     }
 
     /// Handles an entry that this replica applied. A leader also reacts to its events.
@@ -263,7 +265,7 @@ impl World {
             match purpose {
                 Purpose::Barrier => {
                     let barrier = self.barrier(at, term);
-                    self.submit(at, Purpose::Barrier, vec![barrier]);
+                    self.submit(at, Purpose::Barrier, barrier);
                 }
                 Purpose::Grants(grants) => {
                     if let Some(leader) = self.masters[at].leader.as_mut() {

@@ -49,10 +49,10 @@ impl Oracle {
             format!("{attempt} is granted after the end of its job")
         });
         // Only a map whose segments were lost or a reduce whose output blocks were lost
-        // may run again.
+        // may run again, or a reduce whose maps write other records.
         let may = match task.kind {
             TaskKind::Map => true,
-            TaskKind::Reduce => self.may_lose_blocks(task),
+            TaskKind::Reduce => self.may_lose_blocks(task) || self.varies(attempt.job()),
             TaskKind::Plan | TaskKind::Close | TaskKind::Commit | TaskKind::Notify => false,
         };
         self.ensure(!rerun || may, "S3", || {
@@ -186,6 +186,7 @@ impl Oracle {
             format!("{attempt} was accepted although {other:?} already was")
         });
         self.ever_accepted.insert(task);
+        self.check_same_reads(attempt);
     }
 
     /// Checks that a map's segments may be used: either its outcome was just accepted,

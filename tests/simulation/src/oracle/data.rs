@@ -116,8 +116,12 @@ impl Oracle {
         if task.kind != TaskKind::Reduce || self.accepted.remove(&task).is_none() {
             return;
         }
-        ground.note(Fact::OutputLost);
         let into_dataset = self.may_lose_blocks(task);
+        if !into_dataset && self.varies(task.round.job) {
+            ground.note(Fact::ReduceReset);
+            return;
+        }
+        ground.note(Fact::OutputLost);
         self.ensure(into_dataset, "S3", || format!("{task} runs again"));
         self.trouble(task);
     }

@@ -10,6 +10,7 @@ mod attempts;
 mod clients;
 mod data;
 mod ends;
+mod repeats;
 mod retries;
 mod rounds;
 mod segments;
@@ -109,6 +110,8 @@ pub struct Oracle {
     /// Closed rounds, and the blocks in which their results are stored.
     close_results: BTreeMap<RoundId, Vec<BlockId>>,
     ever_accepted: BTreeSet<TaskId>,
+    /// For each reduce attempt that ran, the attempt of each map that it read.
+    reads: BTreeMap<AttemptId, BTreeMap<u32, u16>>,
     epochs: BTreeMap<WorkerId, WorkerEpoch>,
     accounts: BTreeMap<JobId, Account>,
     keys: BTreeMap<String, JobId>,

@@ -1,7 +1,7 @@
 //! How a worker process handles attempts: it accepts them, runs them in slots, and
 //! produces their outcomes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use vivat_shared::attempt::{AttemptFailure, Outcome, Work};
 use vivat_shared::cause::FailureCause;
@@ -42,7 +42,7 @@ impl World {
                 assignment,
                 spec,
                 phase,
-                gathered: BTreeSet::new(),
+                gathered: BTreeMap::new(),
                 failed_fetches: BTreeMap::new(),
             };
             process.held.insert(attempt, held);
@@ -115,6 +115,7 @@ impl World {
         }
         let spec = held.spec.clone();
         let work = held.assignment.work.clone();
+        let gathered = held.gathered.clone();
         let (nature, reducers) = (Nature::of(&spec), jobs::reducers(&spec));
         self.oracle.check_reads(attempt, &spec, &work);
         if nature.kills(attempt.task) {
@@ -143,12 +144,14 @@ impl World {
                 let outcome = Outcome::Mapped {
                     log: None,
                     segments,
+                    digest: nature.digest(attempt),
                     counters,
                     skipped: Vec::new(),
                 };
                 self.finish(at, attempt, outcome);
             }
             Work::Reduce { output, .. } => {
+                self.oracle.reduced(attempt, gathered);
                 let outcome = self.reduced(at, attempt, output);
                 self.finish(at, attempt, outcome);
             }

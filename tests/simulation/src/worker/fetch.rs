@@ -60,7 +60,7 @@ impl World {
         for location in locations {
             let gathered = match self.fetching(at, attempt) {
                 None => return,
-                Some(held) => held.gathered.contains(&location.map),
+                Some(held) => held.gathered.contains_key(&location.map),
             };
             if gathered {
                 continue;
@@ -72,7 +72,7 @@ impl World {
             };
             if fetched == Fetched::Whole {
                 if let Some(held) = self.fetching(at, attempt) {
-                    held.gathered.insert(location.map);
+                    held.gathered.insert(location.map, location.attempt);
                 }
             } else {
                 self.complain(at, attempt, location, fetched);

@@ -55,7 +55,7 @@ pub(crate) struct Held {
     spec: JobSpec,
     phase: Phase,
     /// For a reduce: the map tasks whose segments were fetched.
-    gathered: BTreeSet<u32>,
+    gathered: BTreeMap<u32, u16>,
     /// For a reduce: by map task and attempt, how many fetches failed and when the last
     /// complaint was sent.
     failed_fetches: BTreeMap<(u32, u16), (u32, u64)>,

@@ -29,6 +29,7 @@ use crate::error::{EngineError, InputProblem};
 use crate::input::{
     Input, InputOptions, csv_header, csv_line_of, forget_footer, lacks, own_and_table, with_columns,
 };
+use crate::segment::Finished;
 use crate::task::{MapReport, MapTask};
 use crate::view::{Columns, TableView, mapper};
 use buffer::SortBuffer;
@@ -60,15 +61,15 @@ const fn merges<P: Program>() -> bool {
 
 #[derive(Debug, Default)]
 struct Gathered {
-    stored_bytes: Vec<u64>,
+    segment: Finished,
     emitted: u64,
     spilled: SpillSums,
 }
 
 impl Gathered {
-    fn of(emitted: u64, (stored_bytes, spilled): (Vec<u64>, SpillSums)) -> Self {
+    fn of(emitted: u64, (segment, spilled): (Finished, SpillSums)) -> Self {
         Self {
-            stored_bytes,
+            segment,
             emitted,
             spilled,
         }
@@ -188,7 +189,7 @@ fn nothing<P: Program>(program: &P, task: &MapTask<'_>) -> Result<MapReport, Eng
         context: &context,
         cancel: task.cancel,
     };
-    let gathered = SortBuffer::new(place, Spills::new(task)).finish()?;
+    let gathered = SortBuffer::new(place, Spills::new::<P>(task)).finish()?;
     Ok(Mapped::default().report(&gathered))
 }
 
@@ -218,7 +219,7 @@ fn once<P: Program>(
         context: &context,
         cancel: task.cancel,
     };
-    let spills = Spills::new(task);
+    let spills = Spills::new::<P>(task);
     let mut mapped = Mapped::default();
     let gathered = if const { merges::<P>() } {
         let mut table = MergeTable::new(place, spills);

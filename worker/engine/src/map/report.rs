@@ -57,7 +57,7 @@ impl Mapped {
     pub fn report(mut self, gathered: &Gathered) -> MapReport {
         self.skipped.truncate(SKIPPED_RECORDS_MAX);
         let mut sums = self.counters;
-        let stored: u64 = gathered.stored_bytes.iter().sum();
+        let stored: u64 = gathered.segment.stored_bytes.iter().sum();
         for (name, sum) in [
             (counters::MAP_INPUT_BYTES, self.bytes),
             (counters::MAP_INPUT_RECORDS, self.records),
@@ -78,7 +78,8 @@ impl Mapped {
             }
         }
         MapReport {
-            stored_bytes: gathered.stored_bytes.clone(),
+            stored_bytes: gathered.segment.stored_bytes.clone(),
+            digest: gathered.segment.digest,
             skipped: self.skipped,
             counters: sums,
         }

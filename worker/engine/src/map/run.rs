@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use vivat_mapreduce::{EncodedKey, MapContext, Program};
+use vivat_shared::attempt::MapDigest;
 
 use crate::error::{EngineError, StorageUse};
-use crate::segment::{SegmentCompression, SegmentError, SegmentWriter};
+use crate::segment::{Finished, SegmentCompression, SegmentError, SegmentWriter};
 use crate::task::CancelFlag;
 use vivat_failpoint::point;
 
@@ -55,6 +56,7 @@ impl<'t> RunFile<'t> {
         partitions: u32,
         compression: SegmentCompression,
         usage: StorageUse,
+        digest: MapDigest,
     ) -> Result<Self, EngineError> {
         let created = match usage {
             StorageUse::Spill => point("spill-create"),
@@ -65,7 +67,7 @@ impl<'t> RunFile<'t> {
             .and_then(|()| SegmentWriter::create(path, partitions))
             .map_err(|source| storage(usage, path, source))?;
         Ok(Self {
-            writer: writer.compressed(compression),
+            writer: writer.compressed(compression).digested(digest),
             path,
             usage,
         })
@@ -78,9 +80,8 @@ impl<'t> RunFile<'t> {
             .map_err(|source| storage(self.usage, self.path, source))
     }
 
-    /// Renames the file to its final name. Returns the stored bytes of each partition, and the
-    /// memory that reading one of them takes.
-    pub fn finish(self) -> Result<(Vec<u64>, usize), EngineError> {
+    /// Renames the file to its final name.
+    pub fn finish(self) -> Result<Finished, EngineError> {
         let (usage, path) = (self.usage, self.path);
         let finish = || {
             let finished = self.writer.finish_measured()?;

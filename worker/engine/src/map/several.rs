@@ -38,7 +38,7 @@ pub(super) fn run<P: Program>(
         context: &context,
         cancel: task.cancel,
     };
-    let spills = Spills::new(task);
+    let spills = Spills::new::<P>(task);
     if const { merges::<P>() } {
         files(place, task, reads, MergeTable::new(place, spills))
     } else {

@@ -10,16 +10,21 @@ use std::fs;
 use std::path::PathBuf;
 
 use vivat_mapreduce::{Combiner, EmitValue, Key, Program, Value, Values};
+use vivat_shared::attempt::MapDigest;
 
 use super::run::{Place, RunFile, storage};
 use crate::error::{EngineError, StorageUse};
 use crate::merge::{Groups, group_len};
-use crate::segment::{FileRange, SegmentCompression, SegmentError, SegmentFile, SegmentReader};
+use crate::segment::{
+    FileRange, Finished, SegmentCompression, SegmentError, SegmentFile, SegmentReader,
+};
 use crate::task::{MapTask, Progress};
 use vivat_failpoint::point;
 
 /// While records are collected, merges get `1 / MERGE_SHARE` of a task's memory.
 const MERGE_SHARE: usize = 8;
+/// Not 0, which masters take for a missing checksum.
+const CHECKSUM_OF_NOTHING: u64 = u64::MAX;
 
 /// Writes the records of a run. It is not generic, so that its callers are compiled only once.
 type WriteRecords<'w> = dyn FnMut(&mut RunFile<'_>) -> Result<(), EngineError> + 'w;
@@ -30,6 +35,8 @@ pub(super) struct Spills {
     segment_path: PathBuf,
     partitions: u32,
     compression: SegmentCompression,
+    /// The digest of a segment without records.
+    digest: MapDigest,
     /// Memory for collected records.
     pub memory_bytes: usize,
     /// Memory for a merge: while records are still collected, and after the last one.
@@ -64,13 +71,17 @@ pub(super) struct SpillSums {
 }
 
 impl Spills {
-    pub fn new(task: &MapTask<'_>) -> Self {
+    pub fn new<P: Program>(task: &MapTask<'_>) -> Self {
         let beside = task.memory_bytes / MERGE_SHARE;
         Self {
             scratch: task.scratch.to_owned(),
             segment_path: task.segment_path.to_owned(),
             partitions: task.partitions.max(1),
             compression: task.compression,
+            digest: match P::DETERMINISTIC {
+                true => MapDigest::Deterministic,
+                false => MapDigest::Checksum(CHECKSUM_OF_NOTHING),
+            },
             memory_bytes: task.memory_bytes - beside,
             merge_bytes: (beside, task.memory_bytes),
             runs: Vec::new(),
@@ -106,20 +117,25 @@ impl Spills {
         self,
         records: usize,
         write: &mut WriteRecords<'_>,
-    ) -> Result<(Vec<u64>, SpillSums), EngineError> {
+    ) -> Result<(Finished, SpillSums), EngineError> {
         if records == 0 {
-            return Ok((vec![0; self.partitions as usize], self.sums));
+            let nothing = Finished {
+                stored_bytes: vec![0; self.partitions as usize],
+                reader_bytes: 0,
+                digest: self.digest,
+            };
+            return Ok((nothing, self.sums));
         }
         let mut segment = self.segment()?;
         write(&mut segment)?;
-        Ok((segment.finish()?.0, self.sums))
+        Ok((segment.finish()?, self.sums))
     }
 
     /// Ends a task whose records are all spilled, by merging them into the segment.
     pub fn finish<P: Program>(
         mut self,
         place: Place<'_, P>,
-    ) -> Result<(Vec<u64>, SpillSums), EngineError> {
+    ) -> Result<(Finished, SpillSums), EngineError> {
         let memory_bytes = self.merge_bytes.1;
         while self.group_len(0, memory_bytes) < self.runs.len() {
             let mut merged = Vec::new();
@@ -144,7 +160,7 @@ impl Spills {
             &mut segment,
             &self.scratch,
         )?;
-        Ok((segment.finish()?.0, self.sums))
+        Ok((segment.finish()?, self.sums))
     }
 
     /// Merges the runs of the lowest level if there are as many as one merge may read, then those
@@ -183,6 +199,7 @@ impl Spills {
             self.partitions,
             self.compression,
             StorageUse::Segment,
+            self.digest,
         )
     }
 
@@ -207,9 +224,14 @@ impl Spills {
         let path = self.scratch.join(format!("spill-{}", self.made));
         self.made += 1;
         let (partitions, compression) = (self.partitions, self.compression);
-        let mut run = RunFile::create(&path, partitions, compression, StorageUse::Spill)?;
+        let usage = StorageUse::Spill;
+        let mut run = RunFile::create(&path, partitions, compression, usage, MapDigest::Unknown)?;
         write(&mut run)?;
-        let (stored_bytes, reader_bytes) = run.finish()?;
+        let Finished {
+            stored_bytes,
+            reader_bytes,
+            ..
+        } = run.finish()?;
         self.sums.bytes += stored_bytes.iter().sum::<u64>();
         let failed = |source| storage(StorageUse::Spill, &path, source);
         let file = SegmentFile::open(&path).map_err(failed)?;

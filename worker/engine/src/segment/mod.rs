@@ -47,6 +47,7 @@ pub use reader::SegmentReader;
 pub use writer::SegmentWriter;
 
 pub(crate) use scan::reader_bytes;
+pub(crate) use writer::Finished;
 
 /// Version of the format that is written, and the only one that can be read.
 pub const FORMAT_VERSION: u32 = 1;

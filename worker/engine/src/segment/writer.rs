@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 
 use crate::disk;
 use vivat_failpoint::point;
+use vivat_shared::attempt::MapDigest;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::block::{BlockHeader, BlockKind, push_length};
 use super::error::SegmentError;
@@ -39,6 +41,19 @@ pub struct SegmentWriter {
     pending: Vec<u8>,
     /// How many bytes were already written to the file.
     written: u64,
+    /// A checksum here grows with each block.
+    digest: MapDigest,
+}
+
+/// What a finished file holds.
+#[derive(Debug, Default)]
+pub(crate) struct Finished {
+    /// The stored bytes of each partition.
+    pub stored_bytes: Vec<u64>,
+    /// The memory that is needed to keep the file open and to read any of its runs: the index, and
+    /// the largest block both stored and raw.
+    pub reader_bytes: usize,
+    pub digest: MapDigest,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -75,6 +90,7 @@ impl SegmentWriter {
             block_bytes_max: 0,
             pending,
             written: 0,
+            digest: MapDigest::Unknown,
         })
     }
 
@@ -82,6 +98,12 @@ impl SegmentWriter {
     #[must_use]
     pub fn compressed(mut self, compression: SegmentCompression) -> Self {
         self.packer = Packer::new(compression);
+        self
+    }
+
+    /// Sets the digest of no records. If that is a checksum, all records are added to it.
+    pub(crate) fn digested(mut self, digest: MapDigest) -> Self {
+        self.digest = digest;
         self
     }
 
@@ -117,12 +139,11 @@ impl SegmentWriter {
     ///
     /// The file cannot be written or renamed.
     pub fn finish(self) -> Result<Vec<u64>, SegmentError> {
-        self.finish_measured().map(|(stored_bytes, _)| stored_bytes)
+        self.finish_measured().map(|finished| finished.stored_bytes)
     }
 
-    /// Does the same, and also returns the memory that is needed to keep the file open and to read
-    /// any of its runs: the index, and the largest block both stored and raw.
-    pub(crate) fn finish_measured(mut self) -> Result<(Vec<u64>, usize), SegmentError> {
+    /// Does the same, and returns more about the file.
+    pub(crate) fn finish_measured(mut self) -> Result<Finished, SegmentError> {
         self.close_run()?;
         let index_offset = self.written + self.pending.len() as u64;
         let mut tail = Vec::with_capacity(self.index.len() * INDEX_ENTRY_BYTES + 20);
@@ -148,7 +169,11 @@ impl SegmentWriter {
         let index_bytes = self.index.len() * INDEX_ENTRY_BYTES;
         let reader_bytes = 2 * self.block_bytes_max + index_bytes;
         let stored_bytes = self.index.iter().map(|entry| entry.stored_bytes);
-        Ok((stored_bytes.collect(), reader_bytes))
+        Ok(Finished {
+            stored_bytes: stored_bytes.collect(),
+            reader_bytes,
+            digest: self.digest,
+        })
     }
 
     #[cold]
@@ -161,6 +186,10 @@ impl SegmentWriter {
     }
 
     fn close_block(&mut self, partition: u32) -> Result<(), SegmentError> {
+        if let MapDigest::Checksum(checksum) = &mut self.digest {
+            // Blocks end after the same records whatever the compression and the memory are.
+            *checksum = xxh3_64_with_seed(&self.raw, *checksum ^ u64::from(partition));
+        }
         let (kind, stored) = self.packer.pack(&self.raw);
         let header = BlockHeader {
             kind,

@@ -157,6 +157,8 @@ impl Program for Grep {
     type Mapper<'t> = Search<'t>;
     type Reducer<'t> = Printer<'t>;
 
+    const DETERMINISTIC: bool = true;
+
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<Search<'t>, ProgramError> {
         let partition = match self.print {
             Print::Counts => 0,

@@ -146,6 +146,8 @@ impl Program for GroupBy {
     type Value = Group;
     type Mapper<'t> = ReadRows<'t>;
     type Reducer<'t> = WriteGroups<'t>;
+
+    const DETERMINISTIC: bool = true;
     const COMBINER: Combiner = Combiner::Merge;
     const NAMES_ITS_COLUMNS: bool = true;
     const TAKES_ROWS: bool = true;

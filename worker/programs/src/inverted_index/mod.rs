@@ -67,6 +67,8 @@ impl Program for CountIndex {
     type Value = Posting;
     type Mapper<'t> = CountWords<'t>;
     type Reducer<'t> = PrintCounts;
+
+    const DETERMINISTIC: bool = true;
     const COMBINER: Combiner = Combiner::Merge;
 
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<CountWords<'t>, ProgramError> {

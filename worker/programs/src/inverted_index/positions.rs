@@ -26,6 +26,8 @@ impl Program for PositionIndex {
     type Mapper<'t> = PlaceWords<'t>;
     type Reducer<'t> = PrintPlaces;
 
+    const DETERMINISTIC: bool = true;
+
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<PlaceWords<'t>, ProgramError> {
         Ok(PlaceWords {
             scanner: Scanner::new(self.how, context),

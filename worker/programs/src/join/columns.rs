@@ -66,6 +66,8 @@ impl Program for JoinCsv {
     type Mapper<'t> = ReadRecords<'t>;
     type Reducer<'t> = PairRecords<'t>;
 
+    const DETERMINISTIC: bool = true;
+
     /// The files of a side are one table.
     fn table_of(&self, display: &str) -> Option<u32> {
         self.sides.side(display).ok()

@@ -291,6 +291,8 @@ impl Program for Join {
     type Mapper<'t> = CutLines;
     type Reducer<'t> = Pair<'t>;
 
+    const DETERMINISTIC: bool = true;
+
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<CutLines, ProgramError> {
         if context.header.is_some() {
             return Err(ProgramError::new("a join of CSV needs left-columns"));

@@ -78,6 +78,8 @@ impl Program for KMeans {
     type Value = Vec<u8>;
     type Mapper<'t> = Split<'t>;
     type Reducer<'t> = Move;
+
+    const DETERMINISTIC: bool = true;
     const CLOSES: bool = true;
 
     /// All files are one table.

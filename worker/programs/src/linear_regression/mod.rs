@@ -241,6 +241,8 @@ impl Program for LinearRegression {
     type Mapper<'t> = AddRows<'t>;
     type Reducer<'t> = Solve<'t>;
 
+    const DETERMINISTIC: bool = true;
+
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<AddRows<'t>, ProgramError> {
         let header = context
             .header

@@ -127,6 +127,8 @@ impl Program for LinearPredict {
     type Mapper<'t> = Predict<'t>;
     type Reducer<'t> = WriteLines<'t>;
 
+    const DETERMINISTIC: bool = true;
+
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<Predict<'t>, ProgramError> {
         let header = context
             .header

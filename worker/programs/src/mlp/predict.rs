@@ -84,6 +84,8 @@ impl Program for Predict {
     type Mapper<'t> = Split<'t>;
     type Reducer<'t> = Print;
 
+    const DETERMINISTIC: bool = true;
+
     /// All files are one table.
     fn table_of(&self, _: &str) -> Option<u32> {
         Some(0)

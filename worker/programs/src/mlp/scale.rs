@@ -66,6 +66,8 @@ impl Program for Look {
     type Value = Vec<u8>;
     type Mapper<'t> = Split<'t>;
     type Reducer<'t> = Whole;
+
+    const DETERMINISTIC: bool = true;
     const CLOSES: bool = true;
 
     /// All files are one table.

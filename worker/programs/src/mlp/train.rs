@@ -43,6 +43,8 @@ impl Program for Train {
     type Value = Vec<u8>;
     type Mapper<'t> = Shard<'t>;
     type Reducer<'t> = Mean<'t>;
+
+    const DETERMINISTIC: bool = true;
     const COMBINES_FILES: bool = false;
     const CLOSES: bool = true;
 

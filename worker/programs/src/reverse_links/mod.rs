@@ -55,6 +55,8 @@ impl Program for ReverseLinks {
     type Value = ();
     type Mapper<'t> = FindLinks<'t>;
     type Reducer<'t> = PrintSources;
+
+    const DETERMINISTIC: bool = true;
     const COMBINER: Combiner = Combiner::Merge;
 
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<FindLinks<'t>, ProgramError> {

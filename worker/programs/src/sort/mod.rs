@@ -276,6 +276,8 @@ impl<const UNIQUE: bool> Program for Sort<UNIQUE> {
     type Value = Vec<u8>;
     type Mapper<'t> = Split<'t>;
     type Reducer<'t> = Write<'t>;
+
+    const DETERMINISTIC: bool = true;
     const COMBINER: Combiner = if UNIQUE {
         Combiner::Combine
     } else {

@@ -113,6 +113,8 @@ impl Program for SortSample {
     type Value = Vec<u8>;
     type Mapper<'t> = Draw<'t>;
     type Reducer<'t> = Keep;
+
+    const DETERMINISTIC: bool = true;
     const CLOSES: bool = true;
 
     /// All files are one table.

@@ -100,6 +100,8 @@ impl Program for TermVector {
     type Value = u64;
     type Mapper<'t> = CountTerms<'t>;
     type Reducer<'t> = KeepTop;
+
+    const DETERMINISTIC: bool = true;
     const COMBINER: Combiner = Combiner::Merge;
 
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<CountTerms<'t>, ProgramError> {

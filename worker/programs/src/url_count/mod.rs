@@ -133,6 +133,8 @@ impl Program for UrlCount {
     type Value = Sums;
     type Mapper<'t> = ReadLines<'t>;
     type Reducer<'t> = AddUp;
+
+    const DETERMINISTIC: bool = true;
     const COMBINER: Combiner = Combiner::Merge;
 
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<ReadLines<'t>, ProgramError> {

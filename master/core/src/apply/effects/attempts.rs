@@ -10,6 +10,7 @@ use super::credit::give_credit;
 use super::end_job;
 use super::history::{note_mishap, note_pace};
 use super::reading::replace_earlier;
+use super::repeats::note_counters;
 use crate::apply::Context;
 use crate::command::Event;
 use crate::state::{Active, AttemptLoss, Job, JobEnd, Running, State};
@@ -76,6 +77,7 @@ pub(in crate::apply) fn accept(
         if let Some(job) = context.state.job_mut(attempt.job()) {
             job.add_counters(counters);
         }
+        note_counters(context.state, attempt.task, counters);
     }
 }
 

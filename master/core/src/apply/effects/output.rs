@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use vivat_shared::attempt::PartOutput;
 use vivat_shared::cause::{FailureCause, JobFailure};
 use vivat_shared::dataset::{
     DatasetFile, DatasetSpec, REPLICAS_DEFAULT, ReplicatedBlock, Shape, part_name,
@@ -218,36 +219,39 @@ pub(in crate::apply) fn lose_outputs(
 
 /// Completed -> Idle for a reduce task whose output is gone. Counts the loss.
 fn lose_reduce(context: &mut Context<'_>, job: JobId, partition: u32, holder: WorkerEpoch) {
-    let Some(active) = context.state.active_mut(job) else {
+    let Some(attempt) = drop_part(context.state, job, partition) else {
         return;
     };
-    let removed = active.output.as_mut().and_then(|output| {
-        let blocks = output.parts.remove(&partition)?;
-        Some((output.dataset, blocks.len() as u64))
-    });
+    let lost = Lost {
+        attempt,
+        worker: holder,
+        fate: None,
+    };
+    if !charge_loss(context, lost) {
+        context.events.push(Event::TaskIdle { task: attempt.task });
+    }
+}
+
+/// Completed -> Idle for a reduce task, and forgets its part. Returns the attempt that wrote the
+/// part; `None` if the task was not completed.
+pub(super) fn drop_part(state: &mut State, job: JobId, partition: u32) -> Option<AttemptId> {
+    let active = state.active_mut(job)?;
     let round = active.round_mut();
+    let number = round.reduces.accepted(partition)?.number;
     let task = TaskId {
         round: round.id,
         kind: TaskKind::Reduce,
         index: partition,
     };
-    let Some(accepted) = round.reduces.accepted(partition) else {
-        return;
-    };
     round.reduces.lose(partition, false);
-    round.outputs[partition as usize] = vivat_shared::attempt::PartOutput::default();
-    let lost = Lost {
-        attempt: AttemptId {
-            task,
-            number: accepted.number,
-        },
-        worker: holder,
-        fate: None,
-    };
-    if let Some((output, blocks)) = removed {
-        context.state.directory.change_output(output, 0, blocks);
+    round.outputs[partition as usize] = PartOutput::default();
+    if let Some(output) = &mut active.output
+        && let Some(blocks) = output.parts.remove(&partition)
+    {
+        let dataset = output.dataset;
+        state
+            .directory
+            .change_output(dataset, 0, blocks.len() as u64);
     }
-    if !charge_loss(context, lost) {
-        context.events.push(Event::TaskIdle { task });
-    }
+    Some(AttemptId { task, number })
 }
