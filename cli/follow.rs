@@ -1,11 +1,12 @@
-//! Waits for a job's end and shows its progress, even while the leader changes. Stops at the end,
-//! at a timeout or at Ctrl-C.
+//! Waits for a job's end and shows its progress, even while there is no leader. Stops at the end,
+//! at a timeout, at Ctrl-C, or after a long time without a leader.
 
 use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use vivat_client::{ClientError, JobChange, LeaderClient};
+use tokio::time::Instant;
+use vivat_client::{ClientError, JobChange, JobWatch, LeaderClient};
 use vivat_shared::ids::JobId;
 use vivat_shared::view::{JobState, JobView};
 
@@ -18,6 +19,11 @@ use crate::unrecognised;
 const CHANGES_QUEUED_MAX: usize = 64;
 /// How often the time without a leader is updated.
 const TICK: Duration = Duration::from_millis(100);
+
+/// How long a client waits for a leader once it knows that its job exists, in seconds. Masters
+/// restart within that time, and the job goes on meanwhile.
+const OUTAGE_MAX_S: usize = 600;
+const OUTAGE_SET_BY_TESTS: &str = "VIVAT_OUTAGE_S";
 
 /// How a wait ended.
 #[derive(Debug)]
@@ -66,7 +72,7 @@ pub async fn follow(
             () = &mut deadline => return Ok(Ended::TimedOut),
             _ = ticks.tick() => {
                 let view = leadership.borrow().clone();
-                progress.tick(&view);
+                progress.tick(job, &view);
             }
         }
     }
@@ -99,6 +105,7 @@ pub fn check_success(job: &JobView) -> Result<(), Failure> {
 /// Watches the job in a task of its own, so that no call is dropped half-way, however often the
 /// screen is drawn.
 struct Changes {
+    job: JobId,
     queue: mpsc::Receiver<Result<JobChange, ClientError>>,
     task: JoinHandle<()>,
 }
@@ -108,26 +115,53 @@ impl Changes {
         let (sender, queue) = mpsc::channel(CHANGES_QUEUED_MAX);
         let task = tokio::spawn(async move {
             let mut watch = client.watch_job(job);
-            loop {
-                let next = match watch.next().await {
-                    Ok(Some(change)) => Ok(change),
-                    Ok(None) => return,
-                    Err(error) => Err(error),
-                };
+            // A client that has never reached a leader may have a wrong address, and gives up soon.
+            let mut has_contact = client.leadership().borrow().endpoint.is_some();
+            while let Some(next) = next_change(&mut watch, has_contact).await.transpose() {
+                has_contact = true;
                 let ends = next.is_err();
                 if sender.send(next).await.is_err() || ends {
                     return;
                 }
             }
         });
-        Self { queue, task }
+        Self { job, queue, task }
     }
 
     async fn next(&mut self) -> Result<JobChange, Failure> {
         match self.queue.recv().await {
             Some(Ok(change)) => Ok(change),
+            Some(Err(error @ ClientError::NoLeader { .. })) if error.distrust().is_none() => {
+                let job = self.job;
+                Err(Failure::from(error).hint(format!(
+                    "this does not end {job}: it goes on when a majority of the masters runs, see \
+                     `vivat cluster status`; `vivat job wait {job}` waits again"
+                )))
+            }
             Some(Err(error)) => Err(error.into()),
             None => Err(Failure::failed("the watch ended before the job did")),
+        }
+    }
+}
+
+/// Returns the next change. If `is_patient`, looks for a leader again and again, up to the limit.
+async fn next_change(
+    watch: &mut JobWatch,
+    is_patient: bool,
+) -> Result<Option<JobChange>, ClientError> {
+    let outage_max_s = vivat_failpoint::setting(OUTAGE_SET_BY_TESTS, OUTAGE_MAX_S);
+    let mut since = None;
+    loop {
+        let mut next = watch.next().await;
+        // Waiting does not help a client whose identity the masters refuse.
+        let is_refused = next.as_ref().is_err_and(|error| error.distrust().is_some());
+        let Err(ClientError::NoLeader { waited, .. }) = &mut next else {
+            return next;
+        };
+        let now = Instant::now();
+        *waited = now - *since.get_or_insert(now - *waited);
+        if !is_patient || is_refused || waited.as_secs() >= outage_max_s as u64 {
+            return next;
         }
     }
 }

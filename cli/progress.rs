@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use vivat_client::{JobChange, LeaderView};
 use vivat_shared::attempt::counters::{self, MAP_INPUT_BYTES};
+use vivat_shared::ids::JobId;
 use vivat_shared::shown::shown;
 use vivat_shared::view::JobView;
 
@@ -23,6 +24,8 @@ const LINE_INTERVAL: Duration = Duration::from_secs(1);
 const RATE_WINDOW: Duration = Duration::from_secs(3);
 /// A leader is reported as missing after this time.
 const GAP_SHOWN: Duration = Duration::from_millis(150);
+/// It is reported again after this time, and then whenever the time has doubled.
+const GAP_SHOWN_AGAIN: Duration = Duration::from_secs(12);
 /// Every job waits for a moment at first. The reason is shown only after this time.
 const WAIT_SHOWN: Duration = Duration::from_secs(1);
 /// The length of the bar, to which tasks and bytes are scaled.
@@ -66,6 +69,8 @@ pub struct Progress {
     last_line: Option<Instant>,
     last_text: String,
     gap_told: Option<Instant>,
+    /// The time without a leader after which the next line says so.
+    gap_next: Duration,
     counters: bool,
 }
 
@@ -93,6 +98,7 @@ impl Progress {
             last_line: None,
             last_text: String::new(),
             gap_told: None,
+            gap_next: GAP_SHOWN,
         }
     }
 
@@ -117,8 +123,7 @@ impl Progress {
     }
 
     /// Updates the progress as time passes, and says if there is no leader.
-    pub fn tick(&mut self, leader: &LeaderView) {
-        let Some(latest) = &self.latest else { return };
+    pub fn tick(&mut self, job: JobId, leader: &LeaderView) {
         let Some(gap) = leader.gone_for().filter(|gap| *gap >= GAP_SHOWN) else {
             match &self.form {
                 Form::Bar(bar, _) => bar.tick(),
@@ -130,8 +135,9 @@ impl Progress {
         let text = format!("no leader for {:.1} s, tasks go on", gap.as_secs_f64());
         match &self.form {
             Form::Bar(bar, _) => bar.set_message(text),
-            Form::Lines if self.gap_told.is_none() => {
-                note(&format!("{}: {text}", latest.job.job_id));
+            Form::Lines if self.gap_told.is_none() || gap >= self.gap_next => {
+                note(&format!("{job}: {text}"));
+                self.gap_next = (gap * 2).max(GAP_SHOWN_AGAIN);
             }
             Form::Lines | Form::Json | Form::Nothing => {}
         }

@@ -59,6 +59,7 @@ mod module_jobs;
 mod mrjob_jobs;
 mod notices;
 mod one_table;
+mod outages;
 mod own_workers;
 mod owners;
 mod pages;
