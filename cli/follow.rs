@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
-use vivat_client::{ClientError, JobChange, JobWatch, LeaderClient};
+use vivat_client::{ClientError, JobChange, LeaderClient};
 use vivat_shared::ids::JobId;
 use vivat_shared::view::{JobState, JobView};
 
@@ -114,11 +113,10 @@ impl Changes {
     fn start(client: LeaderClient, job: JobId) -> Self {
         let (sender, queue) = mpsc::channel(CHANGES_QUEUED_MAX);
         let task = tokio::spawn(async move {
-            let mut watch = client.watch_job(job);
-            // A client that has never reached a leader may have a wrong address, and gives up soon.
-            let mut has_contact = client.leadership().borrow().endpoint.is_some();
-            while let Some(next) = next_change(&mut watch, has_contact).await.transpose() {
-                has_contact = true;
+            let outage_max_s = vivat_failpoint::setting(OUTAGE_SET_BY_TESTS, OUTAGE_MAX_S);
+            let outage_max = Duration::from_secs(outage_max_s as u64);
+            let mut watch = client.watch_job(job).through_outages(outage_max);
+            while let Some(next) = watch.next().await.transpose() {
                 let ends = next.is_err();
                 if sender.send(next).await.is_err() || ends {
                     return;
@@ -140,28 +138,6 @@ impl Changes {
             }
             Some(Err(error)) => Err(error.into()),
             None => Err(Failure::failed("the watch ended before the job did")),
-        }
-    }
-}
-
-/// Returns the next change. If `is_patient`, looks for a leader again and again, up to the limit.
-async fn next_change(
-    watch: &mut JobWatch,
-    is_patient: bool,
-) -> Result<Option<JobChange>, ClientError> {
-    let outage_max_s = vivat_failpoint::setting(OUTAGE_SET_BY_TESTS, OUTAGE_MAX_S);
-    let mut since = None;
-    loop {
-        let mut next = watch.next().await;
-        // Waiting does not help a client whose identity the masters refuse.
-        let is_refused = next.as_ref().is_err_and(|error| error.distrust().is_some());
-        let Err(ClientError::NoLeader { waited, .. }) = &mut next else {
-            return next;
-        };
-        let now = Instant::now();
-        *waited = now - *since.get_or_insert(now - *waited);
-        if !is_patient || is_refused || waited.as_secs() >= outage_max_s as u64 {
-            return next;
         }
     }
 }

@@ -143,6 +143,9 @@ pub fn job(job: &JobView, names: &WorkerNames) -> Value {
         "output_path": job.output_path,
         "priority": job.priority,
         "retries": job.retries,
+        "tasks_kept": job.tasks_kept,
+        "tasks_reused": job.tasks_reused,
+        "input_changed": job.input_changed,
         "reduce_resets": job.reduce_resets,
         "notify": job.notify.as_ref().map(notify),
         "statuses": statuses.collect::<Vec<_>>(),
@@ -348,6 +351,24 @@ pub fn node(node: &NodeView) -> Value {
         "held_by": node.held_by.map(WorkerLimit::word),
         "lost_for_ms": node.lost_for_ms,
     })
+}
+
+/// Why a job has resets.
+pub const WHY_RESET: &str = "all reduces began again, because a repeated map wrote other records";
+
+/// Says how a job's last retry began; `None` if there is nothing to say.
+pub fn retry_start(job: &JobView) -> Option<String> {
+    match (job.input_changed, job.tasks_reused) {
+        (true, _) => Some("began anew, because an input or a side file had changed".to_owned()),
+        (false, 0) => None,
+        (false, tasks) => Some(format!("went on with {}", finished_tasks(tasks))),
+    }
+}
+
+/// Returns a number of finished tasks, with its noun.
+pub fn finished_tasks(count: u32) -> String {
+    let noun = if count == 1 { "task" } else { "tasks" };
+    format!("{} finished {noun}", thousands(u64::from(count)))
 }
 
 /// Returns the worker's own labels.

@@ -88,8 +88,7 @@ pub fn skipped(job: &JobView) -> impl Iterator<Item = &SkippedRecord> {
 }
 
 fn is_of(record: &SkippedRecord, kind: Kind) -> bool {
-    let reason = PassedOver::of_problem(&record.problem);
-    reason.map_or(Kind::Skipped, Kind::Reason) == kind
+    record.passed_over.map_or(Kind::Skipped, Kind::Reason) == kind
 }
 
 fn count(job: &JobView, kind: Kind) -> u64 {

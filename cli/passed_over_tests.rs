@@ -32,11 +32,15 @@ fn record(display: &str, offset: u64, problem: &str) -> SkippedRecord {
         offset,
         bytes: Vec::new(),
         problem: problem.to_owned(),
+        passed_over: None,
     }
 }
 
 fn of(reason: PassedOver, display: &str, offset: u64) -> SkippedRecord {
-    record(display, offset, &reason.to_string())
+    SkippedRecord {
+        passed_over: Some(reason),
+        ..record(display, offset, &reason.to_string())
+    }
 }
 
 fn texts(job: &JobView) -> Vec<String> {

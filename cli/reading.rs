@@ -41,7 +41,7 @@ pub fn table_format(inputs: &[Place], typed: &ReadingArgs) -> TableFormat {
 pub fn check_reading(reading: &Reading, format: InputFormat) -> Result<(), Failure> {
     let of_tables = [
         ("--delimiter", reading.delimiter.is_some()),
-        ("--decimal", reading.decimal_comma || reading.digit_groups),
+        ("--decimal", reading.decimal.is_some()),
         ("--quote", reading.quote.is_some()),
         ("--escape", reading.escape.is_some()),
         ("--skip-lines", reading.skip_lines > 0),

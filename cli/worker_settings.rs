@@ -9,6 +9,7 @@ use vivat_shared::commands::{
     COMMAND_PROGRAM, PROGRAMS_LABEL, PROGRAMS_SEPARATOR, may_run, needs_network, refuses_commands,
     refuses_network,
 };
+use vivat_shared::features::Features;
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::job::StepSpec;
 use vivat_shared::networks::NETWORKS_LABEL;
@@ -58,13 +59,14 @@ pub fn opens(node: &NodeView, files: &[PathBuf]) -> bool {
     files.iter().all(|path| open.have(path))
 }
 
-/// Returns true if a worker runs a step's program, and gives its commands a network if they ask for
-/// one.
+/// Returns true if a worker knows a step's settings, runs its program, and gives its commands a
+/// network if they ask for one.
 pub fn runs(node: &NodeView, step: &StepSpec) -> bool {
     let labels = &node.worker.labels;
     let is_refused = (step.program == COMMAND_PROGRAM && refuses_commands(labels))
         || (needs_network(step) && refuses_network(labels));
-    may_run(labels, &step.program) && !is_refused
+    let is_known = Features::from_labels(labels).knows_settings(step);
+    is_known && may_run(labels, &step.program) && !is_refused
 }
 
 /// Refuses labels that are too long for masters. Otherwise the worker would start, and try to

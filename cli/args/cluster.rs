@@ -294,7 +294,7 @@ pub enum NodeCommand {
     /// One worker, and what it still holds
     #[command(after_help = "Example:\n  vivat node show worker-2 -o json")]
     Show(WorkerRef),
-    /// Give a worker no new work, and copy the data that only it has to other workers
+    /// Give a worker no new work, and hand the blocks and segments that only it has to others
     #[command(after_help = "Examples:\n  vivat node drain worker-2 --wait\n  \
             vivat node drain worker-2 --wait --deadline 5m --timeout 30m\n\n\
             Without --wait the command returns at once; `vivat node show` tells when the worker \

@@ -160,8 +160,10 @@ pub enum JobCommand {
         #[command(flatten)]
         share: ShareArgs,
     },
-    /// Continue a failed or cancelled job from the step that did not finish
-    #[command(after_help = "Example:\n  vivat job retry job-17 --wait")]
+    /// Continue a failed or cancelled job with the tasks that did not finish
+    #[command(after_help = "Example:\n  vivat job retry job-17 --wait\n\n\
+            Finished tasks are kept for a day. If an input or a side file has changed, the job \
+            begins anew.")]
     Retry(RetryArgs),
     /// Which worker ran which attempt, when
     #[command(after_help = "Example:\n  vivat job timeline job-17\n  \

@@ -245,6 +245,10 @@ pub struct WorkerArgs {
     /// Maximum bytes per second to and from other workers and clients [default: no limit]
     #[arg(long, value_name = "BYTES")]
     pub bandwidth: Option<ByteSize>,
+    /// When it is told to stop, first hand what only it has to other workers, for at most this long
+    /// [default: stop within ten seconds]
+    #[arg(long, value_name = "TIME")]
+    pub leave_within: Option<TimeSpan>,
     /// Address to listen on for /metrics [default: none]
     #[arg(long, value_name = "HOST:PORT")]
     pub metrics: Option<String>,

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Deserialize;
 use vivat_shared::job::InputFormat;
-use vivat_shared::reading::{Reading, Sign, TableFormat};
+use vivat_shared::reading::{Decimal, Reading, Sign, TableFormat};
 
 use crate::file_value::text;
 
@@ -66,8 +66,7 @@ impl ReadingArgs {
             table,
             encoding: self.encoding.clone(),
             delimiter: self.delimiter,
-            decimal_comma: self.decimal == Some(Decimal::Comma),
-            digit_groups: self.decimal == Some(Decimal::Point),
+            decimal: self.decimal,
             quote: self.quote,
             escape: self.escape,
             skip_lines: self.skip_lines.unwrap_or_default(),
@@ -75,27 +74,6 @@ impl ReadingArgs {
             log_pattern: self.log_pattern.clone(),
             mentions: None,
             skips_bad: false,
-        }
-    }
-}
-
-/// A decimal sign.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Decimal {
-    /// `.`
-    Point,
-    /// `,`
-    Comma,
-}
-
-impl std::str::FromStr for Decimal {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "point" | "." => Ok(Self::Point),
-            "comma" | "," => Ok(Self::Comma),
-            _ => Err("it must be point or comma"),
         }
     }
 }

@@ -36,6 +36,8 @@ const MIB: u64 = 1024 * 1024;
 const PROCESS_MIB: u64 = 256;
 /// Additional memory per slot for the commands of jobs.
 const COMMANDS_MIB: u64 = 256;
+/// How much longer than `--leave-within` systemd waits for a worker, in seconds.
+const STOP_MARGIN_S: u64 = 10;
 /// Settings that only the system's service manager supports.
 const SYSTEM_ONLY: [&str; 6] = [
     "DynamicUser",
@@ -202,6 +204,11 @@ fn unit(scope: ScopeArgs, flags: &[OsString]) -> Result<String, Failure> {
         added: vec![format!("WorkingDirectory={optional}{}", here.display())],
         left_out: Vec::new(),
     };
+    if let Some(within) = worker.leave_within {
+        // Otherwise systemd might kill the worker while it hands over.
+        let seconds = within.0.as_secs().saturating_add(STOP_MARGIN_S);
+        unit.replaced.push(("TimeoutStopSec", seconds.to_string()));
+    }
     if token.is_some() {
         let path = place(scope)?.with_extension(TOKEN_FILE);
         unit.added

@@ -19,6 +19,7 @@ use crate::failure::{Failure, chain, exit};
 use crate::identity::{self, unusable};
 use crate::joining::{Invitation, host_name, own_address};
 use crate::parent;
+use crate::quantity::TimeSpan;
 use crate::signals::Interrupt;
 use crate::{worker_dirs, worker_settings};
 
@@ -39,6 +40,7 @@ pub async fn worker(app: &App, args: WorkerArgs) -> Result<(), Failure> {
             worker_dirs::take(&dir, all).map_err(|error| Failure::file("share", all, &error))
         })
         .transpose()?;
+    let leave_within = args.leave_within;
     let config = config(app, args).await?;
     let mut worker = Worker::start(config).map_err(|error| {
         let message = chain(&error);
@@ -75,8 +77,14 @@ pub async fn worker(app: &App, args: WorkerArgs) -> Result<(), Failure> {
         () = interrupt.wait() => {}
     }
     tracing::info!("ending");
+    let ending = async {
+        match leave_within {
+            Some(TimeSpan(within)) => worker.leave(within).await,
+            None => worker.shutdown().await,
+        }
+    };
     tokio::select! {
-        () = worker.shutdown() => {}
+        () = ending => {}
         // A second signal ends the process at once.
         () = interrupt.wait() => {}
     }

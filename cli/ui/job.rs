@@ -194,7 +194,10 @@ fn progress(facts: &Facts) -> Markup {
                 (thousands(job.attempts.lost)) " lost, "
                 (thousands(job.attempts.reruns_of_completed)) " done again"
                 @if job.reduce_resets > 0 {
-                    "; all reduces began again, because a repeated map wrote other records"
+                    "; " (form::WHY_RESET)
+                }
+                @if let Some(start) = form::retry_start(job) {
+                    "; the last retry " (start)
                 }
             }
             dt { "Input" } dd { (ByteSize(job.input_bytes)) }

@@ -12,6 +12,7 @@ use crate::dataset::{LocatedBlock, ReplicatedBlock};
 use crate::ids::{AttemptId, DatasetId, SegmentId, WorkerEpoch};
 use crate::logs::AttemptLog;
 use crate::notify::{JobEvent, Notify};
+use crate::passed_over::PassedOver;
 use crate::size_code::SizeCode;
 
 /// A file that the plan found.
@@ -279,6 +280,20 @@ pub struct SkippedRecord {
     pub bytes: Vec<u8>,
     /// The program's error; at most [`crate::limits::SKIPPED_TEXT_BYTES_MAX`].
     pub problem: String,
+    /// Why it was passed over; `None` for a bad record. The log and snapshots have this in their
+    /// lists of added fields.
+    #[serde(skip)]
+    pub passed_over: Option<PassedOver>,
+}
+
+/// What a plan found out for a retry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct PlanFindings {
+    /// A hash of the names, sizes and versions of the job's inputs and side files. `None` if the
+    /// worker did not look, or could not tell a change.
+    pub fingerprint: Option<u64>,
+    /// True if the staging directory of the output did not exist, so no part is in it.
+    pub staging_is_new: bool,
 }
 
 /// Tells whether two attempts of a map wrote the same records.
@@ -309,6 +324,9 @@ pub enum Outcome {
         /// The directory that is at the output's path now, if there is one and `overwrite` allows
         /// replacing it.
         replaces: Option<OutputIdentity>,
+        /// The log has this in its list of added fields.
+        #[serde(skip)]
+        findings: PlanFindings,
     },
     /// The segments are on the worker's disk.
     Mapped {

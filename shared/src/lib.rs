@@ -10,6 +10,7 @@ pub mod caller;
 pub mod cause;
 pub mod commands;
 pub mod dataset;
+pub mod features;
 pub mod files;
 pub mod identity;
 pub mod ids;

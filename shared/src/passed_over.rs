@@ -5,11 +5,13 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 /// Prefix of the counters' names.
 const COUNTERS: &str = "map.passed.";
 
-/// Why a record was skipped or corrected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// Why a record was skipped or corrected. Add new variants at the end: the log has their positions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum PassedOver {
     /// The line isn't a line of an access log.
     NoLogLine,
@@ -62,15 +64,6 @@ impl PassedOver {
         self.counter().trim_start_matches(COUNTERS)
     }
 
-    /// Returns the reason that a skipped record's `problem` text names, or `None` for any other
-    /// text.
-    #[must_use]
-    pub fn of_problem(problem: &str) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|reason| reason.said(1) == problem)
-    }
-
     /// Returns the noun for `count` such records.
     #[must_use]
     pub fn unit(self, count: u64) -> &'static str {
@@ -86,7 +79,7 @@ impl PassedOver {
     /// Returns the end of a sentence about `count` of them, as in "3 of 60,000 lines were passed
     /// over ...".
     ///
-    /// The text for one record also goes over the wire, where [`Self::of_problem`] recognises the
+    /// The text for one record also goes over the wire. Clients of release 0.2.0 recognise the
     /// reason by it.
     #[must_use]
     pub fn said(self, count: u64) -> &'static str {
@@ -139,13 +132,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reason_is_known_by_what_is_said_of_it_and_by_its_counter() {
+    fn reason_is_known_by_its_counter() {
         for reason in PassedOver::ALL {
-            assert_eq!(PassedOver::of_problem(&reason.to_string()), Some(reason));
             assert!(PassedOver::is_counter(reason.counter()));
             assert_eq!(format!("{COUNTERS}{}", reason.word()), reason.counter());
         }
-        assert_eq!(PassedOver::of_problem("panicked"), None);
         assert!(!PassedOver::is_counter("map.input.records"));
     }
 }

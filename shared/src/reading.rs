@@ -2,14 +2,19 @@
 //! delimiter are detected, and need no setting.
 //!
 //! These settings travel among the parameters of each step that reads the job's input, under names
-//! that no program uses. So masters of every release pass them on, and a worker that doesn't know a
-//! setting refuses the step instead of misreading the input.
+//! that no program uses. So masters of every release pass them on. They prefer workers that know
+//! them, see [`crate::features`]. Any other worker refuses the step instead of misreading the
+//! input.
+
+mod setting;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+
+use self::setting::{Setting, Value};
 
 /// Prefix of these parameters' names.
 pub const PREFIX: &str = "input.";
@@ -78,10 +83,8 @@ pub struct Reading {
     pub encoding: Option<String>,
     /// The delimiter between fields.
     pub delimiter: Option<Sign>,
-    /// Whether numbers have a decimal comma.
-    pub decimal_comma: bool,
-    /// Whether numbers have a decimal point, and may have commas between groups of digits.
-    pub digit_groups: bool,
+    /// The decimal sign of numbers. The other sign may stand between groups of digits.
+    pub decimal: Option<Decimal>,
     /// The quote character around fields, if not `"`.
     pub quote: Option<Sign>,
     /// The character that escapes a quote or itself within quotes.
@@ -137,9 +140,39 @@ impl FromStr for Sign {
         let is_sign = |byte: &u8| byte.is_ascii() && !matches!(byte, b'\n' | b'\r' | 0);
         byte.filter(is_sign).map(Self).ok_or_else(|| ReadingError {
             what: String::new(),
-            expected: "one character of ASCII, or `tab`",
+            expected: Self::EXPECTED,
             text: text.to_owned(),
         })
+    }
+}
+
+/// A decimal sign.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Decimal {
+    /// `.`
+    Point,
+    /// `,`
+    Comma,
+}
+
+impl fmt::Display for Decimal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Point => "point",
+            Self::Comma => "comma",
+        })
+    }
+}
+
+impl FromStr for Decimal {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "point" | "." => Ok(Self::Point),
+            "comma" | "," => Ok(Self::Comma),
+            _ => Err("it must be point or comma"),
+        }
     }
 }
 
@@ -155,18 +188,8 @@ pub struct ReadingError {
     pub text: String,
 }
 
-const AS_IS: &str = "input.as-is";
 /// The parameter for the format of tables.
 pub const TABLE_OF_STEP: &str = "input.format";
-const FORMAT: &str = TABLE_OF_STEP;
-const ENCODING: &str = "input.encoding";
-const DELIMITER: &str = "input.delimiter";
-const DECIMAL: &str = "input.decimal";
-const QUOTE: &str = "input.quote";
-const ESCAPE: &str = "input.escape";
-const SKIP_LINES: &str = "input.skip-lines";
-const COMMENT: &str = "input.comment-lines";
-const LOG_PATTERN: &str = "input.log-pattern";
 
 impl Reading {
     /// Records that the program uses only the columns named in these parameters.
@@ -186,34 +209,45 @@ impl Reading {
         !column.chars().all(is_plain) || mentions.contains(&column.to_lowercase())
     }
 
+    /// Returns the settings that travel with a job, by their names after [`PREFIX`].
+    fn settings(&mut self) -> [(&'static str, &mut dyn Setting); 10] {
+        let Self {
+            as_is,
+            table,
+            encoding,
+            delimiter,
+            decimal,
+            quote,
+            escape,
+            skip_lines,
+            comment,
+            log_pattern,
+            mentions: _,
+            skips_bad: _,
+        } = self;
+        [
+            ("as-is", as_is),
+            ("format", table),
+            ("encoding", encoding),
+            ("delimiter", delimiter),
+            ("decimal", decimal),
+            ("quote", quote),
+            ("escape", escape),
+            ("skip-lines", skip_lines),
+            ("comment-lines", comment),
+            ("log-pattern", log_pattern),
+        ]
+    }
+
+    /// Returns the names of the settings that this release knows.
+    pub(crate) fn names() -> impl Iterator<Item = &'static str> {
+        Self::default().settings().map(|(name, _)| name).into_iter()
+    }
+
     /// Adds the settings to the parameters of a step. Defaults add nothing.
     pub fn add_to(&self, parameters: &mut BTreeMap<String, String>) {
-        let sign = |sign: Option<Sign>| sign.map(|sign| sign.to_string());
-        let decimal = match (self.decimal_comma, self.digit_groups) {
-            (true, _) => Some("comma".to_owned()),
-            (false, true) => Some("point".to_owned()),
-            (false, false) => None,
-        };
-        let settings = [
-            (AS_IS, self.as_is.then(|| "true".to_owned())),
-            (
-                FORMAT,
-                (self.table != TableFormat::Csv).then(|| self.table.name().to_owned()),
-            ),
-            (ENCODING, self.encoding.clone()),
-            (DELIMITER, sign(self.delimiter)),
-            (DECIMAL, decimal),
-            (QUOTE, sign(self.quote)),
-            (ESCAPE, sign(self.escape)),
-            (
-                SKIP_LINES,
-                (self.skip_lines > 0).then(|| self.skip_lines.to_string()),
-            ),
-            (COMMENT, sign(self.comment)),
-            (LOG_PATTERN, self.log_pattern.clone()),
-        ];
-        for (name, value) in settings {
-            parameters.extend(value.map(|value| (name.to_owned(), value)));
+        for (name, setting) in self.clone().settings() {
+            parameters.extend(setting.text().map(|text| (format!("{PREFIX}{name}"), text)));
         }
     }
 
@@ -225,45 +259,19 @@ impl Reading {
     /// Returns an error if a value is invalid, or if this release doesn't know a parameter.
     pub fn take_from(parameters: &mut BTreeMap<String, String>) -> Result<Self, ReadingError> {
         let mut reading = Self::default();
-        let names = parameters.keys().filter(|name| name.starts_with(PREFIX));
-        for name in names.cloned().collect::<Vec<_>>() {
-            let text = parameters.remove(&name).unwrap_or_default();
-            let refused = |expected| ReadingError {
-                what: name.clone(),
-                expected,
-                text: text.clone(),
-            };
-            let sign = || {
-                let sign = text.parse::<Sign>();
-                sign.map(Some).map_err(|error| refused(error.expected))
-            };
-            match name.as_str() {
-                AS_IS => reading.as_is = text == "true",
-                // An earlier step wrote a table, see `StepSpec::format`.
-                FORMAT if text == "csv" => reading.table = TableFormat::Csv,
-                FORMAT => {
-                    let unknown = "a format of tables that this release reads";
-                    reading.table = TableFormat::named(&text).ok_or_else(|| refused(unknown))?;
-                }
-                ENCODING => reading.encoding = Some(text),
-                DELIMITER => reading.delimiter = sign()?,
-                DECIMAL if matches!(text.as_str(), "comma" | "point") => {
-                    reading.decimal_comma = text == "comma";
-                    reading.digit_groups = text == "point";
-                }
-                DECIMAL => return Err(refused("`point` or `comma`")),
-                QUOTE => reading.quote = sign()?,
-                ESCAPE => reading.escape = sign()?,
-                SKIP_LINES => {
-                    let lines = text.parse();
-                    reading.skip_lines = lines.map_err(|_| refused("a number of lines"))?;
-                }
-                COMMENT => reading.comment = sign()?,
-                LOG_PATTERN => reading.log_pattern = Some(text),
+        for (what, text) in parameters.extract_if(.., |name, _| name.starts_with(PREFIX)) {
+            let mut settings = reading.settings().into_iter();
+            let set = match settings.find(|(name, _)| *name == &what[PREFIX.len()..]) {
+                Some((_, setting)) => setting.set(&text),
                 // This parameter says which files are read, not how.
-                crate::input_list::PARAMETER => {}
-                _ => return Err(refused("known to this release")),
-            }
+                None if what == crate::input_list::PARAMETER => Ok(()),
+                None => Err("known to this release"),
+            };
+            set.map_err(|expected| ReadingError {
+                what,
+                expected,
+                text,
+            })?;
         }
         Ok(reading)
     }
@@ -280,8 +288,7 @@ mod tests {
             table: TableFormat::JsonLines,
             encoding: Some("windows-1252".to_owned()),
             delimiter: Some("tab".parse().unwrap()),
-            decimal_comma: true,
-            digit_groups: false,
+            decimal: Some(Decimal::Comma),
             quote: Some("'".parse().unwrap()),
             escape: Some("\\".parse().unwrap()),
             skip_lines: 2,
@@ -297,7 +304,7 @@ mod tests {
         assert_eq!(Reading::take_from(&mut parameters), Ok(given));
         assert_eq!(parameters, own);
         let grouped = Reading {
-            digit_groups: true,
+            decimal: Some(Decimal::Point),
             ..Reading::default()
         };
         grouped.add_to(&mut parameters);

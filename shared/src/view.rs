@@ -264,6 +264,12 @@ pub struct JobView {
     pub skipped: Vec<SkippedRecord>,
     /// How often it was retried.
     pub retries: u32,
+    /// Finished tasks that are kept for a retry.
+    pub tasks_kept: u32,
+    /// Finished tasks that its last retry went on with.
+    pub tasks_reused: u32,
+    /// True if its last retry began anew, because an input or a side file had changed.
+    pub input_changed: bool,
     /// How often all reduces of a round began again, because a repeated map wrote other records.
     pub reduce_resets: u32,
     /// The state of the notification of its end; `None` if none was requested.

@@ -37,6 +37,8 @@ pub enum Fault {
     RollMasters,
     /// Every worker is stopped and started again, one after the other.
     RollWorkers,
+    /// All workers but one are told to stop at once, hand over what they have, and start again.
+    GiveNotice,
     /// The leader is paused, and then continues.
     PauseLeader,
     /// A worker is paused until it is declared lost, and then continues.
@@ -63,12 +65,13 @@ pub enum Fault {
 
 impl Fault {
     /// All faults.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::KillLeader,
         Self::KillTwoLeaders,
         Self::KillWorker,
         Self::RollMasters,
         Self::RollWorkers,
+        Self::GiveNotice,
         Self::PauseLeader,
         Self::PauseWorker,
         Self::UnplugLeader,
@@ -90,6 +93,7 @@ impl fmt::Display for Fault {
             Self::KillWorker => "kill-worker",
             Self::RollMasters => "roll-masters",
             Self::RollWorkers => "roll-workers",
+            Self::GiveNotice => "give-notice",
             Self::PauseLeader => "pause-leader",
             Self::PauseWorker => "pause-worker",
             Self::UnplugLeader => "unplug-leader",
@@ -190,13 +194,7 @@ impl<P: Place> Round<'_, P> {
         let (leader, term) = self.home.leader();
         match fault {
             Fault::KillLeader => self.kill_leader(leader, term),
-            Fault::KillTwoLeaders => {
-                self.place.kill(Node::Master(leader));
-                let next = self.other_leader(leader, term);
-                self.place.kill(Node::Master(next));
-                self.place.start(Node::Master(leader));
-                self.place.start(Node::Master(next));
-            }
+            Fault::KillTwoLeaders => self.kill_two_leaders(leader, term),
             Fault::KillWorker => {
                 let worker = self.some_worker();
                 self.place.kill(worker);
@@ -205,6 +203,7 @@ impl<P: Place> Round<'_, P> {
             }
             Fault::RollMasters => self.roll(fault, (0..MASTERS).map(Node::Master)),
             Fault::RollWorkers => self.roll(fault, (0..WORKERS).map(Node::Worker)),
+            Fault::GiveNotice => self.give_notice(),
             Fault::PauseLeader => {
                 self.place.pause(Node::Master(leader));
                 self.other_leader(leader, term);
@@ -257,6 +256,14 @@ impl<P: Place> Round<'_, P> {
         );
     }
 
+    fn kill_two_leaders(&mut self, leader: usize, term: u64) {
+        self.place.kill(Node::Master(leader));
+        let next = self.other_leader(leader, term);
+        self.place.kill(Node::Master(next));
+        self.place.start(Node::Master(leader));
+        self.place.start(Node::Master(next));
+    }
+
     fn kill_leader(&mut self, leader: usize, term: u64) {
         let killed_at = Instant::now();
         self.place.kill(Node::Master(leader));
@@ -272,13 +279,26 @@ impl<P: Place> Round<'_, P> {
             let before = self.home.epochs();
             self.stalls.settle();
             let asked_at = Instant::now();
-            self.place.stop(node);
+            self.place.stop(&[node]);
             self.place.start(node);
             if matches!(node, Node::Worker(_)) {
                 self.home.await_newcomer(&before);
             }
             self.home.await_steady(WORKERS);
             self.stalls.note(fault, asked_at);
+        }
+    }
+
+    /// Stops the workers that leave in good order. Nothing on them may be needed afterwards.
+    fn give_notice(&mut self) {
+        let leaving: Vec<Node> = nodes()
+            .filter(|node| node.leaves_within().is_some())
+            .collect();
+        self.place.stop(&leaving);
+        self.home.assert_handed_over(leaving.len());
+        self.home.assert_inputs_kept();
+        for node in leaving {
+            self.place.start(node);
         }
     }
 

@@ -146,6 +146,14 @@ impl Home {
         .collect()
     }
 
+    /// Checks that this many workers have gone, and that nothing on them is needed.
+    pub fn assert_handed_over(&self, workers: usize) {
+        let nodes = parse(&self.insist(&["node", "list", "-o", "json"]));
+        let all = nodes.as_array().expect("a list of workers").iter();
+        let gone = all.filter(|node| node["may_go"] == true || node["state"] == "stopped");
+        assert_eq!(gone.count(), workers, "{nodes}");
+    }
+
     /// Waits for a live worker that has registered since `before`.
     pub fn await_newcomer(&self, before: &BTreeMap<String, u64>) {
         let new =

@@ -1,5 +1,5 @@
-//! Larger jobs, one after the other. Their output is compared with that of a run
-//! without a cluster.
+//! Larger jobs, one after the other. Word counts are compared with a run without a cluster.
+//! Every third job has random keys.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::harness::{JobView, describe, parse};
 use crate::home::{Home, REDUCERS, WORDS};
+use crate::random_keys;
 
 /// Number of threads that submit jobs, so that there is always work.
 const CHAINS: usize = 2;
@@ -17,8 +18,15 @@ const SPLIT_BYTES: &str = "128KiB";
 const JOB_DEADLINE: Duration = Duration::from_secs(180);
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
+#[derive(Clone, Copy)]
+enum Kind {
+    WordCount,
+    RandomKeys,
+}
+
 /// A job that the cluster accepted.
 struct Accepted {
+    kind: Kind,
     key: String,
     id: String,
 }
@@ -34,13 +42,17 @@ impl Jobs {
     pub fn start(home: &Home, chapter: u64) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let oracle = Arc::new(home.oracle());
-        let chain = |number| {
+        let chain = |number: usize| {
             let (home, stop, oracle) = (home.clone(), Arc::clone(&stop), Arc::clone(&oracle));
             thread::spawn(move || {
                 let mut accepted = Vec::new();
                 while !stop.load(Ordering::Relaxed) {
-                    let key = format!("count-{chapter}-{number}-{}", accepted.len());
-                    accepted.push(count(&home, key, &oracle));
+                    let kind = match (number + accepted.len()) % 3 {
+                        1 => Kind::RandomKeys,
+                        _ => Kind::WordCount,
+                    };
+                    let key = format!("load-{chapter}-{number}-{}", accepted.len());
+                    accepted.push(run(&home, kind, key, &oracle));
                 }
                 accepted
             })
@@ -59,7 +71,7 @@ impl Jobs {
         for chain in self.chains {
             let accepted = chain.join().expect("every job succeeded");
             for job in &accepted {
-                let again = submit(home, &job.key);
+                let again = submit(home, job.kind, &job.key);
                 assert_eq!(again, job.id, "the key {} now returns another job", job.key);
             }
             jobs += accepted.len();
@@ -71,12 +83,17 @@ impl Jobs {
 
 /// Runs one job, while no others run, and checks its output.
 pub fn serve_one(home: &Home, chapter: u64) {
-    count(home, format!("count-{chapter}-last"), &home.oracle());
+    run(
+        home,
+        Kind::WordCount,
+        format!("load-{chapter}-last"),
+        &home.oracle(),
+    );
 }
 
 /// Submits a job, waits for its end, and checks its output.
-fn count(home: &Home, key: String, oracle: &[u8]) -> Accepted {
-    let id = submit(home, &key);
+fn run(home: &Home, kind: Kind, key: String, oracle: &[u8]) -> Accepted {
+    let id = submit(home, kind, &key);
     let began = Instant::now();
     let ended = loop {
         let job = JobView(parse(&home.insist(&["job", "show", &id, "-o", "json"])));
@@ -93,31 +110,25 @@ fn count(home: &Home, key: String, oracle: &[u8]) -> Accepted {
     assert_eq!(ended.state(), "succeeded", "{id}: {}", ended.0);
     assert_eq!(ended.attempts("failed"), 0, "{id}: {}", ended.0);
     let output = home.insist(&["data", "cat", &key]);
-    assert!(
-        output.stdout == oracle,
-        "{id}: the output has {} bytes and differs from the expected {} bytes\n{}",
-        output.stdout.len(),
-        oracle.len(),
-        String::from_utf8_lossy(&output.stderr)
-    );
+    let is_right = match kind {
+        Kind::WordCount => output.stdout == oracle,
+        Kind::RandomKeys => random_keys::is_right(&output.stdout),
+    };
+    let bytes = output.stdout.len();
+    assert!(is_right, "{id}: its {bytes} bytes are wrong: {}", ended.0);
     remove(home, &key);
-    Accepted { key, id }
+    Accepted { kind, key, id }
 }
 
-fn submit(home: &Home, key: &str) -> String {
-    let output = format!("vivat://{key}");
-    let input = format!("vivat://{WORDS}");
-    let args = [
-        "submit",
-        "word-count",
-        &input,
-        "--output",
-        &output,
-        "--key",
-        key,
-    ];
-    let form = ["--split-size", SPLIT_BYTES, "--reducers", REDUCERS];
-    let submitted = home.insist(&[&args[..], &form[..]].concat());
+fn submit(home: &Home, kind: Kind, key: &str) -> String {
+    let job = match kind {
+        Kind::WordCount => {
+            format!("word-count vivat://{WORDS} --split-size {SPLIT_BYTES} --reducers {REDUCERS}")
+        }
+        Kind::RandomKeys => random_keys::JOB.to_owned(),
+    };
+    let line = format!("submit {job} --output vivat://{key} --key {key}");
+    let submitted = home.insist(&line.split(' ').collect::<Vec<_>>());
     let id = String::from_utf8(submitted.stdout).expect("ids are text");
     id.trim_end().to_owned()
 }

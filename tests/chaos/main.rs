@@ -15,7 +15,8 @@
 //! Jobs run and clients write all the time. The run fails if
 //!
 //! - a fault did not take effect,
-//! - a job's output differs from the expected one,
+//! - a job's output differs from the expected one, even if its mapper draws random keys,
+//! - a worker that had notice took something with it that was needed,
 //! - the history of the clients' calls is not linearizable,
 //! - a worker was declared lost because of a master's fault, or
 //! - the cluster has not recovered within a minute after a fault.
@@ -37,6 +38,7 @@ mod options;
 mod place;
 #[path = "../deploy/project.rs"]
 mod project;
+mod random_keys;
 mod stalls;
 
 use std::time::{Duration, Instant};
@@ -88,6 +90,7 @@ fn run(options: &Options, mut place: impl Place) {
     let home = Home::new(place.addresses(), place.admin());
     home.await_steady(WORKERS);
     home.put_inputs();
+    random_keys::put(&home);
     let mut stalls = Stalls::start(&home);
     let mut deck = Deck::new(Dice::new(options.seed), options.only);
     let began = Instant::now();
@@ -150,6 +153,13 @@ pub enum Node {
     Worker(usize),
 }
 
+impl Node {
+    /// Returns its `--leave-within`. The first worker has none, so both ways to stop occur.
+    fn leaves_within(self) -> Option<&'static str> {
+        matches!(self, Self::Worker(1..)).then_some("20s")
+    }
+}
+
 impl std::fmt::Display for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -177,7 +187,7 @@ impl Fault {
     /// Returns true if workers may be declared lost because of this fault.
     fn may_lose_workers(self) -> bool {
         match self {
-            Self::KillWorker | Self::PauseWorker | Self::RollWorkers => true,
+            Self::KillWorker | Self::PauseWorker | Self::RollWorkers | Self::GiveNotice => true,
             Self::KillLeader
             | Self::KillTwoLeaders
             | Self::RollMasters

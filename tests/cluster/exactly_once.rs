@@ -3,7 +3,9 @@
 
 use std::fs;
 
-use crate::faults::{SHAPE, assert_ended_after, assert_none_failed, assert_sound};
+use vivat_testkit::failpoints::Orders;
+
+use crate::faults::{SHAPE, assert_ended_after, assert_none_failed, assert_sound, await_true};
 use crate::harness::{Cluster, Extras, JobView, output_bytes};
 
 const RECORDS: u32 = 20_000;
@@ -43,7 +45,6 @@ fn assert_each_once(cluster: &Cluster, id: &str, fault_at: jiff::Timestamp) -> J
     assert_eq!((lost, doubled), (0, 0), "{}", view.0);
     let counted = &view.0["counters"]["reduce.input.records"];
     assert_eq!(*counted, RECORDS, "{}", view.0);
-    assert!(view.attempts("reruns_of_completed") > 0, "{}", view.0);
     view
 }
 
@@ -86,6 +87,31 @@ fn random_keys_lose_and_double_nothing_when_a_worker_dies_amid_maps_with_backups
 }
 
 #[test]
+fn random_keys_lose_and_double_nothing_when_workers_die_in_the_plan_and_in_the_commit() {
+    let mut cluster = start(RANDOM_KEYS);
+    let began_at = jiff::Timestamp::now();
+    let orders: Vec<_> = (0..SHAPE.workers)
+        .map(|it| cluster.worker_orders(it))
+        .collect();
+    let give = |order: &str| orders.iter().for_each(|it| it.give(&[order]));
+    // Kills the worker that has come to the point, and lets the others wait at the next one.
+    let kill_at = |cluster: &mut Cluster, order: &str, next: &str| {
+        let has_come = |it: &Orders| it.struck().iter().any(|line| line == order);
+        await_true(order, || orders.iter().any(has_come));
+        cluster.kill_worker(orders.iter().position(has_come).expect("awaited just now"));
+        give(next);
+    };
+    give("plan-done wait");
+    let id = submit(&cluster, "off");
+    kill_at(&mut cluster, "plan-done wait", "parts-renamed wait");
+    kill_at(&mut cluster, "parts-renamed wait", "");
+
+    let view = assert_each_once(&cluster, &id, began_at);
+    assert_eq!(view.attempts("lost"), 2, "{}", view.0);
+    assert_sound(&cluster);
+}
+
+#[test]
 fn command_that_writes_the_same_records_again_costs_no_finished_reduce() {
     let mut cluster = start(FIXED_KEYS);
     let (id, held) = cluster.amid_reduces(|| submit(&cluster, "off"));
@@ -94,6 +120,7 @@ fn command_that_writes_the_same_records_again_costs_no_finished_reduce() {
     held.release();
 
     let view = assert_each_once(&cluster, &id, killed_at);
+    assert!(view.attempts("reruns_of_completed") > 0, "{}", view.0);
     assert_eq!(view.0["reduce_resets"], 0, "{}", view.0);
     assert_sound(&cluster);
 }

@@ -258,7 +258,7 @@ fn no_place_in_the_sources_is_left_out() {
         &REDUCE_POINTS,
         &COMMIT_POINTS,
         &ROUND_POINTS,
-        &[BLOCK_POINT],
+        &[BLOCK_POINT, crate::leaving::COPY_POINT],
     ]
     .concat();
     let tried: BTreeSet<String> = tried.into_iter().map(str::to_owned).collect();

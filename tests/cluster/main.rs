@@ -48,6 +48,7 @@ mod joining;
 mod lab_checks;
 mod lab_cluster;
 mod lab_program;
+mod leaving;
 mod lenders;
 mod limits;
 mod main_job;

@@ -1,12 +1,23 @@
-//! `job retry`: a job of several steps continues with the step that failed, and finished
-//! steps don't run again.
+//! `job retry`: finished steps and tasks don't run again, unless an input or a side file has
+//! changed.
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::PathBuf;
 
 use serde_json::Value;
 
-use crate::harness::{Cluster, JobView, Shape, describe, output_bytes, parse};
+use crate::faults::await_true;
+use crate::harness::{
+    Cluster, Extras, Job, JobView, Shape, assert_same_as_oracle, describe, output_bytes, parse,
+};
+
+/// One slot, so that tasks end in a known order.
+const ONE_SLOT: Shape = Shape {
+    masters: 3,
+    workers: 1,
+    slots: 1,
+};
 
 /// Submits a job with two steps: the first counts words, and the second copies the counts.
 /// The second fails until the file `gate` exists.
@@ -111,4 +122,125 @@ fn a_retry_outlives_the_leader_and_counts_once_under_its_key() {
     cluster.run(&["job", "retry", &id, "--key", "once"]);
     assert_mended(&cluster, &id, &failed);
     cluster.assert_serves_another_job();
+}
+
+/// Runs a word count of this many maps and four reduces, until `order` makes it fail.
+fn fail_by(cluster: &Cluster, maps: usize, order: &str) -> (Job, String, JobView) {
+    const LINE: &str = "a few words, on a line of their own, in a map of their own ....\n";
+    fs::write(cluster.path("words.txt"), LINE.repeat(maps)).expect("the test owns it");
+    let job = Job {
+        input: "words.txt".to_owned(),
+        output: "out".to_owned(),
+        split_bytes: LINE.len(),
+        reducers: 4,
+        key: None,
+    };
+    cluster.worker_orders(0).give(&[order]);
+    let id = cluster.submit_with(&job, &["--max-attempts=1", "--speculation=off"]);
+    let failed = await_failure(cluster, &id);
+    cluster.worker_orders(0).withdraw();
+    assert_eq!(failed.map("total"), maps as u64, "{}", failed.0);
+    (job, id, failed)
+}
+
+/// Retries a job until it succeeds. Returns what the command said, and how many attempts succeeded.
+fn retry(cluster: &Cluster, id: &str, failed: &JobView) -> (String, u64) {
+    let retried = cluster.vivat(&["job", "retry", id, "--wait"]);
+    assert!(retried.status.success(), "{}", describe(&retried));
+    let succeeded = cluster.await_success(id).attempts("succeeded") - failed.attempts("succeeded");
+    let said = String::from_utf8_lossy(&retried.stderr).into_owned();
+    (said, succeeded)
+}
+
+#[test]
+fn after_one_failure_among_a_thousand_maps_a_retry_runs_one_map() {
+    let mut cluster = Cluster::start(ONE_SLOT);
+    let (job, id, failed) = fail_by(&cluster, 1_000, "map-done error 999");
+    assert_eq!(failed.0["tasks_kept"], 999, "{}", failed.0);
+    // The cause is often mended by a restart. The leader's death must not matter either.
+    cluster.kill_worker(0);
+    cluster.restart_worker(0);
+    let kill = cluster.kill_leader();
+    cluster.await_other_leader(kill);
+    await_true("its segments given back", || {
+        let log = cluster.worker(0).log();
+        log.contains("segments on the disk reported again")
+    });
+
+    let (said, succeeded) = retry(&cluster, &id, &failed);
+    assert!(said.contains("went on with 999 finished tasks"), "{said}");
+    assert_eq!(succeeded, 1 + 1 + 4 + 1, "plan, map, reduces and commit");
+    let view = cluster.await_success(&id);
+    assert_eq!(view.0["counters"]["map.input.records"], 1_000, "{}", view.0);
+    assert_same_as_oracle(&cluster, &job);
+    cluster.assert_serves_another_job();
+}
+
+#[test]
+fn retry_keeps_finished_reduces_unless_their_parts_were_deleted() {
+    for (deletes, reduces) in [(false, 1), (true, 4)] {
+        let cluster = Cluster::start(ONE_SLOT);
+        let (job, id, failed) = fail_by(&cluster, 8, "part-done error 3");
+        for staging in staging_directories(&cluster).iter().filter(|_| deletes) {
+            fs::remove_dir_all(staging).expect("the test owns it");
+        }
+        assert_eq!(retry(&cluster, &id, &failed).1, 1 + reduces + 1);
+        assert_same_as_oracle(&cluster, &job);
+    }
+}
+
+fn staging_directories(cluster: &Cluster) -> Vec<PathBuf> {
+    let files = fs::read_dir(cluster.dir()).expect("the test owns it");
+    let paths = files.map(|file| file.expect("it can be listed").path());
+    let is_staging = |path: &PathBuf| path.extension().is_some_and(|it| it == "staging");
+    paths.filter(is_staging).collect()
+}
+
+#[test]
+fn retry_begins_anew_and_says_so_if_the_input_has_changed() {
+    let cluster = Cluster::start(ONE_SLOT);
+    let (job, id, failed) = fail_by(&cluster, 8, "map-done error 7");
+    // The size stays the same.
+    let text = fs::read_to_string(cluster.path("words.txt")).expect("the test wrote it");
+    fs::write(cluster.path("words.txt"), text.replace("few", "new")).expect("the test owns it");
+
+    let (said, succeeded) = retry(&cluster, &id, &failed);
+    assert!(said.contains("began anew, because an input"), "{said}");
+    assert_eq!(succeeded, 1 + 8 + 4 + 1);
+    assert_same_as_oracle(&cluster, &job);
+}
+
+#[test]
+fn retry_goes_back_to_the_first_step_if_a_script_has_changed() {
+    let cluster = Cluster::start(Shape::default());
+    let write = |name: &str, text: &str| fs::write(cluster.path(name), text).expect("it owns it");
+    write("in.txt", "a\n");
+    write("step.sh", "sed s/$/-old/ | grep -v old-old\n");
+    let step = "[[step]]\nprogram = \"exec\"\nparams = { mapper = \"sh step.sh\" }\n";
+    let head = "input = \"in.txt\"\noutput = \"out\"\nreducers = 1\nmax-attempts = 1\n";
+    write("job.toml", &[head, step, step].concat());
+    let id = cluster.submit_line(&["submit", "job.toml"]);
+    let failed = await_failure(&cluster, &id);
+    assert_eq!(failed.0["step"], 1, "{}", failed.0);
+
+    write("step.sh", "sed s/$/-new/\n");
+    retry(&cluster, &id, &failed);
+    assert_eq!(cluster.await_success(&id).0["input_changed"], true);
+    assert_eq!(output_bytes(&cluster.path("out")), b"a-new-new\n");
+}
+
+#[test]
+fn kept_segments_and_parts_are_deleted_after_their_time() {
+    let extras = Extras {
+        settings: vec![("VIVAT_KEPT_TASKS_MS", 1_000)],
+        ..Extras::default()
+    };
+    let cluster = Cluster::start_with(ONE_SLOT, &extras);
+    let (job, id, failed) = fail_by(&cluster, 8, "part-done error 3");
+    let segments = cluster.path("worker-0/segments").join(&id);
+    await_true("the job's files deleted", || {
+        !segments.exists() && staging_directories(&cluster).is_empty()
+    });
+    assert_eq!(retry(&cluster, &id, &failed).1, 1 + 8 + 4 + 1);
+    assert_same_as_oracle(&cluster, &job);
 }

@@ -205,6 +205,10 @@ fn one_bad_record_more_than_allowed_fails_the_job_with_all_that_were_skipped() {
 #[test]
 fn a_split_with_more_bad_records_than_allowed_fails_with_the_error_of_one() {
     let bench = Bench::start();
+    // Bad rows in other splits could use up the job's limit first.
+    let first_rows = bench.tables.all.split_inclusive('\n').take(BAD_ROWS[2]);
+    let table: String = first_rows.collect();
+    fs::write(bench.cluster.path("games.csv"), table).expect("the test owns it");
     let id = bench.submit(&["--skip-bad-records", "1"]);
     let (view, message) = bench.assert_failed(&id, "invalid-input");
     assert!(

@@ -9,9 +9,9 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use vivat_client::{ClientOptions, LeaderClient};
 use vivat_ground::{Ground, Threads, Transport};
+use vivat_shared::features;
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
 use vivat_shared::limits::SLOTS_MAX;
-use vivat_shared::view::RELEASE_LABEL;
 use vivat_store::{ScrubDriver, Store};
 
 use crate::blocks::{BlockRuntime, BlockServer, Blocks};
@@ -22,7 +22,7 @@ use crate::listen::{listen, serve};
 use crate::load::Load;
 use crate::metrics::{self, Facts};
 use crate::runner::{Runner, RunnerParts, slots};
-use crate::session::{Introduction, Session, ShutOut};
+use crate::session::{Introduction, Session, ShutOut, leave};
 use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::{SegmentServer, Shuffle};
 use crate::start_error::StartError;
@@ -30,6 +30,8 @@ use crate::start_error::StartError;
 /// How long a shutdown waits for tasks, and then again for threads, after the grace period. On a
 /// machine with few cores, the slots' threads are the slowest to stop.
 const END_DEADLINE: Duration = Duration::from_secs(3);
+/// `1 / END_SHARE` of the time to leave is for the shutdown at its end.
+const END_SHARE: u32 = 10;
 /// The directory of blocks, below the worker's directory.
 const STORE_DIR: &str = "store";
 /// Tests pause the scrubber, so that it does not repair the damage that they want to find.
@@ -45,6 +47,8 @@ pub struct WorkerHandle {
     /// The address that others use to fetch segments and blocks.
     address: String,
     registered: watch::Receiver<Option<WorkerEpoch>>,
+    leader: LeaderClient,
+    dir: Arc<WorkerDir>,
     attempts: Arc<SharedAttempts>,
     shuffle: Arc<Shuffle>,
     blocks: Blocks,
@@ -127,7 +131,7 @@ impl Worker {
             tasks.spawn(metrics::serve(facts, listener, stop.clone()));
         }
         let segments = SegmentServer::new(dir.clone(), watched.clone());
-        let segments = segments.with_tickets(blocks.clone(), transport);
+        let segments = segments.with_transport(blocks.clone(), transport);
         tasks.spawn(serve(
             segments,
             BlockServer::new(blocks.clone(), attempts.clone(), transport),
@@ -138,8 +142,8 @@ impl Worker {
         let session = Session {
             introduction: introduction(&dir, &address, config.slots, config.labels),
             attempts: attempts.clone(),
-            dir,
-            leader,
+            dir: dir.clone(),
+            leader: leader.clone(),
             runner,
             shuffle: shuffle.clone(),
             blocks: blocks.clone(),
@@ -154,6 +158,8 @@ impl Worker {
         Ok(WorkerHandle {
             address,
             registered: watched,
+            leader,
+            dir,
             attempts,
             shuffle,
             blocks,
@@ -194,6 +200,20 @@ impl WorkerHandle {
         self.session_error.try_recv().ok()
     }
 
+    /// Hands what only this worker has to others, and then shuts it down. Its attempts get half of
+    /// the time. Returns after `within` at the latest, whatever is left.
+    pub async fn leave(self, within: Duration) {
+        let leaving = async {
+            self.attempts.change(Held::close);
+            let end = (within / END_SHARE).min(END_DEADLINE);
+            leave(&self.leader, &self.registered, within - end).await;
+            self.shutdown().await;
+        };
+        if tokio::time::timeout(within, leaving).await.is_err() {
+            tracing::warn!("the time to leave is over; attempts are not awaited");
+        }
+    }
+
     /// Shuts the worker down. It accepts no more attempts and hands back those that have not
     /// started. Then it waits, up to the grace period, until running attempts have finished and
     /// been reported.
@@ -228,6 +248,7 @@ impl WorkerHandle {
         if tokio::time::timeout(END_DEADLINE, joined).await.is_err() {
             tracing::warn!("an attempt does not stop; shutdown goes on without it");
         }
+        self.dir.remove_temporary_jobs();
     }
 }
 
@@ -245,10 +266,7 @@ fn introduction(
     slots: u32,
     mut labels: std::collections::BTreeMap<String, String>,
 ) -> Introduction {
-    labels.insert(
-        RELEASE_LABEL.to_owned(),
-        env!("CARGO_PKG_VERSION").to_owned(),
-    );
+    features::announce(&mut labels);
     Introduction {
         uid: dir.uid().to_owned(),
         address: address.to_owned(),

@@ -19,13 +19,20 @@ pub async fn retry(app: &App, client: &LeaderClient, args: RetryArgs) -> Result<
         .unwrap_or_else(|| format!("once-{:032x}", rand::random::<u128>()));
     let step = client.retry_job(&key, job).await?;
     if !args.wait {
-        let (id, became) = (job.to_string(), format!("goes on with step {}", step + 1));
+        let became = format!(
+            "goes on with step {}, unless an input has changed",
+            step + 1
+        );
+        let id = job.to_string();
         return app.print_change(&json!({"job_id": id, "step": step}), &id, &became);
     }
     let timeout = args.timeout.map(|TimeSpan(limit)| limit);
     let view = wait_for(app, client, job, timeout).await?;
     if app.print.is_json() {
         app.json(&form::job_of(client, &view).await)?;
+    }
+    if let Some(start) = form::retry_start(&view) {
+        app.note(&format!("{job} {start}"));
     }
     check_success(&view)?;
     app.note(&summary(&view));

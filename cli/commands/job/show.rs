@@ -190,11 +190,17 @@ fn describe(job: &JobView, names: &WorkerNames) -> String {
         ),
     ));
     if job.reduce_resets > 0 {
-        let why = "all reduces began again, because a repeated map wrote other records";
-        lines.push(("resets", format!("{}: {why}", job.reduce_resets)));
+        let resets = format!("{}: {}", job.reduce_resets, form::WHY_RESET);
+        lines.push(("resets", resets));
     }
     if job.retries > 0 {
-        lines.push(("retries", job.retries.to_string()));
+        let start = form::retry_start(job).map(|start| format!("; the last one {start}"));
+        let retries = format!("{}{}", job.retries, start.unwrap_or_default());
+        lines.push(("retries", retries));
+    }
+    if job.tasks_kept > 0 {
+        let tasks = form::finished_tasks(job.tasks_kept);
+        lines.push(("kept", format!("{tasks}, for `vivat job retry`")));
     }
     if let Some(notify) = &job.notify {
         lines.push(("notify", shown(&notify.to_string()).into_owned()));

@@ -8,6 +8,7 @@ mod admission;
 mod batch;
 mod data;
 pub mod encoding;
+mod event;
 mod seats;
 mod sharing;
 
@@ -29,6 +30,7 @@ use crate::level::Level;
 pub use admission::{AdmissionCommand, Party, Shown, Verifier};
 pub use batch::Batch;
 pub use data::{DataCommand, DatasetSeal};
+pub use event::Event;
 pub use seats::{Joining, SeatChange, SeatCommand};
 pub use sharing::ShareCommand;
 
@@ -262,6 +264,21 @@ pub enum Command {
     },
     /// Commands about who else may read datasets and jobs. Since [`Level::SHARING`].
     Share(ShareCommand),
+    /// Forgets the finished tasks that a job keeps for a retry. Since [`Level::KEPT_TASKS`].
+    DropKeptTasks {
+        /// The job.
+        job: JobId,
+    },
+    /// Records that a worker has copied the segments of another one, and is their holder from now
+    /// on. Since [`Level::HANDOVER`].
+    MoveSegments {
+        /// The worker that had them.
+        from: WorkerEpoch,
+        /// The worker that has copied them; refused if it is draining.
+        to: WorkerEpoch,
+        /// The map attempts. Those that `from` no longer holds are ignored.
+        maps: Vec<AttemptId>,
+    },
 }
 
 /// Assigns a task to a worker.
@@ -473,100 +490,4 @@ pub enum Rejection {
         .0.needs()
     )]
     NeedsLevel(Level),
-}
-
-/// A change that `apply` made.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Event {
-    /// A new leader's term began.
-    TermOpened {
-        /// Raft term.
-        term: u64,
-    },
-    /// A job is new, or its state, phase, step or round changed.
-    JobChanged {
-        /// The job.
-        job: JobId,
-    },
-    /// A job that had ended continues.
-    JobRetried {
-        /// The job.
-        job: JobId,
-    },
-    /// A job ended. Workers may delete its files.
-    JobEnded {
-        /// The job.
-        job: JobId,
-    },
-    /// A worker registered.
-    WorkerRegistered {
-        /// Its new epoch.
-        worker: WorkerEpoch,
-    },
-    /// A worker was declared lost, or registered again.
-    WorkerExpired {
-        /// The epoch that ended.
-        worker: WorkerEpoch,
-        /// Why.
-        reason: String,
-    },
-    /// An attempt was granted.
-    AttemptGranted {
-        /// The attempt.
-        attempt: AttemptId,
-        /// The worker.
-        worker: WorkerEpoch,
-    },
-    /// An attempt is no longer granted. The worker that runs it must stop it.
-    AttemptRevoked {
-        /// The attempt.
-        attempt: AttemptId,
-        /// The worker that had it.
-        worker: WorkerEpoch,
-    },
-    /// The outcome of a granted attempt was recorded.
-    AttemptFinished {
-        /// The attempt.
-        attempt: AttemptId,
-        /// The worker that ran it.
-        worker: WorkerEpoch,
-        /// Whether its output is now the task's output.
-        accepted: bool,
-    },
-    /// A task is idle again and needs another attempt.
-    TaskIdle {
-        /// The task.
-        task: TaskId,
-    },
-    /// A map task's segments can be fetched.
-    SegmentsLocated {
-        /// The map attempt.
-        map: AttemptId,
-        /// The worker that has them.
-        holder: WorkerEpoch,
-    },
-    /// A completed map task's segments are gone. The task runs again.
-    SegmentsLost {
-        /// The map attempt.
-        map: AttemptId,
-    },
-    /// A segment is suspected: the leader must probe its holder.
-    SegmentSuspected {
-        /// The map attempt.
-        map: AttemptId,
-        /// The worker to probe.
-        holder: WorkerEpoch,
-    },
-    /// A dataset was opened, extended, sealed, abandoned or removed, or one of its blocks gained or
-    /// lost a holder. Cached locations of its blocks are now stale.
-    DatasetChanged {
-        /// The dataset.
-        dataset: DatasetId,
-    },
-    /// A drained worker's epoch ended, and nothing on it was still needed. Replaces
-    /// [`Event::WorkerExpired`] from [`Level::STOPPED_WORKERS`] on.
-    WorkerStopped {
-        /// The epoch that ended.
-        worker: WorkerEpoch,
-    },
 }

@@ -118,8 +118,7 @@ fn count_segments(state: &State, all: &mut BTreeMap<WorkerId, Left>) {
 #[must_use]
 pub fn may_go(state: &State, worker: WorkerEpoch) -> bool {
     let known = state.worker(worker.worker);
-    known.is_some_and(|known| known.is_registered() && !known.accepts_work())
-        && left(state, worker).is_nothing()
+    known.is_some_and(Worker::is_draining) && left(state, worker).is_nothing()
 }
 
 fn blocks(state: &State, worker: WorkerId) -> u64 {

@@ -8,7 +8,7 @@ use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind, WorkerEpoch};
 use crate::limits::{
     AGE_BEHIND_MAX_MS, AGE_BEHIND_PART, FINISHED_JOBS_MAX, SPEC_BYTES_MAX, UNSTORED_JOBS_MAX,
 };
-use crate::state::{Round, Stage, State, Worker};
+use crate::state::{Job, Round, Stage, State, Worker};
 
 /// How many jobs to forget in one batch when specifications take too much memory.
 const FORGOTTEN_AT_ONCE: usize = 64;
@@ -170,13 +170,39 @@ fn suspects(round: &Round) -> impl Iterator<Item = (AttemptId, WorkerEpoch)> + '
         })
 }
 
-/// Returns true if the job has ended. A job that is not in the state counts as ended if its id was
+/// Returns the ended jobs that have kept their finished tasks for `for_ms`. Propose
+/// `DropKeptTasks`. `now_ms` is in milliseconds since 1970.
+#[must_use]
+pub fn kept_too_long(state: &State, for_ms: u64, now_ms: u64) -> Vec<JobId> {
+    let is_due = |job: &&Job| match &job.stage {
+        Stage::Ended(ended) => now_ms.saturating_sub(ended.at_ms) >= for_ms,
+        Stage::Active(_) => false,
+    };
+    let ended = state.ended.iter().filter_map(|job| state.job(*job));
+    let keeping = ended.filter(|job| job.kept_tasks().is_some());
+    keeping.filter(is_due).map(|job| job.id).collect()
+}
+
+/// Whether a job needs the files that workers have of it (S15).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JobFiles {
+    /// It has not ended.
+    InUse,
+    /// It has ended, and keeps its segments and parts for a retry.
+    Kept,
+    /// They may be deleted.
+    Unneeded,
+}
+
+/// Returns whether a job needs its files. A job that is not in the state needs none if its id was
 /// used, because only ended jobs are forgotten.
 #[must_use]
-pub fn job_has_ended(state: &State, job: JobId) -> bool {
+pub fn job_files(state: &State, job: JobId) -> JobFiles {
     match state.job(job) {
-        Some(known) => known.active().is_none(),
-        None => job.0 > 0 && job.0 <= state.last_job,
+        Some(known) if known.active().is_some() => JobFiles::InUse,
+        Some(known) if known.kept_tasks().is_some() => JobFiles::Kept,
+        None if job.0 == 0 || job.0 > state.last_job => JobFiles::InUse,
+        Some(_) | None => JobFiles::Unneeded,
     }
 }
 

@@ -22,6 +22,8 @@
 //! | 2 | 0.3.0 | entries and snapshots (format 10) end with a list of added fields |
 //! | 2 | 0.3.0 | a repeated map with other records begins the reduces again |
 //! | 2 | 0.3.0 | the maps of a lost worker wait a moment for its return |
+//! | 2 | 0.3.0 | a retry goes on with the tasks that had finished |
+//! | 2 | 0.3.0 | a draining worker hands over segments and the blocks of unfinished outputs |
 //!
 //! The level rises through the log, after every master said that it can read the next one. It never
 //! falls. Until it rises, any master can go back to the previous release. A master that meets a
@@ -80,6 +82,10 @@ impl Level {
     pub const CHECKED_MAPS: Self = Self(2);
     /// The maps of a lost worker run again only after it has had a moment to return.
     pub const AWAITED_SEGMENTS: Self = Self(2);
+    /// A job that fails or is cancelled keeps its finished tasks for a retry.
+    pub const KEPT_TASKS: Self = Self(2);
+    /// Segments and the blocks of unfinished outputs can be copied to other workers.
+    pub const HANDOVER: Self = Self(2);
     /// The newest level that this program reads and writes.
     pub const NEWEST: Self = Self(2);
 

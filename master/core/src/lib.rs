@@ -24,7 +24,7 @@ pub mod view;
 
 pub use age::AgeClock;
 pub use apply::apply;
-pub use duties::{Duties, job_has_ended};
+pub use duties::{Duties, JobFiles, job_files};
 pub use level::Level;
 pub use query::{
     Reconciliation, assignment, has_the_outcome, job_spec, location, locations, locations_among,

@@ -115,6 +115,12 @@ pub const NOTICE_PAUSE_MAX_MS: u64 = 60_000;
 /// Ended jobs that keep their intermediate datasets, so that a retry can continue from them. The
 /// blocks take space on the workers' disks.
 pub const RESUMABLE_MAX: usize = 64;
+/// How long an ended job keeps its finished tasks for a retry, in milliseconds: a day, so that a
+/// job which fails at night can go on the next morning.
+pub const KEPT_TASKS_FOR_MS: u64 = 24 * 60 * 60 * 1_000;
+/// Bytes of memory in every master for the tasks that ended jobs keep: two million tasks of small
+/// jobs. At most [`RESUMABLE_MAX`] jobs keep tasks. The oldest give way first.
+pub const KEPT_TASKS_BYTES_MAX: u64 = 128 * 1024 * 1024;
 /// A job can be retried while its highest attempt number is not above this. The attempts of the
 /// retry are numbered after it.
 pub const RETRY_NUMBER_MAX: u16 = u16::MAX / 2;

@@ -21,7 +21,8 @@ use vivat_shared::view::JobState;
 
 use crate::level::Level;
 use crate::state::{
-    Active, Dataset, DatasetOutput, Job, JobEnd, LogRow, Round, Stage, State, StoredBroadcast,
+    Active, Dataset, DatasetOutput, Job, JobEnd, KeptTasks, LogRow, Round, Stage, State,
+    StoredBroadcast,
 };
 
 /// How the attempts that a worker runs differ from those granted to it.
@@ -390,7 +391,14 @@ pub fn has_the_outcome(state: &State, worker: WorkerEpoch, attempt: AttemptId) -
         .active()
         .and_then(|active| active.table(attempt.task))
         .and_then(|table| table.accepted(attempt.task.index));
-    accepted.is_some_and(|accepted| {
+    let kept = job.kept_tasks().map(KeptTasks::round);
+    let kept = kept.filter(|round| round.id == attempt.task.round);
+    let kept = kept.and_then(|round| match attempt.task.kind {
+        TaskKind::Map => round.maps.accepted(attempt.task.index),
+        TaskKind::Reduce => round.reduces.accepted(attempt.task.index),
+        TaskKind::Plan | TaskKind::Close | TaskKind::Commit | TaskKind::Notify => None,
+    });
+    accepted.or(kept).is_some_and(|accepted| {
         accepted.number == attempt.number && accepted.worker.worker == worker.worker
     })
 }

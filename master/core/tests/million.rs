@@ -171,6 +171,7 @@ fn plan(state: &mut State, worker: WorkerEpoch) {
         splits: TASKS,
         crc32c,
         replaces: None,
+        findings: Default::default(),
     };
     propose(state, vec![finish(planning, worker, seal)]);
 }

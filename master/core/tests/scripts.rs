@@ -214,6 +214,26 @@ put-value value-5 hers seven by=client/submit/alice
 want seat-1 retires=2 joins=h:7071 node=77
 ";
 
+/// Commands that set the added fields which `other_records.txt` does not.
+const ADDED: &str = "
+register beta slots=8 release=newest
+register gamma release=newest
+submit kept reducers=1 dataset=kept
+assign worker-3 job-2.0.0.plan-0
+chunk worker-3 job-2.0.0.plan-0.1 0 splits=1
+planned worker-3 job-2.0.0.plan-0.1 fingerprint=7
+assign worker-3 job-2.0.0.map-0
+mapped worker-3 job-2.0.0.map-0.1 9 digest=70 no-log-lines=1
+cancel job-2
+submit moved reducers=1
+assign worker-3 job-3.0.0.plan-0
+chunk worker-3 job-3.0.0.plan-0.1 0 splits=1
+planned worker-3 job-3.0.0.plan-0.1
+assign worker-3 job-3.0.0.map-0
+mapped worker-3 job-3.0.0.map-0.1 9
+move worker-3 worker-2 job-3.0.0.map-0.1
+";
+
 fn rich() -> script::Runner {
     let mut runner = script::Runner::default();
     for line in RICH.lines().filter(|line| !line.is_empty()) {
@@ -289,6 +309,11 @@ fn snapshot_of_format_10_is_read_and_written_to_the_byte() {
     let (until, _) = script.split_once("# The next attempts").unwrap();
     run(&mut runner, until);
     assert!(runner.run("show job-1").contains("resets: 1"));
+    for line in ADDED.lines().filter(|line| !line.is_empty()) {
+        let output = runner.run(line);
+        assert!(!output.contains("rejected"), "{line}: {output}");
+    }
+    assert!(runner.run("show job-2").contains("1 kept"));
     assert_golden(10, runner.state());
 }
 

@@ -100,8 +100,7 @@ impl ClusterService for Services {
         let age_ms = self.raft.age_ms(leader.term());
         let workers = leader
             .read_decided(|state, _| {
-                let drains = |worker: &Worker| worker.is_registered() && !worker.accepts_work();
-                let counted = state.workers().filter(|worker| !brief || drains(worker));
+                let counted = state.workers().filter(|it| !brief || it.is_draining());
                 let left = drain::left_on(state, &counted.map(|worker| worker.id).collect());
                 view::workers(state)
                     .into_iter()

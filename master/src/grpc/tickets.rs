@@ -12,9 +12,9 @@ use vivat_proto::v1;
 use vivat_shared::attempt::{Broadcast, Work};
 use vivat_shared::caller::{Caller, Principal};
 use vivat_shared::dataset::Holder;
+use vivat_shared::features::{Feature, Features};
 use vivat_shared::identity::Role;
 use vivat_shared::ids::{DatasetId, JobId};
-use vivat_shared::view::RELEASE_LABEL;
 
 use super::Services;
 use crate::leader::{Delivery, Leader};
@@ -113,8 +113,8 @@ impl Services {
 
     /// Refuses a worker whose release has no tickets, once all other workers use them. Otherwise
     /// anyone with a worker's identity could turn the check off by registering as an old release.
-    pub(super) fn check_release(&self, request: &v1::RegisterWorkerRequest) -> Result<(), Status> {
-        if request.labels.contains_key(RELEASE_LABEL) || !self.workers_need_tickets() {
+    pub(super) fn check_release(&self, worker: Features<'_>) -> Result<(), Status> {
+        if worker.has(Feature::Tickets) || !self.workers_need_tickets() {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(

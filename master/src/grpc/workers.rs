@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
+use vivat_core::JobFiles;
 use vivat_core::command::{Command, HeldSegments, Reply, WorkerInfo};
 use vivat_proto::convert::attempt::{assignments_to_wire, chunk_from_wire};
 use vivat_proto::convert::outcome::{report_from_wire, sizes_from_wire};
@@ -16,6 +17,7 @@ use vivat_proto::v1;
 use vivat_proto::v1::worker_service_server::WorkerService;
 use vivat_shared::attempt::{AttemptFailure, FetchFailure, Outcome};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::features::Features;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, WorkerEpoch};
 use vivat_shared::job::HostIdentity;
 use vivat_shared::view::WorkerLimit;
@@ -48,7 +50,8 @@ impl WorkerService for Services {
     ) -> Result<Response<v1::RegisterWorkerResponse>, Status> {
         let leader = self.leader_for_worker()?;
         let (caller, request) = opened(request)?;
-        self.check_release(&request)?;
+        let labels = request.labels.into_iter().collect();
+        self.check_release(Features::from_labels(&labels))?;
         let command = Command::RegisterWorker {
             crashed: attempts(request.crashed)?,
             info: WorkerInfo {
@@ -57,7 +60,7 @@ impl WorkerService for Services {
                 pid: request.pid,
                 slots: request.slots,
                 host: HostIdentity(request.host),
-                labels: request.labels.into_iter().collect(),
+                labels,
             },
         };
         let worker = match leader.propose_for_worker(&caller, command).await {
@@ -150,7 +153,11 @@ impl WorkerService for Services {
             true => leader.let_rest(worker),
             false => 1,
         };
-        let ended = leader.ended(request.jobs.into_iter().map(JobId));
+        let files = leader.job_files(request.jobs.into_iter().map(JobId));
+        let jobs_with = |wanted: JobFiles| {
+            let jobs = files.iter().filter(|(_, files)| *files == wanted);
+            jobs.map(|(job, _)| job.0).collect()
+        };
         if request.disk_bytes > 0 {
             leader.note_disk(
                 worker.worker,
@@ -165,7 +172,8 @@ impl WorkerService for Services {
         let gone = leader.gone(request.datasets.into_iter().map(DatasetId));
         Ok(Response::new(v1::HeartbeatResponse {
             kill: to_wire(kill),
-            ended_jobs: ended.into_iter().map(|job| job.0).collect(),
+            ended_jobs: jobs_with(JobFiles::Unneeded),
+            kept_jobs: jobs_with(JobFiles::Kept),
             gone_datasets: gone.into_iter().map(|dataset| dataset.0).collect(),
             shut_out: self.shut_out.news(&self.raft, request.shut_out_version),
             masters: common.masters.clone(),
@@ -199,6 +207,7 @@ impl WorkerService for Services {
             kill,
             take_back,
             side_datasets,
+            retries,
         } = delivery;
         let specs = specs.into_iter();
         let (assignments, rounds) = assignments_to_wire(assignments);
@@ -210,6 +219,10 @@ impl WorkerService for Services {
             rounds,
             side_datasets: side_datasets.into_iter().map(side_to_wire).collect(),
             tickets,
+            retries: retries
+                .into_iter()
+                .map(|(job, times)| (job.0, times))
+                .collect(),
         }))
     }
 
@@ -301,6 +314,22 @@ impl WorkerService for Services {
             .await
             .map_err(|error| self.status(error))?;
         Ok(Response::new(v1::ReportFetchFailureResponse {}))
+    }
+
+    async fn leave(
+        &self,
+        request: Request<v1::LeaveRequest>,
+    ) -> Result<Response<v1::LeaveResponse>, Status> {
+        let leader = self.leader_for_worker()?;
+        let (caller, request) = opened(request)?;
+        let worker = self.calling_worker(&caller, request.worker)?;
+        let left = leader.leave(worker, request.deadline_ms).await;
+        let left = left.map_err(|error| self.status(error))?;
+        Ok(Response::new(v1::LeaveResponse {
+            attempts_held: left.attempts,
+            blocks_only_here: left.blocks,
+            segments_needed: left.segments,
+        }))
     }
 }
 

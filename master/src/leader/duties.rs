@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use vivat_core::command::Command;
 use vivat_core::duties;
+use vivat_core::limits::KEPT_TASKS_FOR_MS;
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
 
 use super::Leader;
@@ -23,6 +24,8 @@ const WORD_TICK: Duration = Duration::from_millis(100);
 const PROBES_MAX: usize = 64;
 /// Maximum number of jobs that one pass ends or forgets. The next pass takes the rest.
 const JOBS_MAX: usize = 256;
+/// Tests shorten the time for which ended jobs keep their tasks.
+const KEPT_SET_BY_TESTS: &str = "VIVAT_KEPT_TASKS_MS";
 
 type Suspect = (AttemptId, WorkerEpoch);
 
@@ -32,12 +35,15 @@ type Probing = Arc<Mutex<BTreeSet<Suspect>>>;
 /// Does the leader's duties until leadership closes.
 pub(super) async fn run(leader: Arc<Leader>) {
     let probing = Probing::default();
+    let usual_ms = usize::try_from(KEPT_TASKS_FOR_MS).unwrap_or(usize::MAX);
+    let kept_for_ms = vivat_failpoint::setting(KEPT_SET_BY_TESTS, usual_ms) as u64;
     loop {
         let age_ms = leader.raft.age_ms(leader.term);
         let now_ms = leader.raft.ground().clock.now_ms();
-        let (due, forget) = leader.raft.read(|state| {
+        let (due, forget, unkept) = leader.raft.read(|state| {
             let forget = leader.forgettable(state, now_ms);
-            (duties::due(state, age_ms), forget)
+            let unkept = duties::kept_too_long(state, kept_for_ms, now_ms);
+            (duties::due(state, age_ms), forget, unkept)
         });
         leader.tell_lost(&forget);
         for suspect in due.suspects {
@@ -49,6 +55,7 @@ pub(super) async fn run(leader: Arc<Leader>) {
             .into_iter()
             .map(|job| Command::TimeOutJob { job }))
         .chain(forget.into_iter().map(|job| Command::ForgetJob { job }))
+        .chain(unkept.into_iter().map(|job| Command::DropKeptTasks { job }))
         .chain(due.revoke.into_iter().map(|worker| {
             let term = leader.term;
             Command::RevokeAttempts { worker, term }

@@ -17,6 +17,7 @@ pub(crate) mod data;
 mod duties;
 pub mod error;
 pub mod gate;
+mod leaving;
 mod level;
 mod lifecycle;
 mod liveness;
@@ -35,6 +36,7 @@ mod submit;
 mod summaries;
 mod take_back;
 mod watch;
+mod worker_calls;
 mod worker_queues;
 mod yielding;
 
@@ -48,7 +50,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use vivat_core::command::{Command, Reply};
 use vivat_core::duties::Retention;
-use vivat_core::{LivenessView, State};
+use vivat_core::{JobFiles, LivenessView, State};
 use vivat_identity::Authority;
 use vivat_shared::caller::Caller;
 use vivat_shared::ids::{AttemptId, JobId, WorkerEpoch, WorkerId};
@@ -348,13 +350,12 @@ impl Leader {
         Err(LeaderError::NotLeader)
     }
 
-    /// Returns which of the jobs have ended, so that workers may delete their files.
+    /// Returns for each job whether it needs the files that workers have of it.
     #[must_use]
-    pub fn ended(&self, jobs: impl IntoIterator<Item = JobId>) -> Vec<JobId> {
+    pub fn job_files(&self, jobs: impl IntoIterator<Item = JobId>) -> Vec<(JobId, JobFiles)> {
         self.raft.read(|state| {
-            jobs.into_iter()
-                .filter(|&job| vivat_core::job_has_ended(state, job))
-                .collect()
+            let of = |job| (job, vivat_core::job_files(state, job));
+            jobs.into_iter().map(of).collect()
         })
     }
 

@@ -5,13 +5,11 @@
 
 use std::time::Duration;
 
-use tonic::transport::Endpoint;
 use vivat_ground::Transport;
-use vivat_identity::Dialled;
 use vivat_proto::v1;
-use vivat_proto::v1::segment_service_client::SegmentServiceClient;
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
-use vivat_shared::limits::MESSAGE_BYTES_MAX;
+
+use super::worker_calls::{self, CallError};
 
 /// Deadline for one try, including the connection.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -64,13 +62,8 @@ async fn ask(
     address: &str,
     holder: WorkerEpoch,
     map: AttemptId,
-) -> Result<v1::ProbeSegmentsResponse, Box<dyn std::error::Error + Send + Sync>> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-        .connect_timeout(DEADLINE)
-        .tcp_nodelay(true);
-    let mut client = SegmentServiceClient::new(transport.channel(&endpoint, Dialled::Worker))
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
+) -> Result<v1::ProbeSegmentsResponse, CallError> {
+    let mut client = worker_calls::segments(transport, address)?;
     let request = v1::ProbeSegmentsRequest {
         holder: Some(holder.into()),
         map: Some(map.into()),

@@ -166,6 +166,9 @@ fn delivery(state: &State, missing: Vec<AttemptId>) -> Delivery {
         if let Entry::Vacant(first) = specs.entry(job.id) {
             bytes += job.spec_bytes as usize;
             first.insert(JobSpec::clone(&job.spec));
+            delivery
+                .retries
+                .extend((job.retries > 0).then_some((job.id, job.retries)));
             let datasets = vivat_core::side_datasets(job);
             if !datasets.is_empty() {
                 delivery.side_datasets.insert(job.id, datasets);

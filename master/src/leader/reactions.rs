@@ -74,6 +74,7 @@ impl Leader {
                 Event::JobChanged { .. }
                 | Event::JobEnded { .. }
                 | Event::JobRetried { .. }
+                | Event::TasksReused { .. }
                 | Event::TaskIdle { .. }
                 | Event::SegmentsLocated { .. }
                 | Event::SegmentsLost { .. } => schedule = true,

@@ -221,6 +221,7 @@ impl Stream {
                 Event::TermOpened { .. }
                 | Event::JobChanged { .. }
                 | Event::JobRetried { .. }
+                | Event::TasksReused { .. }
                 | Event::WorkerRegistered { .. }
                 | Event::AttemptGranted { .. }
                 | Event::TaskIdle { .. }

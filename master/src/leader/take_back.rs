@@ -87,8 +87,7 @@ impl Leader {
     /// Asks draining workers for all attempts that have not started.
     pub(super) fn empty_draining(&self) {
         let draining = self.raft.read(|state| {
-            let drains = |worker: &&Worker| worker.is_registered() && !worker.accepts_work();
-            let workers = state.workers().filter(drains);
+            let workers = state.workers().filter(|worker| worker.is_draining());
             workers.map(Worker::current).collect::<Vec<_>>()
         });
         let now = Instant::now();

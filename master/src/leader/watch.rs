@@ -192,7 +192,8 @@ fn concerns(event: &Event, job: JobId) -> bool {
     match event {
         Event::JobChanged { job: changed }
         | Event::JobEnded { job: changed }
-        | Event::JobRetried { job: changed } => *changed == job,
+        | Event::JobRetried { job: changed }
+        | Event::TasksReused { job: changed } => *changed == job,
         Event::AttemptGranted { attempt, .. }
         | Event::AttemptRevoked { attempt, .. }
         | Event::AttemptFinished { attempt, .. } => attempt.job() == job,

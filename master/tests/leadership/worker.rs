@@ -241,6 +241,7 @@ impl Worker {
             splits: maps,
             crc32c,
             replaces: None,
+            findings: Default::default(),
         }
     }
 

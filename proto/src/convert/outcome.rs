@@ -4,9 +4,11 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use vivat_shared::attempt::{
-    AttemptFailure, ClosedBroadcast, MapDigest, Metric, Metrics, Outcome, SkippedRecord,
+    AttemptFailure, ClosedBroadcast, MapDigest, Metric, Metrics, Outcome, PlanFindings,
+    SkippedRecord,
 };
 use vivat_shared::ids::AttemptId;
+use vivat_shared::passed_over::PassedOver;
 use vivat_shared::size_code::SizeCode;
 
 use super::logs::log_from_wire;
@@ -43,13 +45,20 @@ impl From<SkippedRecord> for v1::SkippedRecord {
             offset: record.offset,
             bytes: record.bytes.into(),
             problem: record.problem,
+            passed_over: record.passed_over.map_or("", PassedOver::word).to_owned(),
         }
     }
 }
 
 impl From<v1::SkippedRecord> for SkippedRecord {
     fn from(record: v1::SkippedRecord) -> Self {
+        let is_meant = |reason: &PassedOver| match record.passed_over.as_str() {
+            // Workers and masters of release 0.2.0 send only the text.
+            "" => reason.said(1) == record.problem,
+            word => reason.word() == word,
+        };
         Self {
+            passed_over: PassedOver::ALL.into_iter().find(is_meant),
             display: record.display,
             offset: record.offset,
             bytes: record.bytes.into(),
@@ -131,6 +140,7 @@ pub fn report_to_wire(attempt: AttemptId, outcome: Outcome) -> v1::Report {
             splits,
             crc32c,
             replaces,
+            findings,
         } => {
             let replaces = replaces.map(Into::into);
             Wire::Planned(v1::PlannedOutcome {
@@ -139,6 +149,8 @@ pub fn report_to_wire(attempt: AttemptId, outcome: Outcome) -> v1::Report {
                 splits,
                 crc32c,
                 replaces,
+                fingerprint: findings.fingerprint,
+                staging_is_new: findings.staging_is_new,
             })
         }
         Outcome::Mapped {
@@ -203,6 +215,10 @@ pub fn report_from_wire(report: v1::Report) -> Result<(AttemptId, Outcome), Wire
             splits: planned.splits,
             crc32c: planned.crc32c,
             replaces: planned.replaces.map(Into::into),
+            findings: PlanFindings {
+                fingerprint: planned.fingerprint,
+                staging_is_new: planned.staging_is_new,
+            },
         },
         Wire::Mapped(mapped) => Outcome::Mapped {
             segments: sizes_from_wire(&mapped.sizes),
@@ -230,4 +246,24 @@ pub fn report_from_wire(report: v1::Report) -> Result<(AttemptId, Outcome), Wire
         Wire::HandedBack(v1::HandedBackOutcome {}) => Outcome::HandedBack,
     };
     Ok((attempt, outcome))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reason_of_a_record_is_read_from_its_word_or_else_from_the_text_of_an_older_release() {
+        let read = |problem: &str, word: &str| {
+            let record = v1::SkippedRecord {
+                problem: problem.to_owned(),
+                passed_over: word.to_owned(),
+                ..v1::SkippedRecord::default()
+            };
+            SkippedRecord::from(record).passed_over
+        };
+        assert_eq!(read("other words", "no-utf-8"), Some(PassedOver::NoUtf8));
+        assert_eq!(read("is not UTF-8", ""), Some(PassedOver::NoUtf8));
+        assert_eq!(read("panicked", ""), None);
+    }
 }

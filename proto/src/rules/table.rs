@@ -99,6 +99,7 @@ pub const RULES: &[(&str, &[Rule])] = &[
             ("AppendPlan", &[Worker]),
             ("WatchSegments", &[Worker]),
             ("ReportFetchFailure", &[Worker]),
+            ("Leave", &[Worker]),
         ],
     ),
     (
@@ -122,7 +123,11 @@ pub const RULES: &[(&str, &[Rule])] = &[
     // Served by workers. For blocks, clients and workers need a ticket from a master.
     (
         "vivat.v1.SegmentService",
-        &[("FetchSegments", &[Worker]), ("ProbeSegments", &[Master])],
+        &[
+            ("FetchSegments", &[Worker]),
+            ("ProbeSegments", &[Master]),
+            ("CopySegments", &[Master]),
+        ],
     ),
     (
         "vivat.v1.BlockService",

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tonic::Streaming;
 use vivat_proto::v1::{WatchJobRequest, WatchJobResponse};
 use vivat_shared::ids::JobId;
@@ -36,6 +37,9 @@ pub struct JobWatch {
     job: JobId,
     stream: Option<Open>,
     ended: bool,
+    outage_max: Duration,
+    /// True once the client has reached a leader.
+    has_contact: bool,
 }
 
 #[derive(Debug)]
@@ -54,12 +58,22 @@ impl LeaderClient {
 
 impl JobWatch {
     fn new(client: LeaderClient, job: JobId) -> Self {
+        let has_contact = client.leadership().borrow().endpoint.is_some();
         Self {
+            has_contact,
             client,
             job,
             stream: None,
             ended: false,
+            outage_max: Duration::ZERO,
         }
+    }
+
+    /// Lets [`JobWatch::next`] look for a leader this long, once the client has reached one. A
+    /// client that never has may have a wrong address, and gives up as soon as any other call.
+    #[must_use]
+    pub fn through_outages(self, outage_max: Duration) -> Self {
+        Self { outage_max, ..self }
     }
 
     /// Returns the next change. The first call returns the job's current state, and so does the
@@ -75,7 +89,7 @@ impl JobWatch {
         }
         loop {
             if self.stream.is_none() {
-                self.stream = Some(self.open().await?);
+                self.stream = Some(self.open_in_time().await?);
             }
             let Some(open) = &mut self.stream else {
                 continue;
@@ -102,6 +116,23 @@ impl JobWatch {
                         self.lost().await;
                     }
                 },
+            }
+        }
+    }
+
+    async fn open_in_time(&mut self) -> Result<Open, ClientError> {
+        let began = Instant::now();
+        loop {
+            let mut opened = self.open().await;
+            self.has_contact |= opened.is_ok();
+            // Waiting does not help a client whose identity the masters refuse.
+            let is_refused = opened.as_ref().is_err_and(|it| it.distrust().is_some());
+            let Err(ClientError::NoLeader { waited, .. }) = &mut opened else {
+                return opened;
+            };
+            *waited = began.elapsed();
+            if !self.has_contact || is_refused || *waited >= self.outage_max {
+                return opened;
             }
         }
     }

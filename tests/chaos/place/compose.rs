@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use vivat_identity::Keyring;
 
-use super::docker::{docker, run};
-use super::{Place, STOPS_WITHIN};
+use super::Place;
+use super::docker::{docker, run, stop};
 use crate::faults::Fault;
 use crate::project::Project;
 use crate::{MASTERS, Node, WORKERS};
@@ -97,7 +97,8 @@ impl Place for Compose {
             | Fault::RollWorkers
             | Fault::PauseLeader
             | Fault::PauseWorker => None,
-            Fault::UnplugLeader
+            Fault::GiveNotice
+            | Fault::UnplugLeader
             | Fault::LeaveLeaderOneWorker
             | Fault::DeafenLeader
             | Fault::MuteLeader
@@ -115,12 +116,8 @@ impl Place for Compose {
         self.assert_is(node, "exited");
     }
 
-    fn stop(&mut self, node: Node) {
-        let grace = STOPS_WITHIN.as_secs().to_string();
-        docker(&["stop", "-t", &grace, self.id(node)]);
-        // If a container takes too long, Docker kills it, and the exit code is not 0.
-        let code = docker(&["inspect", "-f", "{{.State.ExitCode}}", self.id(node)]);
-        assert_eq!(code, "0", "{node} did not shut down cleanly");
+    fn stop(&mut self, nodes: &[Node]) {
+        stop(&nodes.iter().map(|node| self.id(*node)).collect::<Vec<_>>());
     }
 
     fn start(&mut self, node: Node) {

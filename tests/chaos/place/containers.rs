@@ -16,8 +16,8 @@ use vivat_identity::Keyring;
 use vivat_identity::files::{self, AUTHORITY_FILE, IDENTITY_FILE};
 use vivat_testkit::small_disk::SmallDisk;
 
-use super::docker::{clock_library, docker, inside, missing, run};
-use super::{Place, STOPS_WITHIN};
+use super::Place;
+use super::docker::{clock_library, docker, inside, missing, run, stop};
 use crate::faults::Fault;
 use crate::harness::Identities;
 use crate::{MASTERS, Node, nodes};
@@ -153,6 +153,9 @@ impl Containers {
                 set("VIVAT_CLUSTER", &self.addresses());
                 set("VIVAT_WORKER_ADVERTISE", &address);
                 set("VIVAT_WORKER_SLOTS", "1");
+                if let Some(within) = node.leaves_within() {
+                    set("VIVAT_WORKER_LEAVE_WITHIN", within);
+                }
                 "vivat-worker"
             }
         };
@@ -269,13 +272,9 @@ impl Place for Containers {
         });
     }
 
-    fn stop(&mut self, node: Node) {
-        let name = self.name(node);
-        let grace = STOPS_WITHIN.as_secs().to_string();
-        docker(&["stop", "-t", &grace, &name]);
-        // If a container takes too long, Docker kills it, and the exit code is not 0.
-        let code = docker(&["inspect", "-f", "{{.State.ExitCode}}", &name]);
-        assert_eq!(code, "0", "{node} did not shut down cleanly");
+    fn stop(&mut self, nodes: &[Node]) {
+        let names: Vec<String> = nodes.iter().map(|node| self.name(*node)).collect();
+        stop(&names.iter().map(String::as_str).collect::<Vec<_>>());
     }
 
     fn start(&mut self, node: Node) {

@@ -63,3 +63,14 @@ pub fn clock_library() -> Option<PathBuf> {
     let path = format!("/usr/lib/{arch}-linux-gnu/faketime/libfaketimeMT.so.1");
     Some(PathBuf::from(path)).filter(|path| path.exists())
 }
+
+/// Stops containers, all at once, and checks that they end cleanly.
+pub fn stop(containers: &[&str]) {
+    let grace = super::STOPS_WITHIN.as_secs().to_string();
+    docker(&[&["stop", "-t", &grace], containers].concat());
+    for container in containers {
+        // If a container takes too long, Docker kills it, and the exit code is not 0.
+        let code = docker(&["inspect", "-f", "{{.State.ExitCode}}", container]);
+        assert_eq!(code, "0", "{container} did not shut down cleanly");
+    }
+}

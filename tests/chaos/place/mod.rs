@@ -17,8 +17,8 @@ use crate::Node;
 use crate::faults::Fault;
 
 /// Time limit for a node to stop. A master needs up to ten seconds, a worker until it
-/// has handed back its attempts.
-const STOPS_WITHIN: Duration = Duration::from_secs(15);
+/// has handed back its attempts, or for its `--leave-within`.
+const STOPS_WITHIN: Duration = Duration::from_secs(25);
 
 /// Starts and stops nodes, and causes faults. Each method checks that its fault took
 /// effect before it returns; for links, [`Place::heal`] checks this. If a fault had no
@@ -36,8 +36,8 @@ pub trait Place {
     /// Kills a node with SIGKILL.
     fn kill(&mut self, node: Node);
 
-    /// Asks a node to shut down, and checks that it does so cleanly and in time.
-    fn stop(&mut self, node: Node);
+    /// Asks nodes to shut down, all at once, and checks that they do so cleanly and in time.
+    fn stop(&mut self, nodes: &[Node]);
 
     /// Starts a node again, with its old disk.
     fn start(&mut self, node: Node);

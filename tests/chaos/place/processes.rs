@@ -10,7 +10,7 @@ use vivat_testkit::proxy::{Direction, Rule};
 use super::{Place, STOPS_WITHIN};
 use crate::faults::Fault;
 use crate::harness::network::{Fault as Broken, Link, way};
-use crate::harness::{Cluster, Shape};
+use crate::harness::{Cluster, Extras, Process, Setup, Shape};
 use crate::{MASTERS, Node, WORKERS, nodes};
 
 const SLOW_BYTES_PER_SECOND: u64 = 250_000;
@@ -24,14 +24,33 @@ pub struct Processes {
 impl Processes {
     /// Starts the cluster.
     pub fn start() -> Self {
-        let cluster = Cluster::start_proxied(Shape {
-            masters: MASTERS,
-            workers: WORKERS,
-            slots: 1,
+        let own_args = |number| {
+            let within = Node::Worker(number).leaves_within();
+            Vec::from_iter(within.map(|within| format!("--leave-within={within}")))
+        };
+        let cluster = Cluster::start_as(&Setup {
+            shape: Shape {
+                masters: MASTERS,
+                workers: WORKERS,
+                slots: 1,
+            },
+            extras: Extras {
+                own_worker_args: (0..WORKERS).map(own_args).collect(),
+                ..Extras::default()
+            },
+            proxied: true,
+            plain: false,
         });
         Self {
             cluster,
             broken: Vec::new(),
+        }
+    }
+
+    fn process(&mut self, node: Node) -> &mut Process {
+        match node {
+            Node::Master(seat) => self.cluster.master(seat),
+            Node::Worker(number) => self.cluster.worker(number),
         }
     }
 
@@ -85,6 +104,7 @@ impl Place for Processes {
             | Fault::KillWorker
             | Fault::RollMasters
             | Fault::RollWorkers
+            | Fault::GiveNotice
             | Fault::PauseLeader
             | Fault::PauseWorker
             | Fault::UnplugLeader
@@ -103,17 +123,17 @@ impl Place for Processes {
         }
     }
 
-    fn stop(&mut self, node: Node) {
-        let process = match node {
-            Node::Master(seat) => self.cluster.master(seat),
-            Node::Worker(number) => self.cluster.worker(number),
-        };
-        process.terminate();
-        let status = process.await_end(STOPS_WITHIN);
-        assert!(
-            status.success(),
-            "{node} did not shut down cleanly: {status}"
-        );
+    fn stop(&mut self, nodes: &[Node]) {
+        for node in nodes {
+            self.process(*node).terminate();
+        }
+        for node in nodes {
+            let status = self.process(*node).await_end(STOPS_WITHIN);
+            assert!(
+                status.success(),
+                "{node} did not shut down cleanly: {status}"
+            );
+        }
     }
 
     fn start(&mut self, node: Node) {
@@ -124,17 +144,11 @@ impl Place for Processes {
     }
 
     fn pause(&mut self, node: Node) {
-        match node {
-            Node::Master(seat) => self.cluster.master(seat).pause(),
-            Node::Worker(number) => self.cluster.worker(number).pause(),
-        }
+        self.process(node).pause();
     }
 
     fn resume(&mut self, node: Node) {
-        match node {
-            Node::Master(seat) => self.cluster.master(seat).resume(),
-            Node::Worker(number) => self.cluster.worker(number).resume(),
-        }
+        self.process(node).resume();
     }
 
     fn unplug(&mut self, node: Node) {

@@ -379,7 +379,15 @@ impl Cluster {
             identities,
             dir,
         };
-        for args in plan.workers {
+        for (index, mut args) in plan.workers.into_iter().enumerate() {
+            args.extend(
+                setup
+                    .extras
+                    .own_worker_args
+                    .get(index)
+                    .cloned()
+                    .unwrap_or_default(),
+            );
             cluster.push_worker(args);
         }
         Some(cluster)

@@ -19,6 +19,8 @@ pub struct Extras {
     pub master_args: Vec<String>,
     /// Extra arguments for every worker.
     pub worker_args: Vec<String>,
+    /// For each of the first workers, more arguments.
+    pub own_worker_args: Vec<Vec<String>>,
     /// The workers' log filter, as in `VIVAT_LOG`.
     pub worker_log: Option<String>,
     /// The workers' `PATH`; by default that of this process.

@@ -340,6 +340,7 @@ fn dataset_job_entries() -> Vec<Vec<Command>> {
         splits: 0,
         crc32c: 0,
         replaces: None,
+        findings: Default::default(),
     };
     let output = DatasetId(3);
     let written = Outcome::Reduced {
@@ -395,6 +396,7 @@ pub fn values_of_proposals() -> Vec<Proposal> {
         splits: 2,
         crc32c: sum,
         replaces: None,
+        findings: Default::default(),
     };
     let submit = Command::SubmitJob {
         key: "key".to_owned(),

@@ -39,7 +39,7 @@ pub const DETAILS: Target = Target::new("error_details", details, detail_values)
 type Check = fn(&[u8]);
 
 /// First the messages with a domain type, then those that are read field by field.
-const CHECKS: [Check; 143] = [
+const CHECKS: [Check; 147] = [
     |bytes| both::<v1::JobSpec, JobSpec>(bytes),
     |bytes| both::<v1::Job, JobView>(bytes),
     |bytes| both::<v1::JobFailure, JobFailure>(bytes),
@@ -183,6 +183,10 @@ const CHECKS: [Check; 143] = [
     message::<v1::ListCreditsResponse>,
     message::<v1::ListWorkersRequest>,
     message::<v1::BlockCopy>,
+    message::<v1::CopySegmentsRequest>,
+    message::<v1::CopySegmentsResponse>,
+    message::<v1::LeaveRequest>,
+    message::<v1::LeaveResponse>,
 ];
 
 fn conversions(bytes: &[u8]) {

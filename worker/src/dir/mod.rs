@@ -21,6 +21,7 @@
 //! leaves a newer directory as it is.
 
 mod checked;
+mod kept;
 mod running;
 mod versions;
 
@@ -354,10 +355,7 @@ impl WorkerDir {
 
     /// Deletes all files of a job that has ended, with its staging directory. Idempotent.
     pub(crate) fn remove_job(&self, job: JobId) -> io::Result<()> {
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
-        made.remove(&job);
-        drop(made);
-        remove_tree(&self.segments_of(job))?;
+        self.remove_segments(job)?;
         remove_tree(&self.root.join("scratch").join(job.to_string()))?;
         // The staging directory comes last: it is on the user's disk, where other programs may
         // prevent its removal.

@@ -26,6 +26,8 @@ pub(crate) struct Grant {
     /// The datasets of the job's side files, in order; `None` for a side file that is not a
     /// dataset.
     pub(crate) side_datasets: Arc<[Option<DatasetId>]>,
+    /// How often the job was retried. What is cached of its side files holds only until then.
+    pub(crate) retries: u32,
     /// The tickets for the datasets that it reads.
     pub(crate) tickets: Arc<Tickets>,
     /// The registration under which it was granted.

@@ -62,6 +62,7 @@ fn grant(text: &str) -> Arc<Grant> {
         },
     };
     Arc::new(Grant {
+        retries: 0,
         attempt,
         side_datasets: Arc::default(),
         tickets: Arc::default(),

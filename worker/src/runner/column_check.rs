@@ -36,7 +36,7 @@ impl Runner {
             return Ok(());
         };
         let header = header.read_as(reading);
-        let program = self.programs.get(grant.attempt.task.round, &grant.spec)?;
+        let program = self.programs.get(grant)?;
         let checked = program.executable.check_columns(&header);
         let step = step(grant)?;
         // Name the program that the user typed, such as a sort, not its hidden sampling step.

@@ -28,7 +28,7 @@ impl Runner {
         if !is_table || input.reading.table != TableFormat::JsonLines {
             return Ok(());
         }
-        let program = self.programs.get(grant.attempt.task.round, &grant.spec)?;
+        let program = self.programs.get(grant)?;
         let executable = program.executable.as_ref();
         let mut reading = input.reading.clone();
         if executable.names_its_columns() {

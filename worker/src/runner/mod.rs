@@ -7,6 +7,7 @@
 mod async_slots;
 mod column_check;
 mod commit;
+mod fingerprint;
 mod json_columns;
 mod kept;
 mod log;
@@ -202,7 +203,6 @@ impl Runner {
         self.programs.forget(jobs);
         self.broadcasts.forget(jobs);
         self.side_files.forget(jobs);
-        self.forget_objects(jobs);
     }
 
     /// Deletes the output of an attempt that is not needed.

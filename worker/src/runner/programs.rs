@@ -21,6 +21,9 @@ use crate::held::Grant;
 /// Size of the cache. A step whose program was dropped builds it again.
 const BUILT_MAX: usize = 256;
 
+/// A job, its number of retries and a step. A program may keep what it has read from side files.
+type Key = (JobId, u32, u16);
+
 /// A step's program, ready to run.
 pub(super) struct BuiltProgram {
     pub(super) executable: Box<dyn Executable>,
@@ -40,7 +43,7 @@ impl fmt::Debug for BuiltProgram {
 #[derive(Debug)]
 pub(super) struct Programs {
     catalogue: &'static [ProgramEntry],
-    built: Mutex<HashMap<(JobId, u16), Arc<BuiltProgram>>>,
+    built: Mutex<HashMap<Key, Arc<BuiltProgram>>>,
 }
 
 impl Programs {
@@ -52,18 +55,15 @@ impl Programs {
         }
     }
 
-    /// Returns the program of a round's step.
+    /// Returns the program of an attempt's step.
     ///
     /// # Errors
     ///
     /// Returns an error if the catalogue does not have the program, or if the program refuses its
     /// parameters.
-    pub(super) fn get(
-        &self,
-        round: RoundId,
-        spec: &JobSpec,
-    ) -> Result<Arc<BuiltProgram>, FailureCause> {
-        let key = (round.job, round.step);
+    pub(super) fn get(&self, grant: &Grant) -> Result<Arc<BuiltProgram>, FailureCause> {
+        let (round, spec) = (grant.attempt.task.round, &grant.spec);
+        let key = (round.job, grant.retries, round.step);
         if let Some(built) = self.lock().get(&key) {
             return Ok(built.clone());
         }
@@ -78,10 +78,10 @@ impl Programs {
     }
 
     pub(super) fn forget(&self, jobs: &[JobId]) {
-        self.lock().retain(|(job, _), _| !jobs.contains(job));
+        self.lock().retain(|(job, ..), _| !jobs.contains(job));
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<(JobId, u16), Arc<BuiltProgram>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Key, Arc<BuiltProgram>>> {
         // Nothing panics under this lock.
         self.built.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -91,7 +91,7 @@ impl Runner {
     /// Returns the program of an attempt, if this worker may run it.
     pub(super) fn program(&self, grant: &Grant) -> Result<Arc<BuiltProgram>, FailureCause> {
         self.check_program(grant)?;
-        self.programs.get(grant.attempt.task.round, &grant.spec)
+        self.programs.get(grant)
     }
 
     /// Returns the program of a map, if this worker may run it and may read the map's files. A
@@ -114,7 +114,7 @@ impl Runner {
                 }
             }
         }
-        self.programs.get(grant.attempt.task.round, &grant.spec)
+        self.programs.get(grant)
     }
 
     fn check_program(&self, grant: &Grant) -> Result<(), FailureCause> {

@@ -111,7 +111,7 @@ impl Runner {
     }
 
     /// Deletes the leftover objects of ended jobs in the background. Errors are only logged.
-    pub(super) fn forget_objects(&self, jobs: &[JobId]) {
+    pub(crate) fn forget_objects(&self, jobs: &[JobId]) {
         let Some(cluster) = self.dir.cluster() else {
             return;
         };

@@ -1,4 +1,4 @@
-//! Side files of jobs, fetched once for each worker and job.
+//! Side files of jobs, fetched once for each worker and job, and again for a retry.
 //!
 //! A file that this machine can read by its path is read in place. A file in a dataset or at a URL
 //! is copied to the job's scratch directory, and deleted with the job.
@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use vivat_engine::{EngineError, InputError, InputOpener, InputReader};
 use vivat_mapreduce::SideFiles;
+use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::job::{SideFile, is_url};
@@ -29,19 +30,20 @@ type FetchedFiles = Arc<Mutex<Option<Arc<SideFiles>>>>;
 /// The side files of running jobs. The first attempt that needs them fetches them.
 #[derive(Debug, Default)]
 pub(super) struct SideFilesOfJobs {
-    jobs: Mutex<HashMap<JobId, FetchedFiles>>,
+    jobs: Mutex<HashMap<(JobId, u32), FetchedFiles>>,
 }
 
 impl SideFilesOfJobs {
-    fn of_job(&self, job: JobId) -> FetchedFiles {
+    fn of_job(&self, grant: &Grant) -> FetchedFiles {
+        let job = (grant.attempt.job(), grant.retries);
         self.lock().entry(job).or_default().clone()
     }
 
     pub(super) fn forget(&self, jobs: &[JobId]) {
-        self.lock().retain(|job, _| !jobs.contains(job));
+        self.lock().retain(|(job, _), _| !jobs.contains(job));
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<JobId, FetchedFiles>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<(JobId, u32), FetchedFiles>> {
         // A panic cannot leave the map half changed.
         self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -55,7 +57,7 @@ impl Runner {
         if grant.spec.side_files.is_empty() {
             return Ok(Arc::default());
         }
-        let of_job = self.side_files.of_job(grant.attempt.job());
+        let of_job = self.side_files.of_job(grant);
         let mut fetched = of_job.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(files) = &*fetched {
             return Ok(files.clone());
@@ -88,7 +90,7 @@ impl Runner {
         }
         let scratch = self.dir.job_scratch(grant.attempt.job());
         let scratch = scratch.map_err(self.storage(SIDE_FILE))?;
-        let path = scratch.join(format!("side-{number}"));
+        let path = scratch.join(format!("side-{number}-{}", grant.retries));
         let dataset = grant.side_datasets.get(number).copied().flatten();
         let (mut reader, bytes) = match dataset {
             Some(dataset) => self.side_dataset(grant, dataset, display)?,
@@ -133,15 +135,19 @@ impl Runner {
         Ok((reader, file.bytes))
     }
 
+    pub(super) fn describe_url(&self, grant: &Grant, file: &SideFile) -> Result<InputFile, Fault> {
+        let listed = list_remote(&self.stores, &file.location, &self.waiting(grant));
+        let listed = listed.map_err(|cause| remote_files::unless_stopped(grant, cause))?;
+        Ok(only(listed, &file.location.display)?.file)
+    }
+
     fn side_url(
         &self,
         grant: &Arc<Grant>,
         file: &SideFile,
     ) -> Result<(Box<dyn InputReader>, u64), Fault> {
         let display = file.location.display.as_str();
-        let listed = list_remote(&self.stores, &file.location, &self.waiting(grant));
-        let listed = listed.map_err(|cause| remote_files::unless_stopped(grant, cause))?;
-        let planned = only(listed, display)?.file;
+        let planned = self.describe_url(grant, file)?;
         let opener = RemoteOpener {
             stores: &self.stores,
             waiting: self.waiting(grant),

@@ -65,7 +65,7 @@ impl Runner {
         if !is_table || !UnitedTables::unite(*table) || files.len() < 2 || !may_be_compared(files) {
             return Ok(tables);
         }
-        let program = self.programs.get(grant.attempt.task.round, &grant.spec)?;
+        let program = self.programs.get(grant)?;
         let program = program.executable.as_ref();
         let mut parts = Parts::within(&self.rules);
         for (number, planned) in files.iter().enumerate() {
@@ -235,7 +235,7 @@ impl Runner {
                 // The map has read the file with these parameters, so they are valid.
                 let mut reading = reading_of(step).unwrap_or_default();
                 // The offset refers to the converted text, so convert the file as the map did.
-                let program = self.programs.get(grant.attempt.task.round, &grant.spec);
+                let program = self.programs.get(grant);
                 if let Ok(program) = program
                     && program.executable.names_its_columns()
                 {

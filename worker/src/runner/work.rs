@@ -13,7 +13,7 @@ use vivat_proto::convert::{attempt::chunk_to_wire, outcome::report_to_wire};
 use vivat_proto::v1::{self, error_detail::Kind};
 use vivat_shared::attempt::{
     Broadcast, CombinedFiles, Counters, InputFile, InputOrigin, Outcome, PartOutput, PlanChunk,
-    SplitRange, Work, counters,
+    PlanFindings, SplitRange, Work, counters,
 };
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{LocatedBlock, ReplicatedBlock};
@@ -69,7 +69,7 @@ impl Runner {
         send: &mut SendChunk<'_>,
     ) -> Result<Outcome, Fault> {
         let spec = &grant.spec;
-        let program = self.programs.get(grant.attempt.task.round, spec)?;
+        let program = self.programs.get(grant)?;
         let format = format_of(spec, step(grant)?);
         let sharing = match slots {
             // Skipping bad records works only with one file per split.
@@ -79,7 +79,7 @@ impl Runner {
             Some(_) | None => Sharing::Nothing,
         };
         let files = match previous {
-            None => self.inputs(grant, datasets)?,
+            None => self.inputs(grant, step(grant)?, datasets)?,
             Some(written) => {
                 let display = input_name(step(grant)?);
                 let listing = crate::datasets::files(&self.leader, written, &display);
@@ -87,8 +87,17 @@ impl Runner {
                 listed.ok_or(Fault::Stopped)??
             }
         };
+        let listed = previous.is_none().then_some(files.as_slice());
+        let mut findings = PlanFindings {
+            fingerprint: self.fingerprint(grant, datasets, listed),
+            staging_is_new: false,
+        };
         let replaces = match &spec.output {
-            OutputLocation::Directory { .. } => check_output(&self.output(grant)?, spec.overwrite)?,
+            OutputLocation::Directory { .. } => {
+                let paths = self.output(grant)?;
+                findings.staging_is_new = !paths.staging.is_dir();
+                check_output(&paths, spec.overwrite)?
+            }
             // The log decides whether the name is taken.
             OutputLocation::Dataset { .. } => None,
             OutputLocation::Objects { url } => {
@@ -111,6 +120,7 @@ impl Runner {
             splits: sums.splits,
             crc32c: sums.crc32c,
             replaces,
+            findings,
         };
         if let Some((number, chunk)) = last {
             send(number, chunk, Some(&planned))?;
@@ -119,15 +129,16 @@ impl Runner {
     }
 
     /// Lists the files of all inputs, in the order of the inputs.
-    fn inputs(
+    pub(super) fn inputs(
         &self,
         grant: &Arc<Grant>,
+        step: &StepSpec,
         datasets: &[DatasetId],
     ) -> Result<Vec<PlannedFile>, Fault> {
         let stopped = || grant.cancel.is_cancelled();
         let mut datasets = datasets.iter();
         let mut files = Vec::new();
-        let inputs = self.named_inputs(grant, step(grant)?, &mut datasets)?;
+        let inputs = self.named_inputs(grant, step, &mut datasets)?;
         for input in inputs.iter() {
             if is_url(&input.path) {
                 let listed = list_remote(&self.stores, input, &self.waiting(grant));

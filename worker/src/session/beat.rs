@@ -4,15 +4,14 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 use vivat_client::worker_service;
 use vivat_proto::v1;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId};
 use vivat_shared::view::WorkerLimit;
 
+use super::cleanup::Cleanup;
 use super::{Registration, Session, SessionEnd, after_error};
-use crate::dir::WorkerDir;
 use crate::held::Held;
 use crate::limits::Shortages;
 
@@ -24,8 +23,7 @@ impl Session {
     pub(super) async fn beat(&self, registration: Registration) -> Result<Infallible, SessionEnd> {
         let mut ticks = tokio::time::interval(registration.heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // Deletion runs beside the heartbeats, because it may take long.
-        let mut deleting = None;
+        let mut cleanup = Cleanup::default();
         // An idle worker sends a heartbeat only every `idle_beats` intervals, as the leader says.
         // `passed` counts the intervals since the last one.
         let (mut idle_beats, mut passed) = (0, 0_u32);
@@ -62,7 +60,7 @@ impl Session {
                         passed = rand::random_range(0..answer.idle_beats);
                     }
                     idle_beats = answer.idle_beats;
-                    self.obey(answer, &mut deleting);
+                    self.obey(answer, &mut cleanup);
                 }
                 Err(error) => {
                     // The next leader should hear from this worker soon.
@@ -111,7 +109,7 @@ impl Session {
         }
     }
 
-    fn obey(&self, answer: v1::HeartbeatResponse, deleting: &mut Option<JoinHandle<()>>) {
+    fn obey(&self, answer: v1::HeartbeatResponse, cleanup: &mut Cleanup) {
         self.leader.learn(answer.masters);
         self.blocks.learn_needs_tickets(answer.workers_need_tickets);
         let kill = attempts(answer.kill);
@@ -126,30 +124,8 @@ impl Session {
             let gone = answer.gone_datasets.into_iter();
             self.blocks.forget(gone.map(DatasetId));
         }
-        let at_it = deleting.as_ref().is_some_and(|task| !task.is_finished());
-        if answer.ended_jobs.is_empty() || at_it {
-            return;
-        }
-        // Jobs that still have attempts here are skipped. The next heartbeat asks about them again.
-        let busy = self.attempts.look(Held::busy_jobs);
-        let ended = answer.ended_jobs.into_iter().map(JobId);
-        let free: Vec<JobId> = ended.filter(|job| !busy.contains(job)).collect();
-        self.runner.forget_jobs(&free);
-        let dir = self.dir.clone();
-        let deletion = dir.threads().run(move || delete(&dir, &free));
-        *deleting = Some(tokio::spawn(async {
-            // The only error is a panic, which the panic hook has reported.
-            let _done = deletion.await;
-        }));
-    }
-}
-
-fn delete(dir: &WorkerDir, ended: &[JobId]) {
-    for &job in ended {
-        match dir.remove_job(job) {
-            Ok(()) => tracing::debug!(job_id = %job, "files of an ended job deleted"),
-            Err(error) => tracing::warn!(job_id = %job, error = %error, "cannot delete files"),
-        }
+        let jobs = |jobs: Vec<u64>| jobs.into_iter().map(JobId).collect();
+        self.clean_up(jobs(answer.ended_jobs), jobs(answer.kept_jobs), cleanup);
     }
 }
 

@@ -45,6 +45,7 @@ pub(super) struct Told {
 struct ToldJob {
     spec: Arc<JobSpec>,
     side_datasets: Arc<[Option<DatasetId>]>,
+    retries: u32,
 }
 
 impl Told {
@@ -52,6 +53,7 @@ impl Told {
         rounds: Vec<v1::RoundContext>,
         specs: HashMap<u64, v1::JobSpec>,
         mut side_datasets: HashMap<u64, v1::SideDatasets>,
+        retries: &HashMap<u64, u32>,
         tickets: Vec<v1::DatasetTicket>,
     ) -> Self {
         let tickets = tickets.into_iter();
@@ -75,6 +77,7 @@ impl Told {
             let read = JobSpec::try_from(spec).map(|spec| ToldJob {
                 spec: Arc::new(spec),
                 side_datasets: datasets.into_iter().map(dataset).collect(),
+                retries: retries.get(&job).copied().unwrap_or(0),
             });
             told.jobs.insert(job, read);
         }
@@ -125,6 +128,7 @@ impl Told {
             work: assignment.work,
             spec: job.spec.clone(),
             side_datasets: job.side_datasets.clone(),
+            retries: job.retries,
             tickets: self.tickets.clone(),
             worker: registration.worker,
             cluster: registration.cluster,
@@ -196,7 +200,13 @@ mod tests {
             ..v1::RoundContext::default()
         };
         let specs = HashMap::from([(1, spec()), (2, later_policy), (3, spec())]);
-        let told = Told::read(vec![later_broadcast], specs, HashMap::new(), Vec::new());
+        let told = Told::read(
+            vec![later_broadcast],
+            specs,
+            HashMap::new(),
+            &HashMap::new(),
+            Vec::new(),
+        );
         let later_work = v1::Assignment {
             work: None,
             ..reduce("job-1.0.0.reduce-1.1")
@@ -239,7 +249,13 @@ mod tests {
     #[test]
     fn attempt_of_a_kind_that_is_not_known_cannot_be_refused_and_is_told_of() {
         let specs = HashMap::from([(1, spec())]);
-        let told = Told::read(Vec::new(), specs, HashMap::new(), Vec::new());
+        let told = Told::read(
+            Vec::new(),
+            specs,
+            HashMap::new(),
+            &HashMap::new(),
+            Vec::new(),
+        );
         let mut later = reduce("job-1.0.0.reduce-0.1");
         later.attempt.as_mut().unwrap().kind = LATER;
         let granted = told.grants(REGISTRATION, vec![later]);

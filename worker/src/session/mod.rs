@@ -8,7 +8,9 @@
 
 mod beat;
 mod blocks;
+mod cleanup;
 mod granted;
+mod leave;
 mod pull;
 mod report;
 mod restore;
@@ -36,6 +38,7 @@ use crate::runner::Runner;
 use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::Shuffle;
 
+pub(crate) use self::leave::leave;
 pub(crate) use self::shut_out::ShutOut;
 
 /// Timeout of every call but the pull and the heartbeat.

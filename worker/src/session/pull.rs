@@ -72,6 +72,7 @@ impl Session {
             answer.rounds,
             answer.specs,
             answer.side_datasets,
+            &answer.retries,
             answer.tickets,
         );
         let Granted {

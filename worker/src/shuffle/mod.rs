@@ -5,6 +5,7 @@
 //! whether a segment arrived intact. A segment that cannot be fetched is reported to the leader,
 //! which alone decides whether its map runs again.
 
+mod copy;
 mod gather;
 mod gathering;
 mod holder_stream;

@@ -92,6 +92,7 @@ impl SegmentOrder {
                 .collect(),
             offset,
             ticket: self.ticket.clone(),
+            whole_files: false,
         }
     }
 

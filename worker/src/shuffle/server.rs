@@ -1,4 +1,4 @@
-//! Serves segments to other workers, and checks segments for the leader.
+//! Serves segments to other workers, and checks and copies segments for the leader.
 //!
 //! Requests contain only ids; the paths are made here. A limited number of blocking threads read
 //! the files. A slow reader ties up one of these threads until it finishes or disconnects.
@@ -15,16 +15,18 @@ use vivat_engine::segment::{Damage, FileRange};
 use vivat_engine::{SegmentError, SegmentFile, verify};
 use vivat_failpoint::point;
 use vivat_ground::{Threads, Transport};
-use vivat_proto::error::{narrow, required, status};
+use vivat_proto::error::{collect, narrow, required, status};
 use vivat_proto::v1;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_proto::v1::segment_service_server::SegmentService;
-use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind, WorkerEpoch};
+use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::limits::{FETCH_BATCH_MAX, SERVED_STREAMS_MAX, STREAM_CHUNK_BYTES};
 
+use super::copy::Source;
 use super::tickets::TicketCheck;
 use crate::blocks::Blocks;
 use crate::dir::WorkerDir;
+use crate::holders::Holders;
 
 /// How long a request waits for a free stream. This is much shorter than the timeout after which
 /// the reader considers this worker dead.
@@ -40,13 +42,16 @@ pub(crate) struct SegmentServer {
     streams: Arc<Semaphore>,
     /// `None` if other workers need no tickets.
     tickets: Option<TicketCheck>,
+    /// The channels to workers whose segments it copies.
+    holders: Holders,
 }
 
 /// A request, decoded.
 #[derive(Debug)]
 struct SegmentOrder {
     number: u64,
-    partition: u32,
+    /// `None` for the whole files.
+    partition: Option<u32>,
     maps: Vec<AttemptId>,
     offset: u64,
 }
@@ -63,13 +68,16 @@ impl SegmentServer {
             registered,
             streams: Arc::new(Semaphore::new(SERVED_STREAMS_MAX)),
             tickets: None,
+            holders: Holders::new(Transport::default()),
         }
     }
 
-    /// Requires tickets on secured connections, from the moment that `blocks` requires them.
-    pub(crate) fn with_tickets(self, blocks: Blocks, transport: &Transport) -> Self {
+    /// Sets how it calls other workers. On secured connections it requires tickets, from the moment
+    /// that `blocks` requires them.
+    pub(crate) fn with_transport(self, blocks: Blocks, transport: &Transport) -> Self {
         Self {
             tickets: TicketCheck::new(blocks, transport),
+            holders: Holders::new(transport.clone()),
             ..self
         }
     }
@@ -145,6 +153,31 @@ impl SegmentService for SegmentServer {
             problem,
         }))
     }
+
+    async fn copy_segments(
+        &self,
+        request: Request<v1::CopySegmentsRequest>,
+    ) -> Result<Response<v1::CopySegmentsResponse>, Status> {
+        let request = request.into_inner();
+        let own = (*self.registered.borrow()).zip(self.dir.cluster());
+        let is_meant = own.is_some_and(|(own, cluster)| {
+            own.worker.0 == request.worker && cluster.to_string() == request.cluster_id
+        });
+        if !is_meant {
+            let worker = WorkerId(request.worker);
+            let problem = format!("{worker} is not at this address");
+            return Err(Status::failed_precondition(problem));
+        }
+        let channel = self.holders.get(&request.from);
+        let source = Source {
+            channel: channel.ok_or_else(|| Status::invalid_argument("`from` is no address"))?,
+            ticket: request.ticket,
+        };
+        let maps: Vec<AttemptId> = collect(request.maps)?;
+        let copied = source.copy_to(&self.dir, &maps).await?;
+        let copied = copied.into_iter().map(Into::into).collect();
+        Ok(Response::new(v1::CopySegmentsResponse { copied }))
+    }
 }
 
 fn order(number: u64, request: v1::FetchSegmentsRequest) -> Result<SegmentOrder, Status> {
@@ -170,7 +203,7 @@ fn order(number: u64, request: v1::FetchSegmentsRequest) -> Result<SegmentOrder,
     }
     Ok(SegmentOrder {
         number,
-        partition: request.partition,
+        partition: (!request.whole_files).then_some(request.partition),
         maps,
         offset: request.offset,
     })
@@ -235,7 +268,13 @@ fn serve(
         let refuse = |error| refusal(map, &error);
         let path = dir.segment_path(map);
         let file = SegmentFile::open(&path).map_err(refuse)?;
-        let (offset, segment_bytes) = file.partition_range(order.partition).unwrap_or((0, 0));
+        let (offset, segment_bytes) = match order.partition {
+            Some(partition) => file.partition_range(partition).unwrap_or((0, 0)),
+            None => match std::fs::metadata(&path) {
+                Ok(whole) => (0, whole.len()),
+                Err(source) => return Err(refuse(SegmentError::Io { source })),
+            },
+        };
         let mut left_bytes = segment_bytes.saturating_sub(skip_bytes);
         let mut run = FileRange::open(&path, offset + skip_bytes, left_bytes)
             .map_err(|source| refuse(SegmentError::Io { source }))?;

@@ -194,4 +194,11 @@ impl SegmentService for Service {
     ) -> Result<Response<v1::ProbeSegmentsResponse>, Status> {
         Err(Status::unimplemented("nobody probes here"))
     }
+
+    async fn copy_segments(
+        &self,
+        _request: Request<v1::CopySegmentsRequest>,
+    ) -> Result<Response<v1::CopySegmentsResponse>, Status> {
+        Err(Status::unimplemented("nothing is copied here"))
+    }
 }

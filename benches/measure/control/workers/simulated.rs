@@ -297,6 +297,7 @@ impl<S: WorkerService> Worker<S> {
             splits: maps,
             crc32c,
             replaces: None,
+            findings: Default::default(),
         }
     }
 }

@@ -9,6 +9,7 @@ use vivat_shared::ids::{BlockId, DatasetId, JobId, WorkerEpoch, WorkerId};
 use super::Context;
 use super::effects::lose_outputs;
 use crate::command::{Event, Rejection, Reply};
+use crate::level::Level;
 use crate::query;
 use crate::state::{DatasetOutput, State};
 
@@ -24,6 +25,10 @@ pub(super) fn add(
         if let Some(position) = position_of(context.state, block) {
             let positions = wanted.entry(block.id.dataset).or_default();
             positions.push(position);
+        } else if context.state.level >= Level::HANDOVER
+            && let Some((_, output)) = output_of(context.state, block.id)
+        {
+            output.add_holder(*block, worker.worker);
         }
     }
     for (dataset, positions) in wanted {
@@ -93,8 +98,13 @@ fn drop_one(state: &mut State, block: BlockId, worker: WorkerId) -> bool {
 /// Removes a holder from a block of an output that is not visible yet. Returns the block's job and
 /// partition.
 fn drop_of_output(state: &mut State, block: BlockId, worker: WorkerId) -> Option<(JobId, u32)> {
-    let job = state.directory.writer(block.dataset)?;
-    let output = state.active_mut(job)?.output.as_mut()?;
+    let (job, output) = output_of(state, block)?;
     output.drop_holder(block, worker);
     Some((job, DatasetOutput::part_of(block)?))
+}
+
+/// Returns the output that a block belongs to, with its job, if it is not a dataset yet.
+fn output_of(state: &mut State, block: BlockId) -> Option<(JobId, &mut DatasetOutput)> {
+    let job = state.directory.writer(block.dataset)?;
+    Some((job, state.job_mut(job)?.output_mut(block.dataset)?))
 }

@@ -21,7 +21,7 @@ use super::Context;
 use super::append_blocks::known_holders;
 use super::effects::{
     LogOf, Lost, accept, charge_loss, end_job, end_work, fail_job, input_of, keep_first, keep_log,
-    release, reset_reduces, supersedes,
+    release, reset_reduces, supersedes, use_findings,
 };
 use super::finish_close::{CloseResult, check_blocks, finish_close};
 use super::finish_notice::finish_notice;
@@ -69,6 +69,7 @@ fn take(
             splits,
             crc32c,
             replaces,
+            findings,
         } => {
             let seal = Seal {
                 chunks: *chunks,
@@ -77,6 +78,7 @@ fn take(
                 crc32c: *crc32c,
             };
             finish_plan(context, attempt, worker, seal, replaces.as_ref())
+                .map(|()| use_findings(context, attempt.task.round, *findings))
         }
         Outcome::Mapped {
             segments,
@@ -276,6 +278,7 @@ fn finish_map(
         return Err(contradiction("a map needs one segment for each partition"));
     }
     round.set_sizes(attempt.task.index, segments);
+    round.ran_on.remove(&attempt.task.index);
     let supersedes = supersedes(context.state, attempt.task, digest);
     accept(context, attempt, worker, counters);
     context.events.push(Event::SegmentsLocated {
@@ -336,11 +339,15 @@ fn end_whole_work(context: &mut Context<'_>, attempt: AttemptId) {
 /// Adds the first skipped records to the job's list. Fails the job if it has skipped too many.
 fn note_skipped(context: &mut Context<'_>, attempt: AttemptId, skipped: &[SkippedRecord]) {
     let keeps_first = context.state.level() >= Level::JUDGED_INPUT;
+    // Only these records have their reason in the log, and so on all masters.
+    let has_reasons =
+        context.state.level() >= Level::ADDED_FIELDS && attempt.task.kind == TaskKind::Map;
     let Some(job) = context.state.job_mut(attempt.job()) else {
         return;
     };
     for record in skipped {
-        let record = bounded(record);
+        let mut record = bounded(record);
+        record.passed_over = record.passed_over.filter(|_| has_reasons);
         // Reruns and later rounds skip the same records again.
         let is_told = keeps_first && keep_first(&mut job.skipped, &record);
         if !is_told && job.skipped.len() < SKIPPED_RECORDS_MAX && !job.skipped.contains(&record) {
@@ -368,6 +375,7 @@ fn bounded(record: &SkippedRecord) -> SkippedRecord {
         offset: record.offset,
         bytes: record.bytes[..bytes].to_vec(),
         problem: text(&record.problem),
+        passed_over: record.passed_over,
     }
 }
 

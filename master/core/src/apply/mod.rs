@@ -24,6 +24,7 @@ mod finish_close;
 mod finish_notice;
 mod forget_job;
 mod judge_segment;
+mod move_segments;
 mod open_dataset;
 mod open_term;
 mod raise_level;
@@ -237,6 +238,11 @@ fn dispatch(context: &mut Context<'_>, command: &Command) -> Result<Reply, Rejec
             with_blocks,
         } => remove_worker::apply(context, *worker, *with_blocks),
         Command::Share(command) => share::apply(context, command),
+        Command::DropKeptTasks { job } => {
+            effects::drop_kept_tasks(context, *job);
+            Ok(Reply::Done)
+        }
+        Command::MoveSegments { from, to, maps } => move_segments::apply(context, *from, *to, maps),
     }
 }
 

@@ -1,6 +1,6 @@
 //! `RetryJob`: continues a failed or cancelled job from the round that did not end. The job keeps
 //! its id, its history and its logs. New attempts get numbers that the job has never used, so late
-//! reports of old attempts are refused (S4).
+//! reports of old attempts are refused (S4). `effects::reuse` gives it its finished tasks back.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use vivat_shared::identity::{Access, Identity, Role};
 use vivat_shared::ids::{DatasetId, JobId, RoundId};
 use vivat_shared::limits::JOB_KEY_BYTES_MAX;
 
-use super::effects::{drop_notice, let_go, open_output};
+use super::effects::{drop_kept_tasks, drop_notice, let_go, open_output};
 use super::submit_job::{check_output, check_quota};
 use super::{Context, check_job_change, not_yours};
 use crate::command::{Event, Rejection, Reply};
@@ -167,6 +167,9 @@ fn begin(context: &mut Context<'_>, id: JobId, key: &str, resume: Resume, start:
     job.datasets = resume.datasets;
     job.side_datasets = resume.side_datasets;
     job.retries = job.retries.saturating_add(1);
+    job.reuse.checks_input = job.reuse.fingerprint.is_some() && !commits;
+    job.reuse.tasks_reused = 0;
+    job.reuse.input_changed = false;
     job.retry_key = Some(Arc::from(key));
     job.begun_age_ms = age_ms;
     let reads = job.reads();
@@ -185,6 +188,9 @@ fn begin(context: &mut Context<'_>, id: JobId, key: &str, resume: Resume, start:
         if !reads.contains(&dataset) {
             let_go(context, id, dataset);
         }
+    }
+    if !goes_on {
+        drop_kept_tasks(context, id);
     }
     if !commits {
         open_output(context, id);
@@ -218,6 +224,7 @@ pub(super) fn bound_kept(context: &mut Context<'_>) {
             resume.handed_on = StoredBroadcast::Nothing;
             resume.kept.clear();
         }
+        drop_kept_tasks(context, id);
         for dataset in owned.into_iter().flatten() {
             let_go(context, id, dataset);
         }

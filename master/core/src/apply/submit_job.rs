@@ -16,7 +16,7 @@ use super::{Context, check_dataset_change, not_yours};
 use crate::command::{Event, Rejection, Reply};
 use crate::limits::{JOBS_ACTIVE_MAX, OWNER_JOBS_ACTIVE_MAX, OWNER_SPEC_BYTES_MAX, SPEC_BYTES_MAX};
 use crate::state::job::{hosts, writes_dataset};
-use crate::state::{Active, DatasetOutput, History, Job, Logs, Stage, State};
+use crate::state::{Active, DatasetOutput, History, Job, Logs, Reuse, Stage, State};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -65,6 +65,7 @@ pub(super) fn apply(
         started_at_ms: None,
         counts: AttemptCounts::default(),
         reduce_resets: 0,
+        reuse: Reuse::default(),
         counters: BTreeMap::new(),
         input_bytes: 0,
         history: History::default(),

@@ -5,7 +5,8 @@
 //! variant of [`Added`], in a list after the proposal. Only this module knows that.
 
 use serde::{Deserialize, Serialize};
-use vivat_shared::attempt::{MapDigest, Outcome};
+use vivat_shared::attempt::{MapDigest, Outcome, PlanFindings};
+use vivat_shared::passed_over::PassedOver;
 
 use super::Command;
 
@@ -16,33 +17,49 @@ const POSITION_BYTES: usize = 5;
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Added {
     MapDigest(MapDigest),
+    PlanFindings(PlanFindings),
+    /// Of the skipped record at this position.
+    PassedOver(usize, PassedOver),
 }
 
 impl Command {
     /// Returns the added fields that do not have their default.
     pub(super) fn added(&self) -> impl Iterator<Item = Added> {
-        let digest = match self {
-            Self::FinishAttempt {
-                outcome: Outcome::Mapped { digest, .. },
-                ..
-            } => *digest,
-            _ => MapDigest::Unknown,
+        let mut added = Vec::new();
+        let Self::FinishAttempt { outcome, .. } = self else {
+            return added.into_iter();
         };
-        let is_said = digest != MapDigest::Unknown;
-        is_said.then_some(Added::MapDigest(digest)).into_iter()
+        if let Outcome::Mapped {
+            digest, skipped, ..
+        } = outcome
+        {
+            added.extend((*digest != MapDigest::Unknown).then_some(Added::MapDigest(*digest)));
+            let reasons = skipped.iter().map(|record| record.passed_over).enumerate();
+            added.extend(reasons.filter_map(|(at, reason)| Some(Added::PassedOver(at, reason?))));
+        }
+        if let Outcome::Planned { findings, .. } = outcome
+            && *findings != PlanFindings::default()
+        {
+            added.push(Added::PlanFindings(*findings));
+        }
+        added.into_iter()
     }
 
     /// Sets an added field. Returns `None` if this command has no such field.
     pub(super) fn set(&mut self, added: Added) -> Option<()> {
-        let Added::MapDigest(value) = added;
-        let Self::FinishAttempt {
-            outcome: Outcome::Mapped { digest, .. },
-            ..
-        } = self
-        else {
+        let Self::FinishAttempt { outcome, .. } = self else {
             return None;
         };
-        *digest = value;
+        match (added, outcome) {
+            (Added::MapDigest(value), Outcome::Mapped { digest, .. }) => *digest = value,
+            (Added::PlanFindings(value), Outcome::Planned { findings, .. }) => *findings = value,
+            (Added::PassedOver(at, reason), Outcome::Mapped { skipped, .. }) => {
+                skipped.get_mut(at)?.passed_over = Some(reason);
+            }
+            (Added::MapDigest(_) | Added::PlanFindings(_) | Added::PassedOver(..), _) => {
+                return None;
+            }
+        }
         Some(())
     }
 

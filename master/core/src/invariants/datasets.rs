@@ -24,10 +24,12 @@ pub(super) fn check(state: &State) -> Vec<Violation> {
 
 fn check_indexes(state: &State) -> Vec<Violation> {
     let directory = &state.directory;
+    let kept = |job: &Job| Some((job.kept_tasks()?.output.as_ref()?.dataset, job.id));
     let writers: BTreeSet<(DatasetId, JobId)> = state
         .jobs()
         .filter_map(|job| Some((job.id, job.active()?)))
         .flat_map(|(id, active)| active.outputs().map(move |output| (output, id)))
+        .chain(state.jobs().filter_map(kept))
         .collect();
     let written: BTreeSet<(DatasetId, JobId)> = directory
         .outputs()

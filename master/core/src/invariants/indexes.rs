@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use vivat_shared::features::Feature;
 use vivat_shared::ids::JobId;
 
 use super::{Violation, ensure};
@@ -73,7 +74,7 @@ fn check_workers(state: &State) -> Vec<Violation> {
         .collect::<BTreeMap<_, _>>();
     let older: BTreeSet<_> = state
         .workers()
-        .filter(|worker| !worker.shows_tickets())
+        .filter(|worker| !worker.has(Feature::Tickets))
         .map(|worker| worker.id)
         .collect();
     let epochs: BTreeSet<_> = state.workers().map(|worker| worker.epoch).collect();

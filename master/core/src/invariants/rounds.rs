@@ -12,6 +12,7 @@ pub(super) fn check(state: &State) -> Vec<Violation> {
             check_history(job)
                 .into_iter()
                 .chain(check_owned(state, job))
+                .chain(check_kept(job))
         })
         .collect()
 }
@@ -66,6 +67,18 @@ fn check_owned(state: &State, job: &Job) -> Vec<Violation> {
     missing.chain(broadcast).chain(place).collect()
 }
 
+/// Kept tasks belong to the round that a retry plans next, and go when that plan is accepted.
+fn check_kept(job: &Job) -> Option<Violation> {
+    let kept = job.kept_tasks()?.round().id;
+    let is_due = match job.active() {
+        Some(active) => active.phase == Phase::Plan && job.reuse.checks_input,
+        None => job.resume().is_some_and(|resume| !resume.let_go),
+    };
+    ensure(is_due && kept == job.round_id(), "S2", || {
+        format!("{} keeps tasks of {kept} in {}", job.id, job.round_id())
+    })
+}
+
 /// A stored broadcast has blocks.
 fn check_broadcast(state: &State, job: &Job, active: &Active) -> Option<Violation> {
     let StoredBroadcast::Stored(dataset) = active.handed_on else {
@@ -87,8 +100,9 @@ pub(super) fn check_step(before: &State, after: &State) -> Vec<Violation> {
 }
 
 fn check_progress(old: &Job, new: &Job) -> Option<Violation> {
-    if old.retries != new.retries {
-        // A retry may go back to an earlier round, because intermediate datasets may be lost.
+    if old.retries != new.retries || old.reuse.input_changed != new.reuse.input_changed {
+        // A retry may go back to the first round: intermediate datasets may be lost, or an input
+        // may have changed.
         return None;
     }
     let was = old.history.view();

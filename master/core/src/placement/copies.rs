@@ -7,6 +7,7 @@ use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{BlockId, WorkerId};
 
 use super::DiskView;
+use crate::level::Level;
 use crate::state::{BlockRow, Dataset, State, Worker};
 
 /// For each number of holders, up to this many candidate blocks are kept per copy order. Spare
@@ -22,6 +23,8 @@ pub struct CopyOrder {
     pub from: WorkerId,
     /// The worker that gets it.
     pub to: WorkerId,
+    /// True if only draining workers have the block.
+    pub is_urgent: bool,
 }
 
 /// How many copies may run at once.
@@ -52,12 +55,13 @@ struct Ends<'a> {
 
 struct Candidate<'a> {
     block: BlockSummary,
-    row: &'a BlockRow,
+    holders: &'a [WorkerId],
 }
 
 /// Chooses the next copies. A block needs a copy if it has a registered holder but too few lasting
 /// holders (registered and not draining). Blocks with the fewest lasting holders come first. Blocks
-/// that are being copied are skipped.
+/// that are being copied are skipped. A block of an unfinished output is copied only if all its
+/// holders are draining.
 ///
 /// Looks at every block, which takes a few milliseconds for a million.
 #[must_use]
@@ -91,18 +95,21 @@ fn candidates<'a>(
     bounds: CopyBounds,
 ) -> impl Iterator<Item = Candidate<'a>> + use<'a> {
     let kept_max = bounds.orders_max.saturating_mul(CANDIDATES_PER_ORDER);
-    let mut by_holders: Vec<Vec<Candidate<'a>>> = Vec::new();
+    let is_open = |candidate: &Candidate<'_>| {
+        ends.may_copy(candidate) && !under_way.contains_key(&candidate.block.id)
+    };
+    let urgent = of_outputs(state).filter(|it| ends.lasting(it.holders) == 0 && is_open(it));
+    let mut by_holders: Vec<Vec<Candidate<'a>>> = vec![urgent.take(kept_max).collect()];
     for dataset in state.directory().iter() {
         let wanted = usize::from(dataset.spec.replicas);
         by_holders.resize_with(by_holders.len().max(wanted), Vec::new);
         for (position, row) in (0..).zip(dataset.blocks.rows()) {
-            let lasting = ends.lasting(row);
+            let lasting = ends.lasting(&row.workers);
             if lasting >= wanted || by_holders[lasting].len() >= kept_max {
                 continue;
             }
             if let Some(candidate) = candidate(dataset, position, row)
-                && ends.may_copy(&candidate)
-                && !under_way.contains_key(&candidate.block.id)
+                && is_open(&candidate)
             {
                 by_holders[lasting].push(candidate);
             }
@@ -113,7 +120,29 @@ fn candidates<'a>(
 
 fn candidate<'a>(dataset: &'a Dataset, position: u32, row: &'a BlockRow) -> Option<Candidate<'a>> {
     let block = dataset.blocks.summary(dataset.id, position)?;
-    Some(Candidate { block, row })
+    let holders = &row.workers;
+    Some(Candidate { block, holders })
+}
+
+/// Returns the blocks that running jobs have written into their outputs.
+fn of_outputs(state: &State) -> impl Iterator<Item = Candidate<'_>> {
+    let directory = state.directory();
+    let outputs = directory
+        .outputs()
+        .filter(|_| state.level() >= Level::HANDOVER);
+    let outputs = outputs.filter_map(|output| {
+        let current = state
+            .job(directory.writer(output)?)?
+            .active()?
+            .output
+            .as_ref();
+        current.filter(|current| current.dataset == output)
+    });
+    let blocks = outputs.flat_map(|output| output.parts.values().flatten());
+    blocks.map(|block| Candidate {
+        block: block.summary,
+        holders: &block.workers,
+    })
 }
 
 impl<'a> Ends<'a> {
@@ -160,23 +189,23 @@ impl<'a> Ends<'a> {
         }
     }
 
-    fn lasting(&self, row: &BlockRow) -> usize {
+    fn lasting(&self, holders: &[WorkerId]) -> usize {
         let lasts = |worker: &&WorkerId| self.of(**worker).is_some_and(|end| end.lasts);
-        row.workers.iter().filter(lasts).count()
+        holders.iter().filter(lasts).count()
     }
 
     /// Returns true if a worker has the block and another one has room for it.
     fn may_copy(&self, candidate: &Candidate<'_>) -> bool {
         let bytes = candidate.block.bytes;
-        let holders = || candidate.row.workers.iter().filter_map(|id| self.of(*id));
+        let holders = || candidate.holders.iter().filter_map(|id| self.of(*id));
         let roomy = self.room.len() - self.room.partition_point(|free| *free < bytes);
         let taken = holders().filter(|end| end.lasts && end.free >= bytes);
         roomy > taken.count() && holders().next().is_some()
     }
 
     fn order(&mut self, candidate: &Candidate<'_>, to_one_max: usize) -> Option<CopyOrder> {
-        let Candidate { block, row } = candidate;
-        let holders = || row.workers.iter().filter_map(|id| self.of(*id));
+        let block = candidate.block;
+        let holders = || candidate.holders.iter().filter_map(|id| self.of(*id));
         let hosts: BTreeSet<&str> = holders()
             .filter(|end| end.lasts)
             .map(|end| end.worker.info.host.0.as_str())
@@ -186,7 +215,7 @@ impl<'a> Ends<'a> {
             .iter()
             .flatten()
             .filter(|end| end.lasts && end.free >= block.bytes && end.incoming < to_one_max)
-            .filter(|end| !row.workers.contains(&end.worker.id))
+            .filter(|end| !candidate.holders.contains(&end.worker.id))
             .min_by_key(|end| {
                 let same_host = hosts.contains(end.worker.info.host.0.as_str());
                 (same_host, end.incoming, Reverse(end.free))
@@ -201,8 +230,13 @@ impl<'a> Ends<'a> {
         if let Some(end) = self.of_mut(from) {
             end.outgoing += 1;
         }
-        let block = *block;
-        Some(CopyOrder { block, from, to })
+        let is_urgent = self.lasting(candidate.holders) == 0;
+        Some(CopyOrder {
+            block,
+            from,
+            to,
+            is_urgent,
+        })
     }
 }
 

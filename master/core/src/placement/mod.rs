@@ -1,4 +1,5 @@
-//! Chooses workers for blocks, and compares the blocks that workers have with the directory.
+//! Chooses workers for blocks and for segments that move, and compares the blocks that workers have
+//! with the directory.
 //!
 //! These are pure functions of the state and of what the leader knows about the workers' disks.
 //! This knowledge may be out of date. That does no harm: a worker without room refuses the block,
@@ -6,6 +7,7 @@
 //! it has.
 
 mod copies;
+mod handover;
 mod report;
 mod shortages;
 
@@ -17,6 +19,7 @@ use vivat_shared::ids::WorkerId;
 use crate::state::{State, Worker};
 
 pub use copies::{CopyBounds, CopyOrder, replication};
+pub use handover::{Handover, handovers};
 pub use report::{Report, compare_report, is_listed};
 pub use shortages::{Shortages, shortages};
 

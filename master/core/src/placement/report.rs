@@ -7,7 +7,7 @@ use vivat_shared::dataset::{BlockSummary, ReplicatedBlock};
 use vivat_shared::ids::{BlockId, DatasetId, WorkerId};
 
 use crate::query;
-use crate::state::{BlockRow, BlockTable, Dataset, Job, State};
+use crate::state::{BlockRow, BlockTable, Dataset, State};
 
 /// The blocks that a page covers.
 type BlockRange = (Bound<BlockId>, Bound<BlockId>);
@@ -188,8 +188,7 @@ fn parts(state: &State, output: DatasetId) -> impl Iterator<Item = &ReplicatedBl
         .directory()
         .writer(output)
         .and_then(|job| state.job(job))
-        .and_then(Job::active)
-        .and_then(|active| active.output.as_ref())
+        .and_then(|job| job.output(output))
         .into_iter()
         .flat_map(|output| output.parts.values().flatten())
 }

@@ -34,7 +34,9 @@ pub use last_turns::LastTurns;
 pub(crate) use locality::holders;
 pub use next_control::{grant_ahead, next_control};
 pub use overtaking::overtaken;
-pub(crate) use permission::{confines, gives_network, opens_files, reaches_urls, runs_program};
+pub(crate) use permission::{
+    confines, gives_network, knows_settings, opens_files, reaches_urls, runs_program,
+};
 pub use permission::{permits, suits};
 pub(crate) use restoring::awaited_holder;
 

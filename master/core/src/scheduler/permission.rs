@@ -10,17 +10,21 @@ use vivat_shared::commands::{
     COMMAND_PROGRAM, PROGRAMS_LABEL, SANDBOX_LABEL, SANDBOX_MISSING_LABEL, SandboxMode, may_run,
     needs_network, refuses_commands, refuses_network,
 };
+use vivat_shared::features::{FEATURES_LABEL, Features};
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::ids::{TaskId, TaskKind};
 use vivat_shared::job::{InputPattern, JobSpec, OutputLocation, is_url};
 use vivat_shared::networks::{NETWORKS_LABEL, Networks};
 use vivat_shared::notify::Notify;
 use vivat_shared::settings::COMMAND_NETWORK_LABEL;
+use vivat_shared::view::RELEASE_LABEL;
 
 use crate::state::{Job, Worker};
 
 /// The labels that [`permits`] reads.
-const SETTINGS: [&str; 6] = [
+const SETTINGS: [&str; 8] = [
+    RELEASE_LABEL,
+    FEATURES_LABEL,
     PROGRAMS_LABEL,
     OPEN_FILES_LABEL,
     NETWORKS_LABEL,
@@ -44,17 +48,29 @@ pub fn suits(worker: &Worker, job: &Job, task: TaskId) -> bool {
     worker.can_read_for(job) && permits(worker, &job.spec, task)
 }
 
-/// Returns true if the worker runs the task's program, opens the files and reaches the URLs that
-/// the job names, can confine commands as its owner requires, and gives them a network if they ask
-/// for one. The result depends only on the worker's `settings`, the specification, and the task's
-/// round and kind. The job need not have been submitted.
+/// Returns true if the worker knows the step's settings, runs its program, opens the files and
+/// reaches the URLs that the job names, can confine commands as its owner requires, and gives them
+/// a network if they ask for one. The result depends only on the worker's `settings`, the
+/// specification, and the task's round and kind. The job need not have been submitted.
 #[must_use]
 pub fn permits(worker: &Worker, spec: &JobSpec, task: TaskId) -> bool {
-    runs_program(worker, spec, task)
+    knows_settings(worker, spec, task)
+        && runs_program(worker, spec, task)
         && opens_files(worker, spec)
         && reaches_urls(worker, spec, task)
         && confines(worker, spec, task)
         && gives_network(worker, spec, task)
+}
+
+/// Returns false if the task's step has a setting that the worker has not announced.
+pub(crate) fn knows_settings(worker: &Worker, spec: &JobSpec, task: TaskId) -> bool {
+    let step = match task.kind {
+        TaskKind::Plan | TaskKind::Map | TaskKind::Reduce | TaskKind::Close => {
+            spec.steps.get(usize::from(task.round.step))
+        }
+        TaskKind::Commit | TaskKind::Notify => None,
+    };
+    step.is_none_or(|step| Features::from_labels(&worker.info.labels).knows_settings(step))
 }
 
 /// Returns true if the worker runs the task's program.

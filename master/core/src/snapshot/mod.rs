@@ -17,7 +17,7 @@
 //! | 8 | 0.1.0 | seats of masters that change; numbers left out by a restored backup |
 //! | 9 | 0.2.0 | the cluster's level; what was typed for jobs; members' keys |
 //! | 9 | 0.2.0 | stopped workers; shares; what members gave and used |
-//! | 10 | 0.3.0 | a list of added fields: checksums of maps, resets of reduces |
+//! | 10 | 0.3.0 | a list of added fields, see the module `v10` |
 //!
 //! Each released version stays readable: it has its own module, and golden bytes in the tests pin
 //! it. The cluster's level decides which version is written: until the level rises, masters of the

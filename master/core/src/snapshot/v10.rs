@@ -8,13 +8,15 @@
 //! only where it does not have its default, so older snapshots of this format stay valid.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use vivat_shared::ids::JobId;
+use vivat_shared::ids::{JobId, WorkerId};
+use vivat_shared::passed_over::PassedOver;
 
 use super::v9;
-use crate::state::{Job, Repeats, State};
+use crate::state::{Job, Repeats, Reuse, State};
 
 pub(super) const VERSION: u32 = 10;
 
@@ -24,6 +26,11 @@ enum Added<'s> {
     /// Of the job's current round.
     Repeats(JobId, Cow<'s, Repeats>),
     ReduceResets(JobId, u32),
+    Reuse(JobId, Cow<'s, Reuse>),
+    /// Of the job's current round.
+    RanOn(JobId, Cow<'s, BTreeMap<u32, WorkerId>>),
+    /// Of the job's skipped record at this position.
+    PassedOver(JobId, usize, PassedOver),
 }
 
 /// Appends version and body to `bytes`.
@@ -34,12 +41,26 @@ pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
         .expect("the state is integers, strings, sequences of known length and enums")
 }
 
-fn of_job(job: &Job) -> impl Iterator<Item = Added<'_>> {
-    let repeats = job.active().map(|active| &active.round().repeats);
-    let repeats = repeats.filter(|repeats| **repeats != Repeats::default());
-    let repeats = repeats.map(|repeats| Added::Repeats(job.id, Cow::Borrowed(repeats)));
-    let resets = (job.reduce_resets > 0).then_some(Added::ReduceResets(job.id, job.reduce_resets));
-    repeats.into_iter().chain(resets)
+fn of_job(job: &Job) -> Vec<Added<'_>> {
+    let (id, mut added) = (job.id, Vec::new());
+    if let Some(round) = job.active().map(|active| active.round()) {
+        if round.repeats != Repeats::default() {
+            added.push(Added::Repeats(id, Cow::Borrowed(&round.repeats)));
+        }
+        if !round.ran_on.is_empty() {
+            added.push(Added::RanOn(id, Cow::Borrowed(&round.ran_on)));
+        }
+    }
+    if job.reduce_resets > 0 {
+        added.push(Added::ReduceResets(id, job.reduce_resets));
+    }
+    if job.reuse != Reuse::default() {
+        added.push(Added::Reuse(id, Cow::Borrowed(&job.reuse)));
+    }
+    let reasons = job.skipped.iter().map(|record| record.passed_over);
+    let reasons = reasons.enumerate();
+    added.extend(reasons.filter_map(|(at, reason)| Some(Added::PassedOver(id, at, reason?))));
+    added
 }
 
 /// Decodes a body to the state and the bytes after it.
@@ -56,12 +77,20 @@ pub(super) fn decode(body: &[u8]) -> Result<(State, &[u8]), postcard::Error> {
 fn set(state: &mut State, added: Added<'_>) -> Option<()> {
     match added {
         Added::Repeats(id, repeats) => {
-            let job = Arc::make_mut(state.jobs.get_mut(&id)?);
-            job.active_mut()?.round_mut().repeats = repeats.into_owned();
+            job(state, id)?.active_mut()?.round_mut().repeats = repeats.into_owned();
         }
-        Added::ReduceResets(id, resets) => {
-            Arc::make_mut(state.jobs.get_mut(&id)?).reduce_resets = resets;
+        Added::ReduceResets(id, resets) => job(state, id)?.reduce_resets = resets,
+        Added::Reuse(id, reuse) => job(state, id)?.reuse = reuse.into_owned(),
+        Added::RanOn(id, ran_on) => {
+            job(state, id)?.active_mut()?.round_mut().ran_on = ran_on.into_owned();
+        }
+        Added::PassedOver(id, at, reason) => {
+            job(state, id)?.skipped.get_mut(at)?.passed_over = Some(reason);
         }
     }
     Some(())
+}
+
+fn job(state: &mut State, id: JobId) -> Option<&mut Job> {
+    state.jobs.get_mut(&id).map(Arc::make_mut)
 }

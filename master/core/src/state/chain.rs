@@ -56,6 +56,7 @@ fn of_event(event: &Event) -> Fact<'_> {
         Event::TermOpened { .. }
         | Event::JobChanged { .. }
         | Event::JobRetried { .. }
+        | Event::TasksReused { .. }
         | Event::JobEnded { .. }
         | Event::WorkerRegistered { .. }
         | Event::AttemptGranted { .. }

@@ -9,13 +9,13 @@
 //!                                                             a commit can go on)
 //! ```
 //!
-//! A retry of a failed or cancelled job restarts the unfinished round.
+//! A retry of a failed or cancelled job plans the unfinished round again.
 //!
 //! If a step has no close, the job goes from work directly to the next step or to the commit. If a
 //! block of the round's output is lost, a close goes back to work. Only the current round has task
 //! tables. Earlier rounds leave their output, their broadcast and a line in the history.
 //!
-//! An ended job keeps no tables, because a thousand ended jobs must stay small.
+//! A thousand ended jobs must stay small, so only the last few that failed keep their tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,11 +23,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{Counters, OutputIdentity, SkippedRecord, counters};
 use vivat_shared::cause::JobFailure;
-use vivat_shared::dataset::ReplicatedBlock;
 use vivat_shared::identity::Name;
-use vivat_shared::ids::{
-    AttemptId, BlockId, DatasetId, JobId, RoundId, TaskId, TaskKind, WorkerEpoch, WorkerId,
-};
+use vivat_shared::ids::{AttemptId, DatasetId, JobId, RoundId, TaskId, TaskKind, WorkerEpoch};
 use vivat_shared::job::{HostIdentity, JobSpec, OutputLocation, StepInput, StepSpec, Visibility};
 use vivat_shared::limits::COUNTERS_MAX;
 use vivat_shared::limits::NAME_BYTES_MAX;
@@ -37,7 +34,9 @@ use vivat_shared::view::{AttemptCounts, JobState, TaskCounts};
 use super::history::History;
 use super::logs::Logs;
 use super::notice::Notice;
+use super::output::DatasetOutput;
 use super::resume::{Resume, SumsBefore};
+use super::reuse::Reuse;
 use super::round::Round;
 use super::tasks::TaskTable;
 use super::timeline::Span;
@@ -113,53 +112,6 @@ pub struct Active {
     pub numbers_from: u16,
     /// A commit attempt with an unknown result, left from before a retry.
     pub unsettled: Option<AttemptId>,
-}
-
-/// An output that will become a dataset.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DatasetOutput {
-    /// The dataset's id.
-    pub dataset: DatasetId,
-    /// The blocks of each accepted partition.
-    pub parts: BTreeMap<u32, Vec<ReplicatedBlock>>,
-}
-
-impl DatasetOutput {
-    pub(crate) fn new(dataset: DatasetId) -> Self {
-        Self {
-            dataset,
-            parts: BTreeMap::new(),
-        }
-    }
-
-    /// Returns the partition that a block belongs to.
-    #[must_use]
-    pub fn part_of(id: BlockId) -> Option<u32> {
-        u32::try_from(id.index >> 32).ok()
-    }
-
-    /// Removes a worker as holder of a block.
-    pub(crate) fn drop_holder(&mut self, id: BlockId, worker: WorkerId) {
-        let part = Self::part_of(id).and_then(|part| self.parts.get_mut(&part));
-        for block in part.into_iter().flatten() {
-            if block.summary.id == id {
-                block.workers.retain(|holder| *holder != worker);
-            }
-        }
-    }
-
-    /// Removes a forgotten worker from all blocks.
-    pub(crate) fn forget(&mut self, worker: WorkerId) {
-        for block in self.parts.values_mut().flatten() {
-            block.workers.retain(|holder| *holder != worker);
-        }
-    }
-
-    /// Returns true if a worker has any of its blocks.
-    pub(crate) fn is_held_by(&self, worker: WorkerId) -> bool {
-        let mut blocks = self.parts.values().flatten();
-        blocks.any(|block| block.workers.contains(&worker))
-    }
 }
 
 /// What remains of a job that has ended.
@@ -248,6 +200,9 @@ pub struct Job {
     /// fields.
     #[serde(skip)]
     pub reduce_resets: u32,
+    /// What it remembers for retries. Snapshots have it in their list of added fields.
+    #[serde(skip)]
+    pub reuse: Reuse,
 }
 
 impl Active {
@@ -283,6 +238,10 @@ impl Active {
 
     pub(crate) fn round_mut(&mut self) -> &mut Round {
         &mut self.round
+    }
+
+    pub(crate) fn into_round(self) -> Round {
+        self.round
     }
 
     /// Returns the job's intermediate datasets that it still reads. They are deleted with the job.

@@ -18,9 +18,11 @@ mod keys;
 mod logs;
 mod member_keys;
 mod notice;
+mod output;
 mod owners;
 mod repeats;
 mod resume;
+mod reuse;
 mod round;
 mod shares;
 mod tasks;
@@ -35,6 +37,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use vivat_shared::features::Feature;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{
     AttemptId, ClusterId, DatasetId, Epoch, JobId, Seat, TaskKind, WorkerEpoch, WorkerId,
@@ -47,15 +50,17 @@ pub use credit::Credit;
 pub use dataset::{BlockRow, BlockTable, Dataset, FileList, Sealed};
 pub use directory::Directory;
 pub use history::History;
-pub use job::{Active, DatasetOutput, Ended, Job, JobEnd, Phase, Stage, StoredBroadcast};
+pub use job::{Active, Ended, Job, JobEnd, Phase, Stage, StoredBroadcast};
 pub(crate) use keys::indexed_key;
 pub use logs::{LogRow, Logs};
 pub use member_keys::MemberKey;
 pub use notice::{Notice, NoticeStage};
+pub use output::DatasetOutput;
 pub use owners::{Lane, Owners, Turn, Usage};
 pub(crate) use owners::{Part, turn_of};
 pub use repeats::Repeats;
 pub use resume::{Resume, SumsBefore};
+pub use reuse::{KeptTasks, Reuse};
 pub use round::{Plan, PlanDraft, Round, Suspicion};
 pub use shares::Shares;
 pub use tasks::{AttemptLoss, Running, TaskState, TaskTable};
@@ -438,7 +443,7 @@ impl State {
 
     /// Adds a worker, or replaces the record of its previous registration.
     pub(crate) fn insert_worker(&mut self, worker: Worker) {
-        if worker.shows_tickets() {
+        if worker.has(Feature::Tickets) {
             self.older_workers.remove(&worker.id);
         } else {
             self.older_workers.insert(worker.id);
@@ -454,7 +459,9 @@ impl State {
 
     /// Derives the index of older workers, which snapshots lack.
     pub(crate) fn index_workers(&mut self) {
-        let older = self.workers().filter(|worker| !worker.shows_tickets());
+        let older = self
+            .workers()
+            .filter(|worker| !worker.has(Feature::Tickets));
         self.older_workers = older.map(|worker| worker.id).collect();
     }
 

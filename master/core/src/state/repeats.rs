@@ -33,7 +33,15 @@ impl Repeats {
         let (is_same, checksum) = match digest {
             MapDigest::Unknown => (false, MISSING),
             MapDigest::Deterministic => (true, MISSING),
-            MapDigest::Checksum(checksum) => (self.checksum(map) == Some(checksum), checksum),
+            MapDigest::Checksum(checksum) => {
+                // A map without records may have the checksum 0.
+                let checksum = if checksum == MISSING {
+                    !MISSING
+                } else {
+                    checksum
+                };
+                (self.checksum(map) == Some(checksum), checksum)
+            }
         };
         let map = map as usize;
         if checksum != MISSING && map >= self.checksums.len() {

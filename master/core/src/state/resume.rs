@@ -97,5 +97,6 @@ fn stripped(active: &Active) -> Active {
     round.suspicions.clear();
     round.preferred.clear();
     round.repeats = Repeats::default();
+    round.ran_on.clear();
     kept
 }

@@ -142,6 +142,10 @@ pub struct Round {
     /// What is needed if a map runs again. Snapshots have it in their list of added fields.
     #[serde(skip)]
     pub repeats: Repeats,
+    /// The worker that ran a completed map, if another one holds its segments now. Snapshots have
+    /// this in their list of added fields.
+    #[serde(skip)]
+    pub ran_on: BTreeMap<u32, WorkerId>,
 }
 
 impl Round {
@@ -162,6 +166,7 @@ impl Round {
             preferred: BTreeMap::new(),
             numbers_from,
             repeats: Repeats::default(),
+            ran_on: BTreeMap::new(),
         }
     }
 
@@ -187,6 +192,24 @@ impl Round {
             next.start(Arc::clone(plan));
         }
         next
+    }
+
+    /// Takes over the plan and the finished tasks of the same round from before a retry.
+    pub(crate) fn take_over(&mut self, before: Self, repeats: Repeats) {
+        self.plan = before.plan;
+        self.maps = before.maps;
+        self.sizes = before.sizes;
+        self.reduces = before.reduces;
+        self.outputs = before.outputs;
+        self.repeats = repeats;
+        self.maps.reopen(self.numbers_from);
+        self.reduces.reopen(self.numbers_from);
+    }
+
+    /// Returns how many maps and reduces are completed.
+    #[must_use]
+    pub fn finished_tasks(&self) -> u32 {
+        self.maps.counts().completed + self.reduces.counts().completed
     }
 
     /// Returns true if some reduce still needs the segments of completed maps.

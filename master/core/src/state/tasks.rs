@@ -343,10 +343,12 @@ impl TaskTable {
         self.times.granted_at(index, number)
     }
 
-    /// Returns the accepted attempt of a completed task, and when it began and ended.
+    /// Returns the accepted attempt of a completed task, and when it began and ended. Leaves out an
+    /// attempt from before a retry.
     pub(crate) fn accepted_times(&self, index: u32) -> Option<(Running, u32, u32)> {
         let (began, ended) = self.times.of(index)?;
-        Some((self.accepted(index)?, began, ended))
+        let accepted = self.accepted(index).filter(|it| it.number > self.from)?;
+        Some((accepted, began, ended))
     }
 
     /// Returns the median duration of the accepted attempts, in milliseconds.
@@ -445,6 +447,26 @@ impl TaskTable {
         self.losses[at] = self.losses[at].saturating_sub(1);
         self.idle.remove(index);
         self.completed += 1;
+    }
+
+    /// Records that another worker, or another epoch of the same one, has a completed task's
+    /// output.
+    pub(crate) fn move_output(&mut self, index: u32, to: WorkerEpoch) {
+        self.holder[index as usize] = self.holder_index(to);
+    }
+
+    /// Prepares the table for a retry, whose attempts are numbered after `from`. Completed tasks
+    /// stay completed. The others become idle, and no failure or loss counts any more.
+    pub(crate) fn reopen(&mut self, from: u16) {
+        for (index, running) in Vec::from_iter(self.running()) {
+            self.release(index, running.number);
+        }
+        for column in [&mut self.failures, &mut self.losses, &mut self.crashes] {
+            *column = ByteColumn::zeros(column.len());
+        }
+        self.lost_attempts.clear();
+        self.granted.fill(from);
+        self.from = from;
     }
 
     /// Records why an attempt ended without output. Returns how often that has happened to the

@@ -187,11 +187,13 @@ fn accepted_spans(
     let until = tasks.end.min(table.map_or(0, super::TaskTable::len));
     (tasks.start..until).filter_map(move |index| {
         let (running, began_ms, ended_ms) = table?.accepted_times(index)?;
+        let ran_on = active.round().ran_on.get(&index);
+        let ran_on = ran_on.filter(|_| kind == TaskKind::Map);
         Some(Span {
             kind,
             index,
             number: running.number,
-            worker: running.worker.worker,
+            worker: ran_on.copied().unwrap_or(running.worker.worker),
             began_ms,
             ended_ms,
             end: AttemptEnd::Accepted,

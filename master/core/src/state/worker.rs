@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use vivat_shared::features::{Feature, Features};
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, Epoch, WorkerEpoch, WorkerId};
 use vivat_shared::limits::PREFETCH_PER_SLOT_MAX;
 use vivat_shared::notify::Notify;
-use vivat_shared::view::RELEASE_LABEL;
 
 use super::job::Job;
 use super::throughput::Throughput;
@@ -112,20 +112,19 @@ impl Worker {
     #[must_use]
     pub fn can_read_for(&self, job: &Job) -> bool {
         let sees_paths = job.host.as_ref().is_none_or(|host| *host == self.info.host);
-        sees_paths && (self.combines_files() || !job.combines_files())
+        sees_paths && (self.has(Feature::CombinedFiles) || !job.combines_files())
     }
 
-    /// Returns true if it can run multi-file tasks. Workers of 0.1.0 cannot. They are recognised by
-    /// their missing release label.
+    /// Returns true if it has announced a feature.
     #[must_use]
-    pub fn combines_files(&self) -> bool {
-        self.info.labels.contains_key(RELEASE_LABEL)
+    pub fn has(&self, feature: Feature) -> bool {
+        Features::from_labels(&self.info.labels).has(feature)
     }
 
-    /// Returns true if it shows tickets to other workers. Workers of 0.1.0 do not.
+    /// Returns true if it is registered and gets no new work.
     #[must_use]
-    pub fn shows_tickets(&self) -> bool {
-        self.info.labels.contains_key(RELEASE_LABEL)
+    pub fn is_draining(&self) -> bool {
+        self.presence == Presence::Registered { draining: true }
     }
 
     /// Returns true if it can send the notification about a job's end. Any worker can call a URL,

@@ -9,7 +9,8 @@ use vivat_shared::view::WaitReason;
 use crate::limits::RETURN_WAIT_MS;
 use crate::scheduler::{
     InputAvailability, LivenessView, WorkerLiveness, awaited_holder, confines, gives_network,
-    holders, input_availability, missing_holders, opens_files, permits, reaches_urls, runs_program,
+    holders, input_availability, knows_settings, missing_holders, opens_files, permits,
+    reaches_urls, runs_program,
 };
 use crate::state::{Active, Job, Phase, State, Worker, turn_of};
 
@@ -24,11 +25,7 @@ pub fn wait_reason(state: &State, job: JobId, liveness: &LivenessView) -> Option
     let job = state.job(job)?;
     let active = job.active()?;
     let next = next_task(active)?;
-    if is_away(state, job, next) {
-        return Some(WaitReason::InputAway);
-    }
-    let awaits = || awaited(state, active, next, liveness).map(|_| WaitReason::InputAway);
-    let reason = unmet(state, job, active, next, liveness).or_else(awaits)?;
+    let reason = reason_of(state, job, active, next, liveness)?;
     let runs = active.running > 0;
     (reason != WaitReason::SlotsBusy || !runs).then_some(reason)
 }
@@ -87,14 +84,26 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
     lines.extend(away.then(|| return_wait(state, job, active, next)));
     let awaited = awaited(state, active, next, liveness);
     lines.extend(awaited.map(|it| format!("it ran on {it}, which may return with its output")));
-    let away = away.then_some(WaitReason::InputAway);
-    let unmet = || unmet(state, job, active, next, liveness);
-    let awaits = awaited.map(|_| WaitReason::InputAway);
-    lines.push(match away.or_else(unmet).or(awaits) {
+    lines.push(match reason_of(state, job, active, next, liveness) {
         Some(reason) => format!("reason: {}", reason.word()),
         None => "a worker has room: the task is about to start".to_owned(),
     });
     lines
+}
+
+/// Returns why a task is not granted, even if the job's own attempts occupy the slots.
+fn reason_of(
+    state: &State,
+    job: &Job,
+    active: &Active,
+    next: TaskId,
+    liveness: &LivenessView,
+) -> Option<WaitReason> {
+    if is_away(state, job, next) {
+        return Some(WaitReason::InputAway);
+    }
+    let awaits = || awaited(state, active, next, liveness).map(|_| WaitReason::InputAway);
+    unmet(state, job, active, next, liveness).or_else(awaits)
 }
 
 /// Says which workers have the input of a map, if it is in blocks.
@@ -222,7 +231,9 @@ struct Funnel<'a> {
     live: Vec<(&'a Worker, WorkerLiveness)>,
     seeing: Vec<(&'a Worker, WorkerLiveness)>,
     accepting: Vec<(&'a Worker, WorkerLiveness)>,
-    /// How many of them run the task's program.
+    /// How many of them know the settings of the task's step.
+    with_settings: usize,
+    /// How many of those run the task's program.
     with_program: usize,
     /// How many of those open the job's files.
     with_files: usize,
@@ -262,7 +273,12 @@ impl<'a> Funnel<'a> {
         let avoided: Vec<WorkerId> = active
             .table(next)
             .map_or_else(Vec::new, |table| table.avoided(next.index).collect());
-        let with_program = pass(&accepting, &|worker| runs_program(worker, &job.spec, next));
+        let with_settings = pass(&accepting, &|worker| {
+            knows_settings(worker, &job.spec, next)
+        });
+        let with_program = pass(&with_settings, &|worker| {
+            runs_program(worker, &job.spec, next)
+        });
         let with_files = pass(&with_program, &|worker| opens_files(worker, &job.spec));
         let with_urls = pass(&with_files, &|worker| reaches_urls(worker, &job.spec, next));
         let with_sandbox = pass(&with_urls, &|worker| confines(worker, &job.spec, next));
@@ -292,6 +308,7 @@ impl<'a> Funnel<'a> {
         Self {
             live,
             seeing,
+            with_settings: with_settings.len(),
             with_program: with_program.len(),
             with_files: with_files.len(),
             with_urls: with_urls.len(),
@@ -308,6 +325,7 @@ impl<'a> Funnel<'a> {
     /// Describes each worker setting that rules out some workers.
     fn settings(&self) -> Vec<String> {
         let left = [
+            ("know its settings (a newer vivat)", self.with_settings),
             ("run its program (--programs)", self.with_program),
             ("open its files (--files)", self.with_files),
             ("reach its URLs (--url-networks)", self.with_urls),

@@ -29,7 +29,9 @@ pub fn check(
     let is_accepted = |it: &Event| matches!(it, Event::AttemptFinished { accepted: true, .. });
     // A job may also fail at the end of a round. Its grant is then refused.
     let has_failed = after.job(attempt.job()).map(Job::state)? == JobState::Failed;
-    if !applied.events.iter().any(is_accepted) || has_failed {
+    // The plan of a retry may end its round, or go back. The scheduler finds what follows.
+    let skips = |it: &Event| matches!(it, Event::TasksReused { .. } | Event::JobRetried { .. });
+    if !applied.events.iter().any(is_accepted) || has_failed || applied.events.iter().any(skips) {
         return None;
     }
     let reported = BTreeSet::from([attempt.task]);

@@ -9,8 +9,10 @@
 mod admission;
 mod data;
 mod drained;
+mod events;
 mod forecast;
 mod outcomes;
+mod reuse;
 mod world;
 
 use std::collections::BTreeSet;
@@ -83,6 +85,8 @@ fn random_sequences_reach_every_kind_of_event_and_every_end() {
     let mut seen = BTreeSet::new();
     for _ in 0..REACHING_SEQUENCES {
         let mut world = World::new();
+        let (term, to, needs) = (1, Level::NEWEST, String::new());
+        world.one(Command::RaiseLevel { term, to, needs });
         for (kind, dice) in steps().new_tree(&mut runner).unwrap().current() {
             world.step(kind, dice);
         }
@@ -104,6 +108,7 @@ fn random_sequences_reach_every_kind_of_event_and_every_end() {
         "job cancelled",
         "job changed",
         "job failed",
+        "job retried",
         "job succeeded",
         "joined",
         "joined again",
@@ -120,8 +125,10 @@ fn random_sequences_reach_every_kind_of_event_and_every_end() {
         "segment suspected",
         "segments located",
         "segments lost",
+        "segments moved",
         "step passed",
         "task idle",
+        "tasks reused",
         "term opened",
         "too late",
         "worker expired",

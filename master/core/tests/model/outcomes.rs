@@ -1,7 +1,7 @@
 //! Chooses the outcomes of attempts, both successful and not.
 
 use vivat_core::command::{Command, Reply};
-use vivat_shared::attempt::{MapDigest, Outcome, PlanChunk};
+use vivat_shared::attempt::{MapDigest, Outcome, PlanChunk, PlanFindings};
 use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
 use vivat_shared::logs::AttemptLog;
 use vivat_shared::plan::checksum;
@@ -87,6 +87,12 @@ impl World {
             splits: count(|chunk| chunk.splits.len()),
             crc32c,
             replaces: None,
+            findings: PlanFindings {
+                // Mostly the same, sometimes another one, sometimes none.
+                fingerprint: (!self.now_ms.is_multiple_of(9))
+                    .then_some(u64::from(self.now_ms.is_multiple_of(7))),
+                staging_is_new: self.now_ms.is_multiple_of(5),
+            },
         }
     }
 }

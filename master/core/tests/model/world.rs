@@ -15,6 +15,7 @@ use vivat_shared::ids::{
 };
 use vivat_shared::view::JobState;
 
+use super::events::{kind_of, won_instead};
 use super::outcomes::segments;
 use super::{admission, drained, forecast};
 use crate::script::build;
@@ -202,8 +203,8 @@ impl World {
     pub fn step(&mut self, kind: u8, dice: [u16; 4]) {
         self.now_ms += u64::from(dice[3] % 50);
         let term = self.first.term() - u64::from(dice[2].is_multiple_of(16));
-        self.caller = admission::caller(kind % 33, dice);
-        match kind % 33 {
+        self.caller = admission::caller(kind % 35, dice);
+        match kind % 35 {
             0 | 1 => self.submit(dice),
             2 | 3 => self.register(dice),
             4 => {
@@ -232,6 +233,8 @@ impl World {
             29 => self.write_value(dice),
             30 => self.place(dice),
             31 => self.admit(dice),
+            33 => self.retry(dice),
+            34 => self.hand_over(dice),
             _ => {
                 let index = self.first.applied_index() + 1;
                 self.first.note_index(index);
@@ -307,7 +310,10 @@ impl World {
             None
         };
         self.one(Command::RegisterWorker {
-            info: build::info(uid, &BTreeMap::from([("host", host)])),
+            info: build::info(
+                uid,
+                &BTreeMap::from([("host", host), ("release", "newest")]),
+            ),
             crashed: crashed.into_iter().map(|(attempt, _)| attempt).collect(),
         });
     }
@@ -514,7 +520,10 @@ impl World {
         for uid in UIDS {
             let host = if uid == "delta" { "there" } else { "here" };
             self.one(Command::RegisterWorker {
-                info: build::info(uid, &BTreeMap::from([("host", host)])),
+                info: build::info(
+                    uid,
+                    &BTreeMap::from([("host", host), ("release", "newest")]),
+                ),
                 crashed: Vec::new(),
             });
         }
@@ -543,7 +552,7 @@ impl World {
             .first
             .jobs()
             .map(|job| job.id)
-            .filter(|job| !duties::job_has_ended(&self.first, *job))
+            .filter(|job| duties::job_files(&self.first, *job) == duties::JobFiles::InUse)
             .collect();
         assert!(unfinished.is_empty(), "L1: {unfinished:?} never ends");
     }
@@ -556,38 +565,6 @@ impl World {
         let task = attempt.task;
         let there = vivat_core::locations(&self.first, task.round, task.index);
         there.len() < *maps as usize
-    }
-}
-
-fn kind_of(event: &Event) -> &'static str {
-    match event {
-        Event::TermOpened { .. } => "term opened",
-        Event::JobChanged { .. } => "job changed",
-        Event::JobEnded { .. } => "job ended",
-        Event::JobRetried { .. } => "job retried",
-        Event::WorkerRegistered { .. } => "worker registered",
-        Event::WorkerExpired { .. } => "worker expired",
-        Event::WorkerStopped { .. } => "worker stopped",
-        Event::AttemptGranted { .. } => "attempt granted",
-        Event::AttemptRevoked { .. } => "attempt revoked",
-        Event::AttemptFinished { .. } => "attempt finished",
-        Event::TaskIdle { .. } => "task idle",
-        Event::SegmentsLocated { .. } => "segments located",
-        Event::SegmentsLost { .. } => "segments lost",
-        Event::SegmentSuspected { .. } => "segment suspected",
-        Event::DatasetChanged { .. } => "dataset changed",
-    }
-}
-
-/// Returns true if another attempt of the same task was accepted.
-fn won_instead(event: &Event, loser: AttemptId) -> bool {
-    match event {
-        Event::AttemptFinished {
-            attempt,
-            accepted: true,
-            ..
-        } => attempt.task == loser.task && *attempt != loser,
-        _ => false,
     }
 }
 

@@ -54,7 +54,7 @@ fn output(options: &Options<'_>) -> OutputLocation {
 
 /// Builds a specification. The options are `reducers`, `priority`, `attempts`, `timeout`, `host`,
 /// `output-host`, `steps`, `policy`, `inputs` (separated by commas), `dataset`, `overwrite`,
-/// `speculation`, `skip`, `program` and `network`. For the steps see [`step`].
+/// `speculation`, `skip`, `program`, `setting` and `network`. For the steps see [`step`].
 pub fn spec(options: &Options<'_>) -> JobSpec {
     let steps = number(options, "steps", 1);
     let host = options.get("host");
@@ -100,11 +100,13 @@ fn step(options: &Options<'_>, at: usize) -> StepSpec {
     let program = options.get("program").copied().unwrap_or("word-count");
     let network = options.get("network");
     let network = network.map(|asks| ("network".to_owned(), (*asks).to_owned()));
+    let setting = options.get("setting");
+    let setting = setting.map(|name| (format!("input.{name}"), String::new()));
     StepSpec {
         input,
         rounds_max: rounds.map_or(1, |rounds| rounds.parse().ok().unwrap()),
         closes: rounds.is_some(),
-        parameters: network.into_iter().collect(),
+        parameters: network.into_iter().chain(setting).collect(),
         ..StepSpec::once(program, number(options, "reducers", 2))
     }
 }
@@ -148,9 +150,10 @@ pub fn with_description(command: Command, typed_by: Option<&&str>) -> Vec<Comman
 }
 
 /// Builds a worker's report about itself. The options are `slots`, `host`, and the settings
-/// `programs`, `files`, `hours`, `urls`, `network`, `sandbox` and what it lacks, `missing`.
+/// `programs`, `files`, `hours`, `urls`, `network`, `sandbox` and what it lacks, `missing`. It is
+/// of release 0.1.0, unless it has `release=newest`.
 pub fn info(uid: &str, options: &Options<'_>) -> WorkerInfo {
-    WorkerInfo {
+    let mut info = WorkerInfo {
         uid: uid.to_owned(),
         address: "127.0.0.1:2".to_owned(),
         pid: 1,
@@ -171,7 +174,11 @@ pub fn info(uid: &str, options: &Options<'_>) -> WorkerInfo {
             Some((label.to_owned(), value))
         })
         .collect(),
+    };
+    if options.get("release") == Some(&"newest") {
+        vivat_shared::features::announce(&mut info.labels);
     }
+    info
 }
 
 /// Builds a chunk with one file, which has `splits` splits of 10 bytes. `file` is the number of

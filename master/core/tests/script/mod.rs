@@ -10,6 +10,7 @@
 mod admission;
 pub mod build;
 mod data;
+mod maps;
 mod render;
 mod seats;
 mod sharing;
@@ -19,14 +20,14 @@ use std::fmt::Write as _;
 
 use vivat_core::command::{Command, Grant, HeldSegments, LeaderRecord, Proposal, encoding};
 use vivat_core::{AttemptLiveness, LastTurns, Level, LivenessView, State, WorkerLiveness};
-use vivat_shared::attempt::{FetchFailure, MapDigest, Outcome, PlanChunk, SkippedRecord, counters};
+use vivat_shared::attempt::{FetchFailure, Outcome, PlanChunk, PlanFindings};
 use vivat_shared::ids::{
     AttemptId, ClusterId, Epoch, JobId, NodeId, Seat, SegmentId, TaskId, WorkerEpoch, WorkerId,
 };
-use vivat_shared::logs::AttemptLog;
-use vivat_shared::passed_over::PassedOver;
 use vivat_shared::plan::checksum;
 use vivat_shared::size_code::SizeCode;
+
+use self::maps::{log_of, mapped};
 
 /// The state that a script works on, and the chunks that its workers sent.
 #[derive(Default)]
@@ -100,45 +101,6 @@ fn sizes(text: &str) -> Vec<SizeCode> {
     text.split(',')
         .map(|size| SizeCode::of(size.parse().unwrap()))
         .collect()
-}
-
-fn mapped(words: &Words<'_>) -> Outcome {
-    let mut counters = build::counters(words.option("records", 1));
-    let skipped = words.option("skipped", 0);
-    if skipped > 0 {
-        counters.insert(counters::MAP_RECORDS_SKIPPED.to_owned(), skipped);
-    }
-    let no_log_lines = words.option("no-log-lines", 0);
-    if no_log_lines > 0 {
-        let name = PassedOver::NoLogLine.counter();
-        counters.insert(name.to_owned(), no_log_lines);
-    }
-    let emitted = words.option("emitted", 0);
-    if emitted > 0 {
-        counters.insert(counters::MAP_OUTPUT_RECORDS.to_owned(), emitted);
-    }
-    for (option, name) in [
-        ("ran-us", counters::MAP_ELAPSED_US),
-        ("read", counters::MAP_INPUT_BYTES),
-    ] {
-        if words.options.contains_key(option) {
-            counters.insert(name.to_owned(), words.option(option, 0));
-        }
-    }
-    Outcome::Mapped {
-        log: log_of(words.parse(2), &words.options),
-        segments: sizes(words.at(3)),
-        digest: match words.options.get("digest") {
-            None => MapDigest::Unknown,
-            Some(&"deterministic") => MapDigest::Deterministic,
-            Some(checksum) => MapDigest::Checksum(words.value(checksum)),
-        },
-        counters,
-        skipped: (0..skipped)
-            .map(record_skipped)
-            .chain((no_log_lines > 0).then(|| record_passed_over(words.option("at", 0))))
-            .collect(),
-    }
 }
 
 impl Runner {
@@ -259,6 +221,17 @@ impl Runner {
                 key: words.at(1).to_owned(),
                 job: words.parse(2),
             },
+            "drop-tasks" => Command::DropKeptTasks {
+                job: words.parse(1),
+            },
+            "move" => Command::MoveSegments {
+                from: self.worker(words.at(1)),
+                to: self.worker(words.at(2)),
+                maps: words.positional[3..]
+                    .iter()
+                    .map(|it| words.value(it))
+                    .collect(),
+            },
             "give-up" => Command::GiveUpNotice {
                 job: words.parse(1),
             },
@@ -317,7 +290,7 @@ impl Runner {
                 chunk: words.parse(3),
                 content: self.chunk(words),
             },
-            "planned" => finish(self.seal(attempt, words.has("wrong"))),
+            "planned" => finish(self.seal(attempt, words)),
             "mapped" => finish(mapped(words)),
             "reduced" => finish(build::reduced(
                 words.option("bytes", 10),
@@ -362,7 +335,7 @@ impl Runner {
         }
     }
 
-    fn seal(&self, attempt: AttemptId, wrong: bool) -> Outcome {
+    fn seal(&self, attempt: AttemptId, words: &Words<'_>) -> Outcome {
         let chunks = self.chunks.get(&attempt).map_or(&[][..], Vec::as_slice);
         let mut crc32c = 0;
         for chunk in chunks {
@@ -375,8 +348,12 @@ impl Runner {
             chunks: count(|_| 1),
             files: count(|chunk| chunk.files.len()),
             splits: count(|chunk| chunk.splits.len()),
-            crc32c: crc32c ^ u32::from(wrong),
+            crc32c: crc32c ^ u32::from(words.has("wrong")),
             replaces: None,
+            findings: PlanFindings {
+                fingerprint: words.options.get("fingerprint").map(|it| words.value(it)),
+                staging_is_new: words.has("new-staging"),
+            },
         }
     }
 
@@ -406,9 +383,7 @@ impl Runner {
                 &self.liveness(words),
             )?),
             "why" => {
-                let job: JobId = words.parse(1);
-                let lines = vivat_core::view::explain(state, job, &self.liveness(words));
-                lines.join("\n")
+                vivat_core::view::explain(state, words.parse(1), &self.liveness(words)).join("\n")
             }
             "schedule" => {
                 let limit = words.option("limit", 100);
@@ -418,6 +393,7 @@ impl Runner {
             "ahead" => self.ahead(words),
             "overtaken" => self.overtaken(words),
             "backups" | "queues" | "tasks-waiting" | "timeline" | "scores" => self.history(words),
+            "files" | "handovers" => self.history(words),
             "duties" => render::duties(&vivat_core::duties::due(state, self.age_ms)),
             "reconcile" => {
                 let held: Vec<AttemptId> = words.positional[2..]
@@ -454,7 +430,7 @@ impl Runner {
         })
     }
 
-    /// Answers queries that depend on the times in the log, or on what workers run.
+    /// Answers queries that depend on the times in the log, or on what workers run and hold.
     fn history(&self, words: &Words<'_>) -> String {
         let state = &self.state;
         match words.at(0) {
@@ -469,6 +445,8 @@ impl Runner {
                 let waiting = counts.get(&job).copied().unwrap_or_default();
                 format!("maps: {}, reduces: {}", waiting.maps, waiting.reduces)
             }
+            "files" => format!("{:?}", vivat_core::job_files(state, words.parse(1))),
+            "handovers" => render::handovers(state, words.option("turn", 0)),
             "tasks-waiting" => vivat_core::view::tasks_waiting(state).to_string(),
             "timeline" => {
                 let from = words.option("from", 0);
@@ -556,33 +534,4 @@ impl Runner {
                 .collect(),
         }
     }
-}
-
-/// Builds a record that was skipped.
-fn record_skipped(offset: u64) -> SkippedRecord {
-    SkippedRecord {
-        display: "in".to_owned(),
-        offset,
-        bytes: b"bad".to_vec(),
-        problem: "not a number".to_owned(),
-    }
-}
-
-/// Builds the first record that a map passed over.
-fn record_passed_over(offset: u64) -> SkippedRecord {
-    SkippedRecord {
-        bytes: Vec::new(),
-        problem: PassedOver::NoLogLine.to_string(),
-        ..record_skipped(offset)
-    }
-}
-
-/// Reads the option `log=BYTES:WORKERS`, if there is one.
-fn log_of(attempt: AttemptId, options: &BTreeMap<&str, &str>) -> Option<AttemptLog> {
-    let (bytes, workers) = options.get("log")?.split_once(':')?;
-    let workers: Vec<u32> = workers
-        .split(',')
-        .map(|worker| worker.parse().unwrap())
-        .collect();
-    Some(build::log(attempt, bytes.parse().unwrap(), &workers))
 }

@@ -1,8 +1,10 @@
 //! Writes replies, events and answers as lines.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use vivat_core::command::{Event, Grant, Reply};
+use vivat_core::placement;
 use vivat_core::{Duties, Reconciliation, State};
 use vivat_shared::attempt::SegmentLocation;
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
@@ -48,6 +50,7 @@ pub fn event(event: &Event) -> String {
         Event::JobChanged { job } => format!("{job} changed"),
         Event::JobEnded { job } => format!("{job} ended"),
         Event::JobRetried { job } => format!("{job} retried"),
+        Event::TasksReused { job } => format!("{job} reuses its tasks"),
         Event::WorkerRegistered { worker } => format!("{worker} registered"),
         Event::WorkerExpired { worker, reason } => format!("{worker} expired: {reason}"),
         Event::WorkerStopped { worker } => format!("{worker} stopped"),
@@ -107,6 +110,14 @@ pub fn job(job: &JobView) -> String {
     .unwrap();
     if job.reduce_resets > 0 {
         writeln!(text, "resets: {}", job.reduce_resets).unwrap();
+    }
+    if job.tasks_kept + job.tasks_reused > 0 || job.input_changed {
+        let (kept, reused, changed) = (job.tasks_kept, job.tasks_reused, job.input_changed);
+        writeln!(
+            text,
+            "tasks: {kept} kept, {reused} reused; input changed: {changed}"
+        )
+        .unwrap();
     }
     for (name, sum) in &job.counters {
         writeln!(text, "{name}: {sum}").unwrap();
@@ -326,6 +337,26 @@ pub fn logs(entries: &[LogEntry]) -> String {
             entry.tail
         )
         .unwrap();
+    }
+    text
+}
+
+/// Lists what would be copied next: segments of draining workers, and blocks.
+pub fn handovers(state: &State, turn: usize) -> String {
+    let mut text = String::new();
+    for order in placement::handovers(state, &BTreeSet::new(), turn) {
+        let maps: Vec<String> = order.maps.iter().map(ToString::to_string).collect();
+        let (from, to) = (order.from.worker, order.to.worker);
+        writeln!(text, "{from} to {to}: {}", maps.join(", ")).unwrap();
+    }
+    let free = state.workers().map(|worker| (worker.id, 1_000)).collect();
+    let bounds = placement::CopyBounds {
+        orders_max: 10,
+        to_one_max: 10,
+    };
+    let disks = placement::DiskView { free };
+    for order in placement::replication(state, &disks, &BTreeMap::new(), bounds) {
+        writeln!(text, "{} to {}: {}", order.from, order.to, order.block.id).unwrap();
     }
     text
 }

@@ -9,33 +9,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tonic::transport::Endpoint;
 use vivat_core::command::DataCommand;
 use vivat_core::placement::{self, CopyOrder};
-use vivat_ground::Transport;
-use vivat_identity::{BlockRight, Dialled, IdentityError, Ticket};
+use vivat_identity::{BlockRight, IdentityError, Ticket};
 use vivat_proto::v1;
-use vivat_proto::v1::block_service_client::BlockServiceClient;
 use vivat_shared::caller::{Principal, Sort};
-use vivat_shared::dataset::Holder;
 use vivat_shared::ids::{BlockId, DatasetId, WorkerId};
-use vivat_shared::limits::MESSAGE_BYTES_MAX;
 
 use super::super::Leader;
+use super::super::worker_calls::{self, CallError};
 use super::holder;
 
 /// Maximum number of concurrent copies. They share the workers' disks and network with jobs.
 const COPIES_MAX: usize = 8;
 /// Maximum number of concurrent copies to one worker.
 const COPIES_TO_ONE_MAX: usize = 2;
-const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 /// Deadline for copying one block: 64 MiB at about 1 MiB a second.
 const COPY_DEADLINE: Duration = Duration::from_secs(60);
 /// Pause after a failed copy, before the blocks are checked again.
 const PAUSE: Duration = Duration::from_secs(1);
-
-/// Why a copy failed. Only the log shows it.
-type CopyError = Box<dyn std::error::Error + Send + Sync>;
 
 impl Leader {
     /// Starts as many copies as the limits allow.
@@ -61,6 +53,9 @@ impl Leader {
         let orders = self
             .raft
             .read(|state| placement::replication(state, &view, &under_way, bounds));
+        // What only draining workers have goes first: their segments, and blocks like these.
+        let is_due = |order: &CopyOrder| order.is_urgent || seen.handing_over.is_empty();
+        let orders: Vec<CopyOrder> = orders.into_iter().filter(is_due).collect();
         for order in orders {
             seen.copying.insert(order.block.id, order);
             let leader = Arc::clone(self);
@@ -112,7 +107,9 @@ impl Leader {
     }
 
     async fn copy(&self, order: CopyOrder) {
-        let CopyOrder { block, from, to } = order;
+        let CopyOrder {
+            block, from, to, ..
+        } = order;
         let ends = self.raft.read(|state| {
             let epoch = state.current_epoch(to)?;
             Some((holder(state, from)?, holder(state, to)?, epoch))
@@ -140,7 +137,8 @@ impl Leader {
                 copy_ticket,
                 ..request
             };
-            ask(&self.raft.ground().transport, &to, request).await
+            let mut client = worker_calls::blocks(&self.raft.ground().transport, &to.address)?;
+            Ok::<_, CallError>(client.copy_block(request).await?)
         };
         let answered = match tokio::time::timeout(COPY_DEADLINE, asked).await {
             Ok(answered) => answered,
@@ -168,19 +166,4 @@ impl Leader {
             tracing::debug!(block = %block.id, error = %error, "copy not recorded");
         }
     }
-}
-
-async fn ask(
-    transport: &Transport,
-    to: &Holder,
-    request: v1::CopyBlockRequest,
-) -> Result<(), CopyError> {
-    let endpoint = Endpoint::from_shared(format!("http://{}", to.address))?
-        .connect_timeout(CONNECT_DEADLINE)
-        .tcp_nodelay(true);
-    let mut client = BlockServiceClient::new(transport.channel(&endpoint, Dialled::Worker))
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    client.copy_block(request).await?;
-    Ok(())
 }

@@ -1,11 +1,12 @@
 //! The leader's part in storing datasets: it places new blocks, abandons idle unsealed datasets,
-//! and orders copies of blocks.
+//! and orders copies of blocks and of the segments of draining workers.
 //!
 //! The directory itself is replicated state. This module keeps only soft state: the free space that
 //! workers reported, when each open dataset was last written to, and which copies are in progress.
 //! A new leader restarts the idle timer of every open dataset, and checks all blocks once.
 
 mod copies;
+mod handovers;
 mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,6 +62,10 @@ struct Seen {
     /// When an open dataset was last written to, or first seen by this leader.
     touched: BTreeMap<DatasetId, Instant>,
     copying: BTreeMap<BlockId, CopyOrder>,
+    /// The draining workers whose segments are being copied.
+    handing_over: BTreeSet<WorkerId>,
+    /// Counts the calls that chose handovers, so that the next one chooses other workers.
+    handover_turn: usize,
     /// When a copy of any block of a dataset was last recorded by this leader.
     recorded: BTreeMap<DatasetId, Instant>,
     /// When this leader opened. It does not know what was recorded before.
@@ -134,6 +139,7 @@ pub(super) async fn run(leader: Arc<Leader>) {
             leader.data.look_at_all();
             looked = Instant::now();
         }
+        leader.hand_over();
         leader.make_copies();
         tokio::select! {
             () = leader.closed.cancelled() => return,

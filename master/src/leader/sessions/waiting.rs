@@ -23,6 +23,8 @@ pub struct Delivery {
     pub specs: BTreeMap<JobId, JobSpec>,
     /// For each job with side files: the dataset of each file, or `None` if it is not a dataset.
     pub side_datasets: BTreeMap<JobId, Vec<Option<DatasetId>>>,
+    /// How often each of these jobs was retried, if it was.
+    pub retries: BTreeMap<JobId, u32>,
     /// Attempts that the worker holds and that are not granted to it.
     pub kill: Vec<AttemptId>,
     /// Attempts that it must hand back unless they have started.

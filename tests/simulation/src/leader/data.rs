@@ -105,7 +105,7 @@ impl World {
         }
         if !idle.is_empty() {
             self.ground.note(Fact::UploadGivenUp);
-            self.submit(at, Purpose::Abandon, idle);
+            self.submit(at, Purpose::Unawaited, idle);
         }
     }
 

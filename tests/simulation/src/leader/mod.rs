@@ -7,6 +7,7 @@
 
 mod ahead;
 mod data;
+mod reuse;
 mod serve;
 mod sessions;
 mod work;
@@ -52,7 +53,8 @@ enum Purpose {
     Expire(WorkerEpoch),
     Judge(AttemptId, WorkerEpoch),
     Housekeeping,
-    Abandon,
+    /// Nothing follows its reply. If it is lost, the next tick proposes it again.
+    Unawaited,
     Copy(BlockId),
     Answer {
         call: OpenCall,

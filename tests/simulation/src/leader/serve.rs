@@ -133,7 +133,7 @@ impl World {
         let ended = jobs
             .iter()
             .copied()
-            .filter(|job| vivat_core::job_has_ended(state, *job))
+            .filter(|job| vivat_core::job_files(state, *job) == vivat_core::JobFiles::Unneeded)
             .collect();
         if !kill.is_empty() && !self.is_confirmed(at) {
             return Response::NotLeader { hint: None };

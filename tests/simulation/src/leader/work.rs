@@ -108,7 +108,7 @@ impl World {
                     leader.duties_in_flight = false;
                 }
             }
-            Purpose::Abandon => {}
+            Purpose::Unawaited => {}
             Purpose::Copy(block) => {
                 if let Some(leader) = self.masters[at].leader.as_mut() {
                     leader.data.copying.remove(&block);
@@ -238,6 +238,7 @@ impl World {
                 | Event::JobChanged { .. }
                 | Event::JobEnded { .. }
                 | Event::JobRetried { .. }
+                | Event::TasksReused { .. }
                 | Event::TaskIdle { .. }
                 | Event::SegmentsLocated { .. }
                 | Event::SegmentsLost { .. }
@@ -281,7 +282,7 @@ impl World {
                 Purpose::Ahead(_)
                 | Purpose::Judge(..)
                 | Purpose::Housekeeping
-                | Purpose::Abandon
+                | Purpose::Unawaited
                 | Purpose::Copy(_) => {
                     self.replied(at, purpose, Vec::new());
                 }
@@ -315,6 +316,8 @@ impl World {
         }
         self.do_duties(at);
         self.do_data(at);
+        self.hand_over(at);
+        self.drop_kept_tasks(at);
         self.schedule(at);
         self.leader_timer(TICK_MS, at, opening, LeaderTimer::Tick);
     }

@@ -49,10 +49,14 @@ impl Oracle {
             format!("{attempt} is granted after the end of its job")
         });
         // Only a map whose segments were lost or a reduce whose output blocks were lost
-        // may run again, or a reduce whose maps write other records.
+        // may run again, a reduce whose maps write other records, or one whose commit failed.
         let may = match task.kind {
             TaskKind::Map => true,
-            TaskKind::Reduce => self.may_lose_blocks(task) || self.varies(attempt.job()),
+            TaskKind::Reduce => {
+                self.may_lose_blocks(task)
+                    || self.varies(attempt.job())
+                    || self.account(attempt.job()).retries > 0
+            }
             TaskKind::Plan | TaskKind::Close | TaskKind::Commit | TaskKind::Notify => false,
         };
         self.ensure(!rerun || may, "S3", || {
@@ -171,9 +175,13 @@ impl Oracle {
         if is_trouble {
             self.trouble(task);
         }
-        if !accepted {
-            return;
+        if accepted {
+            self.accept(ground, attempt);
         }
+    }
+
+    fn accept(&mut self, ground: &mut Ground, attempt: AttemptId) {
+        let task = attempt.task;
         let beside = self.live.get(&task).copied();
         self.ensure(beside.is_none(), "S2", || {
             format!("{attempt} was accepted, but {beside:?} is still live")
@@ -186,6 +194,9 @@ impl Oracle {
             format!("{attempt} was accepted although {other:?} already was")
         });
         self.ever_accepted.insert(task);
+        if task.kind == TaskKind::Plan {
+            self.planned(attempt.job());
+        }
         self.check_same_reads(attempt);
     }
 
@@ -202,7 +213,10 @@ impl Oracle {
         self.ensure(once && counts.is_none() && running.is_none(), "S2", || {
             format!("{map} comes back; accepted: {counts:?}, running: {running:?}")
         });
-        self.accepted.insert(map.task, map);
+        match self.kept.get_mut(&map.job()).filter(|it| it.is_unplanned) {
+            Some(kept) => kept.accepted.insert(map.task, map),
+            None => self.accepted.insert(map.task, map),
+        };
     }
 
     pub(super) fn trouble(&mut self, task: TaskId) {
@@ -266,6 +280,8 @@ fn outcome_of(command: &Command, of: AttemptId, by: WorkerEpoch) -> Option<&Outc
         | Command::Share(_)
         | Command::RetryJob { .. }
         | Command::GiveUpNotice { .. }
+        | Command::DropKeptTasks { .. }
+        | Command::MoveSegments { .. }
         | Command::ForgetJob { .. } => None,
     }
 }

@@ -1,6 +1,6 @@
 //! Checks the answers that clients and workers got against the reference state.
 
-use vivat_core::{LivenessView, job_has_ended};
+use vivat_core::{JobFiles, LivenessView, job_files};
 use vivat_shared::attempt::CommittedPart;
 use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind};
 use vivat_shared::job::JobSpec;
@@ -99,11 +99,12 @@ impl Oracle {
         self.ensure(same, "S2", || format!("{job} published two outputs"));
     }
 
-    /// Checks that a worker deletes only files of jobs that have ended (S15).
+    /// Checks that a worker deletes only files of jobs that have ended and keep no tasks (S15).
     pub fn files_deleted(&mut self, job: JobId) {
         // If the job was retried since, the lost segments are treated like those of a
         // failed disk.
-        let ended = job_has_ended(&self.reference, job) || self.account(job).retries > 0;
+        let ended =
+            job_files(&self.reference, job) == JobFiles::Unneeded || self.account(job).retries > 0;
         self.ensure(ended, "S15", || {
             format!("files of {job} are deleted although it has not ended")
         });

@@ -116,6 +116,9 @@ impl Oracle {
         if task.kind != TaskKind::Reduce || self.accepted.remove(&task).is_none() {
             return;
         }
+        if self.reusing.contains(&task.round.job) {
+            return;
+        }
         let into_dataset = self.may_lose_blocks(task);
         if !into_dataset && self.varies(task.round.job) {
             ground.note(Fact::ReduceReset);

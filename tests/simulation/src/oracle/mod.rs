@@ -110,6 +110,10 @@ pub struct Oracle {
     /// Closed rounds, and the blocks in which their results are stored.
     close_results: BTreeMap<RoundId, Vec<BlockId>>,
     ever_accepted: BTreeSet<TaskId>,
+    /// What the round of each retried job had finished.
+    kept: BTreeMap<JobId, retries::Kept>,
+    /// The jobs that took over such tasks in the last entry.
+    reusing: BTreeSet<JobId>,
     /// For each reduce attempt that ran, the attempt of each map that it read.
     reads: BTreeMap<AttemptId, BTreeMap<u32, u16>>,
     epochs: BTreeMap<WorkerId, WorkerEpoch>,
@@ -163,6 +167,7 @@ impl Oracle {
             }
         }
         self.check_replies(ground, &before, &append.proposal.commands, &applied);
+        self.reusing.clear();
         for event in &applied.events {
             self.take_event(ground, &append.proposal.commands, event);
         }
@@ -250,6 +255,8 @@ impl Oracle {
                 | Command::Share(_)
                 | Command::RetryJob { .. }
                 | Command::GiveUpNotice { .. }
+                | Command::DropKeptTasks { .. }
+                | Command::MoveSegments { .. }
                 | Command::ForgetJob { .. } => None,
             };
             let taken = !matches!(reply, Reply::Rejected(_));
@@ -317,6 +324,7 @@ impl Oracle {
             }
             Event::JobEnded { job } => self.job_ended(ground, *job),
             Event::JobRetried { job } => self.job_retried(ground, *job),
+            Event::TasksReused { job } => self.tasks_reused(ground, *job),
             Event::TermOpened { .. }
             | Event::JobChanged { .. }
             | Event::SegmentSuspected { .. } => {}

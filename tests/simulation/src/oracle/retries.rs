@@ -1,8 +1,10 @@
 //! Checks retries of jobs, and notifications about their ends.
 
+use std::collections::BTreeMap;
+
 use vivat_core::State;
 use vivat_core::state::{Job, NoticeStage, Phase};
-use vivat_shared::ids::{JobId, RoundId, TaskId};
+use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId};
 use vivat_shared::notify::JobEvent;
 use vivat_shared::view::JobState;
 
@@ -11,7 +13,51 @@ use crate::event::Response;
 use crate::evidence::Fact;
 use crate::ground::Ground;
 
+/// The maps and reduces that a round had finished when its job was retried.
+#[derive(Debug, Default)]
+pub(super) struct Kept {
+    pub(super) accepted: BTreeMap<TaskId, AttemptId>,
+    ever_accepted: Vec<TaskId>,
+    /// True until the retry's first plan is accepted.
+    pub(super) is_unplanned: bool,
+}
+
 impl Oracle {
+    /// Returns the version of a job's input. That of every fourth job changes with each retry.
+    pub fn input_version(&self, job: JobId) -> u64 {
+        let retries = self.reference.job(job).map_or(0, |job| job.retries);
+        u64::from(retries) * u64::from(job.0.is_multiple_of(4))
+    }
+
+    /// Lets the tasks from before a retry count again. Their input must be the same.
+    pub(super) fn tasks_reused(&mut self, ground: &mut Ground, job: JobId) {
+        ground.note(Fact::TasksReused);
+        let kept = self.kept.remove(&job).unwrap_or_default();
+        self.ensure(self.input_version(job) == 0, "S2", || {
+            format!("{job} reuses tasks although its input has changed")
+        });
+        self.accepted.extend(kept.accepted);
+        self.ever_accepted.extend(kept.ever_accepted);
+        self.reusing.insert(job);
+    }
+
+    /// Records the accepted plan of a job.
+    pub(super) fn planned(&mut self, job: JobId) {
+        self.kept.entry(job).or_default().is_unplanned = false;
+    }
+
+    fn keep_tasks(&mut self, round: RoundId) {
+        let kept = self.kept.entry(round.job).or_default();
+        // The retry before this one did not come as far as to use or drop them.
+        if std::mem::replace(&mut kept.is_unplanned, true) {
+            return;
+        }
+        let is_kept = |task: &&TaskId| task.round == round && !task.kind.is_control();
+        let accepted = self.accepted.iter().filter(|(task, _)| is_kept(task));
+        kept.accepted = accepted.map(|(task, attempt)| (*task, *attempt)).collect();
+        kept.ever_accepted = self.ever_accepted.iter().filter(is_kept).copied().collect();
+    }
+
     /// Returns how a job ended, or `None` if it has not.
     pub fn end_of(&self, job: JobId) -> Option<JobState> {
         self.accounts.get(&job).and_then(|account| account.end)
@@ -30,7 +76,7 @@ impl Oracle {
     }
 
     /// Handles a retry. Results from before the unfinished round still count. Those of
-    /// that round don't.
+    /// that round count only if the retry takes them over.
     pub(super) fn job_retried(&mut self, ground: &mut Ground, id: JobId) {
         let was = self.account(id).end;
         let unsuccessful = matches!(was, Some(JobState::Failed | JobState::Cancelled) | None);
@@ -64,6 +110,7 @@ impl Oracle {
             (true, true) => Fact::JobWentBack,
             (true, false) | (false, _) => Fact::JobWentOn,
         });
+        self.keep_tasks(start);
         let stays = |round: &RoundId| round.job != id || *round < start;
         let task_stays = |task: &TaskId| stays(&task.round);
         self.accepted.retain(|task, _| task_stays(task));

@@ -72,6 +72,8 @@ impl Oracle {
             | Command::FinishAttempt { .. }
             | Command::RetryJob { .. }
             | Command::GiveUpNotice { .. }
+            | Command::DropKeptTasks { .. }
+            | Command::MoveSegments { .. }
             | Command::ForgetJob { .. } => {}
         }
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use vivat_shared::attempt::{AttemptFailure, Outcome, Work};
+use vivat_shared::attempt::{AttemptFailure, Outcome, PlanFindings, Work};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, JobId};
 use vivat_shared::plan::checksum;
@@ -216,6 +216,10 @@ impl World {
                 splits: count(chunks.iter().map(|chunk| chunk.splits.len()).sum()),
                 crc32c,
                 replaces: None,
+                findings: PlanFindings {
+                    fingerprint: Some(self.oracle.input_version(attempt.job())),
+                    staging_is_new: false,
+                },
             };
             self.finish(at, attempt, planned);
             return;

@@ -144,13 +144,15 @@ impl Machine {
     }
 
     fn info(&self) -> WorkerInfo {
+        let mut labels = BTreeMap::new();
+        vivat_shared::features::announce(&mut labels);
         WorkerInfo {
             uid: self.uid.clone(),
             address: format!("{}:2", self.uid),
             pid: self.life,
             slots: self.slots,
             host: HostIdentity("here".to_owned()),
-            labels: BTreeMap::new(),
+            labels,
         }
     }
 

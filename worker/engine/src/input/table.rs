@@ -8,7 +8,7 @@ use std::io::{self, BufRead, BufReader};
 
 use memchr::{memchr2, memchr3};
 use vivat_mapreduce::BYTE_ORDER_MARK;
-use vivat_shared::reading::Reading;
+use vivat_shared::reading::{Decimal, Reading};
 
 use super::layer::{Below, Layer, Rewrite, unexpected};
 use super::number::with_point;
@@ -61,11 +61,10 @@ impl Dialect {
             quote: reading.quote.map_or(b'"', |sign| sign.byte()),
             escape: reading.escape.map(|sign| sign.byte()),
             comment: reading.comment.map(|sign| sign.byte()),
-            decimal: match (reading.decimal_comma, reading.digit_groups) {
-                (true, _) => Some(','),
-                (false, true) => Some('.'),
-                (false, false) => None,
-            },
+            decimal: reading.decimal.map(|decimal| match decimal {
+                Decimal::Point => '.',
+                Decimal::Comma => ',',
+            }),
             is_spaced: false,
             skipped: reading.skip_lines,
         };

@@ -85,7 +85,7 @@ fn what_is_passed_over_leaves_its_line_empty() {
 fn quotes_and_numbers_are_written_as_programs_read_them() {
     let reading = reading_with(|it| {
         it.delimiter = ";".parse().ok();
-        it.decimal_comma = true;
+        it.decimal = "comma".parse().ok();
     });
     let table = "a;b\n\"x;\"\"y\"\"\n\";1.234,5\n5\" pipe;\"0,5\" \n;\n";
     let expected = "a,b\n\"x;\"\"y\"\"\n\",1234.5\n\"5\"\" pipe\",0.5\n,\n";
@@ -102,7 +102,7 @@ fn quotes_and_numbers_are_written_as_programs_read_them() {
 fn commas_between_digits_are_left_out_if_the_decimal_sign_is_named() {
     let table = "city,pop\nBerlin,\"3,769,495\"\n\"Bonn, am Rhein\",330579\n";
     assert_eq!(read(table, &Reading::default()), table);
-    let reading = reading_with(|it| it.digit_groups = true);
+    let reading = reading_with(|it| it.decimal = "point".parse().ok());
     let expected = "city,pop\nBerlin,3769495\n\"Bonn, am Rhein\",330579\n";
     assert_eq!(read(table, &reading), expected);
 }

@@ -267,6 +267,7 @@ impl Skips {
                 offset,
                 bytes: first(bytes).to_vec(),
                 problem: clipped(&trouble.words()),
+                passed_over: None,
             });
         }
         Ok(())

@@ -26,13 +26,14 @@ impl Mapped {
             *self.counters.entry(name).or_default() += sum;
         }
         for (reason, tally) in &passed_over {
-            let problem = reason.to_string();
-            if self.skipped.iter().all(|known| known.problem != problem) {
+            let passed_over = Some(*reason);
+            if self.skipped.iter().all(|it| it.passed_over != passed_over) {
                 self.skipped.push(SkippedRecord {
                     display: clipped(&task.file.display),
                     offset: tally.first().unwrap_or_default(),
                     bytes: Vec::new(),
-                    problem,
+                    problem: reason.to_string(),
+                    passed_over,
                 });
             }
         }

@@ -23,8 +23,6 @@ use vivat_failpoint::point;
 
 /// While records are collected, merges get `1 / MERGE_SHARE` of a task's memory.
 const MERGE_SHARE: usize = 8;
-/// Not 0, which masters take for a missing checksum.
-const CHECKSUM_OF_NOTHING: u64 = u64::MAX;
 
 /// Writes the records of a run. It is not generic, so that its callers are compiled only once.
 type WriteRecords<'w> = dyn FnMut(&mut RunFile<'_>) -> Result<(), EngineError> + 'w;
@@ -80,7 +78,7 @@ impl Spills {
             compression: task.compression,
             digest: match P::DETERMINISTIC {
                 true => MapDigest::Deterministic,
-                false => MapDigest::Checksum(CHECKSUM_OF_NOTHING),
+                false => MapDigest::Checksum(0),
             },
             memory_bytes: task.memory_bytes - beside,
             merge_bytes: (beside, task.memory_bytes),

@@ -304,6 +304,7 @@ impl WorkerService for Service {
                 kill: wire(state.kill.intersection(&state.held).copied()),
                 ended_jobs: request.jobs.into_iter().filter(ended).collect(),
                 gone_datasets: request.datasets.into_iter().filter(gone).collect(),
+                kept_jobs: Vec::new(),
                 shut_out: None,
                 masters: Vec::new(),
                 workers_need_tickets: false,
@@ -433,6 +434,13 @@ impl WorkerService for Service {
         self.change(request.worker, |state| state.fetch_failures.push(request))?;
         Ok(Response::new(v1::ReportFetchFailureResponse {}))
     }
+
+    async fn leave(
+        &self,
+        _: Request<v1::LeaveRequest>,
+    ) -> Result<Response<v1::LeaveResponse>, Status> {
+        Err(Status::unimplemented("as a leader of release 0.2.0"))
+    }
 }
 
 impl Service {
@@ -484,6 +492,7 @@ impl Service {
             rounds,
             side_datasets: HashMap::new(),
             tickets: Vec::new(),
+            retries: HashMap::new(),
         }))
     }
 }

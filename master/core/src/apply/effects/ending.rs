@@ -10,6 +10,7 @@ use vivat_shared::view::TaskCounts;
 use super::history::{keep_rows, note_mishap};
 use super::notices::owe;
 use super::release_dataset;
+use super::reuse::keep_tasks;
 use crate::apply::Context;
 use crate::apply::retry_job::bound_kept;
 use crate::command::Event;
@@ -47,10 +48,10 @@ pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEn
         reduces: stopped(round.reduces.counts()),
         unsettled_commit: unsettled,
         resume,
-        end,
+        end: end.clone(),
     };
     job.counts.killed += live.len() as u64;
-    job.stage = Stage::Ended(Box::new(ended));
+    let before = std::mem::replace(&mut job.stage, Stage::Ended(Box::new(ended)));
     job.datasets.clear();
     job.side_datasets.clear();
     let kept = job.reads();
@@ -59,6 +60,9 @@ pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEn
     }
     context.state.active.remove(&id);
     context.state.ended.push_back(id);
+    if let Stage::Active(active) = before {
+        keep_tasks(context, id, *active, &end);
+    }
     let unread = read.difference(&kept).copied().collect();
     close_datasets(context, id, unread, outputs);
     owe(context.state, id);
@@ -80,7 +84,8 @@ fn stop_all(state: &mut State, id: JobId) {
     }
 }
 
-/// Removes the job from the readers of its datasets, and its outputs from the list of pending ones.
+/// Removes the job from the readers of its datasets, and its outputs from the list of pending ones,
+/// except that of its kept tasks.
 fn close_datasets(
     context: &mut Context<'_>,
     id: JobId,
@@ -88,7 +93,10 @@ fn close_datasets(
     outputs: Vec<DatasetId>,
 ) {
     for output in outputs {
-        context.state.directory.close_output(output);
+        let kept = context.state.job(id).and_then(|job| job.output(output));
+        if kept.is_none() {
+            context.state.directory.close_output(output);
+        }
     }
     for dataset in read {
         context

@@ -122,8 +122,9 @@ fn are_its(state: &State, attempt: AttemptId, blocks: &[ReplicatedBlock]) -> boo
         && state.directory.check_blocks(blocks.len() as u64).is_ok()
 }
 
-/// Deletes a job's logs and intermediate datasets, because the job is forgotten.
+/// Deletes a job's logs, kept tasks and intermediate datasets, because the job is forgotten.
 pub(in crate::apply) fn forget_kept(context: &mut Context<'_>, id: JobId) {
+    super::drop_kept_tasks(context, id);
     let kept = context.state.job(id).map(crate::state::Job::reads);
     for dataset in kept.into_iter().flatten() {
         super::let_go(context, id, dataset);

@@ -10,6 +10,7 @@ mod notices;
 mod output;
 mod reading;
 mod repeats;
+mod reuse;
 mod rounds;
 mod workers;
 
@@ -22,5 +23,6 @@ pub(super) use notices::{Told, drop_notice, end_try};
 pub(super) use output::{finish_output, lose_outputs, output_name, release_dataset};
 pub(super) use reading::keep_first;
 pub(super) use repeats::{reset_reduces, supersedes};
+pub(super) use reuse::{drop_kept_tasks, use_findings};
 pub(super) use rounds::{close_round, end_work, fail_job, let_go, open_output};
 pub(super) use workers::{expire, forget_worker};

@@ -189,25 +189,8 @@ pub(in crate::apply) fn lose_outputs(
     holder: WorkerEpoch,
     among: Option<&BTreeSet<u32>>,
 ) {
-    let state = &*context.state;
-    let output = state
-        .job(job)
-        .and_then(Job::active)
-        .and_then(|active| active.output.as_ref());
-    let Some(output) = output else {
-        return;
-    };
-    let is_lost = |block: &ReplicatedBlock| {
-        let mut workers = block.workers.iter();
-        !workers.any(|worker| state.is_registered(*worker))
-    };
-    let lost: Vec<u32> = output
-        .parts
-        .iter()
-        .filter(|(partition, _)| among.is_none_or(|among| among.contains(partition)))
-        .filter(|(_, blocks)| blocks.iter().any(is_lost))
-        .map(|(partition, _)| *partition)
-        .collect();
+    let mut lost = lost_parts(context.state, job);
+    lost.retain(|partition| among.is_none_or(|among| among.contains(partition)));
     if lost.is_empty() {
         return;
     }
@@ -215,6 +198,19 @@ pub(in crate::apply) fn lose_outputs(
         lose_reduce(context, job, partition, holder);
     }
     resume_work(context, job);
+}
+
+/// Returns the partitions of a job's output that have a block without a registered holder.
+pub(super) fn lost_parts(state: &State, job: JobId) -> Vec<u32> {
+    let is_lost = |block: &ReplicatedBlock| {
+        let mut workers = block.workers.iter();
+        !workers.any(|worker| state.is_registered(*worker))
+    };
+    let active = state.job(job).and_then(Job::active);
+    let output = active.and_then(|active| active.output.as_ref());
+    let parts = output.into_iter().flat_map(|output| &output.parts);
+    let lost = parts.filter(|(_, blocks)| blocks.iter().any(is_lost));
+    lost.map(|(partition, _)| *partition).collect()
 }
 
 /// Completed -> Idle for a reduce task whose output is gone. Counts the loss.

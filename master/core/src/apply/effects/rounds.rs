@@ -347,7 +347,7 @@ pub(in crate::apply) fn resume_work(context: &mut Context<'_>, id: JobId) {
 }
 
 /// Returns the completed maps of the current round whose segments are lost.
-fn stranded_maps(context: &Context<'_>, id: JobId) -> Vec<(AttemptId, WorkerEpoch)> {
+pub(super) fn stranded_maps(context: &Context<'_>, id: JobId) -> Vec<(AttemptId, WorkerEpoch)> {
     let Some(active) = context.state.job(id).and_then(Job::active) else {
         return Vec::new();
     };

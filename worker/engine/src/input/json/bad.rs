@@ -28,6 +28,7 @@ impl BadLines {
                 offset,
                 bytes: line[..line.len().min(SKIPPED_BYTES_MAX)].to_vec(),
                 problem: error.to_string(),
+                passed_over: None,
             });
         }
     }

@@ -1,0 +1,42 @@
+//! `MoveSegments`: makes a worker the holder of segments that it has copied from a draining one.
+//! The maps stay completed, and reduces are told the new location.
+
+use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
+
+use super::Context;
+use crate::command::{Event, Rejection, Reply};
+use crate::level::Level;
+use crate::state::Running;
+
+pub(super) fn apply(
+    context: &mut Context<'_>,
+    from: WorkerEpoch,
+    to: WorkerEpoch,
+    maps: &[AttemptId],
+) -> Result<Reply, Rejection> {
+    context.check_level(Level::HANDOVER)?;
+    // It may have begun to drain while it copied.
+    if !context.state.check_worker(to)?.accepts_work() {
+        let problem = format!("{} is draining, and takes no segments", to.worker);
+        return Err(Rejection::NotAllowed { problem });
+    }
+    for &map in maps.iter().filter(|map| map.task.kind == TaskKind::Map) {
+        let Some(active) = context.state.active_mut(map.job()) else {
+            continue;
+        };
+        let (round, index) = (active.round_mut(), map.task.index);
+        let there = Running {
+            number: map.number,
+            worker: from,
+        };
+        if round.id != map.task.round || round.maps.accepted(index) != Some(there) {
+            continue;
+        }
+        round.maps.move_output(index, to);
+        round.ran_on.entry(index).or_insert(from.worker);
+        round.suspicions.remove(&index);
+        let located = Event::SegmentsLocated { map, holder: to };
+        context.events.push(located);
+    }
+    Ok(Reply::Done)
+}

@@ -1,0 +1,135 @@
+//! What a worker can do that older workers cannot.
+//!
+//! A worker announces its features when it registers. They travel among its labels, because masters
+//! of every release store those: a worker need not register again after the masters are upgraded.
+//! Only this module knows that, and what older releases can do without saying so.
+
+use std::collections::BTreeMap;
+
+use crate::job::StepSpec;
+use crate::reading::{PREFIX, Reading};
+use crate::view::RELEASE_LABEL;
+
+/// The label with the features and the settings of steps that came after release 0.2.0.
+pub const FEATURES_LABEL: &str = "setting.features";
+
+/// What every worker since release 0.2.0 has. Workers of 0.1.0 have none of it, and name no
+/// release.
+const SINCE_0_2_0: [&str; 13] = [
+    "combined-files",
+    "tickets",
+    "as-is",
+    "comment-lines",
+    "decimal",
+    "delimiter",
+    "encoding",
+    "escape",
+    "format",
+    "log-pattern",
+    "names",
+    "quote",
+    "skip-lines",
+];
+
+/// Something that a worker can do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Feature {
+    /// It runs maps that read several files.
+    CombinedFiles,
+    /// It shows tickets to other workers.
+    Tickets,
+    /// It fetches a job's side files again for a retry, although it has kept the job's segments.
+    KeptTasks,
+    /// It hands over segments, and takes those of others.
+    Handover,
+}
+
+impl Feature {
+    const ALL: [Self; 4] = [
+        Self::CombinedFiles,
+        Self::Tickets,
+        Self::KeptTasks,
+        Self::Handover,
+    ];
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::CombinedFiles => "combined-files",
+            Self::Tickets => "tickets",
+            Self::KeptTasks => "kept-tasks",
+            Self::Handover => "handover",
+        }
+    }
+}
+
+/// Adds what a worker of this release can do to its labels.
+pub fn announce(labels: &mut BTreeMap<String, String>) {
+    let all = Feature::ALL.map(Feature::word).into_iter();
+    let all = all.chain(Reading::names());
+    let later: Vec<&str> = all.filter(|word| !SINCE_0_2_0.contains(word)).collect();
+    let release = env!("CARGO_PKG_VERSION");
+    labels.insert(RELEASE_LABEL.to_owned(), release.to_owned());
+    labels.insert(FEATURES_LABEL.to_owned(), later.join(","));
+}
+
+/// The features of one worker.
+#[derive(Debug, Clone, Copy)]
+pub struct Features<'l>(&'l BTreeMap<String, String>);
+
+impl<'l> Features<'l> {
+    /// Reads them from the worker's labels.
+    #[must_use]
+    pub fn from_labels(labels: &'l BTreeMap<String, String>) -> Self {
+        Self(labels)
+    }
+
+    /// Returns true if the worker has the feature.
+    #[must_use]
+    pub fn has(self, feature: Feature) -> bool {
+        self.has_word(feature.word())
+    }
+
+    /// Returns true if the worker knows all settings of a step. Otherwise it would refuse the step,
+    /// and name the setting.
+    #[must_use]
+    pub fn knows_settings(self, step: &StepSpec) -> bool {
+        let names = step.parameters.keys();
+        let mut settings = names.filter_map(|name| name.strip_prefix(PREFIX));
+        settings.all(|setting| self.has_word(setting))
+    }
+
+    fn has_word(self, word: &str) -> bool {
+        if SINCE_0_2_0.contains(&word) {
+            return self.0.contains_key(RELEASE_LABEL);
+        }
+        let announced = self.0.get(FEATURES_LABEL);
+        announced.is_some_and(|words| words.split(',').any(|known| known == word))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_release_has_its_own_features_and_those_of_the_releases_before() {
+        let first = BTreeMap::new();
+        let second = BTreeMap::from([(RELEASE_LABEL.to_owned(), "0.2.0".to_owned())]);
+        let mut own = BTreeMap::new();
+        announce(&mut own);
+        let mut later = own.clone();
+        later.insert(FEATURES_LABEL.to_owned(), "handover,sheet".to_owned());
+        let workers = [&first, &second, &own, &later].map(Features::from_labels);
+        let have = |feature| workers.map(|worker| worker.has(feature));
+        assert_eq!(have(Feature::Tickets), [false, true, true, true]);
+        assert_eq!(have(Feature::Handover), [false, false, true, true]);
+        let know = |parameter: &str| {
+            let mut step = StepSpec::once("sort", 1);
+            step.parameters.insert(parameter.to_owned(), String::new());
+            workers.map(|worker| worker.knows_settings(&step))
+        };
+        assert_eq!(know("key"), [true; 4]);
+        assert_eq!(know("input.delimiter"), [false, true, true, true]);
+        assert_eq!(know("input.sheet"), [false, false, false, true]);
+    }
+}

@@ -1,0 +1,125 @@
+//! Workers that leave in good order: by `--leave-within` when they are told to stop, or by
+//! `node drain`. No block is lost, and no finished task runs again.
+
+use std::fs;
+use std::time::Duration;
+
+use crate::faults::{assert_none_failed, await_true, begin_reduces, many_reduces};
+use crate::harness::{Cluster, DEADLINE, Extras, Shape, assert_same_as_oracle, parse};
+
+/// The failpoint before a worker copies the segments of a map.
+pub const COPY_POINT: &str = "segment-copy";
+const LINES: usize = 20_000;
+
+fn start(workers: usize, within: &str) -> Cluster {
+    let shape = Shape {
+        masters: 3,
+        workers,
+        // Two long reduces must leave room for the others.
+        slots: 3,
+    };
+    let extras = Extras {
+        worker_args: vec!["--leave-within".to_owned(), within.to_owned()],
+        ..Extras::short_lease()
+    };
+    let cluster = Cluster::start_with(shape, &extras);
+    let lines: String = (0..LINES).map(|line| format!("{line:05}\n")).collect();
+    fs::write(cluster.path("numbers.txt"), lines).expect("the test owns it");
+    cluster.run(&["data", "put", "numbers", "numbers.txt"]);
+    cluster
+}
+
+/// Submits a job whose last two reduces wait until the file `gate` exists.
+fn submit_long_reduces(cluster: &Cluster) -> String {
+    let script = format!(
+        "until [ $mapreduce_task_partition -lt 2 ] || [ -e {} ]; do sleep 0.1; done\nexec cat\n",
+        cluster.path("gate").display()
+    );
+    fs::write(cluster.path("reduce.sh"), script).expect("the test owns it");
+    let job = "submit exec vivat://numbers --split-size 8KiB --reducers 4 --speculation off \
+        --output vivat://out -p mapper=cat -p";
+    let args: Vec<&str> = job.split(' ').chain(["reducer=sh reduce.sh"]).collect();
+    cluster.submit_line(&args)
+}
+
+#[test]
+fn half_of_the_workers_leave_amid_long_reduces_and_nothing_is_lost_or_done_again() {
+    // The first two workers have all blocks and segments, and the parts of two reduces.
+    let mut cluster = start(2, "20s");
+    let id = submit_long_reduces(&cluster);
+    cluster.await_job(&id, "two finished reduces", |it| {
+        it.reduce("completed") == 2
+    });
+    let staying = [cluster.add_worker(), cluster.add_worker()];
+    cluster.await_status("four workers", |status| status.workers_live() == 4);
+    // One of the others cannot take segments, so the leader must pass it over.
+    let orders = cluster.worker_orders(staying[0]);
+    orders.give(&[format!("{COPY_POINT} full")]);
+
+    for index in 0..2 {
+        cluster.worker(index).terminate();
+    }
+    let kill = cluster.kill_leader();
+    cluster.await_other_leader(kill);
+    for index in 0..2 {
+        let worker = cluster.worker(index);
+        assert!(worker.await_end(DEADLINE).success(), "{}", worker.log());
+        let log = worker.log();
+        assert!(log.contains("everything is handed over"), "{log}");
+    }
+    let status = cluster.await_status("two workers stopped", |it| it.workers_stopped() == 2);
+    assert_eq!(status.workers_lost(), 0);
+    assert!(!orders.struck().is_empty(), "no copy has failed");
+    fs::write(cluster.path("gate"), "").expect("the test owns it");
+
+    let view = cluster.await_success(&id);
+    assert_eq!(view.attempts("reruns_of_completed"), 0, "{}", view.0);
+    assert_eq!(view.attempts("lost"), 0, "{}", view.0);
+    assert_none_failed(&view);
+    let input = String::from_utf8(cluster.run(&["data", "cat", "numbers"])).expect("it is text");
+    let output = String::from_utf8(cluster.run(&["data", "cat", "out"])).expect("it is text");
+    let mut output: Vec<&str> = output.lines().map(str::trim_end).collect();
+    output.sort_unstable();
+    assert_eq!(output.len(), LINES);
+    assert!(output == input.lines().collect::<Vec<_>>());
+    cluster.assert_serves_another_job();
+}
+
+#[test]
+fn worker_whose_blocks_nobody_can_take_exits_at_its_deadline_and_says_what_is_left() {
+    let mut cluster = start(1, "2s");
+    let worker = cluster.worker(0);
+    worker.terminate();
+    // Far less than a wait without a deadline, and enough for a busy machine.
+    let status = worker.await_end(Duration::from_secs(30));
+    let log = worker.log();
+    assert!(status.success(), "{log}");
+    assert!(log.contains("the time is over before everything"), "{log}");
+    assert!(log.contains("blocks=1"), "{log}");
+}
+
+#[test]
+fn drain_with_a_deadline_ends_while_the_job_still_needs_the_segments() {
+    let mut cluster = Cluster::start(Shape::default());
+    let job = many_reduces("out");
+    let (id, held) = begin_reduces(&cluster, &job, 17);
+    let pid = cluster.worker(0).id();
+    let nodes = parse(&cluster.vivat(&["node", "list", "-o", "json"]));
+    let mut nodes = nodes.as_array().expect("a list").iter();
+    let node = nodes.find(|node| node["pid"] == pid).expect("it is listed");
+    assert!(node["segments_needed"].as_u64() > Some(0), "{node}");
+    let worker = node["worker_id"].as_str().expect("ids are text");
+
+    // The other worker holds its reduce, so the job cannot end before the drain does.
+    let wait = ["--wait", "--deadline", "1s", "--timeout", "200s"];
+    cluster.run(&[&["node", "drain", worker], &wait[..]].concat());
+    cluster.kill_worker(0);
+    held.release();
+
+    let view = cluster.await_success(&id);
+    assert_eq!(view.attempts("reruns_of_completed"), 0, "{}", view.0);
+    assert_same_as_oracle(&cluster, &job);
+    let segments = cluster.path("worker-1/segments").join(&id);
+    await_true("the copies deleted with their job", || !segments.exists());
+    cluster.assert_serves_another_job();
+}
