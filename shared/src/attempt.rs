@@ -157,6 +157,8 @@ pub enum Work {
         output: Option<DatasetId>,
         /// The round's broadcast.
         broadcast: Broadcast,
+        /// If the round has no maps: the datasets of the step's input, as its plan got them.
+        reads: StepDatasets,
     },
     /// End a round: read the output of its reduces and decide what the next round reads.
     Close {
@@ -194,6 +196,15 @@ pub enum Work {
         /// The event to send.
         event: JobEvent,
     },
+}
+
+/// The datasets that a step reads.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct StepDatasets {
+    /// Those that the job's inputs name, in the order of the inputs.
+    pub of_job: Vec<DatasetId>,
+    /// That of an earlier step, if the step reads it instead of the job's inputs.
+    pub previous: Option<DatasetId>,
 }
 
 /// An accepted reduce output.

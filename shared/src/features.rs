@@ -31,6 +31,9 @@ const SINCE_0_2_0: [&str; 13] = [
     "skip-lines",
 ];
 
+/// The built-in programs that came after release 0.2.0.
+const LATER_PROGRAMS: [&str; 1] = ["sql"];
+
 /// Something that a worker can do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Feature {
@@ -65,7 +68,7 @@ impl Feature {
 /// Adds what a worker of this release can do to its labels.
 pub fn announce(labels: &mut BTreeMap<String, String>) {
     let all = Feature::ALL.map(Feature::word).into_iter();
-    let all = all.chain(Reading::names());
+    let all = all.chain(LATER_PROGRAMS).chain(Reading::names());
     let later: Vec<&str> = all.filter(|word| !SINCE_0_2_0.contains(word)).collect();
     let release = env!("CARGO_PKG_VERSION");
     labels.insert(RELEASE_LABEL.to_owned(), release.to_owned());
@@ -89,13 +92,15 @@ impl<'l> Features<'l> {
         self.has_word(feature.word())
     }
 
-    /// Returns true if the worker knows all settings of a step. Otherwise it would refuse the step,
-    /// and name the setting.
+    /// Returns true if the worker knows all settings of a step, and its program if that is built
+    /// in. Otherwise it would refuse the step, and name what it lacks.
     #[must_use]
     pub fn knows_settings(self, step: &StepSpec) -> bool {
         let names = step.parameters.keys();
         let mut settings = names.filter_map(|name| name.strip_prefix(PREFIX));
+        let program = step.program.as_str();
         settings.all(|setting| self.has_word(setting))
+            && (!LATER_PROGRAMS.contains(&program) || self.has_word(program))
     }
 
     fn has_word(self, word: &str) -> bool {
@@ -131,5 +136,8 @@ mod tests {
         assert_eq!(know("key"), [true; 4]);
         assert_eq!(know("input.delimiter"), [false, true, true, true]);
         assert_eq!(know("input.sheet"), [false, false, false, true]);
+        let query = StepSpec::once("sql", 1);
+        let runs = workers.map(|worker| worker.knows_settings(&query));
+        assert_eq!(runs, [false, false, true, false]);
     }
 }

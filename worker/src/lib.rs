@@ -46,6 +46,7 @@ pub use hours::{Hours, ParseHoursError};
 pub use remote::display_url;
 pub use rules::command_memory_bytes;
 pub use sink::objects::{MARKERS, ObjectResult, ReadError};
+pub use source::history::refuse as refuse_history;
 pub use source::{
     Cutting, DescribedFiles, GLOB_CHARACTERS, InputPreview, Preview, Sharing, Standing, UrlFile,
     UrlReader, alternatives, describe_files, describe_url, list_inputs, other_table_format,

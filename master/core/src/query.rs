@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use vivat_shared::attempt::{
-    Assignment, Broadcast, CombinedFiles, CommittedPart, SegmentLocation, Work,
+    Assignment, Broadcast, CombinedFiles, CommittedPart, SegmentLocation, StepDatasets, Work,
 };
 use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock};
 use vivat_shared::identity::Name;
@@ -70,6 +70,13 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
             maps: round.maps.len(),
             output: active.output.as_ref().map(|output| output.dataset),
             broadcast: broadcast(state, active),
+            reads: match round.maps.len() {
+                0 => StepDatasets {
+                    of_job: job.datasets.clone(),
+                    previous: job.step_read(),
+                },
+                _ => StepDatasets::default(),
+            },
         },
         TaskKind::Close => close_work(state, job, active)?,
         TaskKind::Commit => commit_work(state, active)?,

@@ -164,6 +164,7 @@ fn owner(caller: &Caller) -> Option<Principal> {
 
 /// Returns the datasets whose blocks a task reads.
 fn read_by(work: &Work) -> Vec<DatasetId> {
+    let mut whole: Vec<DatasetId> = Vec::new();
     // All blocks of an input are in one dataset.
     let (input, broadcast) = match work {
         Work::Plan {
@@ -172,7 +173,12 @@ fn read_by(work: &Work) -> Vec<DatasetId> {
         Work::Map {
             blocks, broadcast, ..
         } => (blocks.first(), Some(broadcast)),
-        Work::Reduce { broadcast, .. } => (None, Some(broadcast)),
+        Work::Reduce {
+            broadcast, reads, ..
+        } => {
+            whole.extend(reads.of_job.iter().chain(&reads.previous));
+            (None, Some(broadcast))
+        }
         Work::Close {
             parts, broadcast, ..
         } => (parts.iter().flatten().next(), Some(broadcast)),
@@ -184,7 +190,8 @@ fn read_by(work: &Work) -> Vec<DatasetId> {
         Some(Broadcast::None | Broadcast::Inline(_)) | None => None,
     };
     let first = input.into_iter().chain(broadcast);
-    first.map(|block| block.summary.id.dataset).collect()
+    let datasets = first.map(|block| block.summary.id.dataset);
+    datasets.chain(whole).collect()
 }
 
 fn unsigned(error: &IdentityError) -> Status {

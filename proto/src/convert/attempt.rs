@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use vivat_shared::attempt::{
     Assignment, Broadcast, CombinedFiles, CommittedPart, FetchFailure, InputFile, InputOrigin,
-    OutputIdentity, PartOutput, PlanChunk, SegmentLocation, SplitRange, Work,
+    OutputIdentity, PartOutput, PlanChunk, SegmentLocation, SplitRange, StepDatasets, Work,
 };
 use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::ids::{
@@ -267,6 +267,19 @@ fn parts_from_wire(parts: Vec<v1::PartBlocks>) -> Result<Vec<Vec<LocatedBlock>>,
     parts.into_iter().map(|part| collect(part.blocks)).collect()
 }
 
+fn reduce_to_wire(
+    maps: u32,
+    output: Option<DatasetId>,
+    reads: &StepDatasets,
+) -> v1::assignment::Work {
+    v1::assignment::Work::Reduce(v1::ReduceWork {
+        maps,
+        output: output.map_or(0, |dataset| dataset.0),
+        datasets: reads.of_job.iter().map(|dataset| dataset.0).collect(),
+        previous: reads.previous.map_or(0, |dataset| dataset.0),
+    })
+}
+
 /// Returns a `MapWork` with only its files set: `file` for one, `files` for several.
 fn files_to_wire(file: InputFile, combined: CombinedFiles) -> v1::MapWork {
     let CombinedFiles { more, of_round } = combined;
@@ -331,10 +344,8 @@ fn work_to_wire(work: Work) -> (v1::assignment::Work, Broadcast) {
             maps,
             output,
             broadcast,
-        } => {
-            let output = output.map_or(0, |dataset| dataset.0);
-            (Wire::Reduce(v1::ReduceWork { maps, output }), broadcast)
-        }
+            reads,
+        } => (reduce_to_wire(maps, output, &reads), broadcast),
         Work::Close {
             parts,
             outputs,
@@ -403,6 +414,10 @@ fn work_from_wire(
             maps: reduce.maps,
             output: (reduce.output > 0).then_some(DatasetId(reduce.output)),
             broadcast,
+            reads: StepDatasets {
+                of_job: reduce.datasets.into_iter().map(DatasetId).collect(),
+                previous: (reduce.previous > 0).then_some(DatasetId(reduce.previous)),
+            },
         },
         Wire::Close(close) => {
             let parts = parts_from_wire(close.parts)?;

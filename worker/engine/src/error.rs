@@ -52,6 +52,16 @@ pub enum EngineError {
         #[source]
         source: ProgramError,
     },
+    /// A parameter is wrong, which showed only beside the input.
+    #[error("parameter `{parameter}` of {program}: {detail}")]
+    Parameter {
+        /// The program.
+        program: &'static str,
+        /// The parameter.
+        parameter: &'static str,
+        /// What is wrong.
+        detail: String,
+    },
     /// The program emitted a key or value above the size limit.
     #[error("the program emitted a {what} of {bytes} bytes, the limit is {bytes_max}")]
     EmittedTooLarge {
@@ -208,6 +218,11 @@ pub enum InputProblem {
         /// The limit.
         bytes_max: usize,
     },
+    /// It cannot be read as a table, or as a part of its table.
+    NoTable {
+        /// Why.
+        detail: String,
+    },
     /// It is not text, or is text that must be converted first.
     Foreign {
         /// What it is.
@@ -275,6 +290,7 @@ impl std::fmt::Display for InputProblem {
                     "its header is longer than {bytes_max} bytes: is it CSV with a header?"
                 )
             }
+            Self::NoTable { detail } => f.write_str(detail),
             Self::Foreign { what, advice } => write!(f, "it is {what}: {advice}"),
             Self::Delimiters { fitting } => {
                 let fitting: Vec<String> = fitting.iter().map(|it| format!("{it:?}")).collect();
@@ -327,6 +343,15 @@ impl EngineError {
                 detail: detail.clone(),
             },
             Self::Program { source } => program_cause(source),
+            Self::Parameter {
+                program,
+                parameter,
+                detail,
+            } => FailureCause::InvalidParameter {
+                program: (*program).to_owned(),
+                parameter: (*parameter).to_owned(),
+                detail: detail.clone(),
+            },
             // Another worker would get the same size, so a retry does not help.
             Self::EmittedTooLarge {
                 display, offset, ..
@@ -406,6 +431,7 @@ fn problem_cause(display: &str, problem: &InputProblem) -> FailureCause {
         | InputProblem::RecordUnpacked { .. }
         | InputProblem::RecordCutShort { .. }
         | InputProblem::HeaderTooLong { .. }
+        | InputProblem::NoTable { .. }
         | InputProblem::Foreign { .. }
         | InputProblem::Delimiters { .. }
         | InputProblem::BadRecord { .. } => FailureCause::InvalidInput { path, detail },

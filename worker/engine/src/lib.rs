@@ -32,9 +32,9 @@ pub use error::{EngineError, InputProblem, StorageUse};
 pub use input::{
     Answer, CSV_HEADER_BYTES_MAX, ColumnDescription, ColumnSearch, ColumnTest, Count, Description,
     InputError, InputOpener, InputOptions, InputReader, JsonTable, KeptFile, LocalFiles,
-    ResultKind, RowChoice, TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind,
-    begins_like_parquet, check_log_pattern, columns_of_table, csv_cuts, csv_cuts_behind,
-    csv_cuts_in_parallel, csv_header, csv_header_line, csv_line_of, describe,
+    ResultKind, RowChoice, Rows, TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind, WholeFile,
+    WholeInput, begins_like_parquet, check_log_pattern, columns_of_table, csv_cuts,
+    csv_cuts_behind, csv_cuts_in_parallel, csv_header, csv_header_line, csv_line_of, describe,
     header_of_another_file, is_indivisible, json_tables, knows_encoding, plan_table,
     table_format_of, table_header, write_as_read, written_row,
 };
@@ -46,6 +46,6 @@ pub use segment::{
 pub use table_output::{TableOutput, write_table};
 pub use task::{
     CancelFlag, ClosePart, CloseReport, CloseTask, Executable, MapReport, MapTask, OpenPart,
-    Progress, ReduceReport, ReduceTask, SegmentData, SegmentSource,
+    Progress, ReduceReport, ReduceTask, SegmentData, SegmentSource, WholeProgram,
 };
 pub use view::{RowsOfTable, TableView};

@@ -19,7 +19,7 @@ use vivat_shared::attempt::{
 use vivat_shared::job::InputFormat;
 
 use crate::error::EngineError;
-use crate::input::{InputError, InputOpener, InputReader};
+use crate::input::{InputError, InputOpener, InputReader, WholeInput};
 use crate::segment::{FileRange, SegmentCompression, reader_bytes};
 
 /// A program that the worker can run without knowing its types: one dynamic
@@ -92,6 +92,27 @@ pub trait Executable: Send + Sync {
     fn takes_rows(&self) -> bool {
         false
     }
+
+    /// Returns the program if it reads its whole input itself. Its step then has no maps, and one
+    /// reduce.
+    fn as_whole(&self) -> Option<&dyn WholeProgram> {
+        None
+    }
+}
+
+/// A program that reads all inputs of its step in one task.
+pub trait WholeProgram {
+    /// Runs the task. `format` is the step's; whole files mean that the user has named none.
+    ///
+    /// # Errors
+    ///
+    /// See [`EngineError`]. The output cannot be used after an error.
+    fn run(
+        &self,
+        inputs: Vec<WholeInput>,
+        format: InputFormat,
+        task: &mut ReduceTask<'_>,
+    ) -> Result<ReduceReport, EngineError>;
 }
 
 /// How much of a task is done. The engine updates it, and the worker reads it.

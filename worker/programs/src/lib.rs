@@ -49,4 +49,5 @@ pub use entry::{
 };
 pub use expanded::placed;
 pub use parameters::{ParameterError, ParameterKind, ParameterSpec, Parameters};
+pub use table::USUALLY_MISSING;
 pub use vivat_engine::{Executable, Runner};

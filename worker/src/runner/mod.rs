@@ -8,6 +8,7 @@ mod async_slots;
 mod column_check;
 mod commit;
 mod fingerprint;
+mod inputs;
 mod json_columns;
 mod kept;
 mod log;
@@ -21,6 +22,7 @@ mod rounds;
 mod side;
 mod tables;
 mod times;
+mod whole;
 mod work;
 
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! Planning, mapping and reducing, each from the grant to the outcome.
 
 use std::io::{self, Write};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,8 +17,8 @@ use vivat_shared::attempt::{
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{LocatedBlock, ReplicatedBlock};
 use vivat_shared::ids::{AttemptId, DatasetId};
-use vivat_shared::job::{InputFormat, OutputLocation, StepInput, StepSpec, is_url};
-use vivat_shared::{limits::INPUT_FILES_MAX, size_code::SizeCode};
+use vivat_shared::job::{OutputLocation, StepSpec};
+use vivat_shared::size_code::SizeCode;
 
 use super::part::Part;
 use super::rounds::{RoundInputs, format_of};
@@ -32,8 +31,7 @@ use crate::held::Grant;
 use crate::leader::is_stale;
 use crate::sink::{OutputPaths, check_output};
 use crate::source::{
-    Combining, CutOptions, Parts, PlanSums, PlanWriter, RemoteOpener, Sharing, above_glob,
-    leave_empty_tables, list, list_remote, split_bytes_of,
+    Combining, CutOptions, Parts, PlanSums, PlanWriter, RemoteOpener, Sharing, split_bytes_of,
 };
 
 /// The input of a map.
@@ -78,14 +76,9 @@ impl Runner {
             }
             Some(_) | None => Sharing::Nothing,
         };
-        let files = match previous {
+        let mut files = match previous {
             None => self.inputs(grant, step(grant)?, datasets)?,
-            Some(written) => {
-                let display = input_name(step(grant)?);
-                let listing = crate::datasets::files(&self.leader, written, &display);
-                let listed = self.blocks.wait(listing, &grant.stopped);
-                listed.ok_or(Fault::Stopped)??
-            }
+            Some(written) => self.earlier_output(grant, written)?.files,
         };
         let listed = previous.is_none().then_some(files.as_slice());
         let mut findings = PlanFindings {
@@ -105,6 +98,9 @@ impl Runner {
                 checked.map_err(|cause| remote_files::unless_stopped(grant, cause))?
             }
         };
+        if program.executable.as_whole().is_some() {
+            files.clear();
+        }
         let table = reading_of(step(grant)?)?.table;
         let slots = slots.filter(|_| program.executable.takes_rows());
         let split_bytes = split_bytes_of(&files, table, spec.split_bytes, slots.unwrap_or(0));
@@ -126,52 +122,6 @@ impl Runner {
             send(number, chunk, Some(&planned))?;
         }
         Ok(planned)
-    }
-
-    /// Lists the files of all inputs, in the order of the inputs.
-    pub(super) fn inputs(
-        &self,
-        grant: &Arc<Grant>,
-        step: &StepSpec,
-        datasets: &[DatasetId],
-    ) -> Result<Vec<PlannedFile>, Fault> {
-        let stopped = || grant.cancel.is_cancelled();
-        let mut datasets = datasets.iter();
-        let mut files = Vec::new();
-        let inputs = self.named_inputs(grant, step, &mut datasets)?;
-        for input in inputs.iter() {
-            if is_url(&input.path) {
-                let listed = list_remote(&self.stores, input, &self.waiting(grant));
-                files.extend(listed.map_err(|cause| remote_files::unless_stopped(grant, cause))?);
-                continue;
-            }
-            if input.dataset().is_none() {
-                // Checked before listing, so that a job cannot learn the file names in a closed
-                // directory.
-                let directory = Path::new(above_glob(&input.path));
-                self.rules.file(directory, &input.display)?;
-                let listed = list(std::slice::from_ref(input), &stopped)?;
-                for file in &listed {
-                    self.rules.file(Path::new(&file.path), &file.display)?;
-                }
-                files.extend(listed.into_iter().map(PlannedFile::of));
-                continue;
-            }
-            let dataset = datasets.next().ok_or_else(|| FailureCause::Internal {
-                detail: format!("{} came without an id", input.display),
-            })?;
-            let listing = crate::datasets::files(&self.leader, *dataset, &input.display);
-            let listed = self.blocks.wait(listing, &grant.stopped);
-            files.extend(listed.ok_or(Fault::Stopped)??);
-        }
-        if files.len() > INPUT_FILES_MAX as usize {
-            let detail = format!("more than {INPUT_FILES_MAX} input files");
-            return Err(FailureCause::PlanTooLarge { detail }.into());
-        }
-        if grant.spec.format == InputFormat::Csv {
-            leave_empty_tables(&mut files);
-        }
-        Ok(files)
     }
 
     pub(super) fn map(
@@ -363,7 +313,7 @@ impl Runner {
             .dir
             .slot_scratch(slot.cell)
             .map_err(self.storage("a merge"))?;
-        Ok(program.executable.reduce(&mut ReduceTask {
+        let mut task = ReduceTask {
             partition: attempt.task.index,
             partitions: step(grant)?.reducers,
             sources,
@@ -377,7 +327,14 @@ impl Runner {
             host: &slot.log,
             progress: &grant.progress,
             cancel: &grant.cancel,
-        }))
+        };
+        Ok(match program.executable.as_whole() {
+            Some(whole) => {
+                let format = format_of(&grant.spec, step(grant)?);
+                whole.run(self.whole_inputs(grant)?, format, &mut task)
+            }
+            None => program.executable.reduce(&mut task),
+        })
     }
 
     /// Returns the paths of the output, after recording that this worker writes there.
@@ -530,15 +487,6 @@ pub(super) fn step(grant: &Grant) -> Result<&StepSpec, Fault> {
         }
         .into()
     })
-}
-
-/// Returns the display name of a step's input if that is an earlier step's output. Users count
-/// steps from 1.
-fn input_name(step: &StepSpec) -> String {
-    match step.input {
-        StepInput::Job => String::new(),
-        StepInput::Step(read) => format!("output of step {}", read + 1),
-    }
 }
 
 /// Turns an error of the engine into the end of an attempt. An attempt that was told to stop has

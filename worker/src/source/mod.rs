@@ -6,6 +6,7 @@
 mod alone;
 mod combining;
 mod describe;
+pub(crate) mod history;
 mod list;
 mod parts;
 mod pattern;
@@ -21,7 +22,7 @@ pub use combining::Sharing;
 pub use describe::{DescribedFiles, describe_files, describe_url, other_table_format};
 pub use list::list_inputs;
 pub(crate) use list::{above_glob, leave_empty_tables, list};
-pub(crate) use parts::Parts;
+pub(crate) use parts::{Parts, part_of};
 pub use pattern::{GLOB_CHARACTERS, alternatives};
 pub use preview::{Cutting, InputPreview, Preview, Standing, preview, preview_for_slots, standing};
 pub(crate) use remote::{RemoteOpener, list_remote};

@@ -86,7 +86,7 @@ impl<'r> Parts<'r> {
 
 /// Returns the directory of a part and the part's number. In object stores, the name of a part also
 /// has the attempt that wrote it.
-pub(super) fn part_of(path: &str) -> Option<(&str, u32)> {
+pub(crate) fn part_of(path: &str) -> Option<(&str, u32)> {
     let (directory, name) = path.rsplit_once('/')?;
     let part = match objects::is_attempt_name(name) {
         true => name.split('.').next()?,

@@ -232,8 +232,13 @@ pub fn describe(
         bad_records: 0,
     };
     if reading.table == TableFormat::Csv {
-        let found = find_format(&mut described, file, front.front(), reading, result);
-        found.map_err(failed)?;
+        let found = find_format(file, front.front(), reading, result);
+        let (table, delimiter) = found.map_err(failed)?;
+        described.delimiter = delimiter.map(char::from);
+        match table {
+            Some(table) => described.table = table,
+            None => described.format = InputFormat::Text,
+        }
     }
     drop(front);
     let reading = Reading {
@@ -277,18 +282,16 @@ pub fn table_format_of(
 }
 
 /// Detects the format of a text from its first bytes. Used unless the user names a format other
-/// than CSV.
-fn find_format(
-    described: &mut Description,
+/// than CSV. Returns the format, which is `None` for lines, and the delimiter of CSV.
+pub(super) fn find_format(
     file: &InputFile,
     front: &[u8],
     reading: &Reading,
     result: Option<ResultKind>,
-) -> Result<(), InputError> {
+) -> Result<(Option<TableFormat>, Option<u8>), InputError> {
     let may_be_other = reading.delimiter.is_none() && result != Some(ResultKind::Table);
     if let Some(table) = recognize::format_of(front).filter(|_| may_be_other) {
-        described.table = table;
-        return Ok(());
+        return Ok((Some(table), None));
     }
     let delimiter = match result {
         Some(ResultKind::Table) => Some(b','),
@@ -299,11 +302,7 @@ fn find_format(
             table::delimiter_of(front, reading, is_named).map_err(InputError::Problem)?
         }
     };
-    described.delimiter = delimiter.map(char::from);
-    if delimiter.is_none() {
-        described.format = InputFormat::Text;
-    }
-    Ok(())
+    Ok((delimiter.map(|_| TableFormat::Csv), delimiter))
 }
 
 fn of_parquet(

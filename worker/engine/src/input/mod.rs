@@ -31,6 +31,7 @@ mod table_tests;
 mod text;
 mod united;
 mod unpack;
+mod whole;
 pub mod written_row;
 
 use std::fs::File;
@@ -68,6 +69,7 @@ pub use table_plan::{TablePlan, csv_line_of, plan_table, table_header};
 pub use text::knows_encoding;
 pub(crate) use united::{UnitedRows, lacks, own_and_table};
 pub use united::{UnitedTables, columns_of_table};
+pub use whole::{Rows, WholeFile, WholeInput};
 
 /// How many bytes of a text are inspected to detect its form.
 const FRONT_BYTES: usize = 4 * 1024;

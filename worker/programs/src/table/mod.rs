@@ -20,8 +20,8 @@ use crate::parameters::{ParameterKind, ParameterSpec};
 use codes::Codes;
 use number::Number;
 
-/// The texts that mean a missing value unless the user names others.
-pub(crate) const USUALLY_MISSING: &str = "NA,NaN,null";
+/// The texts that mean a missing value unless the user names others, with commas between them.
+pub const USUALLY_MISSING: &str = "NA,NaN,null";
 
 /// The texts that mean a missing value. A blank field always does.
 pub(crate) const MISSING: ParameterSpec = text(

@@ -123,6 +123,7 @@ impl Bench {
             maps: u32::try_from(maps).unwrap(),
             output: None,
             broadcast: Broadcast::None,
+            reads: Default::default(),
         };
         let outcome = self.run(spec, attempt, work).await;
         let Outcome::Reduced { output, .. } = outcome else {

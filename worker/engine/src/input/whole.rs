@@ -1,0 +1,205 @@
+//! Reads whole files, for a program that reads its input itself and has no maps.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use vivat_mapreduce::{CsvFields, CsvHeader, CsvRow, Record};
+use vivat_shared::attempt::{Counters, InputFile, SplitRange};
+use vivat_shared::job::InputFormat;
+use vivat_shared::passed_over::PassedOver;
+use vivat_shared::reading::{Reading, TableFormat};
+
+use super::describe::{ResultKind, find_format};
+use super::{
+    Input, InputError, InputOpener, InputOptions, PeekedReader, TABLE_FRONT_BYTES, csv_header,
+    csv_line_of, of_input, parquet, with_columns,
+};
+use crate::error::{EngineError, InputProblem};
+
+/// The files that one input of a job names.
+#[derive(Debug, Clone)]
+pub struct WholeInput {
+    /// The input as the user wrote it.
+    pub display: String,
+    /// Its files, in order.
+    pub files: Vec<WholeFile>,
+}
+
+/// A file that any thread can read, wherever it is stored.
+#[derive(Debug, Clone)]
+pub struct WholeFile {
+    /// The file.
+    pub file: InputFile,
+    /// Opens it.
+    pub opener: Arc<dyn InputOpener + Send>,
+    /// The kind of the job's result that it is a part of, if it is one.
+    pub result: Option<ResultKind>,
+}
+
+/// Receives a table row by row. An error ends the reading.
+pub trait Rows {
+    /// Receives the names of the columns, before the first row.
+    ///
+    /// # Errors
+    ///
+    /// Whatever ends the reading.
+    fn header(&mut self, names: &[Vec<u8>]) -> Result<(), EngineError>;
+
+    /// Receives a row with one field for each column. `offset` is for [`WholeFile::bad_row`].
+    ///
+    /// # Errors
+    ///
+    /// Whatever ends the reading.
+    fn row(&mut self, fields: CsvFields<'_>, offset: u64) -> Result<(), EngineError>;
+}
+
+impl WholeFile {
+    /// Returns the format that its first bytes show, or `None` if it is plain lines.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read, or is of a type without records.
+    pub fn format(&self, reading: &Reading) -> Result<Option<TableFormat>, EngineError> {
+        let raw = self.opener.open(&self.file);
+        let raw = raw.and_then(|raw| PeekedReader::new(raw, TABLE_FRONT_BYTES));
+        if parquet::begins_like_parquet(raw.map_err(|error| self.error(error))?.front()) {
+            return Ok(Some(TableFormat::Parquet));
+        }
+        let input = self.open(InputFormat::Text, reading)?;
+        let found = PeekedReader::new(input.reader, TABLE_FRONT_BYTES)
+            .and_then(|text| find_format(&self.file, text.front(), reading, self.result));
+        Ok(found.map_err(|error| self.error(error))?.0)
+    }
+
+    /// Returns the bytes in a range of the file as it is stored.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read, has changed, or ends before the range does.
+    pub fn bytes(&self, range: Range<u64>) -> Result<Vec<u8>, EngineError> {
+        let too_short = || {
+            InputError::Problem(InputProblem::BadRecord {
+                offset: range.start,
+                line: None,
+                detail: "the file is damaged: it points beyond its own end".to_owned(),
+            })
+        };
+        let read = || {
+            let length = range.end.checked_sub(range.start);
+            let length = length.filter(|_| range.end <= self.file.bytes);
+            let length = length.and_then(|length| usize::try_from(length).ok());
+            let mut bytes = vec![0; length.ok_or_else(too_short)?];
+            let mut reader = self.opener.open(&self.file)?;
+            reader.expect(range.clone());
+            let mut filled = 0;
+            while filled < bytes.len() {
+                match reader.read_at(&mut bytes[filled..], range.start + filled as u64)? {
+                    0 => return reader.check().and(Err(too_short())),
+                    got => filled += got,
+                }
+            }
+            reader.check().map(|()| bytes)
+        };
+        read().map_err(|error| self.error(error))
+    }
+
+    /// Passes each line to `each`, with its number from 1. The elements of a JSON array count as
+    /// lines if `reading` names JSON.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read, or `each` returns an error.
+    pub fn lines(
+        &self,
+        reading: &Reading,
+        each: &mut dyn FnMut(Record<'_>, u64) -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        let mut input = self.open(InputFormat::Text, reading)?;
+        let mut blocks = input.blocks(self.all(), InputFormat::Text, 0)?;
+        let mut number = 0;
+        while let Some(block) = blocks.next()? {
+            for record in block.records() {
+                number += 1;
+                each(record, number)?;
+            }
+        }
+        input.check()
+    }
+
+    /// Passes the rows of CSV or a log to `rows`. Returns the counters of what it passed over.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read, a record is no row of the table, or `rows` returns an error.
+    pub fn rows(&self, reading: &Reading, rows: &mut dyn Rows) -> Result<Counters, EngineError> {
+        let options = super::csv::table(reading);
+        let with_header = with_columns(&self.file, self.opener.as_ref(), options, &|| false)?;
+        let file = with_header.as_ref().unwrap_or(&self.file);
+        let Some(header) = csv_header(file, self.opener.as_ref(), reading)? else {
+            return Ok(Counters::new());
+        };
+        rows.header(header.names())?;
+        let mut input = Input::open(file, self.opener.as_ref(), options, 0..file.bytes)?;
+        let mut blocks = input.blocks(self.all(), InputFormat::Csv, header.end)?;
+        let (mut row, mut repeated) = (CsvRow::default(), 0);
+        while let Some(block) = blocks.next()? {
+            for record in block.records() {
+                let fields = row.read(record, header.names().len());
+                match fields.map_err(|error| self.bad_row(reading, record.offset, error.detail))? {
+                    fields if is_header(fields, &header) => repeated += 1,
+                    fields => rows.row(fields, record.offset)?,
+                }
+            }
+        }
+        input.check()?;
+        let passed_over = [
+            (PassedOver::NoLogLine, input.other_lines().0),
+            (PassedOver::RepeatedHeader, repeated),
+        ];
+        let passed_over = passed_over.into_iter().filter(|(_, count)| *count > 0);
+        let counters = passed_over.map(|(why, count)| (why.counter().to_owned(), count));
+        Ok(counters.collect())
+    }
+
+    /// Returns the error for the row at an offset. It reads the file again to find the line.
+    #[must_use]
+    pub fn bad_row(&self, reading: &Reading, offset: u64, detail: String) -> EngineError {
+        let all = 0..self.file.bytes;
+        let line = csv_line_of(&self.file, self.opener.as_ref(), reading, all, offset);
+        self.bad_record(offset, line, detail)
+    }
+
+    /// Returns the error for a record of this file.
+    #[must_use]
+    pub fn bad_record(&self, offset: u64, line: Option<u64>, detail: String) -> EngineError {
+        self.error(InputError::Problem(InputProblem::BadRecord {
+            offset,
+            line,
+            detail,
+        }))
+    }
+
+    fn open(&self, format: InputFormat, reading: &Reading) -> Result<Input<'_>, EngineError> {
+        let options = InputOptions { format, reading };
+        let all = 0..self.file.bytes;
+        Input::open(&self.file, self.opener.as_ref(), options, all)
+    }
+
+    fn all(&self) -> SplitRange {
+        SplitRange {
+            file: 0,
+            offset: 0,
+            bytes: self.file.bytes,
+        }
+    }
+
+    fn error(&self, error: InputError) -> EngineError {
+        of_input(&self.file.display, error)
+    }
+}
+
+/// The name of a single column may well be one of its values.
+fn is_header(fields: CsvFields<'_>, header: &CsvHeader) -> bool {
+    let names = header.names();
+    names.len() > 1 && fields.iter().eq(names.iter().map(Vec::as_slice))
+}

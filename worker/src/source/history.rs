@@ -1,0 +1,45 @@
+//! Recognizes tables that keep their history. Their folders also hold rows that were changed or
+//! removed, so reading all files would give a wrong answer.
+
+use vivat_shared::attempt::InputFile;
+use vivat_shared::cause::FailureCause;
+use vivat_shared::job::InputPattern;
+
+use super::list::above_glob;
+
+/// Refuses the folder of a Delta or Iceberg table. `files` are those that the pattern names, and
+/// `exists` says whether there is a folder at a path or URL.
+///
+/// # Errors
+///
+/// Returns a cause that names the table's format.
+pub fn refuse(
+    pattern: &InputPattern,
+    files: &[InputFile],
+    exists: &dyn Fn(&str) -> bool,
+) -> Result<(), FailureCause> {
+    // Who names one file wants that file.
+    if matches!(files, [file] if file.path == pattern.path) {
+        return Ok(());
+    }
+    let mut folder = above_glob(&pattern.path).trim_end_matches('/');
+    while let Some((above, _)) = folder.rsplit_once('/').filter(|it| it.1.contains('=')) {
+        folder = above;
+    }
+    let has = |text: &str| files.iter().any(|file| file.path.contains(text));
+    let format = if has(".metadata.json") && has("/metadata/") {
+        "an Iceberg"
+    } else if has("/_delta_log/")
+        || pattern.dataset().is_none() && exists(&format!("{folder}/_delta_log"))
+    {
+        "a Delta"
+    } else {
+        return Ok(());
+    };
+    Err(FailureCause::InvalidInput {
+        path: pattern.display.clone(),
+        detail: format!(
+            "it is {format} table, whose files also hold removed rows: export it as plain Parquet"
+        ),
+    })
+}
