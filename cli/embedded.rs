@@ -31,6 +31,8 @@ use crate::failure::{Failure, chain};
 const SLOTS_MAX: u32 = 64;
 /// Memory for the sort buffers of all slots, in bytes, as for `vivat worker`.
 const MEMORY_BYTES: u32 = 512 << 20;
+/// Memory of the one slot of a job that has only queries, in bytes. It is taken as it is needed.
+const QUERY_MEMORY_BYTES: usize = 2 << 30;
 /// With less, a slot would spill all the time.
 const SLOT_MEMORY_BYTES_MIN: u32 = 16 << 20;
 
@@ -53,12 +55,13 @@ pub struct Embedded {
 }
 
 impl Embedded {
-    /// Starts the cluster. There may be no leader yet when this returns.
+    /// Starts the cluster. There may be no leader yet when this returns. A cluster for queries has
+    /// one large slot, because each is one task.
     ///
     /// # Errors
     ///
     /// If a port or a temporary directory is not available.
-    pub async fn start() -> Result<Self, Failure> {
+    pub async fn start(is_for_queries: bool) -> Result<Self, Failure> {
         let directory = tempfile::Builder::new()
             .prefix("vivat-run-")
             .tempdir()
@@ -70,7 +73,12 @@ impl Embedded {
         let endpoints = vec![master.addresses().client.clone()];
         tracing::debug!("master of the embedded cluster started");
         // The master is elected meanwhile.
-        let worker = start_worker(directory.path(), endpoints.clone(), &members)?;
+        let worker = start_worker(
+            directory.path(),
+            endpoints.clone(),
+            &members,
+            is_for_queries,
+        )?;
         let options = ClientOptions {
             transport: members.transport(Role::Client(Access::Admin))?,
             ..ClientOptions::default()
@@ -203,12 +211,18 @@ fn start_worker(
     directory: &Path,
     endpoints: Vec<String>,
     members: &Members,
+    is_for_queries: bool,
 ) -> Result<WorkerHandle, Failure> {
     let slots = slots();
     let mut config = WorkerConfig::new(directory.join("worker"), endpoints);
     config.temporary = Some(directory.to_owned());
-    config.slots = slots;
-    config.slot_memory_bytes = (MEMORY_BYTES / slots).max(SLOT_MEMORY_BYTES_MIN) as usize;
+    (config.slots, config.slot_memory_bytes) = match is_for_queries {
+        true => (1, QUERY_MEMORY_BYTES),
+        false => (
+            slots,
+            (MEMORY_BYTES / slots).max(SLOT_MEMORY_BYTES_MIN) as usize,
+        ),
+    };
     config.commands = commands(directory);
     // Blocks are too short-lived to need scrubbing.
     config.scrub_bytes_per_second = 0;

@@ -11,6 +11,7 @@ use vivat_shared::view::{JobState, JobView};
 
 use crate::failure::Failure;
 use crate::progress::Progress;
+use crate::query;
 use crate::signals::Interrupt;
 use crate::unrecognised;
 
@@ -89,8 +90,10 @@ pub fn check_success(job: &JobView) -> Result<(), Failure> {
         JobState::Failed => {
             let failure = Failure::job(job.job_id, job.failure.as_ref(), &job.reason);
             Err(match &job.failure {
-                Some(cause) => failure.hint(unrecognised::hint(job, cause)),
-                None => failure,
+                Some(cause) if query::mistake(&cause.cause).is_none() => {
+                    failure.hint(unrecognised::hint(job, cause))
+                }
+                Some(_) | None => failure,
             })
         }
         JobState::Queued | JobState::Running => Err(Failure::failed(format!(

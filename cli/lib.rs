@@ -90,6 +90,7 @@ mod piped;
 mod programs;
 mod progress;
 mod quantity;
+mod query;
 mod reading;
 mod sandbox;
 mod sequential;
@@ -156,9 +157,17 @@ impl Vivat {
     /// Runs the command that the process was started with. Ends with exit code 2 if the name of a
     /// program is invalid or taken.
     #[must_use]
-    pub fn run(self) -> ExitCode {
+    pub fn run(mut self) -> ExitCode {
         if std::env::args_os().nth(1).as_deref() == Some(exec::SUPERVISOR_ARGUMENT.as_ref()) {
             return exec::supervise();
+        }
+        // A binary that had a program of this name before Vivat did keeps its own.
+        if self
+            .programs
+            .iter()
+            .all(|own| own.name != vivat_table::ENTRY.name)
+        {
+            self.programs.push(vivat_table::ENTRY);
         }
         if let Err(error) = vivat_programs::register(&self.programs) {
             let failure = Failure::usage(format!("this binary's own programs: {error}"));

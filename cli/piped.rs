@@ -74,6 +74,15 @@ impl Piped {
         Self::of(&mut pipe?).map(Some)
     }
 
+    /// Makes an input without any bytes.
+    ///
+    /// # Errors
+    ///
+    /// If its file cannot be made.
+    pub fn empty() -> Result<Self, Failure> {
+        Self::of(&mut io::empty())
+    }
+
     fn of(input: &mut impl Read) -> Result<Self, Failure> {
         let directory = std::env::temp_dir();
         let failed = |error: &io::Error| {

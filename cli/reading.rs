@@ -55,11 +55,20 @@ pub fn check_reading(reading: &Reading, format: InputFormat) -> Result<(), Failu
                 .hint("it says how a table is written: add --format csv"),
         );
     }
+    if reading.log_pattern.is_some() && reading.table != TableFormat::Log {
+        return Err(Failure::usage("--log-pattern has no effect on this format")
+            .hint("it says how the lines of a log are written: add --format log"));
+    }
+    check_values(reading)
+}
+
+/// Refuses invalid patterns of logs, and unknown encodings.
+///
+/// # Errors
+///
+/// Exit 2, with a hint.
+pub fn check_values(reading: &Reading) -> Result<(), Failure> {
     if let Some(pattern) = &reading.log_pattern {
-        if reading.table != TableFormat::Log {
-            return Err(Failure::usage("--log-pattern has no effect on this format")
-                .hint("it says how the lines of a log are written: add --format log"));
-        }
         vivat_worker::check_log_pattern(pattern)
             .map_err(|error| Failure::usage(format!("--log-pattern: {error}")))?;
     }

@@ -37,17 +37,28 @@ impl Interrupt {
 
     /// Waits for the next signal. Cancel-safe.
     pub async fn wait(&mut self) {
-        let hangup = async {
-            match &mut self.hangups {
-                Some(hangups) => hangups.recv().await,
-                None => std::future::pending().await,
-            }
-        };
         tokio::select! {
             _ = self.interrupts.recv() => {}
-            _ = self.terminations.recv() => {}
-            _ = hangup => {}
+            () = ending(&mut self.terminations, &mut self.hangups) => {}
         }
+    }
+
+    /// Waits for a signal other than Ctrl-C. Cancel-safe.
+    pub async fn ending(&mut self) {
+        ending(&mut self.terminations, &mut self.hangups).await;
+    }
+}
+
+async fn ending(terminations: &mut Signal, hangups: &mut Option<Signal>) {
+    let hangup = async {
+        match hangups {
+            Some(hangups) => hangups.recv().await,
+            None => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        _ = terminations.recv() => {}
+        _ = hangup => {}
     }
 }
 

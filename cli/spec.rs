@@ -12,6 +12,7 @@ use vivat_shared::job::{
 };
 use vivat_shared::limits::NAME_BYTES_MAX;
 use vivat_shared::notify::Notify;
+use vivat_shared::reading::Reading;
 use vivat_shared::submission::Submission;
 use vivat_worker::Sharing;
 
@@ -27,7 +28,8 @@ use crate::paths::Place;
 use crate::piped::Piped;
 use crate::programs;
 use crate::quantity::{ByteSize, TimeSpan};
-use crate::reading::{check_reading, reading_of, table_format};
+use crate::query;
+use crate::reading::{check_reading, check_values, reading_of, table_format};
 
 /// A job as the user asked for it. Only the place of its output may be missing.
 #[derive(Debug, Clone)]
@@ -109,7 +111,7 @@ impl Draft {
             },
         };
         let mut reading = settings.reading.reading(table);
-        check_reading(&reading, format)?;
+        check_flags(&steps, &settings, &reading, format)?;
         let mut expanded = expand(&steps, format)?;
         let notify = settings.notify.as_deref().map(notify).transpose()?;
         let mut side_files = file.side_files;
@@ -222,6 +224,25 @@ impl Draft {
                 format!("{}: {}", error.field, error.problem),
             )
         })
+    }
+}
+
+/// Refuses flags that would have no effect.
+fn check_flags(
+    steps: &[StepSpec],
+    settings: &JobArgs,
+    reading: &Reading,
+    format: InputFormat,
+) -> Result<(), Failure> {
+    if settings.skipped_max > 0 && steps.iter().all(query::is_query) {
+        return Err(Failure::usage(
+            "--skip-bad-records has no effect on a query",
+        ));
+    }
+    // Each table of a query takes the flags that fit its format.
+    match query::reads_input(steps) && format == InputFormat::WholeFile {
+        true => check_values(reading),
+        false => check_reading(reading, format),
     }
 }
 
@@ -353,7 +374,14 @@ fn check_names(steps: &[StepFile]) -> Result<(), Failure> {
 fn expand(steps: &[StepSpec], format: InputFormat) -> Result<Vec<StepSpec>, Failure> {
     let mut all = Vec::new();
     let mut places: Vec<u16> = Vec::new();
-    for step in steps {
+    let mut steps = steps.to_vec();
+    for position in 0..steps.len() {
+        if let StepInput::Step(read) = steps[position].input {
+            let (earlier, rest) = steps.split_at_mut(position);
+            query::pass_table(&earlier[usize::from(read)], &mut rest[0], format);
+        }
+    }
+    for step in &steps {
         let entry = programs::find(&step.program)?;
         let input = match step.input {
             StepInput::Job => StepInput::Job,
@@ -424,7 +452,14 @@ fn accepted(steps: &[StepSpec], asked: FormatArg) -> Result<FormatArg, Failure> 
 /// reads.
 fn usual_format(steps: &[StepSpec]) -> Result<InputFormat, Failure> {
     let entry = first(steps)?;
-    if steps.first().is_some_and(vivat_programs::asks_a_table) {
+    // A query finds the format of each file itself.
+    if query::reads_input(steps) {
+        return Ok(InputFormat::WholeFile);
+    }
+    if steps
+        .first()
+        .is_some_and(|it| vivat_programs::asks_a_table(it) || query::is_query(it))
+    {
         return Ok(InputFormat::Csv);
     }
     if entry.accepts(InputFormat::Text) {

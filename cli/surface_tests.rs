@@ -155,6 +155,7 @@ fn lines_of_program(entry: &ProgramEntry) -> Vec<String> {
 fn released_programs_take_their_parameters() {
     let all = vivat_programs::catalogue().iter();
     let all = all.chain(vivat_programs::hidden());
+    let all = all.chain([&vivat_table::ENTRY]);
     // Only some binaries have the program that runs modules: it has a list of its own.
     let is_module = |entry: &&ProgramEntry| entry.name == vivat_programs::exec::MODULE_NAME;
     let (modules, others): (Vec<_>, Vec<_>) = all.partition(is_module);

@@ -44,6 +44,22 @@ impl Sheet {
             app.note(when_empty);
             return Ok(());
         }
+        self.print_all(app)
+    }
+
+    /// Aligns a column with its heading.
+    pub fn align(&mut self, column: usize, alignment: CellAlignment) {
+        if let Some(column) = self.table.column_mut(column) {
+            column.set_cell_alignment(alignment);
+        }
+    }
+
+    /// Prints the table, also if it has only its headings.
+    ///
+    /// # Errors
+    ///
+    /// If standard output cannot be written.
+    pub fn print_all(&self, app: &App) -> Result<(), Failure> {
         let text: String = self
             .table
             .lines()

@@ -14,6 +14,7 @@ pub mod process;
 pub mod reading;
 pub mod service;
 pub mod settings;
+pub mod sql;
 pub mod ui;
 
 use std::path::PathBuf;
@@ -191,6 +192,8 @@ pub enum Command {
     Run(job::RunArgs),
     /// Submit a job and print its id
     Submit(job::SubmitArgs),
+    /// Answer a query in SQL over files, datasets and object stores
+    Sql(Box<sql::SqlArgs>),
     /// Tell what is in files: format, columns with types, number of rows
     Describe(describe::DescribeArgs),
     /// Run an mrjob script, unchanged, and print its result

@@ -29,6 +29,7 @@ mod run_as;
 mod screen;
 mod service;
 mod share;
+mod sql;
 mod submit;
 mod table_file;
 mod top;
@@ -60,6 +61,7 @@ pub async fn dispatch(app: &App, command: Command, given: &FlagSources<'_>) -> R
     match command {
         Command::Run(args) => run::run(app, args, given).await,
         Command::Submit(args) => submit::submit(app, args, given).await,
+        Command::Sql(args) => sql::sql(app, &args, given).await,
         Command::Describe(args) => describe::describe(app, args).await,
         Command::Mrjob(args) => mrjob::mrjob(app, *args, given).await,
         Command::Job { command } => job::job(app, command, given).await,

@@ -26,7 +26,7 @@ use crate::progress::Progress;
 use crate::quantity::TimeSpan;
 use crate::signals::Interrupt;
 use crate::spec::{Draft, local_output};
-use crate::{form, passed_over, sequential};
+use crate::{form, passed_over, query, sequential};
 
 /// Reports the end of a job, and returns a failure if it did not succeed.
 pub type OnEnd<'a> = dyn Fn(&JobView) -> Result<(), Failure> + 'a;
@@ -111,7 +111,7 @@ async fn run_watched(
         return result;
     }
     let embedded = tokio::select! {
-        started = Embedded::start() => started?,
+        started = Embedded::start(draft.steps.iter().all(query::is_query)) => started?,
         () = interrupt.wait() => return Err(interrupted("the start")),
     };
     let run = Run {

@@ -7,9 +7,11 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
+use clap::ValueEnum;
 use tempfile::{Builder, TempDir};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputFormat;
+use vivat_table::PARTS_FORMAT;
 
 use crate::app::App;
 use crate::args::job::ResultFormat;
@@ -17,6 +19,7 @@ use crate::commands::output;
 use crate::commands::table_file::{self, NoTable, no_table};
 use crate::failure::Failure;
 use crate::paths::{Place, PlaceKind};
+use crate::query;
 use crate::spec::{Draft, local_output};
 
 /// Where the result of a job goes, and in which format.
@@ -41,6 +44,12 @@ impl Written {
         let Some(format) = format else {
             return Ok(None);
         };
+        let query = draft.steps.last_mut().filter(|step| query::is_query(step));
+        let is_written = query.is_some();
+        if let Some((query, name)) = query.zip(format.to_possible_value()) {
+            let name = name.get_name().to_owned();
+            query.parameters.insert(PARTS_FORMAT.to_owned(), name);
+        }
         // Jobs already write CSV. It needs converting only to make a single file.
         let output = draft.output.as_ref();
         let is_file = output.is_some_and(|place| place.kind == PlaceKind::Files);
@@ -73,7 +82,12 @@ impl Written {
         draft.output = Some(local_output(scratch.path().join("result"))?);
         draft.is_interim = true;
         Ok(Some(Self {
-            format,
+            // A query writes the format itself, so its bytes are copied as those of CSV are.
+            format: if is_written {
+                ResultFormat::Csv
+            } else {
+                format
+            },
             file,
             overwrites: draft.overwrites(),
             scratch,
@@ -117,7 +131,7 @@ impl Written {
 /// Refuses results that are not tables with a header.
 fn check_table(draft: &Draft) -> Result<(), Failure> {
     match no_table(&draft.steps, draft.format) {
-        None => Ok(()),
+        None | Some(NoTable::Written(_)) => Ok(()),
         Some(NoTable::Lines(program)) => {
             let hint = match vivat_programs::writes_a_table(&program, InputFormat::Csv) {
                 true => "if its input is a table, add --format csv",

@@ -27,20 +27,33 @@ use vivat_shared::job::{JobSpec, OutputLocation};
 
 /// Submits, and waits when asked to.
 pub async fn submit(app: &App, args: SubmitArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    let mut draft = Draft::new(args.what, &args.job, given, &paths::here()?)?;
+    let draft = Draft::new(args.what, &args.job, given, &paths::here()?)?;
+    submit_as(app, draft, args.wait, args.job.timeout).await
+}
+
+/// Submits a drafted job and prints its id. If it `waits`, it does so for at most `timeout`.
+///
+/// # Errors
+///
+/// What the cluster refuses, and the job's failure.
+pub async fn submit_as(
+    app: &App,
+    mut draft: Draft,
+    waits: bool,
+    timeout: Option<TimeSpan>,
+) -> Result<(), Failure> {
     let client = app.client()?;
     let is_file = |path: &&Path| !piped::is_piped(path);
     let files: Vec<&Path> = draft.files_of_this_host().filter(is_file).collect();
     let is_far = is_far(&client, &files).await?;
-    let (submitted, fetched) =
-        bring_and_submit(app, &client, &mut draft, is_far, args.wait).await?;
+    let (submitted, fetched) = bring_and_submit(app, &client, &mut draft, is_far, waits).await?;
     if !submitted.created {
         app.note(&format!(
             "{} was submitted before with this key",
             submitted.job
         ));
     }
-    if !args.wait {
+    if !waits {
         return match app.print {
             Print::Json | Print::Ndjson => app.json(&json!({
                 "job_id": submitted.job.to_string(),
@@ -52,7 +65,7 @@ pub async fn submit(app: &App, args: SubmitArgs, given: &FlagSources<'_>) -> Res
     if !app.print.is_json() {
         app.data(&format!("{}\n", submitted.job))?;
     }
-    let timeout = args.job.timeout.map(|TimeSpan(limit)| limit);
+    let timeout = timeout.map(|TimeSpan(limit)| limit);
     let job = wait_for(app, &client, submitted.job, timeout).await?;
     if app.print.is_json() {
         app.json(&form::job_of(&client, &job).await)?;

@@ -15,6 +15,7 @@ use vivat_worker::{TableOutput, TableWriteError, write_table};
 
 use crate::args::job::ResultFormat;
 use crate::failure::{Failure, exit};
+use crate::query;
 use crate::signals::Interrupt;
 
 /// Why a result is not a table with a header.
@@ -26,12 +27,17 @@ pub enum NoTable {
     Json,
     /// A parameter leaves the header out.
     NoHeader,
+    /// A query has written it in this other format.
+    Written(String),
 }
 
 /// Returns why the result of these steps is not a table, or `None` if it is one. `format` is the
 /// job's input format.
 pub fn no_table(steps: &[StepSpec], format: InputFormat) -> Option<NoTable> {
     let step = steps.last()?;
+    if let Some(format) = query::other_format(step) {
+        return Some(NoTable::Written(shown(format).into_owned()));
+    }
     if !vivat_programs::writes_a_table(&step.program, step.format(format)) {
         return Some(NoTable::Lines(shown(&step.program).into_owned()));
     }
@@ -62,6 +68,7 @@ pub fn check_result(spec: Option<&JobSpec>) -> Result<(), Failure> {
         }
         Some(NoTable::Json) => "the result was written with -p output=json".to_owned(),
         Some(NoTable::NoHeader) => "the result was written with -p header=none".to_owned(),
+        Some(NoTable::Written(format)) => format!("the result is {format} already"),
     };
     Err(Failure::usage(message).hint("leave out --output-format to get it as it is"))
 }

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use vivat_client::{LeaderClient, host};
 use vivat_shared::attempt::InputFile;
+use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{BLOCK_BYTES_DEFAULT, REPLICAS_DEFAULT, SCHEME, Shape, is_contained};
 use vivat_shared::job::InputFormat;
 
@@ -21,10 +22,11 @@ use crate::failure::Failure;
 use crate::paths::{Place, PlaceKind};
 use crate::piped;
 use crate::quantity::ByteSize;
+use crate::query;
 use crate::spec::Draft;
 
-/// Side files are read as a whole, so they may be cut anywhere.
-const SIDE_FILE_FORMAT: InputFormat = InputFormat::Fixed(1);
+/// Side files and the tables of queries are read as a whole, so they may be cut anywhere.
+const CUT_ANYWHERE: InputFormat = InputFormat::Fixed(1);
 
 /// Which files of this machine are copied to the workers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,20 +84,29 @@ impl Uploads {
             None => rand::random(),
         };
         let typed = mem::take(&mut draft.inputs);
-        for places in typed.chunk_by(|one, next| brought.has(one) == brought.has(next)) {
+        // Each input of a query is a table of its own.
+        let are_tables = query::reads_input(&draft.steps);
+        let format = if are_tables {
+            CUT_ANYWHERE
+        } else {
+            draft.format
+        };
+        let go_together =
+            |one: &Place, next: &Place| !are_tables && brought.has(one) == brought.has(next);
+        for places in typed.chunk_by(go_together) {
             if !brought.has(&places[0]) {
                 draft.inputs.extend_from_slice(places);
                 continue;
             }
-            for load in loads(places).await? {
-                let place = self.put(app, key, load, draft.format).await?;
+            for load in loads(places, are_tables).await? {
+                let place = self.put(app, key, load, format).await?;
                 draft.inputs.push(place);
             }
         }
         for (_, place) in &mut draft.side_files {
             if brought.has(place) {
                 let load = Load::side_file(place)?;
-                *place = self.put(app, key, load, SIDE_FILE_FORMAT).await?;
+                *place = self.put(app, key, load, CUT_ANYWHERE).await?;
             }
         }
         Ok(())
@@ -192,11 +203,18 @@ impl Load {
 }
 
 /// Lists the files at the places, grouped into few datasets.
-async fn loads(places: &[Place]) -> Result<Vec<Load>, Failure> {
+async fn loads(places: &[Place], are_tables: bool) -> Result<Vec<Load>, Failure> {
     let host = host::identity();
     let patterns = places.iter().map(|place| place.clone().input(&host));
     let patterns: Vec<_> = patterns.collect();
-    let listing = tokio::task::spawn_blocking(move || vivat_worker::list_inputs(&patterns));
+    let listing = tokio::task::spawn_blocking(move || {
+        let files = vivat_worker::list_inputs(&patterns)?;
+        // The workers will not see the folders beside these files.
+        for table in patterns.iter().filter(|_| are_tables) {
+            vivat_worker::refuse_history(table, &files, &|it| Path::new(it).is_dir())?;
+        }
+        Ok::<_, FailureCause>(files)
+    });
     let listed = listing.await;
     let listed = listed.map_err(|_| Failure::failed("listing the input panicked"))?;
     Ok(grouped(listed.map_err(|cause| Failure::from(&cause))?))

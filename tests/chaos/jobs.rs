@@ -22,6 +22,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 enum Kind {
     WordCount,
     RandomKeys,
+    Query,
 }
 
 /// A job that the cluster accepted.
@@ -47,8 +48,9 @@ impl Jobs {
             thread::spawn(move || {
                 let mut accepted = Vec::new();
                 while !stop.load(Ordering::Relaxed) {
-                    let kind = match (number + accepted.len()) % 3 {
+                    let kind = match (number + accepted.len()) % 4 {
                         1 => Kind::RandomKeys,
+                        3 => Kind::Query,
                         _ => Kind::WordCount,
                     };
                     let key = format!("load-{chapter}-{number}-{}", accepted.len());
@@ -113,6 +115,7 @@ fn run(home: &Home, kind: Kind, key: String, oracle: &[u8]) -> Accepted {
     let is_right = match kind {
         Kind::WordCount => output.stdout == oracle,
         Kind::RandomKeys => random_keys::is_right(&output.stdout),
+        Kind::Query => output.stdout == random_keys::answer().as_bytes(),
     };
     let bytes = output.stdout.len();
     assert!(is_right, "{id}: its {bytes} bytes are wrong: {}", ended.0);
@@ -121,14 +124,19 @@ fn run(home: &Home, kind: Kind, key: String, oracle: &[u8]) -> Accepted {
 }
 
 fn submit(home: &Home, kind: Kind, key: &str) -> String {
-    let job = match kind {
+    let (job, query) = match kind {
         Kind::WordCount => {
-            format!("word-count vivat://{WORDS} --split-size {SPLIT_BYTES} --reducers {REDUCERS}")
+            let flags = format!("--split-size {SPLIT_BYTES} --reducers {REDUCERS}");
+            (format!("submit word-count vivat://{WORDS} {flags}"), None)
         }
-        Kind::RandomKeys => random_keys::JOB.to_owned(),
+        Kind::RandomKeys => (format!("submit {}", random_keys::JOB), None),
+        Kind::Query => (
+            "sql --detach --parts-format csv".to_owned(),
+            Some(random_keys::QUERY),
+        ),
     };
-    let line = format!("submit {job} --output vivat://{key} --key {key}");
-    let submitted = home.insist(&line.split(' ').collect::<Vec<_>>());
+    let line = format!("{job} --output vivat://{key} --key {key}");
+    let submitted = home.insist(&line.split(' ').chain(query).collect::<Vec<_>>());
     let id = String::from_utf8(submitted.stdout).expect("ids are text");
     id.trim_end().to_owned()
 }

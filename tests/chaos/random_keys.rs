@@ -28,6 +28,14 @@ int main(void) {
 pub const JOB: &str = "exec vivat://numbers --side-file random-keys=vivat://random-keys \
     -p mapper=random-keys --split-size 16KiB --reducers 12";
 
+/// A query over the same input.
+pub const QUERY: &str = "select sum(distinct line::bigint) total from 'vivat://numbers'";
+
+/// Returns the result of [`QUERY`].
+pub fn answer() -> String {
+    format!("total\n{}\n", (0..LINES).sum::<usize>())
+}
+
 /// Builds the mapper, and uploads it with the input.
 pub fn put(home: &Home) {
     let lines: String = (0..LINES).map(|number| format!("{number}\n")).collect();

@@ -77,6 +77,7 @@ mod secrets;
 mod sharing;
 mod skipping;
 mod sort_jobs;
+mod sql;
 mod surface;
 mod table_files;
 mod table_jobs;

@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 
 use crate::harness::describe;
 
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+pub const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// Runs a line in a shell, in the checkout, with the tested binary as `vivat`.
 fn shell(line: &str) -> Output {
@@ -24,7 +24,7 @@ fn shell(line: &str) -> Output {
         .expect("there is a shell")
 }
 
-fn stdout(line: &str) -> Vec<u8> {
+pub fn stdout(line: &str) -> Vec<u8> {
     let output = shell(line);
     assert!(output.status.success(), "{line}: {}", describe(&output));
     output.stdout

@@ -89,7 +89,10 @@ const MUST_NOT_USE: [(&str, &[&str], &str); 9] = [
 ];
 
 /// Dependencies that only one crate may have.
-const OWNED: [(&str, &str); 6] = [
+const OWNED: [(&str, &str); 8] = [
+    ("datafusion", "worker/table"),
+    // Only the binary links DataFusion.
+    ("vivat-table", ""),
     ("openraft", "master"),
     ("sled", "master"),
     ("protox", "proto"),

@@ -23,6 +23,7 @@ use crate::embedded;
 use crate::failure::{Failure, exit};
 use crate::paths;
 use crate::quantity::{ByteSize, counted};
+use crate::query;
 use crate::reading::reading_of;
 use crate::spec::{Draft, sharing, takes_rows};
 use crate::worker_names::label_of;
@@ -96,7 +97,13 @@ async fn inputs(
         false => 0,
     };
     let found = preview_for_slots(&spec.inputs, cutting, slots, client).await;
-    found.map_err(|cause| Failure::from(&cause))
+    let mut found = found.map_err(|cause| Failure::from(&cause))?;
+    // A query has no maps.
+    if query::reads_input(&spec.steps) {
+        let all = found.patterns.iter_mut().chain([&mut found.sum]);
+        all.for_each(|preview| preview.splits = 0);
+    }
+    Ok(found)
 }
 
 /// The workers of a cluster, and what decides which of them this job can use.

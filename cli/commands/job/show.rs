@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use vivat_client::{JobPage, LeaderClient};
+use vivat_shared::attempt::counters;
 use vivat_shared::cause::JobFailure;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::JobId;
@@ -358,7 +359,13 @@ pub fn summary(job: &JobView) -> String {
     let took = TimeSpan(form::took(job).unwrap_or_default());
     let input = ByteSize(job.input_bytes);
     // The counts of tasks are those of the last step, which may not have read the input.
+    let sum = |name| job.counters.get(name).copied().unwrap_or_default();
     let work = match job.step {
+        // A query has no maps, and reads its input itself.
+        0 if job.map.total == 0 && sum(counters::MAP_INPUT_BYTES) > 0 => {
+            let rows = counted(sum(counters::REDUCE_OUTPUT_RECORDS), "row");
+            format!("{rows} from {}", ByteSize(sum(counters::MAP_INPUT_BYTES)))
+        }
         0 => {
             let maps = counted(job.map.total.into(), "map");
             let reduces = counted(job.reduce.total.into(), "reduce");

@@ -45,6 +45,7 @@ impl Terminal {
             .args(["--ctty", env!("CARGO_BIN_EXE_vivat")])
             .args(args)
             .env("VIVAT_CLUSTER", cluster.addresses())
+            .env("XDG_STATE_HOME", cluster.dir())
             .stdin(stream())
             .stdout(stream())
             .stderr(stream())

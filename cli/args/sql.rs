@@ -1,0 +1,52 @@
+//! Arguments of `vivat sql`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use vivat_table::PARTS_FORMATS;
+
+use super::job::ResultFormat;
+use super::settings::{JobArgs, Param};
+
+/// `vivat sql`
+#[derive(Debug, Args)]
+#[command(
+    long_about = "Answer a query in SQL.\n\nAn input in single quotes is a table. A terminal gets \
+        an aligned table, a pipe gets CSV. Without a query, a terminal gets a prompt.",
+    after_help = "Examples:\n  \
+        vivat sql \"select status, count(*) from 'logs/*.gz' group by status\"\n  \
+        vivat sql 'select * from games limit 5' --table games=data/input/game-logs.csv\n  \
+        vivat sql -f report.sql --tables s3://lake/shop --output s3://lake/report --detach"
+)]
+pub struct SqlArgs {
+    /// Statements, separated by semicolons
+    #[arg(value_name = "QUERY")]
+    pub query: Option<String>,
+    /// Read the statements from a file
+    #[arg(short = 'f', long, value_name = "FILE", conflicts_with = "query")]
+    pub file: Option<PathBuf>,
+    /// Give an input a name
+    #[arg(long = "table", value_name = "NAME=INPUT")]
+    pub named: Vec<Param>,
+    /// Each file or folder in this one is a table, by its name without suffix
+    #[arg(long, value_name = "DIR")]
+    pub tables: Option<String>,
+    /// Write the result in this format, as one file; --output names the file
+    #[arg(long, value_name = "FORMAT", conflicts_with = "detach")]
+    pub output_format: Option<ResultFormat>,
+    /// The format of a result in a folder or dataset [default: parquet]
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        conflicts_with = "output_format",
+        value_parser = PossibleValuesParser::new(PARTS_FORMATS)
+    )]
+    pub parts_format: Option<String>,
+    /// Submit the query to the cluster, and print the job's id
+    #[arg(long)]
+    pub detach: bool,
+    /// How to run it.
+    #[command(flatten)]
+    pub job: JobArgs,
+}

@@ -1,0 +1,163 @@
+//! `vivat sql`: runs each query of a text as a job, and shows or writes its result.
+
+mod prompt;
+mod show;
+mod tables;
+
+use std::io::{self, IsTerminal};
+
+use vivat_table::{Action, Catalog, ENTRY, Mistake, PARTS_FORMAT, QUERY, Query, TABLES};
+
+use crate::app::App;
+use crate::args::FlagSources;
+use crate::args::job::WhatArgs;
+use crate::args::settings::Param;
+use crate::args::sql::SqlArgs;
+use crate::commands::run::run_draft;
+use crate::commands::run_as::Written;
+use crate::commands::{output, submit, table_file};
+use crate::failure::Failure;
+use crate::follow::check_success;
+use crate::paths;
+use crate::piped::{self, Piped};
+use crate::spec::{Draft, local_output};
+
+const PARQUET: &str = "parquet";
+
+/// Runs the command.
+pub async fn sql(app: &App, args: &SqlArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
+    let mut session = Session {
+        app,
+        args,
+        given,
+        catalog: tables::catalog(args)?,
+        has_read_stdin: false,
+    };
+    let text = match (&args.query, &args.file) {
+        (Some(query), _) => query.clone(),
+        (None, Some(path)) if path.as_os_str() != piped::TYPED => {
+            std::fs::read_to_string(path).map_err(|error| Failure::file("read", path, &error))?
+        }
+        (None, None) if io::stdin().is_terminal() => {
+            if session.has_one_place() {
+                return Err(Failure::usage("--output, --key and --detach need a query"));
+            }
+            return prompt::run(&mut session).await;
+        }
+        (None, _) => {
+            session.has_read_stdin = true;
+            let read = io::read_to_string(io::stdin());
+            read.map_err(|error| Failure::usage(format!("cannot read the query: {error}")))?
+        }
+    };
+    match session.run(text.trim_start_matches('\u{FEFF}')).await? {
+        0 => Err(Failure::usage("there is no query").hint("vivat sql \"select * from 'FILE'\"")),
+        _ => Ok(()),
+    }
+}
+
+/// One command, with its tables and views.
+struct Session<'a> {
+    app: &'a App,
+    args: &'a SqlArgs,
+    given: &'a FlagSources<'a>,
+    catalog: Catalog,
+    has_read_stdin: bool,
+}
+
+impl Session<'_> {
+    /// Returns true if the flags have room for one job only.
+    fn has_one_place(&self) -> bool {
+        let args = self.args;
+        args.job.output.is_some() || args.job.key.is_some() || args.detach
+    }
+
+    /// Runs the statements of a text, and returns how many had a result. None runs if one of them
+    /// has a mistake that shows without the tables.
+    async fn run(&mut self, text: &str) -> Result<usize, Failure> {
+        let refused = |mistake: Mistake| Failure::query(mistake.to_string());
+        let statements = vivat_table::statements(text).map_err(refused)?;
+        let results = statements.iter().filter(|it| it.has_result()).count();
+        if results > 1 && (self.has_one_place() || self.args.output_format.is_some()) {
+            let flags = "--output, --output-format, --key and --detach";
+            return Err(Failure::usage(format!(
+                "{flags} are for one query, not {results}"
+            )));
+        }
+        let actions = statements.into_iter().map(|it| self.catalog.take(it, text));
+        for action in actions.collect::<Result<Vec<_>, _>>().map_err(refused)? {
+            match action {
+                Action::Run(query) => self.answer(query).await?,
+                Action::List(tables) => show::tables(self.app, &tables)?,
+                Action::Done => {}
+            }
+        }
+        Ok(results)
+    }
+
+    async fn answer(&mut self, mut query: Query) -> Result<(), Failure> {
+        let (app, args) = (self.app, self.args);
+        let reads_stdin = query.inputs.iter().any(|input| input == piped::TYPED);
+        if reads_stdin && std::mem::replace(&mut self.has_read_stdin, true) {
+            return Err(Failure::usage(
+                "input `-`: standard input has been read already",
+            ));
+        }
+        // A job needs an input, also if its query names no table.
+        let nothing = query.inputs.is_empty().then(Piped::empty).transpose()?;
+        let paths = nothing.iter().map(|it| it.path().to_string_lossy());
+        query.inputs.extend(paths.map(String::from));
+        let is_kept = args.job.output.is_some() || args.detach;
+        let is_named = args.output_format.is_some() || args.parts_format.is_some();
+        let is_shown = !is_kept && !is_named && !app.print.is_json() && io::stdout().is_terminal();
+        let usual = if is_kept || is_shown { PARQUET } else { "csv" };
+        let format = args.parts_format.as_deref().unwrap_or(usual);
+        if !is_kept
+            && !is_shown
+            && !["csv", "jsonl"].contains(&format)
+            && io::stdout().is_terminal()
+        {
+            return Err(
+                Failure::usage(format!("{format} is not for terminals")).hint("add --output")
+            );
+        }
+        let mut draft = self.draft(query, format)?;
+        if args.detach {
+            return submit::submit_as(app, draft, false, None).await;
+        }
+        let written = Written::take(&mut draft, args.output_format)?;
+        let scratch = is_shown.then(table_file::scratch).transpose()?;
+        let result = scratch.as_ref().map(|it| it.path().join("result"));
+        if let Some(result) = &result {
+            draft.output = Some(local_output(result.clone())?);
+            draft.is_interim = true;
+        }
+        run_draft(app, draft, args.job.timeout, &check_success).await?;
+        match (written, result) {
+            (Some(written), _) => written.write(app).await,
+            (None, Some(result)) => show::result(app, &output::parts(&result)?),
+            (None, None) => Ok(()),
+        }
+    }
+
+    fn draft(&self, query: Query, format: &str) -> Result<Draft, Failure> {
+        let mut job = self.args.job.clone();
+        let names = serde_json::json!(query.names).to_string();
+        let params = [
+            (QUERY, query.text),
+            (TABLES, names),
+            (PARTS_FORMAT, format.to_owned()),
+        ];
+        job.params.extend(params.map(|(key, value)| Param {
+            key: key.to_owned(),
+            value,
+        }));
+        let what = WhatArgs {
+            program: ENTRY.name.to_owned(),
+            wasm: None,
+            inputs: query.inputs,
+            more_inputs: Vec::new(),
+        };
+        Draft::new(what, &job, self.given, &paths::here()?)
+    }
+}

@@ -1,0 +1,62 @@
+//! The tables that `--table` and `--tables` name.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use vivat_table::Catalog;
+
+use crate::args::sql::SqlArgs;
+use crate::failure::Failure;
+use crate::paths::{self, Place, PlaceKind};
+
+/// Returns the named tables. `--table` wins over a file of `--tables`.
+///
+/// # Errors
+///
+/// Exit 3 if the folder does not exist, 2 if it is a dataset.
+pub fn catalog(args: &SqlArgs) -> Result<Catalog, Failure> {
+    let mut catalog = Catalog::default();
+    if let Some(typed) = &args.tables {
+        let place = Place::parse(typed, "folder of tables", &paths::here()?)?;
+        let typed = typed.trim_end_matches('/');
+        match place.kind {
+            PlaceKind::Files => {
+                for (name, entries) in entries(Path::new(&place.path))? {
+                    // Files of one name, like `sales.1.csv` and `sales.2.csv`, are one table.
+                    match entries.as_slice() {
+                        [entry] => catalog.add(&name, &format!("{typed}/{entry}")),
+                        _ => catalog.add(&name, &vivat_table::in_folder(typed, &name)),
+                    }
+                }
+            }
+            // Only the workers may have the credentials to list it.
+            PlaceKind::Url => catalog.look_in(typed),
+            PlaceKind::Dataset => {
+                return Err(Failure::usage("--tables takes a folder, not a dataset")
+                    .hint(format!("a dataset is one table: --table NAME={typed}")));
+            }
+        }
+    }
+    for table in &args.named {
+        catalog.add(&table.key, &table.value);
+    }
+    Ok(catalog)
+}
+
+/// Returns the entries of a folder by their names without suffix, except hidden ones and markers.
+fn entries(folder: &Path) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+    let failed = |error| Failure::file("list", folder, &error);
+    let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for entry in fs::read_dir(folder).map_err(failed)? {
+        let entry = entry.map_err(failed)?.file_name();
+        if let Some(entry) = entry.to_str().filter(|it| !it.starts_with(['.', '_'])) {
+            let name = entry.split('.').next().unwrap_or(entry);
+            found
+                .entry(name.to_owned())
+                .or_default()
+                .push(entry.to_owned());
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,56 @@
+//! Compares a float with a decimal as two floats.
+//!
+//! Literals like `0.05` are decimals, so that sums of prices are exact. DataFusion would turn a
+//! float beside them into a decimal with 15 places. Then `1e-20 > 0.0` is false, and `1e20` fails.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{DFSchema, Result};
+use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
+use datafusion::logical_expr::{Expr, ExprSchemable, cast};
+
+/// The functions whose arguments get one type.
+const UNITING: [&str; 5] = ["coalesce", "greatest", "least", "nullif", "nvl"];
+
+/// The rule, which runs before types are coerced.
+#[derive(Debug)]
+pub(crate) struct FloatsWin;
+
+impl FunctionRewrite for FloatsWin {
+    fn name(&self) -> &str {
+        "floats_win"
+    }
+
+    fn rewrite(
+        &self,
+        expression: Expr,
+        schema: &DFSchema,
+        _: &ConfigOptions,
+    ) -> Result<Transformed<Expr>> {
+        let unites = match &expression {
+            Expr::BinaryExpr(_) | Expr::Between(_) | Expr::InList(_) | Expr::Case(_) => true,
+            Expr::ScalarFunction(function) => UNITING.contains(&function.name()),
+            _ => false,
+        };
+        let has = |operand: &Expr, kind: fn(&DataType) -> bool| {
+            operand.get_type(schema).is_ok_and(|found| kind(&found))
+        };
+        let mut has_float = false;
+        if unites {
+            expression.apply_children(|operand| {
+                has_float |= has(operand, DataType::is_floating);
+                Ok(TreeNodeRecursion::Continue)
+            })?;
+        }
+        if !has_float {
+            return Ok(Transformed::no(expression));
+        }
+        expression.map_children(|operand| {
+            Ok(match has(&operand, DataType::is_decimal) {
+                true => Transformed::yes(cast(operand, DataType::Float64)),
+                false => Transformed::no(operand),
+            })
+        })
+    }
+}

@@ -1,0 +1,196 @@
+//! Lets names match in any letter case, and names the columns of a result.
+//!
+//! DataFusion compares names exactly. So each name gets one spelling, in the statements and in the
+//! tables, before the query is planned. Names that one table has in two spellings stay as they are.
+
+use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
+
+use datafusion::arrow::datatypes::{DataType, Fields};
+use datafusion::sql::sqlparser::ast::{
+    Expr, Ident, Query, Select, SelectItem, SetExpr, Statement, VisitMut, VisitorMut,
+};
+
+/// The quote of inputs. Names in it keep their letter case.
+pub(crate) const INPUT_QUOTE: char = '\'';
+/// The column with the name of a row's file. A table has it only if the query names it.
+pub(crate) const FILENAME: &str = "filename";
+
+/// The one spelling of each name, by its lower case.
+#[derive(Debug, Default)]
+pub(crate) struct Spellings {
+    of_tables: HashMap<String, String>,
+    ambiguous: HashSet<String>,
+    /// How the statements first spelled each name.
+    typed: HashMap<String, String>,
+}
+
+impl Spellings {
+    /// Takes the spellings of the tables' columns.
+    pub(crate) fn new<'f>(tables: impl Iterator<Item = &'f Fields> + Clone) -> Self {
+        let mut spellings = Self::default();
+        // Nested fields come first, because only columns can be renamed.
+        for column in tables.clone().flatten() {
+            spellings.add_nested(column.data_type());
+        }
+        tables.for_each(|columns| spellings.add(columns, false));
+        spellings
+    }
+
+    fn add_nested(&mut self, data_type: &DataType) {
+        match data_type {
+            DataType::Struct(fields) => {
+                self.add(fields, true);
+                fields.iter().for_each(|it| self.add_nested(it.data_type()));
+            }
+            DataType::List(item) | DataType::LargeList(item) => self.add_nested(item.data_type()),
+            _ => {}
+        }
+    }
+
+    fn add(&mut self, fields: &Fields, is_nested: bool) {
+        let mut seen = HashSet::new();
+        for name in fields.iter().map(|field| field.name()) {
+            let lower = name.to_lowercase();
+            let first = self.of_tables.entry(lower.clone()).or_insert(name.clone());
+            if !seen.insert(lower.clone()) || is_nested && first != name {
+                self.ambiguous.insert(lower);
+            }
+        }
+    }
+
+    /// Returns the spelling of a name.
+    pub(crate) fn of(&self, name: &str) -> String {
+        let lower = name.to_lowercase();
+        match self.of_tables.get(&lower) {
+            _ if self.ambiguous.contains(&lower) => name.to_owned(),
+            Some(spelling) => spelling.clone(),
+            None => lower,
+        }
+    }
+
+    /// Gives all names in a statement their spelling.
+    pub(crate) fn apply(&mut self, tree: &mut Statement) {
+        let ControlFlow::Continue(()) = tree.visit(self);
+    }
+
+    /// Returns the names of a result's columns: as the query or the table has them, and distinct.
+    /// `tree` is the query as it was typed, and `planned` are DataFusion's names.
+    pub(crate) fn of_result(&self, tree: &Statement, planned: &Fields) -> Vec<String> {
+        let items = first_select(tree).map_or(&[][..], |select| &select.projection);
+        let is_one = |item: &SelectItem| {
+            matches!(
+                item,
+                SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. }
+            )
+        };
+        let is_aligned = items.len() == planned.len() && items.iter().all(is_one);
+        let names = planned.iter().enumerate().map(|(position, field)| {
+            let typed = items.get(position).filter(|_| is_aligned);
+            typed
+                .and_then(name_of)
+                .unwrap_or_else(|| self.as_typed(field.name()))
+        });
+        distinct(names)
+    }
+
+    fn as_typed(&self, name: &str) -> String {
+        let typed = self.typed.get(name);
+        let typed = typed.filter(|_| !self.of_tables.contains_key(&name.to_lowercase()));
+        typed.map_or(name, String::as_str).to_owned()
+    }
+}
+
+impl VisitorMut for Spellings {
+    type Break = std::convert::Infallible;
+
+    fn pre_visit_ident(&mut self, ident: &mut Ident) -> ControlFlow<Self::Break> {
+        if ident.quote_style != Some(INPUT_QUOTE) {
+            let spelling = self.of(&ident.value);
+            let typed = std::mem::replace(&mut ident.value, spelling);
+            self.typed.entry(ident.value.clone()).or_insert(typed);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Self::Break> {
+        // `*` has the file's name already, and DataFusion refuses a column twice.
+        let items = &mut select.projection;
+        if items.iter().any(|it| matches!(it, SelectItem::Wildcard(_))) {
+            items.retain(|item| match item {
+                SelectItem::UnnamedExpr(Expr::Identifier(name)) => {
+                    !name.value.eq_ignore_ascii_case(FILENAME)
+                }
+                _ => true,
+            });
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// Returns true if the statements name the column of file names.
+pub(crate) fn names_files<'t>(trees: impl Iterator<Item = &'t Statement>) -> bool {
+    let mut spellings = Spellings::default();
+    for tree in trees {
+        let ControlFlow::Continue(()) = tree.clone().visit(&mut Mentions(&mut spellings));
+    }
+    spellings.typed.contains_key(FILENAME)
+}
+
+/// Notes the names in a statement, and removes nothing from it.
+struct Mentions<'s>(&'s mut Spellings);
+
+impl VisitorMut for Mentions<'_> {
+    type Break = std::convert::Infallible;
+
+    fn pre_visit_ident(&mut self, ident: &mut Ident) -> ControlFlow<Self::Break> {
+        self.0.pre_visit_ident(ident)
+    }
+}
+
+/// Makes names distinct in any letter case, by adding numbers. An empty name gets its position.
+pub(crate) fn distinct(names: impl Iterator<Item = String>) -> Vec<String> {
+    let mut taken = HashSet::new();
+    let names = names.enumerate().map(|(position, name)| {
+        let name = match name.is_empty() {
+            true => format!("column{}", position + 1),
+            false => name,
+        };
+        let (mut candidate, mut number) = (name.clone(), 1);
+        while !taken.insert(candidate.to_lowercase()) {
+            number += 1;
+            candidate = format!("{name}_{number}");
+        }
+        candidate
+    });
+    names.collect()
+}
+
+fn first_select(tree: &Statement) -> Option<&Select> {
+    let Statement::Query(query) = tree else {
+        return None;
+    };
+    let Query { body, .. } = query.as_ref();
+    let mut body = body.as_ref();
+    loop {
+        body = match body {
+            SetExpr::Select(select) => return Some(select),
+            SetExpr::Query(query) => &query.body,
+            SetExpr::SetOperation { left, .. } => left,
+            _ => return None,
+        }
+    }
+}
+
+/// Returns the name that the query gives a column, or `None` for a column of a table.
+fn name_of(item: &SelectItem) -> Option<String> {
+    match item {
+        SelectItem::ExprWithAlias { alias, .. } => Some(alias.value.clone()),
+        SelectItem::UnnamedExpr(Expr::Identifier(_)) => None,
+        SelectItem::UnnamedExpr(Expr::CompoundIdentifier(path)) => {
+            path.last().map(|name| name.value.clone())
+        }
+        SelectItem::UnnamedExpr(expression) => Some(expression.to_string()),
+        _ => None,
+    }
+}

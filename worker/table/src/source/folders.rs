@@ -1,0 +1,66 @@
+//! The columns that come from the paths of files: folders like `year=2025`, and the file's name.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringArray};
+use datafusion::arrow::datatypes::{Field, Schema};
+use datafusion::arrow::error::ArrowError;
+use percent_encoding::percent_decode_str;
+use vivat_engine::WholeFile;
+
+use super::values::{Texts, Values};
+use crate::names::FILENAME;
+
+/// What Hive and Spark write for a missing value.
+const MISSING: &str = "__HIVE_DEFAULT_PARTITION__";
+
+/// Returns the columns, with a row for each file. A column of the files themselves wins.
+pub(super) fn columns(
+    files: &[WholeFile],
+    own: &Schema,
+    has_filename: bool,
+) -> Result<RecordBatch, ArrowError> {
+    let paths = || files.iter().map(|it| it.file.display.as_str());
+    let mut columns: Vec<(&str, ArrayRef)> = Vec::new();
+    let is_new = |name: &str, columns: &[(&str, ArrayRef)]| {
+        let own = own.fields().iter().map(|field| field.name().as_str());
+        let mut taken = own.chain(columns.iter().map(|(name, _)| *name));
+        !taken.any(|taken| taken.eq_ignore_ascii_case(name))
+    };
+    for (name, _) in paths().flat_map(folders) {
+        if is_new(name, &columns) {
+            columns.push((name, column(name, paths())?));
+        }
+    }
+    if has_filename && is_new(FILENAME, &columns) {
+        columns.push((FILENAME, Arc::new(StringArray::from_iter_values(paths()))));
+    }
+    let fields = columns.iter();
+    let fields = fields.map(|(name, array)| Field::new(*name, array.data_type().clone(), true));
+    let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+    let arrays = columns.into_iter().map(|(_, array)| array).collect();
+    let rows = RecordBatchOptions::new().with_row_count(Some(files.len()));
+    RecordBatch::try_new_with_options(schema, arrays, &rows)
+}
+
+fn column<'p>(name: &str, paths: impl Iterator<Item = &'p str>) -> Result<ArrayRef, ArrowError> {
+    let texts = paths.map(|path| {
+        let found = folders(path).filter(|(key, _)| *key == name).last();
+        let value = found.map(|(_, value)| value).filter(|it| *it != MISSING);
+        percent_decode_str(value.unwrap_or_default()).decode_utf8_lossy()
+    });
+    let texts: Vec<_> = texts.collect();
+    let mut values = Values::default();
+    texts.iter().for_each(|text| values.add(text));
+    let mut column = Texts::new(values.data_type());
+    texts.iter().for_each(|text| column.add_field(text));
+    column.finish()
+}
+
+/// Returns the names and values of the folders above a file.
+fn folders(path: &str) -> impl Iterator<Item = (&str, &str)> {
+    let (above, _) = path.rsplit_once('/').unwrap_or_default();
+    let pairs = above.split('/').filter_map(|folder| folder.split_once('='));
+    let is_letter = |it: char| it.is_alphanumeric() || it == '_';
+    pairs.filter(move |(name, _)| !name.is_empty() && name.chars().all(is_letter))
+}

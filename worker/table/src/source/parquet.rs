@@ -1,0 +1,164 @@
+//! Parquet. DataFusion decodes it and skips columns, row groups and pages. This module gives it the
+//! bytes, and unites the columns of several files by name.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::common::{DataFusionError, Result, Statistics};
+use datafusion::datasource::file_format::parquet::transform_schema_to_view;
+use datafusion::datasource::listing::PartitionedFile;
+use datafusion::datasource::physical_plan::parquet::metadata::DFParquetMetadata;
+use datafusion::datasource::physical_plan::{FileSource, ParquetFileReaderFactory, ParquetSource};
+use datafusion::datasource::table_schema::TableSchema;
+use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
+use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use parquet::arrow::arrow_reader::ArrowReaderOptions;
+use parquet::arrow::async_reader::AsyncFileReader;
+use parquet::arrow::parquet_to_arrow_schema;
+use parquet::errors::ParquetError;
+use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
+use vivat_engine::{EngineError, WholeFile};
+use vivat_shared::attempt::Counters;
+
+use super::{Failures, Found, Looking, file_of, no_table, text};
+
+/// Most footers fit, so that one request is enough.
+const FOOTER_BYTES: usize = 64 << 10;
+/// The footers of a table with more files are not kept for the statistics of its columns.
+const FOOTERS_MAX: usize = 64;
+
+pub(super) fn look(files: &[WholeFile], looking: &Looking<'_>) -> Result<Found, EngineError> {
+    // Each column has the first file in which it occurs.
+    let mut columns: Vec<(Field, &str)> = Vec::new();
+    let (mut footers, mut rows) = (Vec::new(), 0_usize);
+    for file in files {
+        if looking.cancel.is_cancelled() {
+            return Err(EngineError::Cancelled);
+        }
+        let display = file.file.display.as_str();
+        let (footer, schema) = footer(file, looking).map_err(|error| {
+            let error = DataFusionError::from(error);
+            let known = looking.failures.behind(&error);
+            known.unwrap_or_else(|| no_table(display, error.to_string()))
+        })?;
+        for field in schema.fields() {
+            unite(&mut columns, field, display)?;
+        }
+        rows = rows.saturating_add(footer.file_metadata().num_rows().try_into().unwrap_or(0));
+        footers.extend((files.len() <= FOOTERS_MAX).then_some(footer));
+    }
+    let columns: Vec<Field> = columns.into_iter().map(|(field, _)| field).collect();
+    let schema = Arc::new(transform_schema_to_view(&Schema::new(columns)));
+    let each = footers.iter();
+    let each = each.map(|it| DFParquetMetadata::statistics_from_parquet_metadata(it, &schema));
+    let each = each.collect::<Result<Vec<_>>>().ok();
+    let merged = each.filter(|each| !each.is_empty());
+    let merged = merged.and_then(|each| Statistics::try_merge_iter(&each, &schema).ok());
+    Ok(Found {
+        statistics: merged.unwrap_or_else(|| text::statistics(&schema, rows, files)),
+        schema,
+        counters: Counters::new(),
+        is_complete: true,
+    })
+}
+
+fn footer(
+    file: &WholeFile,
+    looking: &Looking<'_>,
+) -> Result<(Arc<ParquetMetaData>, Schema), ParquetError> {
+    let mut reader = Reader {
+        file: file.clone(),
+        failures: looking.failures.clone(),
+    };
+    let footer = looking.runtime.block_on(reader.get_metadata(None))?;
+    let of_file = footer.file_metadata();
+    let schema = parquet_to_arrow_schema(of_file.schema_descr(), of_file.key_value_metadata())?;
+    Ok((footer, schema))
+}
+
+/// Adds a column of a file to those of its table.
+fn unite<'f>(
+    columns: &mut Vec<(Field, &'f str)>,
+    field: &Field,
+    display: &'f str,
+) -> Result<(), EngineError> {
+    let (name, found) = (field.name(), field.data_type());
+    let Some((known, first)) = columns.iter_mut().find(|it| it.0.name() == name) else {
+        columns.push((Field::new(name, found.clone(), true), display));
+        return Ok(());
+    };
+    let before = known.data_type().clone();
+    let mut merged = known.clone();
+    let united = if before == *found || merged.try_merge(field).is_ok() {
+        Some(merged.data_type().clone())
+    } else if before.is_numeric() != found.is_numeric() {
+        // Comparing them would fail, or would compare numbers as texts.
+        None
+    } else if before.is_floating() || found.is_floating() {
+        Some(DataType::Float64)
+    } else {
+        comparison_coercion(&before, found)
+    };
+    let differs = || format!("column `{name}` is {found}, but in {first} it is {before}");
+    known.set_data_type(united.ok_or_else(|| no_table(display, differs()))?);
+    Ok(())
+}
+
+/// Returns the scan of a table.
+pub(super) fn source(schema: TableSchema, failures: Arc<Failures>) -> Arc<dyn FileSource> {
+    let readers = Arc::new(Readers(failures));
+    Arc::new(ParquetSource::new(schema).with_parquet_file_reader_factory(readers))
+}
+
+#[derive(Debug)]
+struct Readers(Arc<Failures>);
+
+impl ParquetFileReaderFactory for Readers {
+    fn create_reader(
+        &self,
+        _: usize,
+        entry: PartitionedFile,
+        _: Option<usize>,
+        _: &ExecutionPlanMetricsSet,
+    ) -> Result<Box<dyn AsyncFileReader + Send>> {
+        let (file, failures) = (file_of(&entry)?, self.0.clone());
+        Ok(Box::new(Reader { file, failures }))
+    }
+}
+
+struct Reader {
+    file: WholeFile,
+    failures: Arc<Failures>,
+}
+
+impl AsyncFileReader for Reader {
+    fn get_bytes(&mut self, range: Range<u64>) -> BoxFuture<'_, Result<Bytes, ParquetError>> {
+        let read = async move {
+            let file = self.file.clone();
+            let read = tokio::task::spawn_blocking(move || file.bytes(range)).await;
+            self.failures.decoding(&self.file.file.display);
+            let read = read.map_err(|error| ParquetError::General(error.to_string()))?;
+            let bytes = read.map_err(|error| ParquetError::General(self.failures.keep(error)))?;
+            Ok(bytes.into())
+        };
+        read.boxed()
+    }
+
+    fn get_metadata<'a>(
+        &'a mut self,
+        options: Option<&'a ArrowReaderOptions>,
+    ) -> BoxFuture<'a, Result<Arc<ParquetMetaData>, ParquetError>> {
+        let read = async move {
+            self.failures.decoding(&self.file.file.display);
+            let reader = ParquetMetaDataReader::new().with_arrow_reader_options(options);
+            let reader = reader.with_prefetch_hint(Some(FOOTER_BYTES));
+            let bytes = self.file.file.bytes;
+            Ok(Arc::new(reader.load_and_finish(self, bytes).await?))
+        };
+        read.boxed()
+    }
+}

@@ -1,0 +1,167 @@
+//! How the files of a table are read: the job's reading flags, and the table's own.
+
+use std::collections::BTreeMap;
+
+use vivat_engine::{CancelFlag, EngineError, ResultKind, WholeFile};
+use vivat_engine::{check_log_pattern, knows_encoding};
+use vivat_shared::job::InputFormat;
+use vivat_shared::reading::{PREFIX, Reading, TableFormat};
+
+use super::no_table;
+
+/// The flags that `read` takes beside `format`.
+const FLAGS: [&str; 8] = [
+    "comment-lines",
+    "decimal",
+    "delimiter",
+    "encoding",
+    "escape",
+    "log-pattern",
+    "quote",
+    "skip-lines",
+];
+
+/// The format that the user has named.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Named {
+    /// The files tell.
+    #[default]
+    Nothing,
+    Lines,
+    Table(TableFormat),
+}
+
+/// The settings of one table.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Settings {
+    format: Named,
+    reading: Reading,
+}
+
+impl Settings {
+    /// Returns the settings of a step.
+    pub(crate) fn new(format: InputFormat, reading: Reading) -> Self {
+        let format = match format {
+            InputFormat::Csv => Named::Table(reading.table),
+            // An earlier step may have written JSON lines or Parquet.
+            InputFormat::Text if !reading.as_is => Named::Lines,
+            InputFormat::Text | InputFormat::WholeFile | InputFormat::Fixed(_) => Named::Nothing,
+        };
+        let reading = Reading {
+            as_is: false,
+            table: TableFormat::Csv,
+            ..reading
+        };
+        Self { format, reading }
+    }
+
+    /// Returns these settings with the flags of a table, or what is wrong with one of them.
+    pub(crate) fn with(&self, flags: &[(String, String)]) -> Result<Self, String> {
+        let (mut format, mut parameters) = (self.format, BTreeMap::new());
+        self.reading.add_to(&mut parameters);
+        for (name, value) in flags {
+            match (name.as_str(), value.as_str()) {
+                ("format", "text") => format = Named::Lines,
+                ("format", "csv") => format = Named::Table(TableFormat::Csv),
+                ("format", other) => {
+                    let unknown = format!("`{other}` is not text, csv, jsonl, log or parquet");
+                    format = Named::Table(TableFormat::named(other).ok_or(unknown)?);
+                }
+                ("encoding", label) if !knows_encoding(label) => {
+                    return Err(format!("there is no encoding `{label}`"));
+                }
+                (name, _) if FLAGS.contains(&name) => {
+                    parameters.insert(format!("{PREFIX}{name}"), value.clone());
+                }
+                (name, _) => {
+                    let known = FLAGS.join(", ").replace('-', "_");
+                    return Err(format!("`read` has no `{name}`, but format, {known}"));
+                }
+            }
+        }
+        let reading = Reading::take_from(&mut parameters);
+        let reading = reading.map_err(|error| error.to_string().replacen(PREFIX, "", 1))?;
+        if let Some(pattern) = &reading.log_pattern {
+            check_log_pattern(pattern).map_err(|error| format!("log_pattern: {error}"))?;
+        }
+        Ok(Self { format, reading })
+    }
+
+    /// Returns the format that all files have; `None` for plain lines.
+    pub(super) fn format_of(
+        &self,
+        files: &[WholeFile],
+        cancel: &CancelFlag,
+    ) -> Result<Option<TableFormat>, EngineError> {
+        let mut first: Option<(&str, Option<TableFormat>)> = None;
+        for file in files {
+            if cancel.is_cancelled() {
+                return Err(EngineError::Cancelled);
+            }
+            let (display, format) = (&file.file.display, self.format_of_one(file)?);
+            let (other, known) = *first.get_or_insert((display, format));
+            if known != format {
+                let name = |it: Option<TableFormat>| it.map_or("text", TableFormat::name);
+                let (format, known) = (name(format), name(known));
+                let detail = format!("it is {format}, but {other} of the same table is {known}");
+                return Err(no_table(display, detail));
+            }
+        }
+        Ok(first.and_then(|(_, format)| format))
+    }
+
+    fn format_of_one(&self, file: &WholeFile) -> Result<Option<TableFormat>, EngineError> {
+        let Reading {
+            delimiter,
+            quote,
+            skip_lines,
+            ..
+        } = self.reading;
+        let says_csv = delimiter.is_some() || quote.is_some() || skip_lines > 0;
+        Ok(match self.format {
+            Named::Lines => None,
+            Named::Table(format) => Some(format),
+            Named::Nothing => match file.format(&self.reading)? {
+                None | Some(TableFormat::Csv) if self.reading.log_pattern.is_some() => {
+                    Some(TableFormat::Log)
+                }
+                // A damaged first page must not turn Parquet into lines of text.
+                None if has_marks_of_parquet(file) => Some(TableFormat::Parquet),
+                None if says_csv => Some(TableFormat::Csv),
+                // The first record may be too long to be recognized.
+                None if has_suffix(file, &["json", "jsonl", "ndjson"]) => {
+                    Some(TableFormat::JsonLines)
+                }
+                // Times like `10:00:00,123` look like fields, and the first line would be lost.
+                Some(TableFormat::Csv) if !says_csv && has_suffix(file, &["log"]) => None,
+                found => found,
+            },
+        })
+    }
+
+    /// Returns how the engine reads a file of this format.
+    pub(super) fn reading(&self, file: &WholeFile, format: Option<TableFormat>) -> Reading {
+        // A part may have a single row, from which no delimiter can be guessed.
+        let of_result = ",".parse().ok();
+        let of_result = of_result.filter(|_| file.result == Some(ResultKind::Table));
+        Reading {
+            table: format.unwrap_or_default(),
+            delimiter: self.reading.delimiter.or(of_result),
+            ..self.reading.clone()
+        }
+    }
+}
+
+fn has_marks_of_parquet(file: &WholeFile) -> bool {
+    let is_at = |at: u64| file.bytes(at..at + 4).is_ok_and(|mark| mark == b"PAR1");
+    is_at(0) && is_at(file.file.bytes.saturating_sub(4))
+}
+
+/// Returns true if one of the suffixes is the name's last, apart from those of compression and
+/// rotation.
+fn has_suffix(file: &WholeFile, suffixes: &[&str]) -> bool {
+    let name = file.file.display.rsplit('/').next().unwrap_or_default();
+    let is_added = |it: &&str| ["gz", "zst", "bz2", "xz"].contains(it) || it.parse::<u64>().is_ok();
+    let own = name.split('.').skip(1).filter(|it| !is_added(it));
+    own.last().is_some_and(|last| suffixes.contains(&last))
+}

@@ -1,0 +1,182 @@
+//! What a client remembers between statements: named tables and views. It makes a job of each
+//! query, with the views and inputs that the query needs, and no others.
+
+use datafusion::sql::sqlparser::tokenizer::Location;
+
+use super::mistake::{Mistake, unknown};
+use super::parse::{Kind, Statement};
+use super::tables::TableName;
+
+/// The tables and views of a prompt or a file.
+#[derive(Debug, Default)]
+pub struct Catalog {
+    /// Names with their inputs.
+    tables: Vec<(String, String)>,
+    views: Vec<(String, Statement)>,
+    /// The folder that has all other tables.
+    folder: Option<String>,
+}
+
+/// What a client must do for a statement.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Run this job.
+    Run(Query),
+    /// Print these names, each with its input or the word `view`.
+    List(Vec<(String, String)>),
+    /// Nothing.
+    Done,
+}
+
+/// A query as a job.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Query {
+    /// The parameter `query`.
+    pub text: String,
+    /// The names of the inputs, for the parameter `tables`.
+    pub names: Vec<String>,
+    /// The inputs as they were typed.
+    pub inputs: Vec<String>,
+}
+
+/// Returns the pattern for the table of this name in a folder: files with any suffix, or a folder.
+#[must_use]
+pub fn in_folder(folder: &str, name: &str) -> String {
+    format!("{folder}/{{{name}.*,{name}/**}}")
+}
+
+fn same(one: &str, other: &str) -> bool {
+    one.to_lowercase() == other.to_lowercase()
+}
+
+impl Catalog {
+    /// Gives an input a name. It replaces a table of that name.
+    pub fn add(&mut self, name: &str, input: &str) {
+        self.tables.retain(|(known, _)| !same(known, name));
+        self.tables.push((name.to_owned(), input.to_owned()));
+    }
+
+    /// Takes every unknown name for a table in a folder that this process cannot list.
+    pub fn look_in(&mut self, folder: &str) {
+        self.folder = Some(folder.to_owned());
+    }
+
+    /// Takes the next statement of `text`.
+    ///
+    /// # Errors
+    ///
+    /// The statement names an unknown table, or a view whose name is taken.
+    pub fn take(&mut self, statement: Statement, text: &str) -> Result<Action, Mistake> {
+        let refused = |problem: String| Mistake::new(&problem).at(text, statement.start);
+        for table in &statement.tables {
+            match &self.folder {
+                _ if self.knows(table) => {}
+                Some(folder) => self.add(&table.name, &in_folder(folder, &table.name)),
+                None => return Err(Mistake::new(&self.missing(&table.name)).at(text, table.place)),
+            }
+        }
+        match &statement.kind {
+            Kind::Query => {
+                let mut query = Query::default();
+                self.gather(&statement, &mut query, &mut Vec::new(), &mut Vec::new())?;
+                return Ok(Action::Run(query));
+            }
+            Kind::ShowTables => {
+                let views = self
+                    .views
+                    .iter()
+                    .map(|it| (it.0.clone(), "view".to_owned()));
+                let mut all: Vec<_> = self.tables.iter().cloned().chain(views).collect();
+                all.sort();
+                return Ok(Action::List(all));
+            }
+            Kind::CreateView { name, replaces } => {
+                if self.table(name).is_some() || self.view(name).is_some() && !replaces {
+                    return Err(refused(format!("`{name}` exists already")));
+                }
+                self.views.retain(|(known, _)| !same(known, name));
+                self.views.push((name.clone(), statement.clone()));
+            }
+            Kind::DropViews { names, must_exist } => {
+                for name in names {
+                    if *must_exist && self.view(name).is_none() {
+                        return Err(refused(format!("there is no view `{name}`")));
+                    }
+                    self.views.retain(|(known, _)| !same(known, name));
+                }
+            }
+        }
+        Ok(Action::Done)
+    }
+
+    fn table(&self, name: &str) -> Option<&(String, String)> {
+        self.tables.iter().find(|(known, _)| same(known, name))
+    }
+
+    fn view(&self, name: &str) -> Option<&(String, Statement)> {
+        self.views.iter().find(|(known, _)| same(known, name))
+    }
+
+    fn knows(&self, table: &TableName) -> bool {
+        let name = &table.name;
+        table.input.is_some() || self.table(name).is_some() || self.view(name).is_some()
+    }
+
+    fn missing(&self, name: &str) -> String {
+        let views = self.views.iter().map(|(name, _)| name);
+        let known = self.tables.iter().map(|(name, _)| name).chain(views);
+        let known: Vec<&str> = known.map(String::as_str).collect();
+        match known.is_empty() || name.contains(['.', '/']) {
+            true => format!("there is no table `{name}`: a file needs single quotes, '{name}'"),
+            false => unknown("table", name, name, known),
+        }
+    }
+
+    /// Adds a statement to a query, after the views that it needs. `open` are the views that are
+    /// being added, and `done` those that the query has.
+    fn gather<'c>(
+        &'c self,
+        statement: &Statement,
+        query: &mut Query,
+        open: &mut Vec<&'c str>,
+        done: &mut Vec<&'c str>,
+    ) -> Result<(), Mistake> {
+        for table in &statement.tables {
+            let (name, input) = match (&table.input, self.view(&table.name)) {
+                (Some(input), _) => (&table.name, input),
+                (None, Some((name, _))) if open.contains(&name.as_str()) => {
+                    return Err(Mistake::new(&format!("the view `{name}` reads itself")));
+                }
+                (None, Some((name, view))) => {
+                    if !done.contains(&name.as_str()) {
+                        open.push(name);
+                        self.gather(view, query, open, done)?;
+                        done.extend(open.pop());
+                        query.text.push(';');
+                    }
+                    continue;
+                }
+                (None, None) => match self.table(&table.name) {
+                    Some((name, input)) => (name, input),
+                    None => return Err(Mistake::new(&self.missing(&table.name))),
+                },
+            };
+            if !query.names.contains(name) {
+                query.names.push(name.clone());
+                query.inputs.push(input.clone());
+            }
+        }
+        append(&mut query.text, &statement.text, statement.start);
+        Ok(())
+    }
+}
+
+/// Appends a statement on the line where it stood, so that a worker's messages name that line.
+fn append(text: &mut String, statement: &str, start: Location) {
+    /// Beyond this, the blank lines would take too much of a job's specification.
+    const LINES_MAX: usize = 4_000;
+    let line = usize::try_from(start.line).unwrap_or(0).min(LINES_MAX);
+    let missing = line.saturating_sub(text.matches('\n').count() + 1);
+    text.push_str(&"\n".repeat(missing.max(usize::from(!text.is_empty()))));
+    text.push_str(statement);
+}
