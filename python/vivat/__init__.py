@@ -23,7 +23,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from vivat.cluster import Cluster, connect, files, rows, run, submit
+    from vivat.cluster import Cluster, connect, files, rows, run, sql, submit
     from vivat.counters import count
     from vivat.errors import (
         Cancelled,
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from vivat.result import Result
 
 _MODULES = {
-    "cluster": ("Cluster", "connect", "files", "rows", "run", "submit"),
+    "cluster": ("Cluster", "connect", "files", "rows", "run", "sql", "submit"),
     "counters": ("count",),
     "errors": (
         "Cancelled",
@@ -86,6 +86,7 @@ __all__ = [
     "files",
     "rows",
     "run",
+    "sql",
     "submit",
 ]
 

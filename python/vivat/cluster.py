@@ -15,7 +15,7 @@ from vivat.job import Job
 from vivat.plan import Plan
 from vivat.progress import Progress
 from vivat.result import Result, format_in, writes_table, written_to
-from vivat.written import KINDS
+from vivat.written import KINDS, Parquet, input_of
 
 Name = Union[str, "os.PathLike[str]"]
 # One file or pattern, or several.
@@ -89,6 +89,23 @@ class Cluster:
         words = ["submit", os.fspath(program), *flags, *words_of_parameters(params or {})]
         answer = self._command.json(*words, "--", *_names(inputs))
         return Job(self._command, answer["job_id"])
+
+    def sql(self, query: str, /, **tables: Any) -> Result:
+        """Runs a query, waits for it and returns its result, whose columns keep their types.
+
+        An input in single quotes is a table. Each keyword names one more: an input, or a data frame
+        of pandas, Polars or Arrow. An interrupt cancels the query.
+        """
+        keep = TemporaryDirectory(prefix="vivat-result-")
+        result = Path(keep.name, "result.parquet")
+        words = ["sql", "--output-format=parquet", f"--output={result}"]
+        with TemporaryDirectory(prefix="vivat-tables-") as folder, Progress(True) as changes:
+            for number, (name, table) in enumerate(tables.items()):
+                words.append(f"--table={name}={input_of(table, Path(folder, f'{number}.parquet'))}")
+            job = self._command.json(*words, "--", query, changes=changes)
+        if not result.exists():
+            raise UsageError("the statement is not a query", code="usage", exit=2)
+        return Parquet(written_to(result), True, job, keep)
 
     def files(
         self,
@@ -233,3 +250,4 @@ run = _default.run
 submit = _default.submit
 files = _default.files
 rows = _default.rows
+sql = _default.sql

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 Source = Callable[[], AbstractContextManager[Iterable[bytes]]]
 
 # Programs that always write a table, and programs that do so only if their input is a table.
-_TABLE_PROGRAMS = {"group-by", "k-means", "linear-predict", "linear-regression"}
+_TABLE_PROGRAMS = {"group-by", "k-means", "linear-predict", "linear-regression", "sql"}
 _TEXT_OR_TABLE_PROGRAMS = {"join", "sort"}
 # Formats whose records have no named columns. All others are formats of tables.
 _PLAIN_FORMATS = {"text", "whole-file", "fixed"}

@@ -1,12 +1,15 @@
-"""Results that are one file of JSON lines or Parquet, as `output_format` makes them."""
+"""Tables that are one file of JSON lines or Parquet: results, and data frames for queries."""
 
 from __future__ import annotations
 
 import io
 import json
+import os
 from collections.abc import Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from vivat.errors import UsageError
 from vivat.result import Result
 
 if TYPE_CHECKING:
@@ -69,6 +72,29 @@ class Parquet(Result):
     def _file(self) -> io.BytesIO:
         with self._source() as pieces:
             return io.BytesIO(b"".join(pieces))
+
+
+def input_of(table: Any, spare: Path) -> str:
+    """Returns a table as the name of an input. A data frame is first written to `spare`."""
+    if isinstance(table, (str, os.PathLike)):
+        return str(os.fspath(table))
+    if hasattr(table, "write_parquet"):
+        table.write_parquet(spare)
+    elif hasattr(table, "to_parquet"):
+        table.to_parquet(spare)
+    elif isinstance(table, Parquet) or hasattr(table, "__arrow_c_stream__"):
+        import pyarrow
+        from pyarrow import parquet
+
+        parquet.write_table(table.arrow() if isinstance(table, Parquet) else pyarrow.table(table), spare)
+    else:
+        raise UsageError(
+            f"a table cannot be a {type(table).__name__}",
+            code="usage",
+            hint="name one file, folder or pattern, or pass a data frame",
+            exit=2,
+        )
+    return str(spare)
 
 
 KINDS: dict[Any, type[Result]] = {"jsonl": JsonLines, "parquet": Parquet}

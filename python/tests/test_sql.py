@@ -1,0 +1,44 @@
+"""Queries: typed results, data frames as tables, and mistakes."""
+
+from __future__ import annotations
+
+from datetime import date
+from decimal import Decimal
+from pathlib import Path
+
+import pytest
+
+import vivat
+
+pandas = pytest.importorskip("pandas")
+polars = pytest.importorskip("polars")
+pyarrow = pytest.importorskip("pyarrow")
+
+
+def test_a_result_keeps_its_types_in_every_kind_of_frame(tmp_path: Path) -> None:
+    sales = tmp_path / "sales.csv"
+    sales.write_text("zip,day,price\n01001,2026-03-01,0.10\n01001,2026-03-02,0.20\n")
+    query = "select zip, max(day) as last, sum(price) as total from sales group by zip"
+    result = vivat.sql(query, sales=sales)
+    row = {"zip": "01001", "last": date(2026, 3, 2), "total": Decimal("0.30")}
+    assert result.records() == [row]
+    assert result.polars().to_dicts() == [row]
+    assert result.pandas().to_dict("records") == [row]
+
+
+def test_frames_and_results_are_tables_on_a_cluster(cluster: vivat.Cluster) -> None:
+    result = cluster.sql(
+        "select id, a, b, c, d from p join q using (id) join r using (id) join s using (id)",
+        p=pandas.DataFrame({"id": [1, 2], "a": ["NA", "y"]}),
+        q=polars.DataFrame({"id": [1], "b": [[1, 2]]}),
+        r=pyarrow.table({"id": [1], "c": [0.5]}),
+        s=cluster.sql("select 1 as id, true as d"),
+    )
+    assert result.records() == [{"id": 1, "a": "NA", "b": [1, 2], "c": 0.5, "d": True}]
+
+
+def test_a_mistake_names_its_place_and_the_nearest_column() -> None:
+    with pytest.raises(vivat.UsageError, match=r"line 1, column 8.*did you mean `price`"):
+        vivat.sql("select prise from t", t=pyarrow.table({"price": [1]}))
+    with pytest.raises(vivat.UsageError, match="cannot be a list"):
+        vivat.sql("select * from t", t=[1])
