@@ -16,6 +16,7 @@ use vivat_shared::dataset::{BLOCK_BYTES_DEFAULT, REPLICAS_DEFAULT, SCHEME, Shape
 use vivat_shared::job::InputFormat;
 
 use crate::app::App;
+use crate::args::Print;
 use crate::args::data::PutArgs;
 use crate::commands::data::{self, Origin, Source, Sources};
 use crate::failure::Failure;
@@ -132,7 +133,12 @@ impl Uploads {
             shape: load.shape,
             remarks: Vec::new(),
         };
-        data::put_sources(app, args, sources).await?;
+        // Standard output is for the job.
+        let aside = App {
+            print: Print::Table,
+            ..app.clone()
+        };
+        data::put_sources(&aside, args, sources).await?;
         let place = Place {
             kind: PlaceKind::Dataset,
             path: format!("{SCHEME}{name}"),
