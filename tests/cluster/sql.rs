@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use vivat_testkit::moto::{Moto, create_bucket};
+
 use crate::faults::await_true;
-use crate::harness::{Cluster, Extras, Shape, Terminal, describe, parse, vivat};
+use crate::harness::{Cluster, Extras, Shape, Terminal, command, describe, parse, vivat};
 use crate::owners::write_identity;
 use crate::programs::{ROOT, stdout};
 
@@ -92,6 +94,8 @@ fn query_reads_datasets_results_and_files_of_another_machine() {
     ];
     assert_eq!(answer(&cluster, &[&[TOTALS], &tables[..]].concat()), ANSWER);
     assert_eq!(answer(&cluster, &["select 6 * 7 n"]), "n\n42\n");
+    let job = parse(&cluster.vivat(&["sql", "select 1", "-o", "json"]));
+    assert_eq!(job["state"], "succeeded");
 
     // Only the first part of a program's table has a header.
     let job = "run group-by shop/sales.csv -p key=shop -p aggregate=count --output counts";
@@ -103,6 +107,31 @@ fn query_reads_datasets_results_and_files_of_another_machine() {
         [[step]]\nprogram = 'sql'\nparams.query = 'select sum(count) n from input'\n";
     fs::write(cluster.path("job.toml"), job).expect("the test owns it");
     assert_eq!(text(cluster.run(&["run", "job.toml"])), "n\n3\n");
+}
+
+#[test]
+fn query_writes_and_reads_tables_in_an_object_store() {
+    let Some(moto) = Moto::start() else {
+        return;
+    };
+    create_bucket(moto.port(), "lake");
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let ask = |args: &[&str]| {
+        let mut command = command(folder.path());
+        command.envs(Moto::environment(moto.port(), "a secret of the test"));
+        let output = command.arg("sql").args(args).output().expect("it starts");
+        assert!(output.status.success(), "{}", describe(&output));
+        text(output.stdout)
+    };
+    for (name, rows, format) in [("sales", SALES, "parquet"), ("shops", SHOPS, "jsonl.gz")] {
+        fs::write(folder.path().join(name), rows).expect("the test owns it");
+        let (query, output) = (
+            format!("from '{name}' select *"),
+            format!("s3://lake/shop/{name}"),
+        );
+        ask(&[&query, "--output", &output, "--parts-format", format]);
+    }
+    assert_eq!(ask(&[TOTALS, "--tables", "s3://lake/shop"]), ANSWER);
 }
 
 #[test]

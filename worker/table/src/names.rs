@@ -8,7 +8,8 @@ use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::{DataType, Fields};
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, Query, Select, SelectItem, SetExpr, Statement, VisitMut, VisitorMut,
+    AccessExpr, Expr, Ident, Query, Select, SelectItem, SetExpr, Statement, Value, VisitMut,
+    VisitorMut,
 };
 
 /// The quote of inputs. Names in it keep their letter case.
@@ -113,10 +114,30 @@ impl VisitorMut for Spellings {
         ControlFlow::Continue(())
     }
 
+    fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Self::Break> {
+        // After an index, as in `items[1].price`, DataFusion takes a field only as a text.
+        if let Expr::CompoundFieldAccess { access_chain, .. } = expression {
+            let steps = access_chain.iter_mut();
+            for step in steps.skip_while(|step| matches!(step, AccessExpr::Dot(_))) {
+                if let AccessExpr::Dot(Expr::Identifier(field)) = step {
+                    let field = Value::SingleQuotedString(field.value.clone());
+                    *step = AccessExpr::Dot(Expr::value(field));
+                }
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Self::Break> {
         // `*` has the file's name already, and DataFusion refuses a column twice.
+        let has_one_table = matches!(&select.from[..], [table] if table.joins.is_empty());
         let items = &mut select.projection;
-        if items.iter().any(|it| matches!(it, SelectItem::Wildcard(_))) {
+        let is_all = |item: &SelectItem| match item {
+            SelectItem::Wildcard(_) => true,
+            SelectItem::QualifiedWildcard(..) => has_one_table,
+            _ => false,
+        };
+        if items.iter().any(is_all) {
             items.retain(|item| match item {
                 SelectItem::UnnamedExpr(Expr::Identifier(name)) => {
                     !name.value.eq_ignore_ascii_case(FILENAME)

@@ -22,7 +22,7 @@ use tokio::runtime::{Builder, Runtime};
 use vivat_engine::{CancelFlag, EngineError, StorageUse, WholeInput};
 use vivat_shared::attempt::Counters;
 
-use crate::floats::FloatsWin;
+use crate::floats::{self, FloatsWin};
 use crate::names::{Spellings, names_files};
 use crate::sink::{Pieces, Sink};
 use crate::source::{Failures, Looking, Settings, Table};
@@ -177,6 +177,7 @@ impl Run<'_> {
         for parsed in &self.script {
             let mut tree = parsed.tree.clone();
             spellings.apply(&mut tree);
+            floats::mark(&mut tree);
             let statement = Statement::Statement(Box::new(tree));
             let plan = session.state().statement_to_plan(statement).await?;
             // `select ... into` is a query to the parser.

@@ -193,6 +193,8 @@ fn decimals_are_exact_and_floats_keep_their_range() {
     let between = "select price from 't.csv' where price between 0.06 - 0.01 and 0.06 + 0.01";
     files.gives(between, "price|0.07");
     files.gives("select count(*) n from 't.csv' where p > 0.0", "n|2");
+    let small = "select count(*) * 1.0 / 8000000 q, 7 / 2 i, 1e300 * 2 e from 't.csv'";
+    files.gives(small, "q,i,e|2.5e-7,3,2e300");
     files.gives("select max(coalesce(p, 0.5)) m from 't.csv'", "m|1e20");
     files.gives(
         "select count(*) n from 't.csv' where p < (select min(price) from 't.csv')",
@@ -220,6 +222,12 @@ fn json_keeps_objects_and_lists_and_mixed_fields_become_text() {
         r#"tags|"[""a"",""b""]""#,
     );
     files.gives("select sum(a) from 't.json'", "sum(a)|3");
+    files.put("o.jsonl", r#"{"items":[{"Qty":2}]}"#);
+    files.gives("select o.items[1].qty q from 'o.jsonl' o", "q|2");
+    files.gives(
+        "select filename from (select o.*, filename from 'o.jsonl' o)",
+        "filename|o.jsonl",
+    );
     files.put("cut.jsonl", "{\"a\":1}\n{\"a\":2}\n{\"a\":");
     files.refuses(
         "select a from 'cut.jsonl'",

@@ -9,6 +9,7 @@ mod lines;
 mod parquet;
 mod settings;
 mod text;
+mod thread;
 mod values;
 
 use std::sync::Arc;

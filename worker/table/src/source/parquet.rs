@@ -24,6 +24,7 @@ use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use vivat_engine::{EngineError, WholeFile};
 use vivat_shared::attempt::Counters;
 
+use super::thread::on_thread;
 use super::{Failures, Found, Looking, file_of, no_table, text};
 
 /// Most footers fit, so that one request is enough.
@@ -139,7 +140,7 @@ impl AsyncFileReader for Reader {
     fn get_bytes(&mut self, range: Range<u64>) -> BoxFuture<'_, Result<Bytes, ParquetError>> {
         let read = async move {
             let file = self.file.clone();
-            let read = tokio::task::spawn_blocking(move || file.bytes(range)).await;
+            let read = on_thread(move || file.bytes(range)).await;
             self.failures.decoding(&self.file.file.display);
             let read = read.map_err(|error| ParquetError::General(error.to_string()))?;
             let bytes = read.map_err(|error| ParquetError::General(self.failures.keep(error)))?;

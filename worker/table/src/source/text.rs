@@ -26,6 +26,7 @@ use vivat_engine::{EngineError, WholeFile};
 use vivat_shared::attempt::Counters;
 use vivat_shared::reading::{Reading, TableFormat};
 
+use super::thread::on_thread;
 use super::{Failures, Found, Looking, Settings, file_of, no_table};
 
 /// A batch ends with this many rows unless the query wants fewer, or with this many bytes.
@@ -177,7 +178,7 @@ impl FileOpener for TextSource {
         let open = async move {
             let mut stream = RecordBatchReceiverStreamBuilder::new(schema.clone(), 1);
             let sender = stream.tx();
-            stream.spawn_blocking(move || {
+            let read = move || {
                 let mut batches = Batches {
                     schema,
                     display: &file.file.display,
@@ -192,7 +193,8 @@ impl FileOpener for TextSource {
                     Err(_) if sender.is_closed() => Ok(()),
                     read => read.map_err(|it| DataFusionError::Execution(source.failures.keep(it))),
                 }
-            });
+            };
+            stream.spawn(async { on_thread(read).await? });
             Ok(stream.build().boxed())
         };
         Ok(open.boxed())
