@@ -10,6 +10,7 @@ use vivat_shared::attempt::{
 use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::{PROGRAMS_LABEL, SANDBOX_LABEL, SANDBOX_MISSING_LABEL};
 use vivat_shared::dataset::{BlockSummary, DatasetFile, DatasetSpec, ReplicatedBlock, Shape};
+use vivat_shared::features::FEATURES_LABEL;
 use vivat_shared::files::OPEN_FILES_LABEL;
 use vivat_shared::ids::{AttemptId, BlockId, DatasetId, WorkerId};
 use vivat_shared::job::{
@@ -21,6 +22,7 @@ use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::notify::Notify;
 use vivat_shared::settings::{COMMAND_NETWORK_LABEL, HOURS_LABEL};
 use vivat_shared::submission::{Submission, SubmittedStep};
+use vivat_shared::view::RELEASE_LABEL;
 
 type Options<'a> = BTreeMap<&'a str, &'a str>;
 
@@ -176,7 +178,13 @@ pub fn info(uid: &str, options: &Options<'_>) -> WorkerInfo {
         .collect(),
     };
     if options.get("release") == Some(&"newest") {
-        vivat_shared::features::announce(&mut info.labels);
+        // Not what this release announces: recorded snapshots must not change with each feature.
+        let labels = [
+            (RELEASE_LABEL, "0.3.0"),
+            (FEATURES_LABEL, "kept-tasks,handover"),
+        ];
+        info.labels
+            .extend(labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
     }
     info
 }
