@@ -189,6 +189,22 @@ fn retry_keeps_finished_reduces_unless_their_parts_were_deleted() {
     }
 }
 
+#[test]
+fn blocks_of_kept_reduces_are_no_difference_between_directory_and_disks() {
+    let cluster = Cluster::start(ONE_SLOT);
+    fs::write(
+        cluster.path("words.txt"),
+        "a b c d e f g h i j k l m n o p\n",
+    )
+    .expect("it is ours");
+    let job = "submit exec words.txt --reducers 4 --max-attempts 1 -p mapper=fold -p";
+    let reducer = "reducer=sh -c 'cat; echo x; [ $mapreduce_task_partition -lt 3 ]'";
+    let id = cluster.submit_line(&job.split(' ').chain([reducer]).collect::<Vec<_>>());
+    let failed = await_failure(&cluster, &id);
+    assert!(failed.reduce("completed") > 0, "{}", failed.0);
+    cluster.run(&["data", "check"]);
+}
+
 fn staging_directories(cluster: &Cluster) -> Vec<PathBuf> {
     let files = fs::read_dir(cluster.dir()).expect("the test owns it");
     let paths = files.map(|file| file.expect("it can be listed").path());
