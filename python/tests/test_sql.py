@@ -28,7 +28,7 @@ def test_a_result_keeps_its_types_in_every_kind_of_frame(tmp_path: Path) -> None
 
 def test_frames_and_results_are_tables_on_a_cluster(cluster: vivat.Cluster) -> None:
     result = cluster.sql(
-        "select id, a, b, c, d from p join q using (id) join r using (id) join s using (id)",
+        "select p.id, a, b, c, d from p, q, r, s where p.id = q.id and q.id = r.id and r.id = s.id",
         p=pandas.DataFrame({"id": [1, 2], "a": ["NA", "y"]}),
         q=polars.DataFrame({"id": [1], "b": [[1, 2]]}),
         r=pyarrow.table({"id": [1], "c": [0.5]}),

@@ -86,7 +86,8 @@ def input_of(table: Any, spare: Path) -> str:
         import pyarrow
         from pyarrow import parquet
 
-        parquet.write_table(table.arrow() if isinstance(table, Parquet) else pyarrow.table(table), spare)
+        arrow = table.arrow() if isinstance(table, Parquet) else pyarrow.table(table)
+        parquet.write_table(arrow, spare)
     else:
         raise UsageError(
             f"a table cannot be a {type(table).__name__}",
