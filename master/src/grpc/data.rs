@@ -20,16 +20,14 @@ use vivat_proto::error::{collect, required};
 use vivat_proto::v1;
 use vivat_proto::v1::data_service_server::DataService;
 use vivat_shared::caller::Caller;
-use vivat_shared::dataset::{REPLICAS_DEFAULT, Shape};
 use vivat_shared::identity::Role;
 use vivat_shared::ids::{DatasetId, WorkerId};
-use vivat_shared::job::InputFormat;
 use vivat_shared::limits::{BLOCKS_LISTED_MAX, MESSAGE_BYTES_MAX, REPLICAS_MAX};
 use vivat_shared::logs::job_of_log_dataset;
 
 use super::jobs::unexpected;
 use super::tickets::pipeline;
-use super::{Services, opened};
+use super::{Services, opened, outputs};
 use crate::leader::data::{BlockReport, OPEN_IDLE, PlaceRequest};
 
 /// Maximum number of pipelines in one answer.
@@ -174,7 +172,7 @@ impl DataService for Services {
                     }
                     Which::Dataset(id) => {
                         let id = DatasetId(*id);
-                        if let Some(output) = unfinished_output(state, &caller, id) {
+                        if let Some(output) = outputs::unfinished(state, &caller, id) {
                             return Ok(output);
                         }
                         (find(state, id)?, id.to_string())
@@ -431,30 +429,6 @@ fn check_reader(
         return Ok(());
     }
     Err(not_yours(asked))
-}
-
-/// Describes the output of a job that runs, or that keeps its tasks, as a dataset that is not
-/// sealed. Its blocks are on the workers' disks, and `data check` must not take them for strays.
-fn unfinished_output(
-    state: &State,
-    caller: &Caller,
-    output: DatasetId,
-) -> Option<v1::GetDatasetResponse> {
-    let directory = state.directory();
-    let job = directory
-        .writer(output)
-        .filter(|_| directory.get(output).is_none());
-    let job = state.job(job?).filter(|job| state.may_see(caller, job))?;
-    let dataset = Some(v1::Dataset {
-        dataset: output.0,
-        format: format_to_wire(InputFormat::Text).0.into(),
-        shape: v1::DatasetShape::from(Shape::Directory).into(),
-        replicas: u32::from(REPLICAS_DEFAULT),
-        job: job.id.0,
-        ..v1::Dataset::default()
-    });
-    let files = None;
-    Some(v1::GetDatasetResponse { dataset, files })
 }
 
 /// Returns the size of a page. A request for 0 means the largest.

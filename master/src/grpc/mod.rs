@@ -13,6 +13,7 @@ mod enrolment;
 mod exchanges;
 mod jobs;
 mod key_uses;
+mod outputs;
 mod rate_limiter;
 mod recent;
 mod shut_out;
