@@ -132,9 +132,12 @@ impl VisitorMut for Spellings {
         // `*` has the file's name already, and DataFusion refuses a column twice.
         let has_one_table = matches!(&select.from[..], [table] if table.joins.is_empty());
         let items = &mut select.projection;
+        // With an option like `exclude`, it may lack the name.
         let is_all = |item: &SelectItem| match item {
-            SelectItem::Wildcard(_) => true,
-            SelectItem::QualifiedWildcard(..) => has_one_table,
+            SelectItem::Wildcard(options) => options.to_string().is_empty(),
+            SelectItem::QualifiedWildcard(_, options) => {
+                has_one_table && options.to_string().is_empty()
+            }
             _ => false,
         };
         if items.iter().any(is_all) {

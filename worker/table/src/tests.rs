@@ -279,6 +279,8 @@ fn files_are_united_by_name_and_folders_are_columns_that_skip_files() {
         "select *, filename from 'c'",
         "a,b,c,filename|1,x,,c/1.csv|,y,2,c/2.csv",
     );
+    let moved = "select filename, * exclude (filename) from 'c/1.csv'";
+    files.gives(moved, "filename,a,b|c/1.csv,1,x");
     files.save("p/year=2025/m=01/f", "parquet", "select 1::int a, 'x' b");
     files.save(
         "p/year=2026/m=02/f",
