@@ -92,6 +92,23 @@ fn words_are_counted_as_the_oracle_counts_them_with_and_without_a_combiner() {
 }
 
 #[test]
+fn commands_of_one_thread_share_a_supervisor_but_not_its_priority() {
+    if !have(&["sh", "nice"]) {
+        return;
+    }
+    let parameters = [("mapper", "echo $PPID $(nice)"), ("shell", "true")];
+    let shape = Shape {
+        split_bytes: 10_000,
+        ..SHAPE
+    };
+    let (found, _) = words().run("exec", &parameters, shape);
+    let found = String::from_utf8(found).unwrap();
+    let lines: Vec<&str> = found.lines().collect();
+    assert!(lines.len() > 4, "{found}");
+    assert!(lines.iter().all(|line| *line == lines[0]), "{found}");
+}
+
+#[test]
 fn bytes_that_are_no_text_go_through_untouched() {
     if !have(&["cat"]) {
         return;

@@ -13,11 +13,9 @@ use std::io::{self, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child as Process, Command, Stdio};
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, ioctl_fionbio, read, write};
@@ -31,6 +29,7 @@ use super::script;
 use super::settings::{Role, Settings};
 use super::stderr::StderrParser;
 use super::supervisor::{FILES_MAX, PROCESSES_MAX};
+use super::supervisors::{self, Supervisor};
 use super::system::{self, Lease};
 use super::wire::{self, CommandSpec, Excess, Limits, Report, SupervisorRequest};
 use super::workdir::WorkDir;
@@ -42,34 +41,6 @@ const TURN: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 100_000_000,
 };
-/// How long a supervisor may take to kill the processes that a command left.
-const END_BUDGET: Duration = Duration::from_secs(40);
-
-static SUPERVISOR: OnceLock<Vec<OsString>> = OnceLock::new();
-
-/// Sets the program and arguments that start a process which calls [`super::supervise`]. Only the
-/// first call has an effect. The default is this binary with the argument
-/// [`super::SUPERVISOR_ARGUMENT`].
-pub fn set_supervisor(words: Vec<OsString>) {
-    // All callers pass the same words, so a second call may be ignored.
-    let _set_already = SUPERVISOR.set(words);
-}
-
-fn supervisor() -> Command {
-    match SUPERVISOR.get().map(Vec::as_slice) {
-        Some([program, arguments @ ..]) => {
-            let mut command = Command::new(program);
-            command.args(arguments);
-            command
-        }
-        Some([]) | None => {
-            let mut command = Command::new(system::own_binary());
-            command.arg(super::SUPERVISOR_ARGUMENT);
-            command
-        }
-    }
-}
-
 /// Returns what this machine lacks for confining the commands of a worker with this directory.
 /// Finds out by confining a process.
 ///
@@ -83,12 +54,7 @@ pub fn missing_parts(rules: &CommandRules, dir: &Path) -> io::Result<Vec<Missing
 /// Confines a process, and returns what is missing.
 fn probe(confinement: Confinement) -> io::Result<Vec<MissingPart>> {
     let (mut socket, theirs) = UnixStream::pair()?;
-    let mut process = supervisor()
-        .env_clear()
-        .stdin(Stdio::from(OwnedFd::from(theirs)))
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()?;
+    let mut process = supervisors::command(theirs).spawn()?;
     wire::send_request(&socket, &SupervisorRequest::Probe(confinement), &[])?;
     let mut answer = Vec::new();
     socket.read_to_end(&mut answer)?;
@@ -135,9 +101,8 @@ pub(super) struct Child<'t> {
     role: Role,
     attempt: Attempt<'t>,
     directory: Vec<u8>,
-    process: Process,
-    /// Stays open as long as the command is needed.
-    socket: Option<UnixStream>,
+    /// `None` when no process of the command is left.
+    supervisor: Option<Supervisor>,
     answer: Vec<u8>,
     report: Option<Report>,
     input: Option<OwnedFd>,
@@ -186,24 +151,13 @@ impl<'t> Child<'t> {
             guest: settings.guest,
         });
         let (ours, theirs) = pipes(sandbox).map_err(failed)?;
-        let (socket, their_socket) = UnixStream::pair().map_err(failed)?;
-        let process = supervisor()
-            .env_clear()
-            .stdin(Stdio::from(OwnedFd::from(their_socket)))
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            // Ctrl-C must not reach the supervisor. The worker stops it by closing the socket.
-            .process_group(0)
-            .spawn()
-            .map_err(failed)?;
         let [input, output, errors] = ours;
         let child = Self {
             settings,
             role,
             attempt: start.attempt,
             directory: start.directory.bytes(),
-            process,
-            socket: Some(socket),
+            supervisor: Some(Supervisor::take().map_err(failed)?),
             answer: Vec::new(),
             report: None,
             input: Some(input),
@@ -218,7 +172,7 @@ impl<'t> Child<'t> {
         let lease = sandbox.and_then(|sandbox| sandbox.lease.as_ref());
         let kept = lease.map(Lease::socket);
         let descriptors: Vec<&OwnedFd> = theirs.iter().chain(kept).collect();
-        if let Some(socket) = &child.socket {
+        if let Some(Supervisor { socket, .. }) = &child.supervisor {
             wire::send_request(socket, &request, &descriptors).map_err(failed)?;
             socket.set_nonblocking(true).map_err(failed)?;
         }
@@ -233,7 +187,7 @@ impl<'t> Child<'t> {
             if !self.write(&mut data)? {
                 self.turn(true, sink)?;
             }
-            if self.report.is_some() || self.socket.is_none() {
+            if self.report.is_some() || self.supervisor.is_none() {
                 // The command has ended, so nothing reads its input.
                 self.input = None;
             }
@@ -253,7 +207,7 @@ impl<'t> Child<'t> {
     pub fn finish(mut self, sink: &mut Sink<'_>) -> Result<(), ProgramError> {
         self.input = None;
         self.moved_at = Instant::now();
-        while self.socket.is_some() {
+        while self.supervisor.is_some() {
             self.turn(false, sink)?;
         }
         // All processes that could write are dead, but their output may still be in the pipes.
@@ -343,9 +297,9 @@ impl<'t> Child<'t> {
             self.errors
                 .as_ref()
                 .map(|fd| PollFd::new(fd, PollFlags::IN)),
-            self.socket
+            self.supervisor
                 .as_ref()
-                .map(|fd| PollFd::new(fd, PollFlags::IN)),
+                .map(|it| PollFd::new(&it.socket, PollFlags::IN)),
         ];
         let places = readable.map(|fd| {
             fd.map(|fd| {
@@ -356,8 +310,8 @@ impl<'t> Child<'t> {
         if let Some(input) = self.input.as_ref().filter(|_| is_writing) {
             fds.push(PollFd::new(input, PollFlags::OUT));
         }
-        // After the socket is closed, no more data comes, so only check what is there.
-        let timeout = match self.socket {
+        // After the command has ended, no more data comes, so only check what is there.
+        let timeout = match self.supervisor {
             Some(_) => TURN,
             None => Timespec::default(),
         };
@@ -406,15 +360,18 @@ impl<'t> Child<'t> {
     }
 
     fn read_report(&mut self) -> Result<(), ProgramError> {
-        let Some(socket) = &self.socket else {
+        let Some(Supervisor { socket, .. }) = &self.supervisor else {
             return Ok(());
         };
         match read(socket, &mut self.buffer[..]) {
             // The supervisor has ended.
-            Ok(0) | Err(Errno::CONNRESET) => self.socket = None,
+            Ok(0) | Err(Errno::CONNRESET) => self.supervisor = None,
             Ok(bytes) => {
                 self.answer.extend_from_slice(&self.buffer[..bytes]);
                 self.report = wire::report_in(&self.answer);
+                if let Some(idle) = self.supervisor.take_if(|_| wire::is_ready(&self.answer)) {
+                    idle.keep();
+                }
             }
             Err(Errno::AGAIN | Errno::INTR) => return Ok(()),
             Err(error) => return Err(self.broken(error)),
@@ -520,18 +477,7 @@ impl<'t> Child<'t> {
 
 impl Drop for Child<'_> {
     fn drop(&mut self) {
-        // The supervisor kills all processes when this is closed, and then ends.
-        self.socket = None;
-        let deadline = Instant::now() + END_BUDGET;
-        while let Ok(None) = self.process.try_wait() {
-            if Instant::now() > deadline {
-                // The supervisor has tried for long enough: stop waiting for it.
-                let _gone = self.process.kill();
-                let _waited = self.process.wait();
-                break;
-            }
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        self.supervisor = None;
         self.stderr.finish();
     }
 }

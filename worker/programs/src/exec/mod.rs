@@ -29,6 +29,7 @@ mod settings;
 mod stage;
 mod stderr;
 mod supervisor;
+mod supervisors;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[path = "linux/mod.rs"]
 mod system;
@@ -51,12 +52,13 @@ use key::Shape;
 use settings::{COMBINE_FILES, Files, Role, Settings};
 
 pub use bring::bring_scripts;
-pub use child::{missing_parts, set_supervisor};
+pub use child::missing_parts;
 #[cfg(feature = "wasm")]
 pub(crate) use module::ENTRY as MODULE_ENTRY;
 pub use notice::Notice;
 pub use oracle::run_alone;
 pub use supervisor::supervise;
+pub use supervisors::set_supervisor;
 pub use system::delegated as delegated_groups;
 
 /// The first argument of a process that must call [`supervise`] and nothing else.

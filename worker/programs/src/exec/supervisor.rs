@@ -6,7 +6,7 @@
 //! command's process group. It cleans up when the command ends or the worker's end of the socket
 //! closes. The socket closes when the attempt ends or the worker dies, for any reason.
 //!
-//! Each command has its own single-threaded supervisor, which sleeps most of the time and is not
+//! A supervisor has one thread and one command at a time. It sleeps most of the time and is not
 //! confined. The command confines itself (see `stage`), so it can neither harm nor outlive the
 //! supervisor.
 
@@ -22,13 +22,15 @@ use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, setpriority_process, wait};
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpriority_process, kill_process_group, setpriority_process, wait,
+};
 
 use super::stage;
 use super::system::{self, Group};
 use super::wire::{
     CommandSpec, DESCRIPTORS, Excess, Limits, Report, SupervisorRequest, receive_request,
-    report_in, send_report, send_request,
+    report_in, send_ready, send_report, send_request,
 };
 
 /// Shortest interval between two checks of a command.
@@ -54,24 +56,42 @@ const KILL_INTERVAL: Duration = Duration::from_millis(2);
 /// Higher priority than commands, workers and masters. This process sleeps nearly always.
 const NICENESS: i32 = -10;
 
-/// Handles one request and exits. The request arrives on standard input, which is a socket.
+/// Handles requests until a command does not succeed, or the worker closes the socket. They arrive
+/// on standard input, which is that socket.
 #[must_use]
 pub fn supervise() -> ExitCode {
-    match handle_request() {
+    match handle_requests() {
         Ok(()) => ExitCode::SUCCESS,
         Err(_) => ExitCode::FAILURE,
     }
 }
 
-fn handle_request() -> io::Result<()> {
+fn handle_requests() -> io::Result<()> {
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let (request, descriptors) = receive_request(&socket)?;
-    let report = match request {
-        SupervisorRequest::Supervise(order) => supervised(&socket, order, descriptors)?,
-        SupervisorRequest::Become(order) => stage::become_command(order, descriptors),
-        SupervisorRequest::Probe(confinement) => stage::probe(&confinement),
-    };
-    send_report(&socket, &report)
+    let niceness = getpriority_process(None)?;
+    loop {
+        let (request, descriptors) = receive_request(&socket)?;
+        let report = match request {
+            SupervisorRequest::Supervise(order) => supervised(&socket, order, descriptors)?,
+            SupervisorRequest::Become(order) => stage::become_command(order, descriptors),
+            SupervisorRequest::Probe(confinement) => stage::probe(&confinement),
+        };
+        send_report(&socket, &report)?;
+        let has_succeeded = matches!(
+            report,
+            Report::Ended {
+                code: Some(0),
+                excess: None,
+                ..
+            }
+        );
+        // The next command must inherit neither processes nor this process's priority.
+        if !has_succeeded || !matches!(wait(WaitOptions::NOHANG), Err(Errno::CHILD)) {
+            return Ok(());
+        }
+        setpriority_process(None, niceness)?;
+        send_ready(&socket)?;
+    }
 }
 
 fn supervised(

@@ -179,6 +179,17 @@ pub(super) fn report_in(bytes: &[u8]) -> Option<Report> {
     postcard::from_bytes(rest.get(..length)?).ok()
 }
 
+/// Says, after a report, that the supervisor waits for another request.
+pub(super) fn send_ready(mut socket: &UnixStream) -> io::Result<()> {
+    socket.write_all(&[0])
+}
+
+/// Returns true if what [`send_ready`] sends has arrived behind the report.
+pub(super) fn is_ready(bytes: &[u8]) -> bool {
+    let parts = bytes.split_first_chunk::<LENGTH_BYTES>();
+    parts.is_some_and(|(length, rest)| rest.len() as u64 > u32::from_le_bytes(*length).into())
+}
+
 fn encode(message: &impl Serialize) -> io::Result<Vec<u8>> {
     let body = postcard::to_stdvec(message).map_err(io::Error::other)?;
     let length = u32::try_from(body.len()).map_err(io::Error::other)?;
