@@ -23,7 +23,7 @@ use vivat_master::raft::RaftLimits;
 use vivat_shared::commands::CommandRules;
 use vivat_shared::identity::{Access, Identity, Role};
 use vivat_shared::ids::Seat;
-use vivat_worker::{Worker, WorkerConfig, WorkerHandle};
+use vivat_worker::{SegmentCompression, Worker, WorkerConfig, WorkerHandle};
 
 use crate::failure::{Failure, chain};
 
@@ -31,8 +31,8 @@ use crate::failure::{Failure, chain};
 const SLOTS_MAX: u32 = 64;
 /// Memory for the sort buffers of all slots, in bytes, as for `vivat worker`.
 const MEMORY_BYTES: u32 = 512 << 20;
-/// Memory of the one slot of a job that has only queries, in bytes. It is taken as it is needed.
-const QUERY_MEMORY_BYTES: usize = 2 << 30;
+/// The same for a job that has only queries. It is taken as it is needed.
+const QUERY_MEMORY_BYTES: u32 = 2 << 30;
 /// With less, a slot would spill all the time.
 const SLOT_MEMORY_BYTES_MIN: u32 = 16 << 20;
 
@@ -56,7 +56,7 @@ pub struct Embedded {
 
 impl Embedded {
     /// Starts the cluster. There may be no leader yet when this returns. A cluster for queries has
-    /// one large slot, because each is one task.
+    /// more memory.
     ///
     /// # Errors
     ///
@@ -216,13 +216,14 @@ fn start_worker(
     let slots = slots();
     let mut config = WorkerConfig::new(directory.join("worker"), endpoints);
     config.temporary = Some(directory.to_owned());
-    (config.slots, config.slot_memory_bytes) = match is_for_queries {
-        true => (1, QUERY_MEMORY_BYTES),
-        false => (
-            slots,
-            (MEMORY_BYTES / slots).max(SLOT_MEMORY_BYTES_MIN) as usize,
-        ),
-    };
+    let mut memory_bytes = MEMORY_BYTES;
+    if is_for_queries {
+        memory_bytes = QUERY_MEMORY_BYTES;
+        // What passes between stages crosses no network, and is deleted soon.
+        config.segment_compression = SegmentCompression::None;
+    }
+    config.slots = slots;
+    config.slot_memory_bytes = (memory_bytes / slots).max(SLOT_MEMORY_BYTES_MIN) as usize;
     config.commands = commands(directory);
     // Blocks are too short-lived to need scrubbing.
     config.scrub_bytes_per_second = 0;

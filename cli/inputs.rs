@@ -6,7 +6,7 @@ use std::path::Path;
 use vivat_shared::job::{JobSpec, SpecError, StepSpec};
 use vivat_shared::limits::INPUTS_MAX;
 use vivat_shared::submission::{Submission, SubmittedStep};
-use vivat_worker::MARKERS;
+use vivat_worker::is_marker;
 
 use crate::args::job::WhatArgs;
 use crate::failure::Failure;
@@ -43,7 +43,6 @@ fn without_markers(typed: Vec<String>) -> Vec<String> {
         path.rsplit_once('/')
             .map(|(folder, name)| (folder.to_owned(), name.to_owned()))
     };
-    let is_marker = |name: &str| MARKERS.contains(&name);
     let others: BTreeSet<String> = typed
         .iter()
         .filter_map(|path| split(path))

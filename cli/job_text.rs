@@ -117,7 +117,8 @@ fn settings(spec: &JobSpec) -> Vec<(&'static str, Value)> {
         OutputLocation::Dataset { name } => name.as_ref().map(|name| format!("vivat://{name}")),
         OutputLocation::Objects { url } => Some(url.clone()),
     };
-    let reducers = spec.steps.last().map_or(REDUCERS_DEFAULT, |it| it.reducers);
+    let last = spec.steps.iter().rfind(|step| !step.has_stages());
+    let reducers = last.map_or(REDUCERS_DEFAULT, |it| it.reducers);
     let notify = spec.notify.as_ref().map(|notify| match notify {
         Notify::Webhook { url } => url.clone(),
         Notify::Command { argv } => {
@@ -220,8 +221,10 @@ fn add_flow(table: &mut Table, step: &StepSpec, place: usize) {
         };
         table.insert("input".to_owned(), Value::String(input));
     }
-    let reducers = Value::Integer(step.reducers.into());
-    table.insert("reducers".to_owned(), reducers);
+    if !step.has_stages() {
+        let reducers = Value::Integer(step.reducers.into());
+        table.insert("reducers".to_owned(), reducers);
+    }
 }
 
 fn parameters(step: &SubmittedStep) -> Table {

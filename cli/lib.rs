@@ -96,6 +96,7 @@ mod sandbox;
 mod sequential;
 mod signals;
 mod spec;
+mod stages;
 mod stored_jobs;
 mod suggest;
 #[cfg(test)]

@@ -107,7 +107,10 @@ fn count(job: &JobView, kind: Kind) -> u64 {
 
 /// Returns how many records the job read, if it read its input only once.
 fn records(job: &JobView, kind: Kind) -> Option<u64> {
-    if job.programs.len() > 1 || job.rounds.len() > 1 || kind == Kind::Reason(PassedOver::Unsplit) {
+    if job.programs.len() > 1
+        || crate::stages::other_rounds(job).len() > 1
+        || kind == Kind::Reason(PassedOver::Unsplit)
+    {
         return None;
     }
     let sum = |name: &str| job.counters.get(name).copied().unwrap_or(0);

@@ -306,7 +306,9 @@ fn place(job: &JobView) -> String {
         place = format!("step {}/{}, ", job.step + 1, job.programs.len());
     }
     let repeats = job.round > 0 || job.rounds.iter().any(|round| round.round > 0);
-    if repeats {
+    if crate::stages::has_stages(job, job.step) {
+        place.extend(crate::stages::current(job).map(|stage| stage + ", "));
+    } else if repeats {
         place.push_str(&format!("round {}, ", job.round + 1));
     }
     place

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use vivat_shared::stage::is_suffix;
 use vivat_worker::{ObjectResult, ReadError};
 
 use crate::failure::Failure;
@@ -95,7 +96,9 @@ pub fn numbered(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
             .file_name()
             .and_then(|name| name.to_str())
             .and_then(|name| name.strip_prefix("part-"))
-            .and_then(|digits| digits.parse::<u64>().ok());
+            .map(|rest| rest.split_at(rest.find('.').unwrap_or(rest.len())))
+            .filter(|(_, suffix)| suffix.is_empty() || is_suffix(suffix))
+            .and_then(|(digits, _)| digits.parse::<u64>().ok());
         if let Some(number) = number {
             found.push((number, path));
         }

@@ -16,10 +16,11 @@ use vivat_table::PARTS_FORMAT;
 use crate::app::App;
 use crate::args::job::ResultFormat;
 use crate::commands::output;
-use crate::commands::table_file::{self, NoTable, no_table};
+use crate::commands::table_file;
 use crate::failure::Failure;
 use crate::paths::{Place, PlaceKind};
 use crate::query;
+use crate::query::{NoTable, no_table};
 use crate::spec::{Draft, local_output};
 
 /// Where the result of a job goes, and in which format.

@@ -221,7 +221,9 @@ fn check_fetched(place: &Place, waits: bool) -> Result<(), Failure> {
     }
     if Path::new(&place.path).exists() {
         let path = place.display.clone();
-        return Err(Failure::from(&FailureCause::OutputExists { path }));
+        let hint =
+            "remove it, or choose another --output: --overwrite needs a worker that writes it";
+        return Err(Failure::from(&FailureCause::OutputExists { path }).hint(hint));
     }
     Ok(())
 }

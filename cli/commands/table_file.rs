@@ -9,45 +9,13 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
 use tempfile::{Builder, TempDir};
-use vivat_shared::job::{InputFormat, JobSpec, StepSpec};
-use vivat_shared::shown::shown;
+use vivat_shared::job::JobSpec;
 use vivat_worker::{TableOutput, TableWriteError, write_table};
 
 use crate::args::job::ResultFormat;
 use crate::failure::{Failure, exit};
-use crate::query;
+use crate::query::{NoTable, no_table};
 use crate::signals::Interrupt;
-
-/// Why a result is not a table with a header.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum NoTable {
-    /// This program writes lines.
-    Lines(String),
-    /// A parameter asks for JSON.
-    Json,
-    /// A parameter leaves the header out.
-    NoHeader,
-    /// A query has written it in this other format.
-    Written(String),
-}
-
-/// Returns why the result of these steps is not a table, or `None` if it is one. `format` is the
-/// job's input format.
-pub fn no_table(steps: &[StepSpec], format: InputFormat) -> Option<NoTable> {
-    let step = steps.last()?;
-    if let Some(format) = query::other_format(step) {
-        return Some(NoTable::Written(shown(format).into_owned()));
-    }
-    if !vivat_programs::writes_a_table(&step.program, step.format(format)) {
-        return Some(NoTable::Lines(shown(&step.program).into_owned()));
-    }
-    let has = |name: &str, value: &str| step.parameters.get(name).is_some_and(|it| it == value);
-    match (has("output", "json"), has("header", "none")) {
-        (true, _) => Some(NoTable::Json),
-        (_, true) => Some(NoTable::NoHeader),
-        (false, false) => None,
-    }
-}
 
 /// Checks that the result of a job that has run is a table with a header.
 ///
@@ -185,62 +153,7 @@ fn write_now(
 mod tests {
     use std::fs;
 
-    use vivat_shared::job::StepInput;
-    use vivat_shared::reading::TABLE_OF_STEP;
-
     use super::*;
-
-    fn step(program: &str, parameter: (&str, &str)) -> StepSpec {
-        let (name, value) = parameter;
-        let mut step = StepSpec::once(program, 1);
-        step.parameters.insert(name.to_owned(), value.to_owned());
-        step
-    }
-
-    #[test]
-    fn only_results_with_named_columns_are_tables() {
-        let lines = |program: &str| Some(NoTable::Lines(program.to_owned()));
-        for (program, parameter, format, expected) in [
-            ("group-by", ("key", "a"), InputFormat::Csv, None),
-            ("sort", ("limit", "3"), InputFormat::Csv, None),
-            ("linear-predict", ("keep", "a"), InputFormat::Csv, None),
-            ("linear-regression", ("target", "a"), InputFormat::Csv, None),
-            // Centroids have a header, whatever the format of the input.
-            ("k-means", ("k", "3"), InputFormat::Text, None),
-            ("sort", ("limit", "3"), InputFormat::Text, lines("sort")),
-            (
-                "word-count",
-                ("limit", "3"),
-                InputFormat::Text,
-                lines("word-count"),
-            ),
-            (
-                "group-by",
-                ("output", "json"),
-                InputFormat::Csv,
-                Some(NoTable::Json),
-            ),
-            (
-                "group-by",
-                ("header", "none"),
-                InputFormat::Csv,
-                Some(NoTable::NoHeader),
-            ),
-        ] {
-            let steps = [step(program, parameter)];
-            assert_eq!(no_table(&steps, format), expected, "{program}");
-        }
-    }
-
-    #[test]
-    fn ordered_groups_are_a_table_though_a_later_step_writes_them() {
-        let group = step("group-by", ("key", "a"));
-        let order = StepSpec {
-            input: StepInput::Step(0),
-            ..step("sort", (TABLE_OF_STEP, "csv"))
-        };
-        assert_eq!(no_table(&[group, order], InputFormat::Csv), None);
-    }
 
     #[test]
     fn parts_become_one_table_in_each_format() {

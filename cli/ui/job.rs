@@ -22,6 +22,7 @@ use super::site::Site;
 use super::{Page, drawing};
 use crate::failure::Failure;
 use crate::quantity::ByteSize;
+use crate::stages;
 use crate::worker_names::{self, WorkerNames};
 use crate::{curve, form, job_text, passed_over, timeline, unrecognised};
 
@@ -176,7 +177,9 @@ fn progress(facts: &Facts) -> Markup {
             (state(job.state.word()))
             @if !job.phase.is_empty() { ", phase " (job.phase) }
             @if job.programs.len() > 1 { ", step " (job.step + 1) " of " (job.programs.len()) }
-            @if job.round > 0 || job.rounds.len() > 1 { ", round " (job.round + 1) }
+            @if stages::has_stages(job, job.step) {
+                @if let Some(stage) = stages::current(job) { ", " (stage) }
+            } @else if job.round > 0 || job.rounds.len() > 1 { ", round " (job.round + 1) }
             ", submitted " (form::time(job.submitted_at_ms))
             @if !job.submission.submitted_by.is_empty() {
                 " by " (text(&job.submission.submitted_by))
@@ -361,14 +364,24 @@ fn partitions(facts: &Facts) -> Markup {
 }
 
 fn rounds(job: &JobView) -> Markup {
-    let has_metrics = job.rounds.iter().any(|round| !round.metrics.is_empty());
+    let (rounds, stages) = (stages::other_rounds(job), stages::rows(job));
+    let has_metrics = rounds.iter().any(|round| !round.metrics.is_empty());
     html! {
+        @if !stages.is_empty() {
+            h2 { "Stages" }
+            div.wide tabindex="0" role="region" aria-label="Finished stages" {
+                table {
+                    thead { tr { @for name in stages::COLUMNS { th scope="col" { (name) } } } }
+                    tbody { @for row in stages { tr { @for cell in row { td { (cell) } } } } }
+                }
+            }
+        }
         @if has_metrics {
             h2 { "Rounds" }
             div.wide tabindex="0" role="region" aria-label="Metrics by round" {
-                (PreEscaped(curve::svg(&job.job_id.to_string(), &job.rounds, false)))
+                (PreEscaped(curve::svg(&job.job_id.to_string(), &rounds, false)))
             }
-            @if let Some(last) = job.rounds.iter().rfind(|round| !round.metrics.is_empty()) {
+            @if let Some(last) = rounds.iter().rfind(|round| !round.metrics.is_empty()) {
                 p {
                     "Round " (last.round + 1) ":"
                     @for (name, metric) in &last.metrics {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from datetime import date
 from decimal import Decimal
 from pathlib import Path
@@ -9,6 +10,7 @@ from pathlib import Path
 import pytest
 
 import vivat
+from vivat.command import binary
 
 pandas = pytest.importorskip("pandas")
 polars = pytest.importorskip("polars")
@@ -24,6 +26,15 @@ def test_a_result_keeps_its_types_in_every_kind_of_frame(tmp_path: Path) -> None
     assert result.records() == [row]
     assert result.polars().to_dicts() == [row]
     assert result.pandas().to_dict("records") == [row]
+
+
+def test_other_tools_read_the_folder_of_a_result_as_it_is(tmp_path: Path) -> None:
+    (tmp_path / "n.csv").write_text("n\n" + "".join(f"{n}\n" for n in range(1000)))
+    line = [binary(), "sql", "select n from 'n.csv'", "--split-size=1KiB", "--output=out"]
+    subprocess.run(line, cwd=tmp_path, check=True)
+    assert len(list((tmp_path / "out").glob("part-*.parquet"))) > 1
+    for library in (polars, pandas):
+        assert list(library.read_parquet(tmp_path / "out")["n"]) == list(range(1000))
 
 
 def test_frames_and_results_are_tables_on_a_cluster(cluster: vivat.Cluster) -> None:

@@ -14,6 +14,7 @@ use crate::logs::AttemptLog;
 use crate::notify::{JobEvent, Notify};
 use crate::passed_over::PassedOver;
 use crate::size_code::SizeCode;
+use crate::stage::{PlanWork, StageWork, StagedPlan};
 
 /// A file that the plan found.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -157,8 +158,6 @@ pub enum Work {
         output: Option<DatasetId>,
         /// The round's broadcast.
         broadcast: Broadcast,
-        /// If the round has no maps: the datasets of the step's input, as its plan got them.
-        reads: StepDatasets,
     },
     /// End a round: read the output of its reduces and decide what the next round reads.
     Close {
@@ -196,15 +195,10 @@ pub enum Work {
         /// The event to send.
         event: JobEvent,
     },
-}
-
-/// The datasets that a step reads.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct StepDatasets {
-    /// Those that the job's inputs name, in the order of the inputs.
-    pub of_job: Vec<DatasetId>,
-    /// That of an earlier step, if the step reads it instead of the job's inputs.
-    pub previous: Option<DatasetId>,
+    /// List the inputs, and append the stages of a step.
+    PlanStages(PlanWork),
+    /// Run one task of a stage.
+    Stage(StageWork),
 }
 
 /// An accepted reduce output.
@@ -258,6 +252,13 @@ impl Metric {
     #[must_use]
     pub fn value(self) -> f64 {
         f64::from_bits(self.0)
+    }
+}
+
+impl From<u64> for Metric {
+    #[expect(clippy::cast_precision_loss, reason = "it is told to people")]
+    fn from(count: u64) -> Self {
+        Self::from(count as f64)
     }
 }
 
@@ -388,6 +389,13 @@ pub enum Outcome {
     /// The worker returned the attempt before starting it, because the leader asked for it or
     /// because the worker is shutting down. No work was lost.
     HandedBack,
+    /// The stages of a step are planned.
+    Staged(Box<StagedPlan>),
+    /// A task of a stage cannot go on with this plan. The step is planned again.
+    Outdated {
+        /// What the next plan must know; at most [`crate::limits::STATUS_BYTES_MAX`].
+        reason: String,
+    },
 }
 
 impl Outcome {
@@ -396,12 +404,13 @@ impl Outcome {
     pub fn is_result(&self) -> bool {
         match self {
             Self::Planned { .. }
+            | Self::Staged(_)
             | Self::Mapped { .. }
             | Self::Reduced { .. }
             | Self::Closed { .. }
             | Self::Committed
             | Self::Notified => true,
-            Self::Failed(_) | Self::Killed | Self::HandedBack => false,
+            Self::Failed(_) | Self::Killed | Self::HandedBack | Self::Outdated { .. } => false,
         }
     }
 }

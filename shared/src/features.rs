@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::job::StepSpec;
 use crate::reading::{PREFIX, Reading};
+use crate::stage;
 use crate::view::RELEASE_LABEL;
 
 /// The label with the features and the settings of steps that came after release 0.2.0.
@@ -30,9 +31,6 @@ const SINCE_0_2_0: [&str; 13] = [
     "quote",
     "skip-lines",
 ];
-
-/// The built-in programs that came after release 0.2.0.
-const LATER_PROGRAMS: [&str; 1] = ["sql"];
 
 /// Something that a worker can do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +66,7 @@ impl Feature {
 /// Adds what a worker of this release can do to its labels.
 pub fn announce(labels: &mut BTreeMap<String, String>) {
     let all = Feature::ALL.map(Feature::word).into_iter();
-    let all = all.chain(LATER_PROGRAMS).chain(Reading::names());
+    let all = all.chain(stage::PROGRAMS).chain(Reading::names());
     let later: Vec<&str> = all.filter(|word| !SINCE_0_2_0.contains(word)).collect();
     let release = env!("CARGO_PKG_VERSION");
     labels.insert(RELEASE_LABEL.to_owned(), release.to_owned());
@@ -92,15 +90,14 @@ impl<'l> Features<'l> {
         self.has_word(feature.word())
     }
 
-    /// Returns true if the worker knows all settings of a step, and its program if that is built
-    /// in. Otherwise it would refuse the step, and name what it lacks.
+    /// Returns true if the worker knows all settings of a step, and its program if that has
+    /// stages. Otherwise it would refuse the step, and name what it lacks.
     #[must_use]
     pub fn knows_settings(self, step: &StepSpec) -> bool {
         let names = step.parameters.keys();
         let mut settings = names.filter_map(|name| name.strip_prefix(PREFIX));
-        let program = step.program.as_str();
         settings.all(|setting| self.has_word(setting))
-            && (!LATER_PROGRAMS.contains(&program) || self.has_word(program))
+            && (!step.has_stages() || self.has_word(&step.program))
     }
 
     fn has_word(self, word: &str) -> bool {

@@ -247,7 +247,7 @@ pub struct StepSpec {
     pub program: String,
     /// Parameters as text; the program's catalogue entry gives them types.
     pub parameters: BTreeMap<String, String>,
-    /// Partitions, 1 to [`limits::REDUCERS_MAX`].
+    /// Partitions, 1 to [`limits::REDUCERS_MAX`]; 0 if its plan appends [stages](crate::stage).
     pub reducers: u32,
     /// What its maps read. It is the same in every round.
     pub input: StepInput,
@@ -271,6 +271,12 @@ impl StepSpec {
             StepInput::Step(_) if is_table => InputFormat::Csv,
             input => input.format(of_job),
         }
+    }
+
+    /// Returns true if it has no shuffle, and its plan appends stages instead.
+    #[must_use]
+    pub fn has_stages(&self) -> bool {
+        self.reducers == 0
     }
 
     /// Returns a step that runs once over the job's inputs, without parameters.
@@ -516,7 +522,8 @@ fn check_step(step: &StepSpec) -> Result<(), SpecError> {
             format!("a name of 1 to {} bytes", limits::NAME_BYTES_MAX),
         );
     }
-    if step.reducers == 0 || step.reducers > limits::REDUCERS_MAX {
+    let may_have_stages = crate::stage::PROGRAMS.contains(&step.program.as_str()) && !step.closes;
+    if step.has_stages() && !may_have_stages || step.reducers > limits::REDUCERS_MAX {
         return fail("reducers", format!("1 to {}", limits::REDUCERS_MAX));
     }
     if step.rounds_max == 0 || step.rounds_max > limits::ROUNDS_MAX {

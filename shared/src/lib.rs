@@ -29,6 +29,7 @@ pub mod settings;
 pub mod sharing;
 pub mod shown;
 pub mod size_code;
+pub mod stage;
 pub mod submission;
 pub mod timeline;
 pub mod view;

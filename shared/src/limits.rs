@@ -66,6 +66,12 @@ pub const OUTPUT_BLOCKS_MAX: usize = 1_024;
 pub const VALUE_BYTES_MAX: usize = 48 * 1024;
 /// Blocks in one page of a report or a listing.
 pub const BLOCKS_LISTED_MAX: usize = 1_000;
+/// Stages that the plan of one step appends. Its report lists all of them.
+pub const STAGES_MAX: usize = 1_024;
+
+/// How often the plan of one step may be discarded before its job fails.
+pub const PLANS_DISCARDED_MAX: usize = 8;
+
 /// Rounds of one step.
 pub const ROUNDS_MAX: u32 = 10_000;
 /// Rounds of a job that are remembered. Earlier ones are forgotten.

@@ -131,7 +131,7 @@ fn submit(home: &Home, kind: Kind, key: &str) -> String {
         }
         Kind::RandomKeys => (format!("submit {}", random_keys::JOB), None),
         Kind::Query => (
-            "sql --detach --parts-format csv".to_owned(),
+            "sql --detach --parts-format csv --split-size 16KiB".to_owned(),
             Some(random_keys::QUERY),
         ),
     };

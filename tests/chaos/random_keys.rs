@@ -28,7 +28,7 @@ int main(void) {
 pub const JOB: &str = "exec vivat://numbers --side-file random-keys=vivat://random-keys \
     -p mapper=random-keys --split-size 16KiB --reducers 12";
 
-/// A query over the same input.
+/// A query over the same input. With small splits it has three stages.
 pub const QUERY: &str = "select sum(distinct line::bigint) total from 'vivat://numbers'";
 
 /// Returns the result of [`QUERY`].

@@ -259,6 +259,7 @@ fn no_place_in_the_sources_is_left_out() {
         &COMMIT_POINTS,
         &ROUND_POINTS,
         &[BLOCK_POINT, crate::leaving::COPY_POINT],
+        &[crate::sql_stages::POINT],
     ]
     .concat();
     let tried: BTreeSet<String> = tried.into_iter().map(str::to_owned).collect();

@@ -78,6 +78,7 @@ mod sharing;
 mod skipping;
 mod sort_jobs;
 mod sql;
+mod sql_stages;
 mod surface;
 mod table_files;
 mod table_jobs;

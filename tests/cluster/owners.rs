@@ -77,7 +77,8 @@ fn what_is_somebodys_is_refused_to_others_and_not_to_admins() {
     assert_eq!(by("alice", &["data", "put", "words", "in"]).0, Some(0));
     assert_eq!(by("alice", &["value", "put", "rate", "1"]).0, Some(0));
     let result = format!("vivat://{job}");
-    let refused: [&[&str]; 10] = [
+    let query = format!("select * from '{result}'");
+    let refused: [&[&str]; 12] = [
         &["job", "show", job],
         &["job", "watch", job],
         &["job", "logs", job],
@@ -88,6 +89,11 @@ fn what_is_somebodys_is_refused_to_others_and_not_to_admins() {
         &["data", "rm", "words", "--yes"],
         &["value", "get", "rate"],
         &["submit", "word-count", &result],
+        &["sql", &query],
+        &[
+            "sql",
+            "select 1 where 0 < (select count(*) from 'vivat://words')",
+        ],
     ];
     for args in refused {
         let (code, message, _) = by("bob", args);

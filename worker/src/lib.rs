@@ -45,7 +45,8 @@ pub use dir::DirError;
 pub use hours::{Hours, ParseHoursError};
 pub use remote::display_url;
 pub use rules::command_memory_bytes;
-pub use sink::objects::{MARKERS, ObjectResult, ReadError};
+pub use sink::is_marker;
+pub use sink::objects::{ObjectResult, ReadError};
 pub use source::history::refuse as refuse_history;
 pub use source::{
     Cutting, DescribedFiles, GLOB_CHARACTERS, InputPreview, Preview, Sharing, Standing, UrlFile,

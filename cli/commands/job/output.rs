@@ -4,7 +4,10 @@ use std::path::Path;
 
 use vivat_client::LeaderClient;
 use vivat_shared::dataset::SCHEME;
-use vivat_shared::job::is_url;
+use vivat_shared::job::{JobSpec, is_url};
+use vivat_shared::shown::shown;
+use vivat_shared::stage::part_suffix;
+use vivat_shared::view::JobView;
 
 use crate::app::App;
 use crate::args::job::OutputArgs;
@@ -15,17 +18,16 @@ use crate::follow::check_success;
 /// Prints the parts in their order, or one table that is made of them.
 pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Result<(), Failure> {
     let job = args.job.job;
+    let (view, spec) = client.get_submitted_job(job).await?;
+    check_success(&view)?;
+    check_parts(&view, spec.as_ref())?;
     let Some(format) = args.output_format else {
-        let view = client.get_job(job).await?;
-        check_success(&view)?;
         return match view.output.strip_prefix(SCHEME) {
             Some(dataset) => data::cat(app, dataset).await,
             None if is_url(&view.output) => output::print_objects(&view.output).await,
             None => output::print_parts(Path::new(&view.output_path)),
         };
     };
-    let (view, spec) = client.get_submitted_job(job).await?;
-    check_success(&view)?;
     table_file::check_result(spec.as_ref())?;
     table_file::check_terminal(format, "add > FILE")?;
     let scratch = table_file::scratch()?;
@@ -35,4 +37,15 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
         None => output::parts(Path::new(&view.output_path))?,
     };
     table_file::print(parts, format).await
+}
+
+/// Refuses parts that would not be one file if they were joined.
+fn check_parts(view: &JobView, spec: Option<&JobSpec>) -> Result<(), Failure> {
+    let (suffix, parts) = (spec.map_or("", part_suffix), view.reduce.total);
+    if suffix.is_empty() || suffix.starts_with(".jsonl") || parts <= 1 {
+        return Ok(());
+    }
+    let refusal = Failure::usage(format!("the result is {parts} separate {suffix} files"));
+    let hint = format!("vivat sql \"select * from '{}'\"", shown(&view.output));
+    Err(refusal.hint(hint))
 }

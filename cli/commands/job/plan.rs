@@ -373,7 +373,11 @@ impl Plan {
                 None => format!("what step {number} writes"),
             };
             let mut text = format!("{}: {reads}", step.program);
-            let _infallible = write!(text, ", {}", counted(u64::from(step.reducers), "part"));
+            if step.has_stages() {
+                text = format!("{}: the stages that `explain` shows", step.program);
+            } else {
+                let _infallible = write!(text, ", {}", counted(u64::from(step.reducers), "part"));
+            }
             if step.rounds_max > 1 {
                 let _infallible = write!(text, ", at most {} rounds", step.rounds_max);
             }

@@ -11,7 +11,7 @@ use vivat_shared::identity::Name;
 use vivat_shared::ids::JobId;
 use vivat_shared::job_query::JobQuery;
 use vivat_shared::shown::{shown, shown_lines, thousands};
-use vivat_shared::view::{JobState, JobView, RoundView, TaskCounts};
+use vivat_shared::view::{AttemptCounts, JobState, JobView, RoundView, TaskCounts};
 
 use crate::app::App;
 use crate::args::Print;
@@ -21,6 +21,7 @@ use crate::form;
 use crate::job_text;
 use crate::passed_over;
 use crate::quantity::{ByteSize, TimeSpan, counted};
+use crate::stages;
 use crate::table::{Sheet, number, state, text};
 use crate::unrecognised;
 use crate::worker_names::{WorkerNames, in_failure, label};
@@ -174,22 +175,18 @@ fn describe(job: &JobView, names: &WorkerNames) -> String {
     let waiting = &job.waiting_on_workers;
     lines.push(("map", tasks(&job.map, waiting.maps)));
     lines.push(("reduce", tasks(&job.reduce, waiting.reduces)));
-    if let Some(last) = job.rounds.last() {
-        lines.push(("rounds", rounds(job.rounds.len(), last)));
-    }
-    let attempts = &job.attempts;
-    lines.push((
-        "attempts",
-        format!(
-            "{} started, {} succeeded, {} failed, {} lost, {} killed, {} done again",
-            attempts.started,
-            attempts.succeeded,
-            attempts.failed,
-            attempts.lost,
-            attempts.killed,
-            attempts.reruns_of_completed
-        ),
-    ));
+    let others = stages::other_rounds(job);
+    lines.extend(
+        others
+            .last()
+            .map(|last| ("rounds", rounds(others.len(), last))),
+    );
+    lines.extend(
+        stages::rows(job)
+            .into_iter()
+            .map(|row| ("stage", stage(row))),
+    );
+    lines.push(("attempts", attempts(&job.attempts)));
     if job.reduce_resets > 0 {
         let resets = format!("{}: {}", job.reduce_resets, form::WHY_RESET);
         lines.push(("resets", resets));
@@ -288,6 +285,22 @@ fn typed(job: &JobView) -> Vec<(&'static str, String)> {
     lines
 }
 
+fn attempts(counts: &AttemptCounts) -> String {
+    format!(
+        "{} started, {} succeeded, {} failed, {} lost, {} killed, {} done again",
+        counts.started,
+        counts.succeeded,
+        counts.failed,
+        counts.lost,
+        counts.killed,
+        counts.reruns_of_completed
+    )
+}
+
+fn stage([stage, tasks, rows, bytes, time]: [String; 5]) -> String {
+    format!("{stage}: tasks {tasks}, rows {rows}, {bytes}, {time}")
+}
+
 /// Quotes a text for a shell.
 pub fn quoted(text: &str) -> String {
     shlex::try_quote(text).map_or_else(|_| text.to_owned(), |quoted| quoted.into_owned())
@@ -362,7 +375,7 @@ pub fn summary(job: &JobView) -> String {
     let sum = |name| job.counters.get(name).copied().unwrap_or_default();
     let work = match job.step {
         // A query has no maps, and reads its input itself.
-        0 if job.map.total == 0 && sum(counters::MAP_INPUT_BYTES) > 0 => {
+        0 if stages::has_stages(job, 0) && job.map.total == 0 => {
             let rows = counted(sum(counters::REDUCE_OUTPUT_RECORDS), "row");
             format!("{rows} from {}", ByteSize(sum(counters::MAP_INPUT_BYTES)))
         }

@@ -6,7 +6,10 @@ mod tables;
 
 use std::io::{self, IsTerminal};
 
-use vivat_table::{Action, Catalog, ENTRY, Mistake, PARTS_FORMAT, QUERY, Query, TABLES};
+use vivat_shared::stage::PART_SUFFIX;
+use vivat_table::{
+    Action, Catalog, ENTRY, Mistake, PARTITIONS, PARTS_FORMAT, QUERY, Query, TABLES,
+};
 
 use crate::app::App;
 use crate::args::FlagSources;
@@ -121,7 +124,9 @@ impl Session<'_> {
                 Failure::usage(format!("{format} is not for terminals")).hint("add --output")
             );
         }
-        let mut draft = self.draft(query, format)?;
+        // Only a folder or a dataset can take several files.
+        let has_files = args.job.output.is_some() && args.output_format.is_none();
+        let mut draft = self.draft(query, format, has_files)?;
         if args.detach {
             return submit::submit_as(app, draft, false, None).await;
         }
@@ -140,7 +145,7 @@ impl Session<'_> {
         }
     }
 
-    fn draft(&self, query: Query, format: &str) -> Result<Draft, Failure> {
+    fn draft(&self, query: Query, format: &str, has_files: bool) -> Result<Draft, Failure> {
         let mut job = self.args.job.clone();
         let names = serde_json::json!(query.names).to_string();
         let params = [
@@ -148,6 +153,10 @@ impl Session<'_> {
             (TABLES, names),
             (PARTS_FORMAT, format.to_owned()),
         ];
+        let suffix = has_files.then(|| (PART_SUFFIX, format!(".{format}")));
+        let partitions = self.given.explicit("reducers");
+        let partitions = partitions.then(|| (PARTITIONS, job.reducers.to_string()));
+        let params = params.into_iter().chain(suffix).chain(partitions);
         job.params.extend(params.map(|(key, value)| Param {
             key: key.to_owned(),
             value,

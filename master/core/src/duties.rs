@@ -8,7 +8,7 @@ use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind, WorkerEpoch};
 use crate::limits::{
     AGE_BEHIND_MAX_MS, AGE_BEHIND_PART, FINISHED_JOBS_MAX, SPEC_BYTES_MAX, UNSTORED_JOBS_MAX,
 };
-use crate::state::{Job, Round, Stage, State, Worker};
+use crate::state::{Job, Life, Round, State, Worker};
 
 /// How many jobs to forget in one batch when specifications take too much memory.
 const FORGOTTEN_AT_ONCE: usize = 64;
@@ -110,10 +110,10 @@ fn is_age_behind(state: &State, age_ms: u64) -> bool {
 pub fn forgettable(state: &State, retention: Retention, now_ms: u64) -> Vec<JobId> {
     let beyond = state.ended.len().saturating_sub(retention.jobs);
     let is_old = |job: &JobId| {
-        let stage = state.job(*job).map(|known| &known.stage);
-        let ended_ms = match stage {
-            Some(Stage::Ended(ended)) => ended.at_ms,
-            Some(Stage::Active(_)) | None => now_ms,
+        let life = state.job(*job).map(|known| &known.life);
+        let ended_ms = match life {
+            Some(Life::Ended(ended)) => ended.at_ms,
+            Some(Life::Active(_)) | None => now_ms,
         };
         let age_ms = now_ms.saturating_sub(ended_ms);
         retention.for_ms.is_some_and(|for_ms| age_ms > for_ms)
@@ -174,9 +174,9 @@ fn suspects(round: &Round) -> impl Iterator<Item = (AttemptId, WorkerEpoch)> + '
 /// `DropKeptTasks`. `now_ms` is in milliseconds since 1970.
 #[must_use]
 pub fn kept_too_long(state: &State, for_ms: u64, now_ms: u64) -> Vec<JobId> {
-    let is_due = |job: &&Job| match &job.stage {
-        Stage::Ended(ended) => now_ms.saturating_sub(ended.at_ms) >= for_ms,
-        Stage::Active(_) => false,
+    let is_due = |job: &&Job| match &job.life {
+        Life::Ended(ended) => now_ms.saturating_sub(ended.at_ms) >= for_ms,
+        Life::Active(_) => false,
     };
     let ended = state.ended.iter().filter_map(|job| state.job(*job));
     let keeping = ended.filter(|job| job.kept_tasks().is_some());

@@ -24,6 +24,7 @@
 //! | 2 | 0.3.0 | the maps of a lost worker wait a moment for its return |
 //! | 2 | 0.3.0 | a retry goes on with the tasks that had finished |
 //! | 2 | 0.3.0 | a draining worker hands over segments and the blocks of unfinished outputs |
+//! | 2 | 0.3.0 | the plan of a step may append stages |
 //!
 //! The level rises through the log, after every master said that it can read the next one. It never
 //! falls. Until it rises, any master can go back to the previous release. A master that meets a
@@ -86,6 +87,9 @@ impl Level {
     pub const KEPT_TASKS: Self = Self(2);
     /// Segments and the blocks of unfinished outputs can be copied to other workers.
     pub const HANDOVER: Self = Self(2);
+
+    /// The plan of a step may append stages.
+    pub const STAGES: Self = Self(2);
     /// The newest level that this program reads and writes.
     pub const NEWEST: Self = Self(2);
 

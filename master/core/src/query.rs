@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use vivat_shared::attempt::{
-    Assignment, Broadcast, CombinedFiles, CommittedPart, SegmentLocation, StepDatasets, Work,
+    Assignment, Broadcast, CombinedFiles, CommittedPart, SegmentLocation, Work,
 };
 use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock};
 use vivat_shared::identity::Name;
@@ -17,11 +17,12 @@ use vivat_shared::job::JobSpec;
 use vivat_shared::logs::{LogEntry, log_block, log_dataset};
 use vivat_shared::notify::{EventId, JobEvent};
 use vivat_shared::size_code::SizeCode;
+use vivat_shared::stage::{PlanWork, StageWork};
 use vivat_shared::view::JobState;
 
 use crate::level::Level;
 use crate::state::{
-    Active, Dataset, DatasetOutput, Job, JobEnd, KeptTasks, LogRow, Round, Stage, State,
+    Active, Dataset, DatasetOutput, Job, JobEnd, KeptTasks, Life, LogRow, Round, State,
     StoredBroadcast,
 };
 
@@ -54,7 +55,16 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
         return None;
     }
     let round = active.round();
+    let has_stages = job.has_stages(round.id);
     let work = match kind {
+        TaskKind::Plan if has_stages => Work::PlanStages(PlanWork {
+            datasets: job.datasets.clone(),
+            previous: job.step_read(),
+            slots: slots_for(state, job),
+            output: active.close_output?,
+            reasons: active.stages.reasons.clone(),
+        }),
+        TaskKind::Reduce if has_stages => stage_work(state, job, active)?,
         TaskKind::Plan => Work::Plan {
             datasets: job.datasets.clone(),
             previous: job.step_read(),
@@ -69,14 +79,7 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
         TaskKind::Reduce => Work::Reduce {
             maps: round.maps.len(),
             output: active.output.as_ref().map(|output| output.dataset),
-            broadcast: broadcast(state, active),
-            reads: match round.maps.len() {
-                0 => StepDatasets {
-                    of_job: job.datasets.clone(),
-                    previous: job.step_read(),
-                },
-                _ => StepDatasets::default(),
-            },
+            broadcast: broadcast(state, &active.handed_on),
         },
         TaskKind::Close => close_work(state, job, active)?,
         TaskKind::Commit => commit_work(state, active)?,
@@ -97,7 +100,7 @@ fn slots_for(state: &State, job: &Job) -> u32 {
 fn notify_work(state: &State, job: &Job, attempt: AttemptId) -> Option<Assignment> {
     let notice = job.notice.as_ref()?;
     let (live, _) = notice.live(job.id)?;
-    let Stage::Ended(ended) = &job.stage else {
+    let Life::Ended(ended) = &job.life else {
         return None;
     };
     let reason = match &ended.end {
@@ -150,9 +153,23 @@ pub fn logs(state: &State, job: JobId, from: usize, limit: usize) -> Option<(Vec
     Some((page, rows.len() > from.saturating_add(limit)))
 }
 
-/// Returns the broadcast that the current round reads in addition to its input.
-fn broadcast(state: &State, active: &Active) -> Broadcast {
-    match &active.handed_on {
+fn stage_work(state: &State, job: &Job, active: &Active) -> Option<Work> {
+    let (stage, spec) = active.stage()?;
+    Some(Work::Stage(StageWork {
+        stage,
+        tasks: active.round().reducers,
+        plan: broadcast(state, &active.stages.plan),
+        datasets: job
+            .step_read()
+            .map_or_else(|| job.datasets.clone(), |it| vec![it]),
+        written: active.stages.read_by(spec),
+        output: active.output.as_ref().map(|output| output.dataset),
+    }))
+}
+
+/// Returns a broadcast with the places of its blocks.
+fn broadcast(state: &State, stored: &StoredBroadcast) -> Broadcast {
+    match stored {
         StoredBroadcast::Nothing => Broadcast::None,
         StoredBroadcast::Inline(bytes) => Broadcast::Inline(Arc::clone(bytes)),
         StoredBroadcast::Stored(dataset) => {
@@ -189,7 +206,7 @@ fn map_work(state: &State, active: &Active, index: u32) -> Option<Work> {
         splits: round.maps.len(),
         blocks,
         blocks_start,
-        broadcast: broadcast(state, active),
+        broadcast: broadcast(state, &active.handed_on),
     })
 }
 
@@ -279,7 +296,7 @@ fn close_work(state: &State, job: &Job, active: &Active) -> Option<Work> {
         outputs: round.outputs.clone(),
         round: round.id.round,
         rounds_max: job.current_step()?.rounds_max,
-        broadcast: broadcast(state, active),
+        broadcast: broadcast(state, &active.handed_on),
         output: active.close_output?,
     })
 }

@@ -173,11 +173,18 @@ fn read_by(work: &Work) -> Vec<DatasetId> {
         Work::Map {
             blocks, broadcast, ..
         } => (blocks.first(), Some(broadcast)),
-        Work::Reduce {
-            broadcast, reads, ..
-        } => {
-            whole.extend(reads.of_job.iter().chain(&reads.previous));
-            (None, Some(broadcast))
+        Work::Reduce { broadcast, .. } => (None, Some(broadcast)),
+        Work::PlanStages(work) => {
+            return work
+                .datasets
+                .iter()
+                .chain(&work.previous)
+                .copied()
+                .collect();
+        }
+        Work::Stage(work) => {
+            whole.extend(work.datasets.iter().chain(work.written.values()));
+            (None, Some(&work.plan))
         }
         Work::Close {
             parts, broadcast, ..

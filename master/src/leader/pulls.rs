@@ -185,7 +185,8 @@ fn delivery(state: &State, missing: Vec<AttemptId>) -> Delivery {
 
 fn assignment_bytes(assignment: &Assignment) -> usize {
     let work = match &assignment.work {
-        Work::Plan { .. } | Work::Reduce { .. } => 0,
+        Work::Plan { .. } | Work::PlanStages(_) | Work::Reduce { .. } => 0,
+        Work::Stage(work) => (work.datasets.len() + work.written.len()) * PART_BYTES,
         Work::Map { file, combined, .. } => {
             let bytes = |file: &InputFile| {
                 FILE_BYTES + file.path.len() + file.display.len() + file.header.len()
@@ -204,7 +205,10 @@ fn broadcast_bytes(work: &Work) -> usize {
         Work::Map { broadcast, .. }
         | Work::Reduce { broadcast, .. }
         | Work::Close { broadcast, .. } => broadcast,
-        Work::Plan { .. } | Work::Commit { .. } | Work::Notify { .. } => return 0,
+        Work::Stage(work) => &work.plan,
+        Work::Plan { .. } | Work::PlanStages(_) | Work::Commit { .. } | Work::Notify { .. } => {
+            return 0;
+        }
     };
     match broadcast {
         Broadcast::None => 0,

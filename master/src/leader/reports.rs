@@ -5,7 +5,7 @@
 //! one accepted.
 
 use vivat_core::command::{Command, Rejection, Reply};
-use vivat_core::has_the_outcome;
+use vivat_core::{Level, has_the_outcome};
 use vivat_shared::attempt::{AttemptFailure, ClosedBroadcast, Outcome};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::ReplicatedBlock;
@@ -48,7 +48,7 @@ impl Leader {
                 continue;
             }
             attempts.push(attempt);
-            commands.push(within_an_entry(attempt, worker, outcome));
+            commands.push(within_an_entry(attempt, worker, self.readable(outcome)));
         }
         for command in &commands {
             if let Command::FinishAttempt { outcome, .. } = command {
@@ -104,11 +104,20 @@ impl Leader {
         if self.is_sealed(worker, attempt) {
             return Ok(());
         }
-        let seal = seal.map(|outcome| within_an_entry(attempt, worker, outcome));
+        let seal = seal.map(|outcome| within_an_entry(attempt, worker, self.readable(outcome)));
         let commands = std::iter::once(piece).chain(seal).collect();
         let mut replies = self.propose(commands).await?;
         replies.truncate(1);
         super::only(replies).map(drop)
+    }
+
+    /// Replaces an outcome that some masters cannot decode yet. No honest worker reports one.
+    fn readable(&self, outcome: Outcome) -> Outcome {
+        let is_of_stages = matches!(outcome, Outcome::Staged(_) | Outcome::Outdated { .. });
+        if is_of_stages && self.raft.level() < Level::STAGES {
+            return broken("its step has no stages".to_owned());
+        }
+        outcome
     }
 
     /// Returns true if the attempt is a plan whose outcome was already accepted.
@@ -128,9 +137,14 @@ fn first_blocks(outcome: &Outcome) -> impl Iterator<Item = &ReplicatedBlock> {
             broadcast: ClosedBroadcast::Stored(blocks),
             ..
         } => (blocks.first(), None),
+        Outcome::Staged(staged) => match &staged.plan {
+            ClosedBroadcast::Stored(blocks) => (blocks.first(), None),
+            ClosedBroadcast::Inline(_) => (None, None),
+        },
         Outcome::Mapped { log, .. } => (None, log.as_ref()),
         Outcome::Failed(failure) => (None, failure.log.as_ref()),
         Outcome::Planned { .. }
+        | Outcome::Outdated { .. }
         | Outcome::Closed { .. }
         | Outcome::Committed
         | Outcome::Notified
@@ -153,13 +167,17 @@ fn within_an_entry(attempt: AttemptId, worker: WorkerEpoch, outcome: Outcome) ->
     let reported = command(outcome);
     match proposer::size_of(&reported) {
         Ok(_) => reported,
-        Err(error) => command(Outcome::Failed(AttemptFailure {
-            log: None,
-            cause: FailureCause::Internal {
-                detail: format!("the report of its outcome is too large: {error}"),
-            },
-            input: None,
-            output_tail: String::new(),
-        })),
+        Err(error) => command(broken(format!(
+            "the report of its outcome is too large: {error}"
+        ))),
     }
+}
+
+fn broken(detail: String) -> Outcome {
+    Outcome::Failed(AttemptFailure {
+        log: None,
+        cause: FailureCause::Internal { detail },
+        input: None,
+        output_tail: String::new(),
+    })
 }

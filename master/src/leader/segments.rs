@@ -96,6 +96,8 @@ fn maps_of(state: &State, worker: WorkerEpoch, reducer: AttemptId) -> Option<u32
     match vivat_core::assignment(state, reducer)?.work {
         Work::Reduce { maps, .. } => Some(maps),
         Work::Plan { .. }
+        | Work::PlanStages(_)
+        | Work::Stage(_)
         | Work::Map { .. }
         | Work::Close { .. }
         | Work::Commit { .. }

@@ -1,9 +1,9 @@
 //! Accepts jobs.
 
 use vivat_core::Level;
-use vivat_core::command::{Command, Reply};
+use vivat_core::command::{Command, Rejection, Reply};
 use vivat_shared::caller::Caller;
-use vivat_shared::job::JobSpec;
+use vivat_shared::job::{JobSpec, SpecError, StepSpec};
 use vivat_shared::submission::Submission;
 
 use super::Leader;
@@ -24,6 +24,17 @@ impl Leader {
         spec: JobSpec,
         typed: Option<Submission>,
     ) -> Result<Reply, LeaderError> {
+        if spec.steps.iter().any(StepSpec::has_stages) && self.raft.level() < Level::STAGES {
+            let needs = Level::STAGES.needs();
+            let refusal = Rejection::InvalidSpec(SpecError {
+                field: "step".to_owned(),
+                problem: format!(
+                    "a query can run once every master has answered the leader with vivat {needs} \
+                     or later: see `vivat cluster status`"
+                ),
+            });
+            return super::only(vec![Reply::Rejected(refusal)]);
+        }
         let typed = typed.filter(|_| self.raft.level() >= Level::DESCRIBED_JOBS);
         let describe = typed.map(|typed| Command::DescribeJob {
             key: key.clone(),

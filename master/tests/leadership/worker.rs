@@ -195,7 +195,9 @@ impl Worker {
                 counters: BTreeMap::new(),
                 skipped: Vec::new(),
             },
-            Work::Close { .. } => panic!("no job of these tests has rounds"),
+            Work::Close { .. } | Work::PlanStages(_) | Work::Stage(_) => {
+                panic!("no job of these tests has rounds")
+            }
             Work::Commit { .. } => Outcome::Committed,
             Work::Notify { .. } => Outcome::Notified,
         };

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use vivat_shared::attempt::{
     Assignment, Broadcast, CombinedFiles, CommittedPart, FetchFailure, InputFile, InputOrigin,
-    OutputIdentity, PartOutput, PlanChunk, SegmentLocation, SplitRange, StepDatasets, Work,
+    OutputIdentity, PartOutput, PlanChunk, SegmentLocation, SplitRange, Work,
 };
 use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::ids::{
@@ -267,17 +267,9 @@ fn parts_from_wire(parts: Vec<v1::PartBlocks>) -> Result<Vec<Vec<LocatedBlock>>,
     parts.into_iter().map(|part| collect(part.blocks)).collect()
 }
 
-fn reduce_to_wire(
-    maps: u32,
-    output: Option<DatasetId>,
-    reads: &StepDatasets,
-) -> v1::assignment::Work {
-    v1::assignment::Work::Reduce(v1::ReduceWork {
-        maps,
-        output: output.map_or(0, |dataset| dataset.0),
-        datasets: reads.of_job.iter().map(|dataset| dataset.0).collect(),
-        previous: reads.previous.map_or(0, |dataset| dataset.0),
-    })
+fn reduce_to_wire(maps: u32, output: Option<DatasetId>) -> v1::assignment::Work {
+    let output = output.map_or(0, |dataset| dataset.0);
+    v1::assignment::Work::Reduce(v1::ReduceWork { maps, output })
 }
 
 /// Returns a `MapWork` with only its files set: `file` for one, `files` for several.
@@ -344,8 +336,9 @@ fn work_to_wire(work: Work) -> (v1::assignment::Work, Broadcast) {
             maps,
             output,
             broadcast,
-            reads,
-        } => (reduce_to_wire(maps, output, &reads), broadcast),
+        } => (reduce_to_wire(maps, output), broadcast),
+        Work::PlanStages(work) => (Wire::PlanStages(work.into()), Broadcast::None),
+        Work::Stage(work) => super::stage::work_to_wire(work),
         Work::Close {
             parts,
             outputs,
@@ -414,11 +407,9 @@ fn work_from_wire(
             maps: reduce.maps,
             output: (reduce.output > 0).then_some(DatasetId(reduce.output)),
             broadcast,
-            reads: StepDatasets {
-                of_job: reduce.datasets.into_iter().map(DatasetId).collect(),
-                previous: (reduce.previous > 0).then_some(DatasetId(reduce.previous)),
-            },
         },
+        Wire::PlanStages(work) => Work::PlanStages(work.into()),
+        Wire::Stage(work) => Work::Stage(super::stage::work_from_wire(work, broadcast)),
         Wire::Close(close) => {
             let parts = parts_from_wire(close.parts)?;
             if parts.len() != close.outputs.len() {

@@ -15,5 +15,6 @@ mod job_query;
 mod logs;
 mod notify;
 pub mod outcome;
+mod stage;
 pub mod timeline;
 pub mod view;

@@ -193,6 +193,8 @@ pub fn report_to_wire(attempt: AttemptId, outcome: Outcome) -> v1::Report {
         Outcome::Failed(failure) => Wire::Failed(failure.into()),
         Outcome::Killed => Wire::Killed(v1::KilledOutcome {}),
         Outcome::HandedBack => Wire::HandedBack(v1::HandedBackOutcome {}),
+        Outcome::Staged(staged) => Wire::Staged((*staged).into()),
+        Outcome::Outdated { reason } => Wire::Outdated(v1::OutdatedOutcome { reason }),
     };
     v1::Report {
         attempt: Some(attempt.into()),
@@ -244,6 +246,8 @@ pub fn report_from_wire(report: v1::Report) -> Result<(AttemptId, Outcome), Wire
         Wire::Failed(failed) => Outcome::Failed(failed.try_into()?),
         Wire::Killed(v1::KilledOutcome {}) => Outcome::Killed,
         Wire::HandedBack(v1::HandedBackOutcome {}) => Outcome::HandedBack,
+        Wire::Staged(staged) => Outcome::Staged(Box::new(staged.try_into()?)),
+        Wire::Outdated(v1::OutdatedOutcome { reason }) => Outcome::Outdated { reason },
     };
     Ok((attempt, outcome))
 }

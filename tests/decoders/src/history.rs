@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use vivat_core::command::{
     Command, DataCommand, DatasetSeal, Grant, LeaderRecord, Proposal, WorkerInfo,
 };
-use vivat_core::{State, apply, invariants, snapshot, view};
+use vivat_core::{Level, State, apply, invariants, snapshot, view};
 use vivat_shared::attempt::{
-    AttemptFailure, FetchFailure, InputFile, InputOrigin, MapDigest, Outcome, PartOutput,
-    PlanChunk, SplitRange,
+    AttemptFailure, ClosedBroadcast, FetchFailure, InputFile, InputOrigin, MapDigest, Outcome,
+    PartOutput, PlanChunk, SplitRange,
 };
 use vivat_shared::cause::{FailureCause, InputRange};
 use vivat_shared::dataset::{
@@ -24,6 +24,7 @@ use vivat_shared::job::{
 };
 use vivat_shared::plan::checksum;
 use vivat_shared::size_code::SizeCode;
+use vivat_shared::stage::{Merging, PROGRAMS, StageInput, StageSpec, StagedPlan};
 
 use crate::Target;
 
@@ -385,6 +386,56 @@ fn dataset_job_entries() -> Vec<Vec<Command>> {
     ]
 }
 
+/// Returns the entries of a query with two stages that is planned twice.
+fn query_entries() -> Vec<Vec<Command>> {
+    let mut spec = spec();
+    spec.steps = vec![StepSpec {
+        program: PROGRAMS[0].to_owned(),
+        reducers: 0,
+        ..spec.steps[0].clone()
+    }];
+    let stage = |inputs| StageSpec {
+        tasks_max: 1,
+        inputs,
+        merging: Some(Merging {
+            slots: 2,
+            bytes_min: 1,
+            bytes_max: 4,
+        }),
+    };
+    let first = StageInput {
+        stage: 0,
+        is_whole: false,
+    };
+    let staged = Outcome::Staged(Box::new(StagedPlan {
+        stages: vec![stage(Vec::new()), stage(vec![first])],
+        plan: ClosedBroadcast::Inline(vec![1]),
+        input_bytes: 9,
+        counters: BTreeMap::new(),
+        replaces: None,
+        findings: Default::default(),
+    }));
+    let key = "query".to_owned();
+    let outdated = Outcome::Outdated {
+        reason: "types".to_owned(),
+    };
+    let raise = Command::RaiseLevel {
+        term: 1,
+        to: Level::STAGES,
+        needs: String::new(),
+    };
+    vec![
+        vec![raise],
+        vec![Command::SubmitJob { key, spec }],
+        vec![grant("job-3.0.0.plan-0", 1)],
+        vec![finish("job-3.0.0.plan-0.1", 1, staged.clone())],
+        vec![grant("job-3.0.0.reduce-0", 1)],
+        vec![finish("job-3.0.0.reduce-0.1", 1, outdated)],
+        vec![grant("job-3.0.1.plan-0", 1)],
+        vec![finish("job-3.0.1.plan-0.2", 1, staged)],
+    ]
+}
+
 /// Returns the entries in the life of a job, of datasets, and of a job that reads one
 /// dataset and writes another. Each step has its own entry, and none is refused.
 pub fn values_of_proposals() -> Vec<Proposal> {
@@ -441,7 +492,8 @@ pub fn values_of_proposals() -> Vec<Proposal> {
     let entries = entries
         .into_iter()
         .chain(data_entries())
-        .chain(dataset_job_entries());
+        .chain(dataset_job_entries())
+        .chain(query_entries());
     (1_000..)
         .zip(entries)
         .map(|(proposed_at_ms, commands)| Proposal {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use vivat_core::Level;
 use vivat_shared::attempt::{
     Counters, InputFile, InputOrigin, MapDigest, PartOutput, PlanChunk, SplitRange, counters,
 };
@@ -16,8 +17,10 @@ use vivat_shared::job::{
 };
 use vivat_shared::notify::Notify;
 use vivat_shared::size_code::SizeCode;
+use vivat_shared::stage;
 
 use crate::prng::Prng;
+use crate::stages;
 
 /// Number of splits in one chunk of a plan.
 const SPLITS_PER_CHUNK: u64 = 3;
@@ -45,10 +48,12 @@ pub enum Nature {
     Mended,
     /// Maps write other records in every attempt.
     Varying,
+    /// The plan appends stages.
+    Staged,
 }
 
 impl Nature {
-    const WORDS: [(Self, &'static str); 7] = [
+    const WORDS: [(Self, &'static str); 8] = [
         (Self::Honest, "honest"),
         (Self::Flaky, "flaky"),
         (Self::Broken, "broken"),
@@ -56,6 +61,7 @@ impl Nature {
         (Self::Empty, "empty"),
         (Self::Mended, "mended"),
         (Self::Varying, "varying"),
+        (Self::Staged, stage::PROGRAMS[0]),
     ];
 
     fn word(self) -> &'static str {
@@ -114,6 +120,7 @@ impl Nature {
             | Self::Poisonous
             | Self::Empty
             | Self::Mended
+            | Self::Staged
             | Self::Varying => sick.then(|| FailureCause::Storage {
                 detail: "the worker is sick".to_owned(),
             }),
@@ -129,14 +136,15 @@ fn is_mended(attempt: AttemptId) -> bool {
 }
 
 /// Draws a random specification.
-pub fn draw(dice: &mut Prng, number: usize) -> JobSpec {
-    let nature = match dice.below(20) {
+pub fn draw(dice: &mut Prng, number: usize, level: Level) -> JobSpec {
+    let nature = match dice.below(24) {
         0 | 1 => Nature::Flaky,
         2 => Nature::Broken,
         3 | 4 => Nature::Poisonous,
         5 => Nature::Empty,
         6 | 7 => Nature::Mended,
         8..=13 => Nature::Varying,
+        14..=18 if level >= Level::STAGES => Nature::Staged,
         _ => Nature::Honest,
     };
     let policies = [
@@ -162,7 +170,9 @@ pub fn draw(dice: &mut Prng, number: usize) -> JobSpec {
         let name = dice.chance(500).then(|| format!("out-{number}"));
         spec.output = OutputLocation::Dataset { name };
     }
-    if dice.chance(350) || nature == Nature::Mended {
+    if nature == Nature::Staged {
+        spec.steps[0].reducers = 0;
+    } else if dice.chance(350) || nature == Nature::Mended {
         add_steps(dice, &mut spec);
     }
     if dice.chance(300) {
@@ -257,7 +267,8 @@ pub fn speaker(spec: &JobSpec, id: RoundId) -> Option<RoundId> {
 pub fn writes_dataset(spec: &JobSpec, id: RoundId) -> bool {
     let is_last = usize::from(id.step) + 1 == spec.steps.len();
     let closes = step_of(spec, id).is_some_and(|step| step.closes);
-    !is_last || closes || matches!(spec.output, OutputLocation::Dataset { .. })
+    let has_stages = step_of(spec, id).is_some_and(StepSpec::has_stages);
+    !is_last || closes || has_stages || matches!(spec.output, OutputLocation::Dataset { .. })
 }
 
 /// Changes a job to read the first uploaded dataset.
@@ -316,7 +327,10 @@ fn spec(nature: Nature, number: usize, splits: u64, reducers: u64) -> JobSpec {
 /// Returns the number of partitions of a job.
 #[must_use]
 pub fn reducers(spec: &JobSpec) -> u32 {
-    spec.steps.first().map_or(0, |step| step.reducers)
+    match spec.steps.first() {
+        Some(step) if !step.has_stages() => step.reducers,
+        Some(_) | None => stages::PARTS,
+    }
 }
 
 /// Returns the number of map tasks of a job.

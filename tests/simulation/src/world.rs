@@ -109,7 +109,7 @@ impl World {
         }
         let faults_ms = world.ground.dice.within(FAULTS_MS);
         for number in 0..world.ground.dice.index(6) + 3 {
-            let spec = jobs::draw(&mut world.ground.dice, number);
+            let spec = jobs::draw(&mut world.ground.dice, number, world.level);
             let delay_ms = world.ground.dice.below(faults_ms * 9 / 10);
             world.add_submission(spec, delay_ms);
         }

@@ -15,7 +15,7 @@ use vivat_worker::{Worker, WorkerConfig};
 
 use crate::disk::SimulatedDisk;
 use crate::town::Town;
-use crate::{network, random_keys};
+use crate::{network, random_keys, staged};
 
 /// Number of masters in a cluster.
 pub const MASTERS: u32 = 3;
@@ -33,8 +33,13 @@ const DISK_BYTES: u64 = 1024 * 1024 * 1024;
 /// Duration of an attempt, in milliseconds.
 const PACE_MS: (u64, u64) = (50, 1_500);
 
-static CATALOGUE: LazyLock<Vec<ProgramEntry>> =
-    LazyLock::new(|| [vivat_programs::catalogue(), &[random_keys::ENTRY]].concat());
+static CATALOGUE: LazyLock<Vec<ProgramEntry>> = LazyLock::new(|| {
+    [
+        vivat_programs::catalogue(),
+        &[random_keys::ENTRY, staged::ENTRY],
+    ]
+    .concat()
+});
 
 /// Returns the name of a master's host.
 pub fn master_name(seat: u32) -> String {

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use vivat_shared::job::{InputPattern, JobSpec, OutputLocation, Policy, StepSpec, Visibility};
 use vivat_testkit::dice::Dice;
 
-use crate::random_keys;
+use crate::{random_keys, staged};
 
 const HERE: &str = "/proc/self/cwd";
 const WORDS: [&str; 12] = [
@@ -37,9 +37,10 @@ pub fn spec(key: &str) -> JobSpec {
         display: input,
         visibility: Visibility::Everyone,
     }];
-    let step = match key.ends_with(['1', '3']) {
-        true => StepSpec::once(random_keys::ENTRY.name, 6),
-        false => StepSpec::once("word-count", 2),
+    let step = match key.chars().next_back() {
+        Some('1' | '3') => StepSpec::once(random_keys::ENTRY.name, 6),
+        Some('2') => StepSpec::once(staged::ENTRY.name, 0),
+        Some(_) | None => StepSpec::once("word-count", 2),
     };
     let steps = vec![step];
     let output = OutputLocation::Directory {

@@ -20,6 +20,7 @@ mod links;
 mod network;
 mod observer;
 mod random_keys;
+mod staged;
 mod town;
 mod world;
 

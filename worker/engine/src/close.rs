@@ -9,9 +9,10 @@ use vivat_mapreduce::{CloseContext, Closed, CounterSet, PartSource, Parts, Progr
 use vivat_shared::attempt::PartOutput;
 use vivat_shared::limits::{BROADCAST_BYTES_MAX, METRICS_MAX, NAME_BYTES_MAX};
 
+use crate::control::{CancelFlag, Progress};
 use crate::error::EngineError;
 use crate::input::{InputError, InputReader, of_input};
-use crate::task::{CancelFlag, ClosePart, CloseReport, CloseTask, Progress};
+use crate::task::{ClosePart, CloseReport, CloseTask};
 
 /// The first error while reading a part, and the part's number.
 type Trouble = Rc<RefCell<Option<(usize, InputError)>>>;

@@ -13,8 +13,10 @@
 
 mod close;
 mod compression;
+mod control;
 pub mod disk;
 mod error;
+mod executable;
 mod input;
 pub mod local;
 pub mod log;
@@ -23,15 +25,18 @@ mod merge;
 mod reduce;
 mod runner;
 pub mod segment;
+mod staged;
 mod table_output;
 mod task;
 mod view;
 
 pub use compression::Compression;
+pub use control::{CancelFlag, Progress};
 pub use error::{EngineError, InputProblem, StorageUse};
+pub use executable::Executable;
 pub use input::{
     Answer, CSV_HEADER_BYTES_MAX, ColumnDescription, ColumnSearch, ColumnTest, Count, Description,
-    InputError, InputOpener, InputOptions, InputReader, JsonTable, KeptFile, LocalFiles,
+    FileSplit, InputError, InputOpener, InputOptions, InputReader, JsonTable, KeptFile, LocalFiles,
     ResultKind, RowChoice, Rows, TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind, WholeFile,
     WholeInput, begins_like_parquet, check_log_pattern, columns_of_table, csv_cuts,
     csv_cuts_behind, csv_cuts_in_parallel, csv_header, csv_header_line, csv_line_of, describe,
@@ -43,9 +48,10 @@ pub use runner::Runner;
 pub use segment::{
     SegmentCompression, SegmentError, SegmentFile, SegmentReader, SegmentWriter, verify,
 };
+pub use staged::{PlanReport, PlanTask, StageEnd, StageSetting, StageTask, StagedProgram};
 pub use table_output::{TableOutput, write_table};
 pub use task::{
-    CancelFlag, ClosePart, CloseReport, CloseTask, Executable, MapReport, MapTask, OpenPart,
-    Progress, ReduceReport, ReduceTask, SegmentData, SegmentSource, WholeProgram,
+    ClosePart, CloseReport, CloseTask, MapReport, MapTask, OpenPart, ReduceReport, ReduceTask,
+    SegmentData, SegmentSource,
 };
 pub use view::{RowsOfTable, TableView};

@@ -13,16 +13,15 @@ use vivat_shared::attempt::{CombinedFiles, Counters, InputFile, PartOutput, Spli
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{Reading, TableFormat};
 
+use crate::control::{CancelFlag, Progress};
 use crate::error::{EngineError, StorageUse};
+use crate::executable::Executable;
 use crate::input::{
     ColumnSearch, InputError, InputOptions, InputReader, JsonTable, LocalFiles, UnitedTables,
     csv_cuts, is_indivisible, json_tables, plan_table, table_header,
 };
 use crate::segment::{SegmentCompression, SegmentFile};
-use crate::task::{
-    CancelFlag, ClosePart, CloseTask, Executable, MapTask, Progress, ReduceTask, SegmentData,
-    SegmentSource,
-};
+use crate::task::{ClosePart, CloseTask, MapTask, ReduceTask, SegmentData, SegmentSource};
 
 /// How a local job runs.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,9 +8,9 @@ use std::io::Read;
 
 use vivat_shared::limits::MERGE_RUNS_MAX;
 
+use crate::control::{CancelFlag, Progress};
 use crate::error::EngineError;
 use crate::segment::{SegmentError, SegmentReader};
-use crate::task::{CancelFlag, Progress};
 
 /// Memory that one run takes in a merge, unless it has a huge record: its stored block, its raw
 /// block, and their unused capacity.

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use vivat_mapreduce::{CsvHeader, Program, ProgramError};
 
 use crate::error::EngineError;
-use crate::task::{
-    CloseReport, CloseTask, Executable, MapReport, MapTask, ReduceReport, ReduceTask,
-};
+use crate::executable::Executable;
+use crate::task::{CloseReport, CloseTask, MapReport, MapTask, ReduceReport, ReduceTask};
 use crate::view::TableView;
 use crate::{close, map, reduce};
 

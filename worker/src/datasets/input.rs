@@ -71,6 +71,7 @@ impl InputOpener for DatasetOpener<'_> {
             stopped: self.stopped.clone(),
             served: Arc::clone(&self.served),
             current: None,
+            expected_end: u64::MAX,
         }))
     }
 }
@@ -88,6 +89,8 @@ struct Current {
     input: BlockInput,
     /// Where the next byte lies in the dataset.
     at: u64,
+    /// Where the bytes end that were asked for.
+    end: u64,
     /// Bytes that have arrived and have not been used yet.
     piece: Bytes,
     /// The piece came from this worker's disk.
@@ -105,6 +108,8 @@ struct DatasetInput {
     stopped: CancellationToken,
     served: Arc<Served>,
     current: Option<Current>,
+    /// Where reading will probably end, in the dataset's bytes. Holders send no more than that.
+    expected_end: u64,
 }
 
 impl InputReader for DatasetInput {
@@ -115,6 +120,10 @@ impl InputReader for DatasetInput {
     fn check(&mut self) -> Result<(), InputError> {
         // A sealed dataset never changes.
         Ok(())
+    }
+
+    fn expect(&mut self, range: Range<u64>) {
+        self.expected_end = self.start.saturating_add(range.end);
     }
 
     fn read_at(&mut self, buffer: &mut [u8], offset: u64) -> Result<usize, InputError> {
@@ -140,7 +149,7 @@ impl InputReader for DatasetInput {
             &self.served.remote
         };
         source.fetch_add(taken as u64, Ordering::Relaxed);
-        if !self.is_at_an_end(current.at) {
+        if current.at < current.end {
             self.current = Some(current);
         }
         Ok(taken)
@@ -148,10 +157,6 @@ impl InputReader for DatasetInput {
 }
 
 impl DatasetInput {
-    fn is_at_an_end(&self, at: u64) -> bool {
-        self.extents.iter().any(|extent| extent.range.end == at)
-    }
-
     fn seek(&self, at: u64) -> Result<Current, InputError> {
         let extent = self
             .extents
@@ -165,13 +170,16 @@ impl DatasetInput {
                     at - self.start
                 )))
             })?;
-        let within = at - extent.range.start..extent.block.summary.bytes;
+        let expected_end = Some(self.expected_end).filter(|end| *end > at);
+        let end = extent.range.end.min(expected_end.unwrap_or(u64::MAX));
+        let within = at - extent.range.start..end - extent.range.start;
         let input = self.blocks.read(&extent.block, within);
         let input = input.map_err(|error| unreachable(&error))?;
         let ticket = self.tickets.get(&extent.block.summary.id.dataset);
         Ok(Current {
             input: input.with_ticket(ticket.cloned().unwrap_or_default()),
             at,
+            end,
             piece: Bytes::new(),
             is_local: false,
         })

@@ -5,9 +5,11 @@
 //! connects both with the engine.
 
 mod input;
+mod lists;
 mod part;
 mod plan;
 
 pub(crate) use input::{DatasetOpener, Served};
+pub(crate) use lists::{BlockList, BlockLists};
 pub(crate) use part::{DatasetPart, PartOrder, next_hops};
-pub(crate) use plan::{FileBlocks, PlannedFile, files, located, of_client};
+pub(crate) use plan::{PlannedFile, files, located, of_client};

@@ -171,6 +171,8 @@ impl Held {
                     Phase::Fetching
                 }
                 Work::Plan { .. }
+                | Work::PlanStages(_)
+                | Work::Stage(_)
                 | Work::Map { .. }
                 | Work::Close { .. }
                 | Work::Commit { .. }

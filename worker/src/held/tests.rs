@@ -41,7 +41,6 @@ fn grant(text: &str) -> Arc<Grant> {
             maps: 1,
             output: None,
             broadcast: Broadcast::None,
-            reads: Default::default(),
         },
         vivat_shared::ids::TaskKind::Map => Work::Map {
             file,

@@ -11,6 +11,7 @@ use vivat_shared::attempt::{CommittedPart, Outcome, OutputIdentity};
 use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind};
 use vivat_shared::job::OutputLocation;
+use vivat_shared::stage::part_suffix;
 
 use super::part::Part;
 use super::{Fault, Runner, remote_files};
@@ -44,6 +45,7 @@ impl Runner {
             cluster: grant.cluster,
             job: grant.attempt.job(),
             parts: output.parts,
+            suffix: part_suffix(&grant.spec),
             replaces,
         };
         // If the output is visible already, nothing needs to be copied.

@@ -32,11 +32,7 @@ impl Runner {
         datasets: &[DatasetId],
     ) -> Result<Vec<PlannedFile>, Fault> {
         let inputs = self.each_input(grant, step, datasets)?.into_iter();
-        let mut files = inputs.flat_map(|input| input.files).collect();
-        if grant.spec.format == InputFormat::Csv {
-            leave_empty_tables(&mut files);
-        }
-        Ok(files)
+        Ok(all_files(grant, inputs.flat_map(|input| input.files)))
     }
 
     /// Lists the files of each input.
@@ -113,4 +109,16 @@ impl Runner {
         let listed = self.blocks.wait(listing, &grant.stopped);
         Ok(listed.ok_or(Fault::Stopped)??)
     }
+}
+
+/// Returns the files of all inputs as one list.
+pub(super) fn all_files(
+    grant: &Grant,
+    files: impl Iterator<Item = PlannedFile>,
+) -> Vec<PlannedFile> {
+    let mut files = files.collect();
+    if grant.spec.format == InputFormat::Csv {
+        leave_empty_tables(&mut files);
+    }
+    files
 }

@@ -222,6 +222,8 @@ impl Runner {
                 &mut failure.log
             }
             Outcome::Planned { .. }
+            | Outcome::Staged(_)
+            | Outcome::Outdated { .. }
             | Outcome::Closed { .. }
             | Outcome::Committed
             | Outcome::Notified

@@ -20,6 +20,7 @@ mod programs;
 mod remote_files;
 mod rounds;
 mod side;
+mod stages;
 mod tables;
 mod times;
 mod whole;
@@ -37,9 +38,10 @@ use vivat_shared::attempt::{AttemptFailure, Outcome, PlanChunk, Work};
 use vivat_shared::cause::{FailureCause, InputRange};
 use vivat_shared::ids::{AttemptId, JobId, TaskKind};
 use vivat_shared::job::OutputLocation;
-use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
+use vivat_shared::limits::{OUTPUT_TAIL_BYTES_MAX, STATUS_BYTES_MAX};
 
 use crate::blocks::Blocks;
+use crate::datasets::BlockLists;
 use crate::dir::{CELL_CONTROL, RunningCells, WorkerDir};
 use crate::held::{Grant, SlotKind, Taken};
 use crate::load::{self, Load};
@@ -49,7 +51,6 @@ use crate::shuffle::Shuffle;
 use crate::sink::OutputPaths;
 use commit::OutputParts;
 use log::{KeptLog, SlotContext};
-use programs::Programs;
 use rounds::{Broadcasts, RoundEnd};
 use side::SideFilesOfJobs;
 
@@ -69,6 +70,8 @@ enum Fault {
     Cause(FailureCause),
     /// A segment of a reduce is damaged and must be fetched again.
     BadSegment { map: u32 },
+    /// A task of a stage needs another plan, for this reason.
+    Outdated(String),
 }
 
 impl From<FailureCause> for Fault {
@@ -98,8 +101,9 @@ pub(crate) struct Runner {
     pub(crate) segment_compression: SegmentCompression,
     cells: RunningCells,
     rules: Arc<crate::rules::Rules>,
-    programs: Programs,
+    programs: programs::Programs,
     broadcasts: Broadcasts,
+    block_lists: Arc<BlockLists>,
     side_files: SideFilesOfJobs,
     fail_after: Option<u32>,
     pub(crate) load: Load,
@@ -134,6 +138,7 @@ impl Runner {
         Self {
             attempts: parts.attempts,
             dir: parts.dir,
+            block_lists: Arc::new(BlockLists::new(parts.leader.clone())),
             leader: parts.leader,
             shuffle: parts.shuffle,
             blocks: parts.blocks,
@@ -144,7 +149,7 @@ impl Runner {
             segment_compression: parts.segment_compression,
             cells: parts.cells,
             rules: parts.rules,
-            programs: Programs::new(parts.catalogue),
+            programs: programs::Programs::new(parts.catalogue),
             broadcasts: Broadcasts::default(),
             side_files: SideFilesOfJobs::default(),
             fail_after: parts.fail_after,
@@ -204,6 +209,7 @@ impl Runner {
     pub(crate) fn forget_jobs(&self, jobs: &[JobId]) {
         self.programs.forget(jobs);
         self.broadcasts.forget(jobs);
+        self.block_lists.forget(jobs);
         self.side_files.forget(jobs);
     }
 
@@ -292,6 +298,10 @@ impl Runner {
         let mut outcome = match ended {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(Fault::Stopped)) => Outcome::Killed,
+            Ok(Err(Fault::Outdated(mut reason))) => {
+                clip(&mut reason, STATUS_BYTES_MAX);
+                Outcome::Outdated { reason }
+            }
             Ok(Err(Fault::Cause(cause))) => failed(&grant, cause, String::new()),
             Ok(Err(Fault::BadSegment { map })) => return self.fetch_again(taken, map),
             Err(panic) => self.panicked(&grant, panic, slot.cell),
@@ -406,6 +416,8 @@ impl Runner {
                 blocks,
                 replaces,
             } => self.commit(grant, OutputParts { parts, blocks }, replaces.as_ref()),
+            Work::PlanStages(work) => self.plan_stages(grant, work, slot),
+            Work::Stage(work) => self.reduce(grant, None, work.output, slot),
             Work::Notify { notify, event } => self.notify(grant, notify, event, slot),
         }
     }
@@ -478,6 +490,8 @@ fn failed(grant: &Grant, mut cause: FailureCause, mut output_tail: String) -> Ou
             bytes: split.bytes,
         }),
         Work::Plan { .. }
+        | Work::PlanStages(_)
+        | Work::Stage(_)
         | Work::Reduce { .. }
         | Work::Close { .. }
         | Work::Commit { .. }

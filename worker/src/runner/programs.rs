@@ -157,6 +157,17 @@ fn build(
         });
     }
     let executable = (entry.build)(&checked).map_err(|error| error.cause())?;
+    if executable.as_staged().is_some() != step.has_stages() {
+        let detail = match step.has_stages() {
+            true => "it needs at least 1",
+            false => "it must be 0, because the plan decides on the tasks",
+        };
+        return Err(FailureCause::InvalidParameter {
+            program: step.program.clone(),
+            parameter: "reducers".to_owned(),
+            detail: detail.to_owned(),
+        });
+    }
     // The engine needs the parameters that say how the input is read.
     let mut parameters = checked.to_map();
     reading.add_to(&mut parameters);

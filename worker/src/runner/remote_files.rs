@@ -7,6 +7,7 @@ use vivat_failpoint::point;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::is_url;
+use vivat_shared::stage::part_suffix;
 
 use super::commit::{OutputParts, writer};
 use super::log::SlotContext;
@@ -36,12 +37,8 @@ impl Runner {
             cluster: grant.cluster,
             job,
         };
-        Ok(ObjectOutput::new(
-            &self.stores,
-            url,
-            owner,
-            self.waiting(grant),
-        )?)
+        let output = ObjectOutput::new(&self.stores, url, owner, self.waiting(grant))?;
+        Ok(output.with_suffix(part_suffix(&grant.spec)))
     }
 
     pub(super) fn reduce_to_objects(
@@ -103,6 +100,7 @@ impl Runner {
         let Ok(output) = ObjectOutput::new(&self.stores, url, owner, waiting) else {
             return;
         };
+        let output = output.with_suffix(part_suffix(&grant.spec));
         self.runtime.spawn(async move {
             if let Err(error) = output.discard(attempt).await {
                 tracing::warn!(%attempt, error = %error, "cannot delete an attempt's object");

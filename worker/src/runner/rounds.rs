@@ -19,7 +19,7 @@ use vivat_shared::attempt::{
     PartOutput,
 };
 use vivat_shared::cause::FailureCause;
-use vivat_shared::dataset::{LocatedBlock, ReplicatedBlock};
+use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::ids::{BlockId, DatasetId, JobId};
 use vivat_shared::job::{InputFormat, JobSpec, StepSpec};
 use vivat_shared::limits::{BROADCAST_INLINE_BYTES_MAX, METRICS_MAX, STREAM_CHUNK_BYTES};
@@ -236,11 +236,8 @@ impl Runner {
         let report = report.map_err(fault)?;
         point("close-done").map_err(self.storage("the end of a round"))?;
         let closed = report.closed;
-        let broadcast = if closed.broadcast.len() <= BROADCAST_INLINE_BYTES_MAX {
-            ClosedBroadcast::Inline(closed.broadcast)
-        } else {
-            ClosedBroadcast::Stored(self.store(grant, end, &closed.broadcast)?)
-        };
+        let partition = u32::try_from(end.parts.len()).unwrap_or(u32::MAX);
+        let broadcast = self.hand_on(grant, (end.output, partition), closed.broadcast)?;
         Ok(Outcome::Closed {
             broadcast,
             metrics: metrics(&closed.metrics, report.counters),
@@ -248,13 +245,17 @@ impl Runner {
         })
     }
 
-    /// Writes a broadcast as blocks, on this worker and on those that the leader names.
-    fn store(
+    /// Prepares a broadcast for the report. A large one becomes blocks of a partition of `output`,
+    /// on this worker and on those that the leader names.
+    pub(super) fn hand_on(
         &self,
         grant: &Arc<Grant>,
-        end: &RoundEnd<'_>,
-        bytes: &[u8],
-    ) -> Result<Vec<ReplicatedBlock>, Fault> {
+        (output, partition): (DatasetId, u32),
+        bytes: Vec<u8>,
+    ) -> Result<ClosedBroadcast, Fault> {
+        if bytes.len() <= BROADCAST_INLINE_BYTES_MAX {
+            return Ok(ClosedBroadcast::Inline(bytes));
+        }
         let failed = |error: io::Error| {
             if grant.cancel.is_cancelled() {
                 return Fault::Stopped;
@@ -262,19 +263,17 @@ impl Runner {
             let detail = format!("a block of {BROADCAST}: {error}");
             FailureCause::Storage { detail }.into()
         };
-        let partition = u32::try_from(end.parts.len()).unwrap_or(u32::MAX);
         let mut part = DatasetPart::new(PartOrder {
             blocks: &self.blocks,
             leader: &self.leader,
             stopped: &grant.stopped,
-            output: end.output,
+            output,
             partition,
             attempt: grant.attempt.number,
             worker: grant.worker.worker,
         });
-        part.write_all(bytes).map_err(failed)?;
-        let written = part.finish().map_err(failed)?;
-        Ok(written)
+        part.write_all(&bytes).map_err(failed)?;
+        Ok(ClosedBroadcast::Stored(part.finish().map_err(failed)?))
     }
 
     /// Copies a part of a round from its blocks to the job's output.
@@ -338,10 +337,7 @@ fn metrics(told: &std::collections::BTreeMap<String, f64>, counters: Counters) -
         if metrics.len() >= METRICS_MAX {
             break;
         }
-        #[expect(clippy::cast_precision_loss, reason = "it is told to people")]
-        metrics
-            .entry(name)
-            .or_insert_with(|| Metric::from(sum as f64));
+        metrics.entry(name).or_insert_with(|| Metric::from(sum));
     }
     metrics
 }

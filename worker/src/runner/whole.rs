@@ -1,6 +1,6 @@
-//! Gives a program that has no maps the files of its step, wherever they are stored.
+//! Gives a program with stages the files of its step, wherever they are stored.
 
-use std::collections::HashMap;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -8,9 +8,10 @@ use vivat_engine::{
     InputError, InputOpener, InputReader, LocalFiles, ResultKind, WholeFile, WholeInput,
     table_format_of,
 };
-use vivat_shared::attempt::{InputFile, InputOrigin, Work};
+use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::job::{InputFormat, InputPattern, StepInput, is_url};
+use vivat_shared::ids::DatasetId;
+use vivat_shared::job::{InputFormat, InputPattern, is_url};
 use vivat_shared::reading::Reading;
 
 use super::inputs::Listed;
@@ -18,22 +19,42 @@ use super::rounds::format_of;
 use super::work::{fault_of, step};
 use super::{Fault, Runner};
 use crate::blocks::Blocks;
-use crate::datasets::{DatasetOpener, FileBlocks};
+use crate::datasets::{BlockList, BlockLists, DatasetOpener};
 use crate::held::Grant;
 use crate::remote::{Stores, Waiting};
 use crate::rules::Rules;
 use crate::source::{Parts, RemoteOpener, history, list_remote, part_of};
 
-/// Opens the files of one input. It borrows nothing, so that other threads can use it.
+/// Opens the files of one attempt. It borrows nothing, so that other threads can use it.
 #[derive(Debug)]
-struct Opener {
+pub(super) struct Opener {
     grant: Arc<Grant>,
     rules: Arc<Rules>,
     blocks: Blocks,
     stores: Arc<Stores>,
     waiting: Waiting,
-    /// The blocks of the files that are in a dataset, by path.
-    located: HashMap<String, FileBlocks>,
+    lists: Arc<BlockLists>,
+}
+
+impl Opener {
+    /// Returns the blocks of a dataset that the attempt reads.
+    pub(super) fn list(
+        &self,
+        dataset: DatasetId,
+        needed: &Range<u64>,
+        display: &str,
+    ) -> Result<Arc<BlockList>, InputError> {
+        let listing = self
+            .lists
+            .get((self.grant.attempt.job(), dataset), needed, display);
+        let listed = self.blocks.wait(listing, &self.grant.stopped);
+        listed
+            .ok_or(InputError::Stopped)?
+            .map_err(|cause| match cause {
+                FailureCause::InputUnreachable { detail, .. } => InputError::Unreachable { detail },
+                other => InputError::Io(std::io::Error::other(other)),
+            })
+    }
 }
 
 impl InputOpener for Opener {
@@ -49,12 +70,14 @@ impl InputOpener for Opener {
                 let (stores, waiting) = (&self.stores, self.waiting.clone());
                 RemoteOpener { stores, waiting }.open(file)
             }
-            InputOrigin::Dataset { .. } => {
-                let blocks = self.located.get(&file.path);
+            InputOrigin::Dataset { dataset, start } => {
+                let range = start..start.saturating_add(file.bytes);
+                let list = self.list(dataset, &range, &file.display)?;
+                let (located, start) = list.spanning(&range);
                 let opener = DatasetOpener {
                     blocks: &self.blocks,
-                    located: blocks.map_or(&[], |blocks| &blocks.located),
-                    start: blocks.map_or(0, |blocks| blocks.start),
+                    located,
+                    start,
                     tickets: &self.grant.tickets,
                     stopped: &self.grant.stopped,
                     served: Arc::default(),
@@ -66,46 +89,28 @@ impl InputOpener for Opener {
 }
 
 impl Runner {
-    /// Lists the inputs of a reduce's step.
-    pub(super) fn whole_inputs(&self, grant: &Arc<Grant>) -> Result<Vec<WholeInput>, Fault> {
-        let step = step(grant)?;
-        let internal = |detail: &str| {
-            let detail = detail.to_owned();
-            Err(FailureCause::Internal { detail }.into())
-        };
-        let (Work::Reduce { reads, .. }, 1) = (&grant.work, step.reducers) else {
-            return internal("a step without maps must have one reducer");
-        };
-        let listed = match (step.input, reads.previous) {
-            (StepInput::Job, _) => self.each_input(grant, step, &reads.of_job)?,
-            (StepInput::Step(_), Some(written)) => vec![self.earlier_output(grant, written)?],
-            (StepInput::Step(_), None) => {
-                return internal("the earlier step came without an id: upgrade the masters");
-            }
-        };
-        let inputs = listed.into_iter();
-        inputs.map(|input| self.whole_input(grant, input)).collect()
-    }
-
-    fn whole_input(&self, grant: &Arc<Grant>, input: Listed) -> Result<WholeInput, Fault> {
-        let (mut files, mut located) = (Vec::new(), HashMap::new());
-        for planned in input.files {
-            if !planned.blocks.located.is_empty() {
-                located.insert(planned.file.path.clone(), planned.blocks);
-            }
-            files.push(planned.file);
-        }
-        if let Some(pattern) = &input.pattern {
-            self.refuse_history(grant, pattern, &files)?;
-        }
-        let opener = Arc::new(Opener {
+    pub(super) fn opener(&self, grant: &Arc<Grant>) -> Arc<Opener> {
+        Arc::new(Opener {
             grant: Arc::clone(grant),
             rules: Arc::clone(&self.rules),
             blocks: self.blocks.clone(),
             stores: Arc::clone(&self.stores),
             waiting: self.waiting(grant),
-            located,
-        });
+            lists: Arc::clone(&self.block_lists),
+        })
+    }
+
+    /// Returns the files of an input with what is known of their headers.
+    pub(super) fn whole_input(
+        &self,
+        grant: &Arc<Grant>,
+        input: Listed,
+    ) -> Result<WholeInput, Fault> {
+        let mut files: Vec<_> = input.files.into_iter().map(|it| it.file).collect();
+        if let Some(pattern) = &input.pattern {
+            self.refuse_history(grant, pattern, &files)?;
+        }
+        let opener = self.opener(grant);
         let is_table = format_of(&grant.spec, step(grant)?) == InputFormat::Csv;
         let is_table = is_table && input.pattern.is_none();
         let mut whole = Vec::new();

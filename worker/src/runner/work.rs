@@ -11,8 +11,8 @@ use vivat_failpoint::point;
 use vivat_proto::convert::{attempt::chunk_to_wire, outcome::report_to_wire};
 use vivat_proto::v1::{self, error_detail::Kind};
 use vivat_shared::attempt::{
-    Broadcast, CombinedFiles, Counters, InputFile, InputOrigin, Outcome, PartOutput, PlanChunk,
-    PlanFindings, SplitRange, Work, counters,
+    Broadcast, CombinedFiles, Counters, InputFile, InputOrigin, Outcome, OutputIdentity,
+    PartOutput, PlanChunk, PlanFindings, SplitRange, Work, counters,
 };
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{LocatedBlock, ReplicatedBlock};
@@ -76,31 +76,13 @@ impl Runner {
             }
             Some(_) | None => Sharing::Nothing,
         };
-        let mut files = match previous {
+        let files = match previous {
             None => self.inputs(grant, step(grant)?, datasets)?,
             Some(written) => self.earlier_output(grant, written)?.files,
         };
         let listed = previous.is_none().then_some(files.as_slice());
-        let mut findings = PlanFindings {
-            fingerprint: self.fingerprint(grant, datasets, listed),
-            staging_is_new: false,
-        };
-        let replaces = match &spec.output {
-            OutputLocation::Directory { .. } => {
-                let paths = self.output(grant)?;
-                findings.staging_is_new = !paths.staging.is_dir();
-                check_output(&paths, spec.overwrite)?
-            }
-            // The log decides whether the name is taken.
-            OutputLocation::Dataset { .. } => None,
-            OutputLocation::Objects { url } => {
-                let checked = self.objects(grant, url)?.check(spec.overwrite);
-                checked.map_err(|cause| remote_files::unless_stopped(grant, cause))?
-            }
-        };
-        if program.executable.as_whole().is_some() {
-            files.clear();
-        }
+        let fingerprint = self.fingerprint(grant, datasets, listed);
+        let (replaces, staging_is_new) = self.check_destination(grant)?;
         let table = reading_of(step(grant)?)?.table;
         let slots = slots.filter(|_| program.executable.takes_rows());
         let split_bytes = split_bytes_of(&files, table, spec.split_bytes, slots.unwrap_or(0));
@@ -116,12 +98,38 @@ impl Runner {
             splits: sums.splits,
             crc32c: sums.crc32c,
             replaces,
-            findings,
+            findings: PlanFindings {
+                fingerprint,
+                staging_is_new,
+            },
         };
         if let Some((number, chunk)) = last {
             send(number, chunk, Some(&planned))?;
         }
         Ok(planned)
+    }
+
+    /// Checks that the job may write its output. Returns the output that it will replace, and
+    /// whether its staging directory is new.
+    pub(super) fn check_destination(
+        &self,
+        grant: &Grant,
+    ) -> Result<(Option<OutputIdentity>, bool), Fault> {
+        let overwrite = grant.spec.overwrite;
+        match &grant.spec.output {
+            OutputLocation::Directory { .. } => {
+                let paths = self.output(grant)?;
+                let staging_is_new = !paths.staging.is_dir();
+                Ok((check_output(&paths, overwrite)?, staging_is_new))
+            }
+            // The log decides whether the name is taken.
+            OutputLocation::Dataset { .. } => Ok((None, false)),
+            OutputLocation::Objects { url } => {
+                let checked = self.objects(grant, url)?.check(overwrite);
+                let checked = checked.map_err(|cause| remote_files::unless_stopped(grant, cause));
+                Ok((checked?, false))
+            }
+        }
     }
 
     pub(super) fn map(
@@ -302,7 +310,9 @@ impl Runner {
         let program = self.program(grant)?;
         let given = match &grant.work {
             Work::Reduce { broadcast, .. } => self.given(grant, broadcast)?,
+            Work::Stage(work) => return self.stage_into(output, grant, work, slot),
             Work::Plan { .. }
+            | Work::PlanStages(_)
             | Work::Map { .. }
             | Work::Close { .. }
             | Work::Commit { .. }
@@ -328,13 +338,7 @@ impl Runner {
             progress: &grant.progress,
             cancel: &grant.cancel,
         };
-        Ok(match program.executable.as_whole() {
-            Some(whole) => {
-                let format = format_of(&grant.spec, step(grant)?);
-                whole.run(self.whole_inputs(grant)?, format, &mut task)
-            }
-            None => program.executable.reduce(&mut task),
-        })
+        Ok(program.executable.reduce(&mut task))
     }
 
     /// Returns the paths of the output, after recording that this worker writes there.

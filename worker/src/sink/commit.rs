@@ -15,7 +15,7 @@ use vivat_shared::attempt::{CommittedPart, OutputIdentity};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{ClusterId, JobId};
 
-use super::manifest::{MANIFEST, Manifest, ManifestError, SUCCESS};
+use super::manifest::{JOB_MARKER, MANIFEST, Manifest, ManifestError, SUCCESS};
 use super::{OutputPaths, attempt_name, identity, part_name};
 
 /// The output to make visible.
@@ -26,6 +26,8 @@ pub(crate) struct CommitOrder<'a> {
     pub(crate) job: JobId,
     /// The accepted attempt of each partition, in order.
     pub(crate) parts: &'a [CommittedPart],
+    /// What the names of the parts end with.
+    pub(crate) suffix: &'a str,
     /// The only output that may be replaced.
     pub(crate) replaces: Option<&'a OutputIdentity>,
 }
@@ -118,7 +120,7 @@ impl CommitOrder<'_> {
         for (partition, part) in self.parts.iter().enumerate() {
             let index = u32::try_from(partition).map_err(io::Error::other)?;
             let won = self.paths.staging.join(attempt_name(index, part.attempt));
-            let named = self.paths.staging.join(part_name(partition));
+            let named = self.paths.staging.join(part_name(partition) + self.suffix);
             let bytes = match (length(&won)?, length(&named)?) {
                 (Some(bytes), _) => {
                     self.check_length(&won, bytes, part)?;
@@ -170,17 +172,31 @@ impl CommitOrder<'_> {
 
     fn belongs(&self, name: &OsStr) -> bool {
         name.to_str().is_some_and(|name| {
-            name == MANIFEST
+            name == self.manifest_name()
                 || name == SUCCESS
                 || name
                     .strip_prefix("part-")
+                    .and_then(|rest| rest.strip_suffix(self.suffix))
                     .and_then(|digits| digits.parse::<usize>().ok())
-                    .is_some_and(|part| part < self.parts.len() && part_name(part) == name)
+                    .is_some_and(|part| {
+                        part < self.parts.len() && part_name(part) + self.suffix == name
+                    })
         })
     }
 
+    fn manifest_name(&self) -> String {
+        match self.suffix {
+            "" => MANIFEST.to_owned(),
+            _ => format!("{JOB_MARKER}{}.{}", self.cluster, self.job),
+        }
+    }
+
     fn write_manifest(&self) -> io::Result<()> {
-        let json = Manifest::new(self.cluster, self.job, self.parts).to_json()?;
+        if !self.suffix.is_empty() {
+            let marker = File::create(self.paths.staging.join(self.manifest_name()))?;
+            return self.paths.sync_file(&marker);
+        }
+        let json = Manifest::new(self.cluster, self.job, self.parts, self.suffix).to_json()?;
         let path = self.paths.staging.join(MANIFEST);
         if fs::read(&path).is_ok_and(|found| found == json) {
             return self.paths.sync(&path);

@@ -56,6 +56,7 @@ impl Bench {
 
     fn order<'a>(&'a self, replaces: Option<&'a OutputIdentity>) -> CommitOrder<'a> {
         CommitOrder {
+            suffix: "",
             paths: &self.paths,
             cluster: CLUSTER,
             job: JobId(7),
@@ -84,7 +85,7 @@ impl Bench {
     /// Creates the output of an earlier job, and returns its identity.
     fn old_output(&self) -> OutputIdentity {
         fs::create_dir(&self.paths.target).unwrap();
-        let json = Manifest::new(CLUSTER, JobId(1), &[]).to_json().unwrap();
+        let json = Manifest::new(CLUSTER, JobId(1), &[], "").to_json().unwrap();
         fs::write(self.paths.target.join(MANIFEST), json).unwrap();
         fs::write(self.paths.target.join(SUCCESS), "").unwrap();
         check_output(&self.paths, true).unwrap().unwrap()

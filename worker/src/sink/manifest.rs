@@ -1,6 +1,9 @@
 //! Reads and writes `_manifest.json`, which says which job wrote an output and lists its parts. A
 //! directory with this file and `_SUCCESS` is the output of a job.
 //!
+//! A directory whose parts have a suffix is a table for other tools, too. Polars refuses it if any
+//! other file in it has bytes. So it has an empty file `_job.CLUSTER.JOB` instead of a manifest.
+//!
 //! `format_version` is a field in every version and is read first. A new version must keep the old
 //! decoder, in a separate module.
 
@@ -14,6 +17,8 @@ use vivat_shared::ids::{ClusterId, JobId};
 
 pub(super) const MANIFEST: &str = "_manifest.json";
 pub(super) const SUCCESS: &str = "_SUCCESS";
+/// How the name of the empty file begins.
+pub(super) const JOB_MARKER: &str = "_job.";
 const FORMAT_VERSION: u32 = 1;
 
 /// The file's content.
@@ -84,7 +89,12 @@ struct Versioned {
 }
 
 impl Manifest {
-    pub(super) fn new(cluster: ClusterId, job: JobId, parts: &[CommittedPart]) -> Self {
+    pub(super) fn new(
+        cluster: ClusterId,
+        job: JobId,
+        parts: &[CommittedPart],
+        suffix: &str,
+    ) -> Self {
         Self {
             format_version: FORMAT_VERSION,
             cluster_id: cluster.to_string(),
@@ -93,7 +103,7 @@ impl Manifest {
                 .iter()
                 .enumerate()
                 .map(|(partition, part)| Part {
-                    name: super::part_name(partition),
+                    name: super::part_name(partition) + suffix,
                     key: None,
                     bytes: part.output.bytes,
                     records: part.output.records,
@@ -143,8 +153,22 @@ impl Manifest {
     }
 
     pub(super) fn read(directory: &Path) -> Result<Self, ManifestError> {
-        let json = fs::read(directory.join(MANIFEST)).map_err(|_| ManifestError::Foreign)?;
-        Self::decode(&json)
+        match fs::read(directory.join(MANIFEST)) {
+            Ok(json) => Self::decode(&json),
+            Err(_) => Self::of_marker(directory).ok_or(ManifestError::Foreign),
+        }
+    }
+
+    /// Returns what the name of the empty file says. It lists no parts.
+    fn of_marker(directory: &Path) -> Option<Self> {
+        fs::read_dir(directory).ok()?.find_map(|entry| {
+            let name = entry.ok()?.file_name();
+            let (cluster, job) = name.to_str()?.strip_prefix(JOB_MARKER)?.split_once('.')?;
+            Some(Self {
+                cluster_id: cluster.to_owned(),
+                ..Self::new(ClusterId(0), job.parse().ok()?, &[], "")
+            })
+        })
     }
 
     pub(crate) fn decode(json: &[u8]) -> Result<Self, ManifestError> {
@@ -159,6 +183,12 @@ impl Manifest {
             _never_written => Err(ManifestError::Foreign),
         }
     }
+}
+
+/// Returns true for the names of the files of an output that are not parts.
+#[must_use]
+pub fn is_marker(name: &str) -> bool {
+    [MANIFEST, SUCCESS].contains(&name) || name.starts_with(JOB_MARKER)
 }
 
 /// Returns true if the directory is a complete output. A link to one does not count.

@@ -23,8 +23,8 @@ use vivat_shared::job::OutputLocation;
 use vivat_store::is_full;
 
 pub(crate) use commit::{CommitOrder, commit};
+pub use manifest::is_marker;
 pub(crate) use manifest::{Manifest, ManifestError, is_whole as is_whole_output};
-pub(crate) use objects::MARKERS;
 
 /// The paths of one job's output.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -88,7 +88,9 @@ impl<'r> Parts<'r> {
 /// has the attempt that wrote it.
 pub(crate) fn part_of(path: &str) -> Option<(&str, u32)> {
     let (directory, name) = path.rsplit_once('/')?;
-    let part = match objects::is_attempt_name(name) {
+    // A part with a suffix is a file of its own.
+    let is_attempt = objects::is_attempt_name(name) && name.ends_with(char::is_numeric);
+    let part = match is_attempt {
         true => name.split('.').next()?,
         false => name,
     };

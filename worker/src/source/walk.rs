@@ -11,7 +11,7 @@ use vivat_shared::limits::INPUT_FILES_MAX;
 
 use super::list::is_absent;
 use super::pattern::{Pattern, Reached};
-use crate::sink::MARKERS;
+use crate::sink::is_marker;
 
 /// A directory that cannot be read, with the error.
 type Unreadable = (PathBuf, io::Error);
@@ -90,7 +90,7 @@ impl<'w> Walk<'w> {
             return self.enter(&path, directory, &next);
         }
         // The output of a job may be an input, but its marker files are not data.
-        let is_marker = MARKERS.contains(&name) && !self.pattern.has_markers;
+        let is_marker = is_marker(name) && !self.pattern.has_markers;
         let is_other = self.leaves_markers && metadata.is_some_and(|it| !it.is_file());
         if may_end && !is_marker && !is_other {
             self.found.push(path);

@@ -8,8 +8,8 @@ use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::{DataType, Fields};
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, Expr, Ident, Query, Select, SelectItem, SetExpr, Statement, Value, VisitMut,
-    VisitorMut,
+    AccessExpr, ExcludeSelectItem, Expr, Ident, ObjectName, Query, Select, SelectItem, SetExpr,
+    Statement, Value, VisitMut, VisitorMut,
 };
 
 /// The quote of inputs. Names in it keep their letter case.
@@ -131,23 +131,26 @@ impl VisitorMut for Spellings {
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Self::Break> {
         // `*` has the file's name already, and DataFusion refuses a column twice.
         let has_one_table = matches!(&select.from[..], [table] if table.joins.is_empty());
-        let items = &mut select.projection;
-        // With an option like `exclude`, it may lack the name.
-        let is_all = |item: &SelectItem| match item {
-            SelectItem::Wildcard(options) => options.to_string().is_empty(),
-            SelectItem::QualifiedWildcard(_, options) => {
-                has_one_table && options.to_string().is_empty()
-            }
-            _ => false,
-        };
-        if items.iter().any(is_all) {
-            items.retain(|item| match item {
-                SelectItem::UnnamedExpr(Expr::Identifier(name)) => {
-                    !name.value.eq_ignore_ascii_case(FILENAME)
+        let (mut named, mut is_included) = (None, false);
+        select.projection.retain_mut(|item| {
+            let options = match item {
+                SelectItem::UnnamedExpr(Expr::Identifier(name))
+                    if name.value.eq_ignore_ascii_case(FILENAME) =>
+                {
+                    named = Some(ObjectName::from(name.clone()));
+                    return !is_included;
                 }
-                _ => true,
-            });
-        }
+                SelectItem::Wildcard(options) => options,
+                SelectItem::QualifiedWildcard(_, options) if has_one_table => options,
+                _ => return true,
+            };
+            // With an option like `exclude`, it may lack the name.
+            if options.to_string().is_empty() {
+                is_included = named.is_none();
+                options.opt_exclude = named.clone().map(ExcludeSelectItem::Single);
+            }
+            true
+        });
         ControlFlow::Continue(())
     }
 }

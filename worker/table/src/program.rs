@@ -1,25 +1,29 @@
-//! The program `sql`: its entry in the catalogue, and the task that runs a query.
+//! The program `sql`: its entry in the catalogue, and the attempts of its step.
 
-use std::panic::resume_unwind;
-use std::sync::mpsc;
+use std::io::Write;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
 
 use vivat_engine::{
-    CloseReport, CloseTask, EngineError, Executable, MapReport, MapTask, ReduceReport, ReduceTask,
-    WholeInput, WholeProgram,
+    CloseReport, CloseTask, EngineError, Executable, MapReport, MapTask, PlanReport, PlanTask,
+    ReduceReport, ReduceTask, StageEnd, StageTask, StagedProgram, WholeInput,
 };
-use vivat_mapreduce::ProgramError;
 use vivat_programs::{
     Built, Format, ParameterError, ParameterKind, ParameterSpec, Parameters, ProgramEntry, Steps,
 };
 use vivat_shared::attempt::{PartOutput, counters};
 use vivat_shared::job::{InputFormat, StepSpec};
-use vivat_shared::reading::Reading;
+use vivat_shared::stage::{PART_SUFFIX, is_suffix};
+use xxhash_rust::xxh3::xxh3_64;
 
-use crate::query::{self, Order};
+use crate::plan::{self, Asked, Stored};
+use crate::query::Script;
 use crate::sink::{PARTS_FORMATS, Pieces};
-use crate::source::Settings;
 use crate::sql::{self, Mistake};
+use crate::stages::{Parts, Stages};
+use crate::task::{Ended, Task};
+use crate::tuning::TASKS_MAX;
+use crate::waiting::{Waiting, failed, joined};
 
 /// The parameter with the query's text.
 pub const QUERY: &str = "query";
@@ -28,9 +32,11 @@ pub const TABLES: &str = "tables";
 /// The parameter with the format of the result.
 pub const PARTS_FORMAT: &str = "parts-format";
 
+/// The parameter with the number of partitions.
+pub const PARTITIONS: &str = "partitions";
 /// The name of the table of all inputs, if they have no names of their own.
 const INPUT: &str = "input";
-/// How many pieces of the result may wait for the task's thread.
+/// How many pieces of a part may wait for the slot's thread.
 const PIECES_AHEAD: usize = 2;
 
 /// The program's entry. The binary registers it, so that only the binary links DataFusion.
@@ -54,17 +60,32 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
             default: Some("csv"),
             help: "the format of the result",
         },
+        ParameterSpec {
+            name: PART_SUFFIX,
+            kind: ParameterKind::Text,
+            default: Some(""),
+            help: "like `.csv`: the result may have several parts, each a file with this suffix",
+        },
+        ParameterSpec {
+            name: PARTITIONS,
+            kind: ParameterKind::Integer {
+                min: 0,
+                max: TASKS_MAX as i64,
+            },
+            default: Some("0"),
+            help: "the tasks of each stage that joins or groups; 0 leaves it to the plan",
+        },
     ],
     formats: &[Format::WholeFile, Format::Csv, Format::Text],
     example: "vivat run sql data/input/game-logs.csv -p query='select count(*) from input'",
-    steps: Steps::OfFormat(with_one_reducer),
+    steps: Steps::OfFormat(with_stages),
     always_writes_tables: true,
     ..ProgramEntry::new("sql", "answers a query; `vivat sql` is shorter", build)
 };
 
-fn with_one_reducer(step: &StepSpec, _: InputFormat) -> StepSpec {
+fn with_stages(step: &StepSpec, _: InputFormat) -> StepSpec {
     StepSpec {
-        reducers: 1,
+        reducers: 0,
         ..step.clone()
     }
 }
@@ -80,7 +101,21 @@ fn build(parameters: &Parameters) -> Built {
     let tables = Some(parameters.text(TABLES)).filter(|list| !list.is_empty());
     let tables = tables.map(serde_json::from_str).transpose();
     let expected = |error| format!("it takes a list like [\"orders\", \"parts\"]: {error}");
+    let parts = match parameters.text(PART_SUFFIX) {
+        "" => Parts::One,
+        suffix if is_suffix(suffix) => Parts::Several,
+        _ => {
+            return Err(refused(
+                PART_SUFFIX,
+                "it takes one like `.csv.gz`".to_owned(),
+            ));
+        }
+    };
+    let partitions = u32::try_from(parameters.integer(PARTITIONS)).ok();
     Ok(Box::new(Sql {
+        parts,
+        partitions: partitions.filter(|count| *count > 0),
+        planned: Mutex::default(),
         query: query.to_owned(),
         tables: tables.map_err(|error| refused(TABLES, expected(error)))?,
         parts_format: parameters.text(PARTS_FORMAT).to_owned(),
@@ -91,6 +126,10 @@ struct Sql {
     query: String,
     tables: Option<Vec<String>>,
     parts_format: String,
+    parts: Parts,
+    partitions: Option<u32>,
+    /// The stages that this worker has planned last, with the hash of the stored plan.
+    planned: Mutex<Option<(u64, Arc<Stages>)>>,
 }
 
 impl Sql {
@@ -110,52 +149,111 @@ impl Sql {
         }
         Ok(names.iter().cloned().zip(inputs).collect())
     }
+
+    /// Returns the stages of a stored plan, or `None` if this worker would plan others.
+    fn stages(
+        &self,
+        plan: &[u8],
+        waiting: &Waiting<'_>,
+    ) -> Result<Option<Arc<Stages>>, EngineError> {
+        // Other tasks wait here, so that only one of them plans.
+        let (mut planned, hash) = (self.lock(), xxh3_64(plan));
+        let stages = match planned.take().filter(|(known, _)| *known == hash) {
+            Some((_, stages)) => stages,
+            None => {
+                let Some(Stored { facts, digest }) = Stored::decode(plan) else {
+                    return Ok(None);
+                };
+                let script = Script::new(&self.query, waiting.setting)?;
+                let stages = waiting.wait(Stages::plan(&script, &facts, self.parts))?;
+                match stages.map_err(|error| waiting.error(&error))? {
+                    stages if stages.digest() == digest => Arc::new(stages),
+                    _ => return Ok(None),
+                }
+            }
+        };
+        *planned = stages.can_be_shared().then(|| (hash, stages.clone()));
+        Ok(Some(stages))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<(u64, Arc<Stages>)>> {
+        // After a panic it is empty or whole.
+        self.planned.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
-impl WholeProgram for Sql {
-    fn run(
-        &self,
-        inputs: Vec<WholeInput>,
-        format: InputFormat,
-        task: &mut ReduceTask<'_>,
-    ) -> Result<ReduceReport, EngineError> {
-        let reading = Reading::take_from(&mut task.parameters.clone());
-        let reading = reading.map_err(|error| wrong(QUERY, error.to_string()))?;
-        let order = Order {
-            query: &self.query,
-            inputs: self.named(inputs)?,
-            settings: Settings::new(format, reading),
-            parts_format: &self.parts_format,
-            scratch: task.scratch,
-            memory_bytes: task.memory_bytes,
-            cancel: task.cancel,
+impl Drop for Sql {
+    fn drop(&mut self) {
+        // Operators drop their children, and a plan may be deeper than this thread's stack.
+        if let Some(planned) = self.lock().take() {
+            let _dropped_here_otherwise = sql::deep_thread().spawn(|| drop(planned));
+        }
+    }
+}
+
+impl StagedProgram for Sql {
+    fn plan(&self, mut task: PlanTask<'_>) -> Result<PlanReport, EngineError> {
+        let asked = Asked {
+            tables: self.named(std::mem::take(&mut task.inputs))?,
+            partitions: self.partitions,
+            parts: self.parts,
         };
-        // The query has a thread of its own: planning needs a deep stack, and the output may wait
-        // for the worker's runtime, which cannot be done inside the query's.
+        let work = |waiting: &Waiting<'_>| {
+            let script = Script::new(&self.query, task.setting)?;
+            let (report, stages) = plan::plan(&script, asked, &task, waiting)?;
+            *self.lock() = Some((xxh3_64(&report.plan), Arc::new(stages)));
+            Ok(report)
+        };
+        thread::scope(|scope| joined(Waiting::start(scope, (task.setting, &self.query), work)?))
+    }
+
+    fn run(&self, given: StageTask<'_>, output: &mut dyn Write) -> Result<StageEnd, EngineError> {
         let (sender, pieces) = mpsc::sync_channel::<Vec<u8>>(PIECES_AHEAD);
-        let mut output = PartOutput::default();
-        let report = thread::scope(|scope| {
-            let run = move || query::run(order, &Pieces::new(sender));
-            let running = sql::deep_thread().spawn_scoped(scope, run);
-            let running = running.map_err(|error| failed(format!("no thread: {error}")))?;
+        let work = |waiting: &Waiting<'_>| {
+            let Some(stages) = self.stages(given.plan, waiting)? else {
+                let reason = "version: two workers plan the query differently".to_owned();
+                return Ok(Ended::Outdated(reason));
+            };
+            let task = Task {
+                given: &given,
+                stages: &stages,
+                parts_format: &self.parts_format,
+                out: Pieces(sender),
+            };
+            task.run(waiting)
+        };
+        let mut part = PartOutput::default();
+        let ended = thread::scope(|scope| {
+            let running = Waiting::start(scope, (given.setting, &self.query), work)?;
             let written = pieces.into_iter().try_for_each(|piece| {
-                output.bytes += piece.len() as u64;
-                output.crc32c = crc32c::crc32c_append(output.crc32c, &piece);
-                task.output.write_all(&piece)
+                part.bytes += piece.len() as u64;
+                part.crc32c = crc32c::crc32c_append(part.crc32c, &piece);
+                output.write_all(&piece)
             });
-            let report = running.join().unwrap_or_else(|panic| resume_unwind(panic));
-            let written = written.and_then(|()| task.output.flush());
+            let ended = joined(running);
+            let written = written.and_then(|()| output.flush());
             written.map_err(|source| EngineError::Output { source })?;
-            report
+            ended
         })?;
-        output.records = report.rows;
-        let mut sums = report.counters;
-        sums.insert(counters::REDUCE_OUTPUT_RECORDS.to_owned(), output.records);
-        sums.insert(counters::REDUCE_OUTPUT_BYTES.to_owned(), output.bytes);
-        Ok(ReduceReport {
-            output,
+        let (rows, mut sums, is_result) = match ended {
+            Ended::Outdated(reason) => return Ok(StageEnd::Outdated(reason)),
+            Ended::Done {
+                rows,
+                counters,
+                is_result,
+            } => (rows, counters, is_result),
+        };
+        part.records = rows;
+        if is_result {
+            sums.insert(counters::REDUCE_OUTPUT_RECORDS.to_owned(), part.records);
+            sums.insert(counters::REDUCE_OUTPUT_BYTES.to_owned(), part.bytes);
+        } else {
+            sums.insert(counters::SHUFFLE_BYTES.to_owned(), part.bytes);
+        }
+        Ok(StageEnd::Done(ReduceReport {
+            output: part,
             counters: sums,
-        })
+        }))
     }
 }
 
@@ -169,14 +267,14 @@ impl Executable for Sql {
     }
 
     fn close(&self, _: &mut CloseTask<'_>) -> Result<CloseReport, EngineError> {
-        Err(failed("a query has no rounds".to_owned()))
+        Err(failed("the stages of a query have no close".to_owned()))
     }
 
     fn closes(&self) -> bool {
         false
     }
 
-    fn as_whole(&self) -> Option<&dyn WholeProgram> {
+    fn as_staged(&self) -> Option<&dyn StagedProgram> {
         Some(self)
     }
 }
@@ -193,9 +291,4 @@ fn wrong(parameter: &'static str, detail: String) -> EngineError {
         parameter,
         detail,
     }
-}
-
-fn failed(detail: String) -> EngineError {
-    let source = ProgramError::new(detail);
-    EngineError::Program { source }
 }

@@ -2,7 +2,6 @@
 
 use std::io::{self, Write};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::SyncSender;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringBuilder};
@@ -29,31 +28,22 @@ pub const PARTS_FORMATS: &[&str] = &[
 
 /// A row group is in memory until it is complete.
 const ROW_GROUP_BYTES_MAX: usize = 32 << 20;
-/// The task's thread gets the bytes in pieces of about this size.
+/// The slot's thread gets the bytes in pieces of about this size.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// Takes the result's bytes to the task's thread.
+/// Takes a part's bytes to the slot's thread.
 #[derive(Debug, Clone)]
-pub(crate) struct Pieces {
-    sender: SyncSender<Vec<u8>>,
-    has_begun: Arc<AtomicBool>,
-}
+pub(crate) struct Pieces(pub(crate) SyncSender<Vec<u8>>);
 
 impl Pieces {
-    pub(crate) fn new(sender: SyncSender<Vec<u8>>) -> Self {
-        let has_begun = Arc::default();
-        Self { sender, has_begun }
-    }
-
-    /// Returns true if a sink was made, so that a part of a result may have been sent.
-    pub(crate) fn has_begun(&self) -> bool {
-        self.has_begun.load(Ordering::Relaxed)
+    pub(crate) fn buffered(&self) -> Buffered {
+        io::BufWriter::with_capacity(PIECE_BYTES, self.clone())
     }
 }
 
 impl Write for Pieces {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.sender.send(bytes.to_vec());
+        let sent = self.0.send(bytes.to_vec());
         sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
         Ok(bytes.len())
     }
@@ -111,7 +101,6 @@ impl Sink {
         names: &[String],
         out: &Pieces,
     ) -> Result<Self> {
-        out.has_begun.store(true, Ordering::Relaxed);
         let (format, packing) = format.split_once('.').unwrap_or((format, ""));
         let fields = planned.fields().iter().zip(names).map(|(field, name)| {
             let data_type = match field.data_type() {
@@ -123,7 +112,7 @@ impl Sink {
             Field::new(name, data_type, true)
         });
         let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-        let out = io::BufWriter::with_capacity(PIECE_BYTES, out.clone());
+        let out = out.buffered();
         let text = |out| {
             Ok::<_, io::Error>(match packing {
                 "gz" => Text::Gzip(GzEncoder::new(out, flate2::Compression::default())),

@@ -101,7 +101,6 @@ async fn reduce(leader: &FakeLeader, spec: &JobSpec, maps: u32) -> Vec<Committed
             maps,
             output: None,
             broadcast: Broadcast::None,
-            reads: Default::default(),
         };
         leader.grant_to(
             1 + attempt.task.index % 2,

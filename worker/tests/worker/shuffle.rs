@@ -77,7 +77,6 @@ impl Bench {
             maps: MAPS,
             output: None,
             broadcast: Broadcast::None,
-            reads: Default::default(),
         };
         self.leader
             .grant_to(2, &self.spec, [Assignment { attempt, work }]);
@@ -126,7 +125,6 @@ async fn all_reduces_of_a_worker_fetch_from_another_one_over_one_stream() {
             maps: MAPS,
             output: None,
             broadcast: Broadcast::None,
-            reads: Default::default(),
         },
     });
     bench.leader.grant_to(2, &bench.spec, assignments);

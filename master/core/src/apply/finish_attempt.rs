@@ -2,34 +2,33 @@
 //! granted to exactly this worker and epoch (S4). The first accepted outcome of a task wins (S2),
 //! so repeated and late reports change nothing.
 
-use std::sync::Arc;
-
 use vivat_shared::attempt::{
-    AttemptFailure, Counters, MapDigest, Outcome, OutputIdentity, PartOutput, SkippedRecord,
+    AttemptFailure, Counters, MapDigest, Outcome, PartOutput, SkippedRecord,
 };
 use vivat_shared::cause::{FailureCause, JobFailure};
 use vivat_shared::dataset::ReplicatedBlock;
-use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind, WorkerEpoch, WorkerId};
+use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::limits::{
     LOSSES_MAX, OUTPUT_TAIL_BYTES_MAX, SKIPPED_BYTES_MAX, SKIPPED_RECORDS_MAX,
     SKIPPED_TEXT_BYTES_MAX,
 };
 use vivat_shared::size_code::SizeCode;
+use vivat_shared::stage;
 use vivat_shared::timeline::AttemptEnd;
 
 use super::Context;
 use super::append_blocks::known_holders;
 use super::effects::{
-    LogOf, Lost, accept, charge_loss, end_job, end_work, fail_job, input_of, keep_first, keep_log,
-    release, reset_reduces, supersedes, use_findings,
+    LogOf, Lost, accept, charge_loss, end_job, end_work, fail_job, has_lost_input, input_of,
+    keep_first, keep_log, plan_again, release, reset_reduces, supersedes, use_findings,
 };
 use super::finish_close::{CloseResult, check_blocks, finish_close};
 use super::finish_notice::finish_notice;
+use super::finish_plan::{Seal, finish_plan, finish_stages};
 use crate::command::{Event, Rejection, Reply};
 use crate::level::Level;
-use crate::limits::{OWNER_TASKS_MAX, SEGMENTS_MAX};
 use crate::scheduler::{InputAvailability, input_availability, missing_holders};
-use crate::state::{AttemptLoss, Job, JobEnd, Phase, Plan, PlanDraft, State};
+use crate::state::{Active, AttemptLoss, Job, JobEnd, State};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -111,12 +110,13 @@ fn take(
             };
             finish_close(context, attempt, worker, verdict)
         }
+        Outcome::Staged(staged) => finish_stages(context, attempt, worker, staged),
+        Outcome::Outdated { reason } => {
+            outdate(context, attempt, worker, AttemptEnd::Killed, reason)
+        }
         Outcome::Committed => finish_commit(context, attempt, worker),
         Outcome::Notified => Err(contradiction("nobody was to be told")),
-        Outcome::Failed(failure) => {
-            fail(context, attempt, worker, failure);
-            Ok(())
-        }
+        Outcome::Failed(failure) => take_failure(context, attempt, worker, failure),
         Outcome::Killed => {
             stop(context, attempt, worker);
             Ok(())
@@ -149,6 +149,8 @@ fn keep_log_of(
             log: failure.log.as_ref(),
         },
         Outcome::Planned { .. }
+        | Outcome::Staged(_)
+        | Outcome::Outdated { .. }
         | Outcome::Closed { .. }
         | Outcome::Committed
         | Outcome::Notified
@@ -169,96 +171,6 @@ pub(super) fn expect_kind(attempt: AttemptId, kind: TaskKind) -> Result<(), Fail
         return Ok(());
     }
     Err(contradiction("the outcome is one of another kind of task"))
-}
-
-/// What the outcome of a plan attempt says about its chunks.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Seal {
-    chunks: u32,
-    files: u32,
-    splits: u32,
-    crc32c: u32,
-}
-
-impl Seal {
-    fn of(draft: &PlanDraft) -> Self {
-        let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
-        Self {
-            chunks: count(draft.chunks.len()),
-            files: count(draft.files.len()),
-            splits: count(draft.splits.len()),
-            crc32c: draft.crc32c,
-        }
-    }
-}
-
-/// Returns how many tasks the owner of a job has in all jobs; 0 if the job has no owner.
-fn owned_tasks(state: &State, job: JobId) -> u64 {
-    let owner = state.job(job).map(|job| &job.owner);
-    owner
-        .filter(|owner| owner.is_some())
-        .map_or(0, |owner| state.owners.usage(owner).tasks)
-}
-
-fn check_tasks(owned: u64, seal: Seal, reducers: u32) -> Result<(), FailureCause> {
-    if owned + u64::from(seal.splits) + u64::from(reducers) <= OWNER_TASKS_MAX || owned == 0 {
-        return Ok(());
-    }
-    let detail = format!(
-        "{} splits beside the {owned} tasks of other jobs of the same owner make more than \
-         {OWNER_TASKS_MAX}",
-        seal.splits
-    );
-    Err(FailureCause::PlanTooLarge { detail })
-}
-
-fn finish_plan(
-    context: &mut Context<'_>,
-    attempt: AttemptId,
-    worker: WorkerEpoch,
-    seal: Seal,
-    replaces: Option<&OutputIdentity>,
-) -> Result<(), FailureCause> {
-    expect_kind(attempt, TaskKind::Plan)?;
-    let age_ms = context.state.age_ms;
-    let owned_tasks = owned_tasks(context.state, attempt.job());
-    let Some(active) = context.state.active_mut(attempt.job()) else {
-        return Ok(());
-    };
-    let round = active.round_mut();
-    let segments = u64::from(seal.splits) * u64::from(round.reducers);
-    if segments > SEGMENTS_MAX {
-        let detail = format!(
-            "{} splits for {} reducers make more than {SEGMENTS_MAX} segments",
-            seal.splits, round.reducers
-        );
-        return Err(FailureCause::PlanTooLarge { detail });
-    }
-    check_tasks(owned_tasks, seal, round.reducers)?;
-    let mut draft = round.drafts.remove(&attempt.number).unwrap_or_default();
-    if Seal::of(&draft) != seal {
-        return Err(contradiction("the plan's seal does not fit its chunks"));
-    }
-    draft.splits.shrink_to_fit();
-    let input_bytes = draft.input_bytes;
-    round.start(Arc::new(Plan {
-        files: draft.files,
-        splits: draft.splits,
-        input_bytes,
-    }));
-    active.phase = Phase::Work;
-    active.local_age_ms = age_ms;
-    // Only the first plan reads the job's own input and checks the destination of its output.
-    if attempt.task.round.step == 0 {
-        active.replaces = replaces.cloned();
-        if let Some(job) = context.state.job_mut(attempt.job()) {
-            job.input_bytes = input_bytes;
-        }
-    }
-    accept(context, attempt, worker, &Counters::new());
-    let job = attempt.job();
-    context.events.push(Event::JobChanged { job });
-    Ok(())
 }
 
 fn finish_map(
@@ -466,19 +378,61 @@ fn fail(
     }
 }
 
-/// Returns true if a map could not reach its blocks, but a worker has them or may return with them.
-/// This happens because a dead worker is not declared lost at once.
+/// Ends a task of a stage that cannot go on, and plans its step again.
+fn outdate(
+    context: &mut Context<'_>,
+    attempt: AttemptId,
+    worker: WorkerEpoch,
+    end: AttemptEnd,
+    reason: &str,
+) -> Result<(), FailureCause> {
+    let active = context.state.job(attempt.job()).and_then(Job::active);
+    if active.and_then(Active::stage).is_none() {
+        return Err(contradiction("only a stage can outdate its plan"));
+    }
+    give_up(context, attempt, worker, Some(end));
+    if let Some(job) = context.state.job_mut(attempt.job()) {
+        match end == AttemptEnd::Failed {
+            true => job.counts.failed += 1,
+            false => job.counts.killed += 1,
+        }
+    }
+    plan_again(context, attempt.job(), reason);
+    Ok(())
+}
+
+/// Counts a failure, or plans again if the task needs the lost output of a stage.
+fn take_failure(
+    context: &mut Context<'_>,
+    attempt: AttemptId,
+    worker: WorkerEpoch,
+    failure: &AttemptFailure,
+) -> Result<(), FailureCause> {
+    let active = context.state.job(attempt.job()).and_then(Job::active);
+    if matches!(failure.cause, FailureCause::InputUnreachable { .. })
+        && active.is_some_and(|active| has_lost_input(context.state, active))
+    {
+        return outdate(context, attempt, worker, AttemptEnd::Failed, stage::LOST);
+    }
+    fail(context, attempt, worker, failure);
+    Ok(())
+}
+
+/// Returns true if a task could not reach its blocks, but a worker has them or may return with
+/// them. This happens because a dead worker is not declared lost at once.
 fn may_be_read(state: &State, task: TaskId, cause: &FailureCause) -> bool {
     let is_about_input = matches!(cause, FailureCause::InputUnreachable { .. });
-    is_about_input
-        && task.kind == TaskKind::Map
-        && state.job(task.round.job).is_some_and(|job| {
-            let input_availability = input_availability(state, job, task.index, state.age_ms);
-            matches!(
-                input_availability,
-                InputAvailability::Here | InputAvailability::Away
-            )
-        })
+    let Some(job) = state.job(task.round.job).filter(|_| is_about_input) else {
+        return false;
+    };
+    if let Some((_, stage)) = job.active().and_then(Active::stage) {
+        return !stage.inputs.is_empty();
+    }
+    task.kind == TaskKind::Map
+        && matches!(
+            input_availability(state, job, task.index, state.age_ms),
+            InputAvailability::Here | InputAvailability::Away
+        )
 }
 
 /// If a map could not read its dataset, extends the cause with the lost workers that hold the data.

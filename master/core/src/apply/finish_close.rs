@@ -32,19 +32,9 @@ pub(super) fn finish_close(
 ) -> Result<(), FailureCause> {
     expect_kind(attempt, TaskKind::Close)?;
     check_metrics(verdict.metrics)?;
-    let broadcast = match verdict.broadcast {
-        ClosedBroadcast::Inline(bytes) if bytes.len() > BROADCAST_INLINE_BYTES_MAX => {
-            return Err(contradiction("a broadcast too large to be inline"));
-        }
-        ClosedBroadcast::Inline(bytes) => ClosedBroadcast::Inline(bytes.clone()),
-        ClosedBroadcast::Stored(blocks) => {
-            check_stored(context.state, attempt, blocks)?;
-            let known = blocks
-                .iter()
-                .map(|block| known_holders(context.state, block));
-            ClosedBroadcast::Stored(known.collect())
-        }
-    };
+    let active = context.state.job(attempt.job()).and_then(Job::active);
+    let partition = active.map_or(0, |active| active.round().reducers);
+    let broadcast = checked_broadcast(context.state, attempt, partition, verdict.broadcast)?;
     accept(context, attempt, worker, &Counters::new());
     let CloseResult { metrics, again, .. } = verdict;
     close_round(context, attempt.job(), &broadcast, metrics, again);
@@ -63,21 +53,31 @@ fn check_metrics(metrics: &Metrics) -> Result<(), FailureCause> {
     ))
 }
 
-fn check_stored(
+/// Checks the broadcast of an attempt, whose blocks are numbered as those of `partition`. Returns
+/// it without holders that are not known.
+pub(super) fn checked_broadcast(
     state: &State,
     attempt: AttemptId,
-    blocks: &[ReplicatedBlock],
-) -> Result<(), FailureCause> {
+    partition: u32,
+    broadcast: &ClosedBroadcast,
+) -> Result<ClosedBroadcast, FailureCause> {
+    let blocks = match broadcast {
+        ClosedBroadcast::Inline(bytes) if bytes.len() > BROADCAST_INLINE_BYTES_MAX => {
+            return Err(contradiction("a broadcast too large to be inline"));
+        }
+        ClosedBroadcast::Inline(_) => return Ok(broadcast.clone()),
+        ClosedBroadcast::Stored(blocks) => blocks,
+    };
     let active = state.job(attempt.job()).and_then(Job::active);
-    let place = active.and_then(|active| Some((active.close_output?, active.round().reducers)));
-    let Some((output, reducers)) = place else {
+    let Some(output) = active.and_then(|active| active.close_output) else {
         return Err(contradiction("a broadcast that has no place"));
     };
-    let bytes = check_blocks(state, output, reducers, attempt, blocks)?;
-    if (1..=BROADCAST_BYTES_MAX).contains(&bytes) {
-        return Ok(());
+    let bytes = check_blocks(state, output, partition, attempt, blocks)?;
+    if !(1..=BROADCAST_BYTES_MAX).contains(&bytes) {
+        return Err(contradiction("a broadcast that is empty or too large"));
     }
-    Err(contradiction("a broadcast that is empty or too large"))
+    let known = blocks.iter().map(|block| known_holders(state, block));
+    Ok(ClosedBroadcast::Stored(known.collect()))
 }
 
 /// Checks that an attempt may have written these blocks of a partition, and that each has a holder.

@@ -20,6 +20,8 @@ pub(super) fn finish_notice(
         Outcome::Killed => Told::Missed("stopped".to_owned()),
         Outcome::HandedBack => Told::HandedBack,
         Outcome::Planned { .. }
+        | Outcome::Staged(_)
+        | Outcome::Outdated { .. }
         | Outcome::Mapped { .. }
         | Outcome::Reduced { .. }
         | Outcome::Closed { .. }

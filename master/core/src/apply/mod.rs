@@ -22,6 +22,7 @@ mod expire_worker;
 mod finish_attempt;
 mod finish_close;
 mod finish_notice;
+mod finish_plan;
 mod forget_job;
 mod judge_segment;
 mod move_segments;

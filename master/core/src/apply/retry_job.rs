@@ -15,7 +15,7 @@ use super::{Context, check_job_change, not_yours};
 use crate::command::{Event, Rejection, Reply};
 use crate::level::Level;
 use crate::limits::{JOBS_ACTIVE_MAX, RETRY_NUMBER_MAX};
-use crate::state::{Active, Job, JobEnd, Resume, Stage, State, StoredBroadcast, TaskTable};
+use crate::state::{Active, Job, JobEnd, Life, Resume, State, StoredBroadcast, TaskTable};
 
 pub(super) fn apply(context: &mut Context<'_>, key: &str, id: JobId) -> Result<Reply, Rejection> {
     let known = context.state.job(id).ok_or(Rejection::UnknownJob(id))?;
@@ -43,9 +43,9 @@ fn check(context: &Context<'_>, job: &Job, key: &str) -> Result<Resume, Rejectio
     if key.is_empty() || key.len() > JOB_KEY_BYTES_MAX {
         return Err(refuse("the retry's key has no or too many bytes"));
     }
-    let ended = match &job.stage {
-        Stage::Active(_) => return Err(refuse("it has not ended")),
-        Stage::Ended(ended) => ended,
+    let ended = match &job.life {
+        Life::Active(_) => return Err(refuse("it has not ended")),
+        Life::Ended(ended) => ended,
     };
     let resume = match (&ended.end, &ended.resume) {
         (JobEnd::Succeeded, _) => return Err(refuse("it succeeded")),
@@ -163,7 +163,7 @@ fn begin(context: &mut Context<'_>, id: JobId, key: &str, resume: Resume, start:
         job.counters.clone_from(&active.before.counters);
         job.skipped_records = active.before.skipped_records;
     }
-    job.stage = Stage::Active(active);
+    job.life = Life::Active(active);
     job.datasets = resume.datasets;
     job.side_datasets = resume.side_datasets;
     job.retries = job.retries.saturating_add(1);

@@ -8,7 +8,7 @@ use vivat_shared::ids::{DatasetId, JobId};
 use super::{Context, forget_job, seal_dataset};
 use crate::command::{DatasetSeal, Rejection, Reply};
 use crate::level::Level;
-use crate::state::{Notice, Stage, State};
+use crate::state::{Life, Notice, State};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -32,9 +32,9 @@ pub(super) fn apply(
 /// was written.
 fn check(state: &State, job: JobId, ended_at_ms: u64) -> Result<(), Rejection> {
     let known = state.job(job).ok_or(Rejection::UnknownJob(job))?;
-    let is_same = match &known.stage {
-        Stage::Ended(ended) => ended.at_ms == ended_at_ms,
-        Stage::Active(_) => false,
+    let is_same = match &known.life {
+        Life::Ended(ended) => ended.at_ms == ended_at_ms,
+        Life::Active(_) => false,
     };
     if !is_same || known.notice.as_ref().is_some_and(Notice::is_owed) {
         return Err(Rejection::JobNotEnded(job));

@@ -6,17 +6,18 @@ use std::sync::Arc;
 use vivat_shared::caller::Caller;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{DatasetId, JobId, RoundId};
-use vivat_shared::job::{InputPattern, JobSpec, OutputLocation, SpecError};
-use vivat_shared::limits::{JOB_KEY_BYTES_MAX, JOB_SPEC_BYTES_MAX};
+use vivat_shared::job::{InputPattern, JobSpec, OutputLocation, SpecError, StepSpec};
+use vivat_shared::limits::{JOB_KEY_BYTES_MAX, JOB_SPEC_BYTES_MAX, REDUCERS_MAX};
 use vivat_shared::view::AttemptCounts;
 
-use super::effects::output_name;
+use super::effects::{open_output, output_name};
 use super::open_dataset::check_not_of_job;
 use super::{Context, check_dataset_change, not_yours};
 use crate::command::{Event, Rejection, Reply};
+use crate::level::Level;
 use crate::limits::{JOBS_ACTIVE_MAX, OWNER_JOBS_ACTIVE_MAX, OWNER_SPEC_BYTES_MAX, SPEC_BYTES_MAX};
 use crate::state::job::{hosts, writes_dataset};
-use crate::state::{Active, DatasetOutput, History, Job, Logs, Reuse, Stage, State};
+use crate::state::{Active, History, Job, Life, Logs, Reuse, State};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -29,7 +30,7 @@ pub(super) fn apply(
     if let Some(job) = context.state.job_of_key(owner.as_ref(), key) {
         return answer_repeated(context, key, job, spec);
     }
-    let spec_bytes = check(key, spec).map_err(Rejection::InvalidSpec)?;
+    let spec_bytes = check(key, spec, context.state.level).map_err(Rejection::InvalidSpec)?;
     check_quota(context.state, &owner, spec_bytes)?;
     let datasets = named_datasets(context, spec.inputs.iter())?;
     let side_files = spec.side_files.iter().map(|file| &file.location);
@@ -51,7 +52,7 @@ pub(super) fn apply(
         step: 0,
         round: 0,
     };
-    let mut job = Job {
+    let job = Job {
         id,
         key: Arc::from(key),
         owner,
@@ -78,15 +79,16 @@ pub(super) fn apply(
         retry_key: None,
         begun_age_ms: state.age_ms,
         numbers: 0,
-        stage: Stage::Active(Box::new(Active::new(first, spec, state.age_ms, 0))),
+        life: Life::Active(Box::new(Active::new(first, spec, state.age_ms, 0))),
     };
     check_output(state, &context.caller, &job)?;
-    if (0..spec.steps.len()).any(|step| writes_dataset(spec, step)) {
+    if has_stages(spec) || (0..spec.steps.len()).any(|step| writes_dataset(spec, step)) {
         state.directory.check_datasets()?;
     }
     state.last_job = id.0;
-    open_datasets(state, &mut job);
+    open_datasets(state, &job);
     state.insert_job(job);
+    open_output(context, id);
     context.made.push(id);
     context.events.push(Event::JobChanged { job: id });
     Ok(Reply::Job {
@@ -148,20 +150,12 @@ fn named_datasets<'a>(
         .collect()
 }
 
-/// Adds the job to the readers of its datasets, so that they can't be deleted (S15), and reserves
-/// an id for its output.
-fn open_datasets(state: &mut State, job: &mut Job) {
+/// Adds the job to the readers of its datasets, so that they can't be deleted (S15).
+fn open_datasets(state: &mut State, job: &Job) {
     for dataset in job.reads() {
         state
             .directory
             .update(dataset, |known| known.readers.insert(job.id));
-    }
-    if !writes_dataset(&job.spec, 0) {
-        return;
-    }
-    let dataset = state.directory.mint_output(job.id);
-    if let Some(active) = job.active_mut() {
-        active.output = Some(DatasetOutput::new(dataset));
     }
 }
 
@@ -187,8 +181,12 @@ fn answer_repeated(
     })
 }
 
+fn has_stages(spec: &JobSpec) -> bool {
+    spec.steps.iter().any(StepSpec::has_stages)
+}
+
 /// Checks a submission. Returns the size of the specification.
-fn check(key: &str, spec: &JobSpec) -> Result<u32, SpecError> {
+fn check(key: &str, spec: &JobSpec, level: Level) -> Result<u32, SpecError> {
     let fail = |field: &str, problem: String| {
         Err(SpecError {
             field: field.to_owned(),
@@ -199,6 +197,10 @@ fn check(key: &str, spec: &JobSpec) -> Result<u32, SpecError> {
         return fail("key", format!("1 to {JOB_KEY_BYTES_MAX} bytes"));
     }
     spec.validate()?;
+    if level < Level::STAGES && has_stages(spec) {
+        // Masters of older releases refuse it with these words, and all must answer alike.
+        return fail("reducers", format!("1 to {REDUCERS_MAX}"));
+    }
     if let OutputLocation::Dataset { name: Some(name) } = &spec.output {
         check_not_of_job(name)?;
     }

@@ -2,7 +2,7 @@
 //! unless it is retried. A job that succeeded can't be retried.
 
 use super::Violation;
-use crate::state::{Job, JobEnd, Stage, State};
+use crate::state::{Job, JobEnd, Life, State};
 
 pub(super) fn check(before: &State, after: &State) -> Vec<Violation> {
     before
@@ -19,20 +19,20 @@ fn check_job(old: &Job, new: Option<&Job>) -> Option<Violation> {
         })
     };
     let retried = new.is_some_and(|new| new.retries > old.retries);
-    match (&old.stage, new.map(|new| &new.stage)) {
-        (Stage::Active(_), None) => violation("S1", "vanished before it ended"),
-        (Stage::Ended(was), Some(Stage::Ended(is)))
+    match (&old.life, new.map(|new| &new.life)) {
+        (Life::Active(_), None) => violation("S1", "vanished before it ended"),
+        (Life::Ended(was), Some(Life::Ended(is)))
             if !retried && (&was.end, was.at_ms, was.round) != (&is.end, is.at_ms, is.round) =>
         {
             violation("S3", "ended a second time")
         }
-        (Stage::Ended(_), Some(Stage::Active(_))) if !retried => {
+        (Life::Ended(_), Some(Life::Active(_))) if !retried => {
             violation("S3", "runs after its end")
         }
-        (Stage::Ended(was), Some(_)) if retried && was.end == JobEnd::Succeeded => {
+        (Life::Ended(was), Some(_)) if retried && was.end == JobEnd::Succeeded => {
             violation("S3", "was retried though it succeeded")
         }
-        (Stage::Ended(_), None | Some(Stage::Ended(_) | Stage::Active(_)))
-        | (Stage::Active(_), Some(_)) => None,
+        (Life::Ended(_), None | Some(Life::Ended(_) | Life::Active(_)))
+        | (Life::Active(_), Some(_)) => None,
     }
 }

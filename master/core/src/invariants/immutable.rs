@@ -1,11 +1,14 @@
 //! S14: specification, plan and number of partitions never change after their commit, and the tasks
-//! match the plan.
+//! match the plan. Appended stages last until their step ends or is planned again.
+
+use std::collections::BTreeSet;
 
 use super::{Violation, ensure};
 use crate::state::{Job, Phase, State};
 
 pub(super) fn check(state: &State) -> Vec<Violation> {
-    state.jobs().flat_map(check_job).collect()
+    let checks = |job| [check_job(job), check_stages(job)];
+    state.jobs().flat_map(checks).flatten().collect()
 }
 
 fn check_job(job: &Job) -> Option<Violation> {
@@ -32,6 +35,42 @@ fn check_job(job: &Job) -> Option<Violation> {
     })
 }
 
+/// A step with stages works on one of them, and has the outputs that it and the later ones read.
+/// Otherwise there are no stages, and nothing of theirs is kept.
+fn check_stages(job: &Job) -> Option<Violation> {
+    let active = job.active()?;
+    let (round, stages) = (active.round(), &active.stages);
+    let works = job.has_stages(round.id) && active.phase == Phase::Work;
+    let holds = match active.stage() {
+        None => !works && stages.planned.is_empty() && stages.owned().next().is_none(),
+        Some((number, stage)) => {
+            let later = stages.planned.iter().skip(number as usize);
+            let read = later.flat_map(|stage| &stage.inputs).map(|it| it.stage);
+            let read: BTreeSet<u32> = read.filter(|stage| *stage < number).collect();
+            works
+                && round.maps.is_empty()
+                && round.reducers <= stage.tasks_max
+                && stages.written.keys().eq(&read)
+                && active.has_later_stage() <= active.output.is_some()
+        }
+    };
+    ensure(holds, "S14", || format!("{} has {stages:?}", round.id))
+}
+
+fn keeps_stages(old: &Job, new: &Job) -> bool {
+    let (Some(was), Some(is)) = (old.active(), new.active()) else {
+        return true;
+    };
+    let is_new_plan = old.retries != new.retries
+        || old.reuse.input_changed != new.reuse.input_changed
+        || was.stages.reasons != is.stages.reasons;
+    let is_over = was.round().id.step != is.round().id.step || is.phase == Phase::Commit;
+    let (was, is) = (&was.stages, &is.stages);
+    let is_same =
+        (&was.planned, was.first_round, &was.plan) == (&is.planned, is.first_round, &is.plan);
+    was.planned.is_empty() || is_same || is_new_plan || is_over
+}
+
 pub(super) fn check_step(before: &State, after: &State) -> Vec<Violation> {
     let level = ensure(before.level <= after.level, "S14", || {
         format!("{} after {}", after.level, before.level)
@@ -41,16 +80,17 @@ pub(super) fn check_step(before: &State, after: &State) -> Vec<Violation> {
         .filter_map(|old| Some((old, after.job(old.id)?)))
         .filter_map(|(old, new)| {
             let asked = old.spec == new.spec && old.key == new.key;
+            let has_stages = new.has_stages(new.round_id());
             let same_plan = match (old.active(), new.active()) {
                 (Some(old), Some(new)) => {
                     let (old, new) = (old.round(), new.round());
                     old.id != new.id
-                        || old.reducers == new.reducers
-                            && (old.plan.is_none() || old.plan == new.plan)
+                        || old.plan.is_none() && (old.reducers == new.reducers || has_stages)
+                        || old.reducers == new.reducers && old.plan == new.plan
                 }
                 (None | Some(_), None) | (None, Some(_)) => true,
             };
-            ensure(asked && same_plan, "S14", || {
+            ensure(asked && same_plan && keeps_stages(old, new), "S14", || {
                 format!("{} is not what was submitted or planned", old.id)
             })
         });

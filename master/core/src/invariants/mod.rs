@@ -3,7 +3,7 @@
 //!
 //! The model test and the simulation check these. Cheap checks are also assertions in the code that
 //! writes the state: S2 at the end of a job, S4 before an outcome is recorded, S8 at the end of an
-//! entry. The type `Stage` ensures S3.
+//! entry. The type `Life` ensures S3.
 
 mod bounds;
 mod datasets;

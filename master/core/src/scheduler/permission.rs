@@ -68,7 +68,9 @@ pub(crate) fn knows_settings(worker: &Worker, spec: &JobSpec, task: TaskId) -> b
         TaskKind::Plan | TaskKind::Map | TaskKind::Reduce | TaskKind::Close => {
             spec.steps.get(usize::from(task.round.step))
         }
-        TaskKind::Commit | TaskKind::Notify => None,
+        // Older workers would not give the parts their suffix.
+        TaskKind::Commit => spec.steps.last().filter(|step| step.has_stages()),
+        TaskKind::Notify => None,
     };
     step.is_none_or(|step| Features::from_labels(&worker.info.labels).knows_settings(step))
 }

@@ -16,7 +16,7 @@ use vivat_shared::ids::{JobId, WorkerId};
 use vivat_shared::passed_over::PassedOver;
 
 use super::v9;
-use crate::state::{Job, Repeats, Reuse, State};
+use crate::state::{Job, Repeats, Reuse, Stages, State};
 
 pub(super) const VERSION: u32 = 10;
 
@@ -31,6 +31,7 @@ enum Added<'s> {
     RanOn(JobId, Cow<'s, BTreeMap<u32, WorkerId>>),
     /// Of the job's skipped record at this position.
     PassedOver(JobId, usize, PassedOver),
+    Stages(JobId, Cow<'s, Stages>),
 }
 
 /// Appends version and body to `bytes`.
@@ -50,6 +51,10 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
         if !round.ran_on.is_empty() {
             added.push(Added::RanOn(id, Cow::Borrowed(&round.ran_on)));
         }
+    }
+    let stages = job.active().map(|active| &active.stages);
+    if let Some(stages) = stages.filter(|stages| **stages != Stages::default()) {
+        added.push(Added::Stages(id, Cow::Borrowed(stages)));
     }
     if job.reduce_resets > 0 {
         added.push(Added::ReduceResets(id, job.reduce_resets));
@@ -79,6 +84,7 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
         Added::Repeats(id, repeats) => {
             job(state, id)?.active_mut()?.round_mut().repeats = repeats.into_owned();
         }
+        Added::Stages(id, stages) => job(state, id)?.active_mut()?.stages = stages.into_owned(),
         Added::ReduceResets(id, resets) => job(state, id)?.reduce_resets = resets,
         Added::Reuse(id, reuse) => job(state, id)?.reuse = reuse.into_owned(),
         Added::RanOn(id, ran_on) => {

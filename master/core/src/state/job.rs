@@ -11,6 +11,9 @@
 //!
 //! A retry of a failed or cancelled job plans the unfinished round again.
 //!
+//! The plan of a step may append stages. Each is a round of work. A task of theirs may send the job
+//! back to the plan.
+//!
 //! If a step has no close, the job goes from work directly to the next step or to the commit. If a
 //! block of the round's output is lost, a close goes back to work. Only the current round has task
 //! tables. Earlier rounds leave their output, their broadcast and a line in the history.
@@ -38,6 +41,7 @@ use super::output::DatasetOutput;
 use super::resume::{Resume, SumsBefore};
 use super::reuse::Reuse;
 use super::round::Round;
+use super::stages::Stages;
 use super::tasks::TaskTable;
 use super::timeline::Span;
 
@@ -77,6 +81,17 @@ pub enum StoredBroadcast {
     Stored(DatasetId),
 }
 
+impl StoredBroadcast {
+    /// Returns its dataset, if it has one.
+    #[must_use]
+    pub fn dataset(&self) -> Option<DatasetId> {
+        match self {
+            Self::Stored(dataset) => Some(*dataset),
+            Self::Nothing | Self::Inline(_) => None,
+        }
+    }
+}
+
 /// The part of a job that exists until it ends.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Active {
@@ -89,7 +104,7 @@ pub struct Active {
     /// The round's output so far, if it writes into a dataset.
     pub output: Option<DatasetOutput>,
     /// The dataset for a broadcast that is too large to be kept in the state. Reserved when the
-    /// close begins.
+    /// close begins, or the plan of stages.
     pub close_output: Option<DatasetId>,
     /// The broadcast that the round reads in addition to its input.
     pub handed_on: StoredBroadcast,
@@ -112,6 +127,9 @@ pub struct Active {
     pub numbers_from: u16,
     /// A commit attempt with an unknown result, left from before a retry.
     pub unsettled: Option<AttemptId>,
+    /// What the step's plan has appended. Snapshots have it in their list of added fields.
+    #[serde(skip)]
+    pub stages: Stages,
 }
 
 /// What remains of a job that has ended.
@@ -136,7 +154,7 @@ pub struct Ended {
 
 /// Whether a job has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Stage {
+pub enum Life {
     /// It has not ended.
     Active(Box<Active>),
     /// It has ended, for good unless it is retried.
@@ -195,7 +213,7 @@ pub struct Job {
     /// The highest attempt number of the finished rounds.
     pub numbers: u16,
     /// Whether it has ended.
-    pub stage: Stage,
+    pub life: Life,
     /// How often all reduces of a round began again (S16). Snapshots have it in their list of added
     /// fields.
     #[serde(skip)]
@@ -227,6 +245,7 @@ impl Active {
             before: SumsBefore::default(),
             numbers_from,
             unsettled: None,
+            stages: Stages::default(),
         }
     }
 
@@ -246,11 +265,8 @@ impl Active {
 
     /// Returns the job's intermediate datasets that it still reads. They are deleted with the job.
     pub(crate) fn owned(&self) -> impl Iterator<Item = DatasetId> {
-        let stored = match self.handed_on {
-            StoredBroadcast::Stored(dataset) => Some(dataset),
-            StoredBroadcast::Nothing | StoredBroadcast::Inline(_) => None,
-        };
-        let others = [self.written, stored].into_iter().flatten();
+        let others = self.written.into_iter().chain(self.handed_on.dataset());
+        let others = others.chain(self.stages.owned());
         self.kept.values().copied().chain(others)
     }
 
@@ -379,10 +395,10 @@ impl Job {
     /// Returns its state as users see it.
     #[must_use]
     pub fn state(&self) -> JobState {
-        match &self.stage {
-            Stage::Active(_) if self.started_at_ms.is_none() => JobState::Queued,
-            Stage::Active(_) => JobState::Running,
-            Stage::Ended(ended) => match ended.end {
+        match &self.life {
+            Life::Active(_) if self.started_at_ms.is_none() => JobState::Queued,
+            Life::Active(_) => JobState::Running,
+            Life::Ended(ended) => match ended.end {
                 JobEnd::Succeeded => JobState::Succeeded,
                 JobEnd::Failed(_) => JobState::Failed,
                 JobEnd::Cancelled => JobState::Cancelled,
@@ -393,16 +409,16 @@ impl Job {
     /// Returns the active part; `None` if the job has ended.
     #[must_use]
     pub fn active(&self) -> Option<&Active> {
-        match &self.stage {
-            Stage::Active(active) => Some(active),
-            Stage::Ended(_) => None,
+        match &self.life {
+            Life::Active(active) => Some(active),
+            Life::Ended(_) => None,
         }
     }
 
     pub(crate) fn active_mut(&mut self) -> Option<&mut Active> {
-        match &mut self.stage {
-            Stage::Active(active) => Some(active),
-            Stage::Ended(_) => None,
+        match &mut self.life {
+            Life::Active(active) => Some(active),
+            Life::Ended(_) => None,
         }
     }
 
@@ -433,25 +449,25 @@ impl Job {
     /// Returns what a retry would start from.
     #[must_use]
     pub fn resume(&self) -> Option<&Resume> {
-        match &self.stage {
-            Stage::Active(_) => None,
-            Stage::Ended(ended) => ended.resume.as_deref(),
+        match &self.life {
+            Life::Active(_) => None,
+            Life::Ended(ended) => ended.resume.as_deref(),
         }
     }
 
     pub(crate) fn resume_mut(&mut self) -> Option<&mut Resume> {
-        match &mut self.stage {
-            Stage::Active(_) => None,
-            Stage::Ended(ended) => ended.resume.as_deref_mut(),
+        match &mut self.life {
+            Life::Active(_) => None,
+            Life::Ended(ended) => ended.resume.as_deref_mut(),
         }
     }
 
     /// Returns its current or last round.
     #[must_use]
     pub fn round_id(&self) -> RoundId {
-        match &self.stage {
-            Stage::Active(active) => active.round().id,
-            Stage::Ended(ended) => ended.round,
+        match &self.life {
+            Life::Active(active) => active.round().id,
+            Life::Ended(ended) => ended.round,
         }
     }
 
@@ -487,6 +503,13 @@ impl Job {
     pub fn current_step(&self) -> Option<&StepSpec> {
         let step = self.active()?.round().id.step;
         self.spec.steps.get(usize::from(step))
+    }
+
+    /// Returns true if a round belongs to a step with stages.
+    #[must_use]
+    pub fn has_stages(&self, round: RoundId) -> bool {
+        let step = self.spec.steps.get(usize::from(round.step));
+        step.is_some_and(StepSpec::has_stages)
     }
 
     /// Adds the counters of an accepted attempt. New names are dropped if there are too many or if

@@ -68,10 +68,7 @@ impl Resume {
 
     /// Returns the job's intermediate datasets that are kept for a retry.
     pub(crate) fn owned(&self) -> BTreeSet<DatasetId> {
-        let stored = match self.handed_on {
-            StoredBroadcast::Stored(dataset) => Some(dataset),
-            StoredBroadcast::Nothing | StoredBroadcast::Inline(_) => None,
-        };
+        let stored = self.handed_on.dataset();
         let written = self.commit.as_ref().and_then(|active| active.written);
         let others = [stored, written].into_iter().flatten();
         let owned = self.kept.values().copied().chain(others);

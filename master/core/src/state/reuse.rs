@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use vivat_shared::ids::DatasetId;
 
-use super::job::{Active, Job, Stage};
+use super::job::{Active, Job, Life};
 use super::output::DatasetOutput;
 use super::repeats::Repeats;
 use super::resume::SumsBefore;
@@ -101,9 +101,9 @@ impl Job {
             .kept
             .as_mut()
             .and_then(|kept| kept.output.as_mut());
-        let current = match &mut self.stage {
-            Stage::Active(active) => active.output.as_mut(),
-            Stage::Ended(_) => None,
+        let current = match &mut self.life {
+            Life::Active(active) => active.output.as_mut(),
+            Life::Ended(_) => None,
         };
         current.into_iter().chain(kept).find(is_it)
     }

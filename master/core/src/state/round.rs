@@ -152,7 +152,8 @@ impl Round {
     pub(crate) fn new(id: RoundId, reducers: u32, age_ms: u64, numbers_from: u16) -> Self {
         Self {
             id,
-            reducers,
+            // A step with stages has no number of its own.
+            reducers: reducers.max(1),
             planning: TaskTable::new(1, numbers_from),
             drafts: BTreeMap::new(),
             plan: None,

@@ -8,7 +8,7 @@ use vivat_shared::view::{JobState, JobView, TaskCounts};
 
 use super::{submitted_by, view_of};
 use crate::scheduler::LivenessView;
-use crate::state::{Job, Stage, State};
+use crate::state::{Job, Life, State};
 
 /// A page of jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -166,22 +166,22 @@ fn first_program(job: &Job) -> &str {
 }
 
 fn duration_ms(state: &State, job: &Job) -> u64 {
-    let end_ms = match &job.stage {
-        Stage::Active(_) => state.now_ms,
-        Stage::Ended(ended) => ended.at_ms,
+    let end_ms = match &job.life {
+        Life::Active(_) => state.now_ms,
+        Life::Ended(ended) => ended.at_ms,
     };
     end_ms.saturating_sub(job.submitted_at_ms)
 }
 
 /// Returns the maps and the reduces of the current or last round.
 fn tasks(job: &Job) -> [TaskCounts; 2] {
-    match &job.stage {
-        Stage::Active(active) => {
+    match &job.life {
+        Life::Active(active) => {
             let round = active.round();
             [round.maps.counts(), round.reduces.counts()]
         }
         // An ended job has no granted tasks.
-        Stage::Ended(ended) => [ended.maps, ended.reduces].map(|tasks| TaskCounts {
+        Life::Ended(ended) => [ended.maps, ended.reduces].map(|tasks| TaskCounts {
             running: 0,
             ..tasks
         }),

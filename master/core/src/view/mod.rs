@@ -16,7 +16,7 @@ use vivat_shared::view::{
 };
 
 use crate::scheduler::LivenessView;
-use crate::state::{Active, Ended, Job, JobEnd, Notice, Phase, Presence, Stage, State, Worker};
+use crate::state::{Active, Ended, Job, JobEnd, Life, Notice, Phase, Presence, State, Worker};
 
 pub use attempts::{AttemptReader, Step, running};
 pub use find::{JobsFound, TextSearch, find_jobs};
@@ -42,13 +42,13 @@ pub fn job(state: &State, job: JobId, liveness: &LivenessView) -> Option<JobView
 /// Returns what a list shows of a job. It leaves out the history, because a thousand histories
 /// would make the answer too large.
 fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
-    let progress = match &job.stage {
-        Stage::Active(active) => active_progress(active),
-        Stage::Ended(ended) => ended_progress(ended),
+    let progress = match &job.life {
+        Life::Active(active) => active_progress(active),
+        Life::Ended(ended) => ended_progress(ended),
     };
-    let failure = match &job.stage {
-        Stage::Active(_) => None,
-        Stage::Ended(ended) => match &ended.end {
+    let failure = match &job.life {
+        Life::Active(_) => None,
+        Life::Ended(ended) => match &ended.end {
             JobEnd::Failed(failure) => Some(failure.as_ref().clone()),
             JobEnd::Succeeded | JobEnd::Cancelled => None,
         },
@@ -119,7 +119,7 @@ fn submitted_by(state: &State, job: JobId) -> &str {
 
 /// Describes what is not known about an ended job's output; empty if everything is known.
 fn unsettled(job: &Job) -> String {
-    let Stage::Ended(ended) = &job.stage else {
+    let Life::Ended(ended) = &job.life else {
         return String::new();
     };
     ended.unsettled_commit.map_or_else(String::new, |attempt| {

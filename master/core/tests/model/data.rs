@@ -46,11 +46,19 @@ impl World {
             return;
         }
         let steps = ["1", "2", "3"];
-        let rounds = ["3", "-,2,1", "2,-,3", "1,3", "-,-,2"];
+        let rounds = [
+            "3",
+            "-,2,1",
+            "2,-,3",
+            "1,3",
+            "-,-,2",
+            "stages",
+            "2,stages,stages",
+        ];
         let reads = ["job,previous,job", "job,job,previous", "job,0,0"];
         options.insert("steps", steps[usize::from(dice[3] / 3 % 3)]);
-        options.insert("rounds", rounds[usize::from(dice[3] / 9 % 5)]);
-        options.insert("reads", reads[usize::from(dice[3] / 45 % 3)]);
+        options.insert("rounds", rounds[usize::from(dice[3] / 9 % 7)]);
+        options.insert("reads", reads[usize::from(dice[3] / 63 % 3)]);
     }
 
     fn some_open(&self, dice: u16) -> Option<DatasetId> {
@@ -385,6 +393,12 @@ impl World {
             }
             if now.step == ended.step && now.round > ended.round {
                 reached.push("round repeated");
+            }
+            if active.stage().is_some_and(|(number, _)| number > 0) {
+                reached.push("stage passed");
+            }
+            if !active.stages.reasons.is_empty() {
+                reached.push("planned again");
             }
             if let StoredBroadcast::Stored(_) = active.handed_on {
                 reached.push("broadcast stored");

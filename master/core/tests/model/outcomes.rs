@@ -1,7 +1,9 @@
 //! Chooses the outcomes of attempts, both successful and not.
 
 use vivat_core::command::{Command, Reply};
-use vivat_shared::attempt::{MapDigest, Outcome, PlanChunk, PlanFindings};
+use vivat_core::state::Job;
+use vivat_shared::attempt::{ClosedBroadcast, MapDigest, Outcome, PlanChunk, PlanFindings};
+use vivat_shared::dataset::output_block;
 use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
 use vivat_shared::logs::AttemptLog;
 use vivat_shared::plan::checksum;
@@ -18,6 +20,10 @@ impl World {
         let live = self.live().contains(&(attempt, worker));
         let outcome = match dice[2] % 4 {
             _ if well => self.success(attempt, worker, dice[3] % 5),
+            0 | 1 if self.has_stages(attempt) && dice[3].is_multiple_of(2) => Outcome::Outdated {
+                reason: "a guess".to_owned(),
+            },
+            3 if self.has_stages(attempt) => build::failed("out-of-reach", None),
             0 => build::failed("program", log_of(attempt, worker, dice[3])),
             1 => build::failed("not-found", None),
             2 => Outcome::HandedBack,
@@ -43,10 +49,10 @@ impl World {
     /// Returns the outcome of a successful attempt. A plan attempt sends its chunks first.
     pub fn success(&mut self, attempt: AttemptId, worker: WorkerEpoch, size: u16) -> Outcome {
         match attempt.task.kind {
+            TaskKind::Plan if self.has_stages(attempt) => self.staged(attempt, worker, size),
             TaskKind::Plan => self.send_plan(attempt, worker, size),
             TaskKind::Map => {
-                let spec = vivat_core::job_spec(self.state(), attempt.job());
-                let reducers = spec.map_or(1, |spec| spec.steps[0].reducers);
+                let reducers = self.reducers(attempt);
                 Outcome::Mapped {
                     log: log_of(attempt, worker, size),
                     segments: segments(attempt, reducers),
@@ -62,6 +68,40 @@ impl World {
             TaskKind::Close => self.closed(attempt, worker, size),
             TaskKind::Commit => Outcome::Committed,
             TaskKind::Notify => Outcome::Notified,
+        }
+    }
+
+    /// Returns the number of partitions of an attempt's step.
+    pub fn reducers(&self, attempt: AttemptId) -> u32 {
+        let spec = vivat_core::job_spec(self.state(), attempt.job());
+        let step = spec.and_then(|it| it.steps.get(usize::from(attempt.task.round.step)));
+        step.map_or(1, |step| step.reducers)
+    }
+
+    fn has_stages(&self, attempt: AttemptId) -> bool {
+        self.reducers(attempt) == 0
+    }
+
+    fn staged(&self, attempt: AttemptId, worker: WorkerEpoch, size: u16) -> Outcome {
+        // The last one reads a later stage, and must be refused.
+        let stages = ["2", "1,1/0", "2,4m/0,1/0w/1", "1,1,2m/1", "1/1,1"];
+        let active = self.state().job(attempt.job()).and_then(Job::active);
+        let plan = match active.and_then(|active| active.close_output) {
+            Some(dataset) if size % 2 == 1 => {
+                let id = output_block(dataset, 0, attempt.number, 0);
+                ClosedBroadcast::Stored(vec![build::block(id, 10, &[worker.worker.0])])
+            }
+            Some(_) | None => ClosedBroadcast::Inline(vec![7]),
+        };
+        build::staged(stages[usize::from(size)], plan, self.findings())
+    }
+
+    fn findings(&self) -> PlanFindings {
+        PlanFindings {
+            // Mostly the same, sometimes another one, sometimes none.
+            fingerprint: (!self.now_ms.is_multiple_of(9))
+                .then_some(u64::from(self.now_ms.is_multiple_of(7))),
+            staging_is_new: self.now_ms.is_multiple_of(5),
         }
     }
 
@@ -87,12 +127,7 @@ impl World {
             splits: count(|chunk| chunk.splits.len()),
             crc32c,
             replaces: None,
-            findings: PlanFindings {
-                // Mostly the same, sometimes another one, sometimes none.
-                fingerprint: (!self.now_ms.is_multiple_of(9))
-                    .then_some(u64::from(self.now_ms.is_multiple_of(7))),
-                staging_is_new: self.now_ms.is_multiple_of(5),
-            },
+            findings: self.findings(),
         }
     }
 }

@@ -482,12 +482,9 @@ impl World {
             .filter(|(attempt, holder)| {
                 attempt.task.kind == TaskKind::Map && holder.worker == worker.worker
             })
-            .map(|(attempt, _)| {
-                let spec = vivat_core::job_spec(&self.first, attempt.job());
-                HeldSegments {
-                    attempt: *attempt,
-                    segments: segments(*attempt, spec.map_or(1, |spec| spec.steps[0].reducers)),
-                }
+            .map(|(attempt, _)| HeldSegments {
+                attempt: *attempt,
+                segments: segments(*attempt, self.reducers(*attempt)),
             })
             .collect();
         self.one(Command::RestoreSegments { worker, held });

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use vivat_core::command::{Command, DatasetSeal, WorkerInfo};
 use vivat_shared::attempt::{
     AttemptFailure, ClosedBroadcast, Counters, InputFile, InputOrigin, Metric, Outcome, PartOutput,
-    PlanChunk, SplitRange, counters,
+    PlanChunk, PlanFindings, SplitRange, counters,
 };
 use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::{PROGRAMS_LABEL, SANDBOX_LABEL, SANDBOX_MISSING_LABEL};
@@ -21,6 +21,7 @@ use vivat_shared::logs::{AttemptLog, log_block};
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::notify::Notify;
 use vivat_shared::settings::{COMMAND_NETWORK_LABEL, HOURS_LABEL};
+use vivat_shared::stage::{self, Merging, StageInput, StageSpec, StagedPlan};
 use vivat_shared::submission::{Submission, SubmittedStep};
 use vivat_shared::view::RELEASE_LABEL;
 
@@ -89,17 +90,24 @@ pub fn spec(options: &Options<'_>) -> JobSpec {
 }
 
 /// Builds a step from its places in the comma-separated lists `rounds` and `reads`. A step with a
-/// number of rounds has a close. It reads the job's input (`job`), the output of the step with the
+/// number of rounds has a close, and one with `stages` has those.
+/// It reads the job's input (`job`), the output of the step with the
 /// given number, or by default the output of the previous step.
 fn step(options: &Options<'_>, at: usize) -> StepSpec {
     let of = |name: &str| options.get(name).and_then(|list| list.split(',').nth(at));
-    let rounds = of("rounds").filter(|rounds| *rounds != "-");
+    let rounds = of("rounds").filter(|rounds| !["-", "stages"].contains(rounds));
     let input = match (of("reads"), at.checked_sub(1)) {
         (Some("job"), _) | (_, None) => StepInput::Job,
         (Some("previous") | None, Some(before)) => StepInput::Step(before.try_into().unwrap()),
         (Some(read), Some(_)) => StepInput::Step(read.parse().unwrap()),
     };
-    let program = options.get("program").copied().unwrap_or("word-count");
+    let (program, reducers) = match of("rounds") {
+        Some("stages") => (stage::PROGRAMS[0], 0),
+        Some(_) | None => (
+            options.get("program").copied().unwrap_or("word-count"),
+            number(options, "reducers", 2),
+        ),
+    };
     let network = options.get("network");
     let network = network.map(|asks| ("network".to_owned(), (*asks).to_owned()));
     let setting = options.get("setting");
@@ -109,7 +117,7 @@ fn step(options: &Options<'_>, at: usize) -> StepSpec {
         rounds_max: rounds.map_or(1, |rounds| rounds.parse().ok().unwrap()),
         closes: rounds.is_some(),
         parameters: network.into_iter().chain(setting).collect(),
-        ..StepSpec::once(program, number(options, "reducers", 2))
+        ..StepSpec::once(program, reducers)
     }
 }
 
@@ -128,6 +136,36 @@ pub fn closed(broadcast: ClosedBroadcast, again: bool, error: Option<&&str>) -> 
         metrics: error.map(metric).into_iter().collect(),
         again,
     }
+}
+
+/// Builds the outcome of a plan with stages like `2,4m/0,1/0w/1`: each has its tasks, `m` if they
+/// may be merged, and the stages that it reads, with `w` for whole.
+pub fn staged(stages: &str, plan: ClosedBroadcast, findings: PlanFindings) -> Outcome {
+    let stage = |text: &str| {
+        let mut words = text.split('/');
+        let tasks = words.next().unwrap();
+        let input = |word: &str| StageInput {
+            stage: word.trim_end_matches('w').parse().unwrap(),
+            is_whole: word.ends_with('w'),
+        };
+        StageSpec {
+            tasks_max: tasks.trim_end_matches('m').parse().unwrap(),
+            inputs: words.map(input).collect(),
+            merging: tasks.ends_with('m').then_some(Merging {
+                slots: 2,
+                bytes_min: 20,
+                bytes_max: 100,
+            }),
+        }
+    };
+    Outcome::Staged(Box::new(StagedPlan {
+        stages: stages.split(',').map(stage).collect(),
+        plan,
+        input_bytes: 30,
+        counters: counters(3),
+        replaces: None,
+        findings,
+    }))
 }
 
 /// Returns a command. After a submission it adds the one that describes the job, if `typed_by` is

@@ -20,7 +20,7 @@ use std::fmt::Write as _;
 
 use vivat_core::command::{Command, Grant, HeldSegments, LeaderRecord, Proposal, encoding};
 use vivat_core::{AttemptLiveness, LastTurns, Level, LivenessView, State, WorkerLiveness};
-use vivat_shared::attempt::{FetchFailure, Outcome, PlanChunk, PlanFindings};
+use vivat_shared::attempt::{ClosedBroadcast, FetchFailure, Outcome, PlanChunk, PlanFindings};
 use vivat_shared::ids::{
     AttemptId, ClusterId, Epoch, JobId, NodeId, Seat, SegmentId, TaskId, WorkerEpoch, WorkerId,
 };
@@ -291,6 +291,13 @@ impl Runner {
                 content: self.chunk(words),
             },
             "planned" => finish(self.seal(attempt, words)),
+            "staged" => {
+                let plan = ClosedBroadcast::Inline(vec![7]);
+                finish(build::staged(words.at(3), plan, PlanFindings::default()))
+            }
+            "outdated" => finish(Outcome::Outdated {
+                reason: words.at(3).to_owned(),
+            }),
             "mapped" => finish(mapped(words)),
             "reduced" => finish(build::reduced(
                 words.option("bytes", 10),

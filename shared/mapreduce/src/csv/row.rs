@@ -20,6 +20,7 @@ pub struct CsvRow {
     ends: Vec<usize>,
     /// Records with fewer fields than columns.
     short: Tally,
+    short_rows: u64,
     /// Records that are not UTF-8.
     foreign: Tally,
     /// The columns whose fields are read, sorted, if the others need not be found.
@@ -47,6 +48,7 @@ impl Default for CsvRow {
             text: Vec::new(),
             ends: Vec::new(),
             short: Tally::default(),
+            short_rows: 0,
             foreign: Tally::default(),
             wanted: None,
             few: (None, 0),
@@ -87,6 +89,12 @@ impl CsvRow {
             few: (None, 0),
             ..self
         }
+    }
+
+    /// Returns how many records of [`Self::read`] had fewer fields than columns.
+    #[must_use]
+    pub fn short_rows(&self) -> u64 {
+        self.short_rows
     }
 
     /// Returns the fields of a record, one for each column. Missing fields are empty.
@@ -157,6 +165,7 @@ impl CsvRow {
         if fields < columns {
             self.ends.resize(columns, last);
             self.short.add(offset);
+            self.short_rows += 1;
             return Ok(());
         }
         let end = columns.checked_sub(1).map_or(0, |column| self.ends[column]);

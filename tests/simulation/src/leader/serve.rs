@@ -388,6 +388,8 @@ fn locate(state: &State, worker: WorkerEpoch, reducer: AttemptId) -> Response {
         },
         Some(
             Work::Plan { .. }
+            | Work::PlanStages(_)
+            | Work::Stage(_)
             | Work::Map { .. }
             | Work::Close { .. }
             | Work::Commit { .. }

@@ -149,7 +149,7 @@ impl Oracle {
                 account.failed += 1;
                 *account.failures.entry(task).or_default() += 1;
             }
-            Outcome::Killed => account.killed += 1,
+            Outcome::Killed | Outcome::Outdated { .. } => account.killed += 1,
             Outcome::HandedBack => {
                 // The attempt never started.
                 account.granted -= 1;
@@ -157,6 +157,7 @@ impl Oracle {
                 ground.note(Fact::AttemptHandedBack);
             }
             Outcome::Planned { .. }
+            | Outcome::Staged(_)
             | Outcome::Mapped { .. }
             | Outcome::Reduced { .. }
             | Outcome::Committed

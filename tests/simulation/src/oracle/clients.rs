@@ -74,8 +74,13 @@ impl Oracle {
         self.ensure(end != Some(JobState::Cancelled) || abandoned, "S11", || {
             format!("the output of {job} became visible after it was cancelled")
         });
-        let spec = self.reference.job(job).map(|job| job.spec.clone());
-        let last = spec.and_then(|spec| jobs::rounds(&spec).pop());
+        let last = self
+            .reference
+            .job(job)
+            .and_then(|job| match job.round_id() {
+                last if job.has_stages(last) => Some((last.step, last.round)),
+                _ => jobs::rounds(&job.spec).pop(),
+            });
         let (step, round) = last.unwrap_or_default();
         let round = RoundId { job, step, round };
         for (index, part) in (0..).zip(parts) {

@@ -1,8 +1,9 @@
 //! Checks how jobs end, and what must hold at the end of a run.
 
 use vivat_core::command::Command;
-use vivat_core::state::{Job, JobEnd, Phase, Stage};
+use vivat_core::state::{Job, JobEnd, Life, Phase};
 use vivat_core::{LivenessView, State, view};
+use vivat_shared::attempt::Counters;
 use vivat_shared::cause::{FailureCause, JobFailure};
 use vivat_shared::ids::{JobId, RoundId, TaskId, TaskKind};
 use vivat_shared::limits::{CRASHES_MAX, LOSSES_MAX};
@@ -20,9 +21,9 @@ impl Oracle {
             // The job was retried in the same entry.
             return;
         }
-        let unsettled = self.reference.job(id).is_some_and(|job| match &job.stage {
-            Stage::Active(_) => false,
-            Stage::Ended(ended) => ended.unsettled_commit.is_some(),
+        let unsettled = self.reference.job(id).is_some_and(|job| match &job.life {
+            Life::Active(_) => false,
+            Life::Ended(ended) => ended.unsettled_commit.is_some(),
         });
         if unsettled {
             ground.note(Fact::CommitAbandoned);
@@ -48,7 +49,7 @@ impl Oracle {
     /// Checks that a job that timed out really ran for its whole time limit, whatever
     /// the clocks of masters showed.
     fn check_time(&mut self, now_ms: u64, id: JobId) {
-        let Some(Stage::Ended(ended)) = self.reference.job(id).map(|job| &job.stage) else {
+        let Some(Life::Ended(ended)) = self.reference.job(id).map(|job| &job.life) else {
             return;
         };
         let JobEnd::Failed(failure) = &ended.end else {
@@ -188,7 +189,7 @@ impl Oracle {
         self.ensure(!is_last || state == JobState::Succeeded, "L1", || {
             format!("{} ran without any fault but is {state:?}", job.id)
         });
-        let Stage::Ended(ended) = &job.stage else {
+        let Life::Ended(ended) = &job.life else {
             return;
         };
         match &ended.end {
@@ -196,6 +197,9 @@ impl Oracle {
                 ground.note(Fact::JobSucceeded);
                 if job.spec.steps.len() > 1 {
                     ground.note(Fact::StepPassed);
+                }
+                if jobs::Nature::of(&job.spec) == jobs::Nature::Staged {
+                    ground.note(Fact::StagesPassed);
                 }
                 self.check_success(job);
             }
@@ -212,6 +216,27 @@ impl Oracle {
     fn check_success(&mut self, job: &Job) {
         let id = job.id;
         let reducers = jobs::reducers(&job.spec);
+        let expected = match jobs::Nature::of(&job.spec) {
+            jobs::Nature::Staged => self.counters_of_stages(job),
+            _ => self.counters_of_rounds(job),
+        };
+        let published = self.account(id).published.as_ref().map(Vec::len);
+        let visible = if self.writes_dataset(id) {
+            published.is_none() && self.has_output(id)
+        } else {
+            published == Some(reducers as usize)
+        };
+        self.ensure(visible, "S2", || {
+            format!("{id} succeeded and published {published:?} parts")
+        });
+        self.ensure(job.counters == expected, "S2", || {
+            format!("{id} counts {:?}, expected {expected:?}", job.counters)
+        });
+    }
+
+    /// Checks that all rounds of a job ran. Returns the counters of their tasks.
+    fn counters_of_rounds(&mut self, job: &Job) -> Counters {
+        let (id, reducers) = (job.id, jobs::reducers(&job.spec));
         let rounds = jobs::rounds(&job.spec);
         for (step, round) in rounds.iter().copied() {
             let round = RoundId {
@@ -233,19 +258,7 @@ impl Oracle {
         self.ensure(had == rounds, "S2", || {
             format!("{id} had the rounds {had:?}, expected {rounds:?}")
         });
-        let published = self.account(id).published.as_ref().map(Vec::len);
-        let visible = if self.writes_dataset(id) {
-            published.is_none() && self.has_output(id)
-        } else {
-            published == Some(reducers as usize)
-        };
-        self.ensure(visible, "S2", || {
-            format!("{id} succeeded and published {published:?} parts")
-        });
-        let expected = jobs::counters_of(&job.spec);
-        self.ensure(job.counters == expected, "S2", || {
-            format!("{id} counts {:?}, expected {expected:?}", job.counters)
-        });
+        jobs::counters_of(&job.spec)
     }
 
     /// Checks that a job failed for a reason that really occurred (L1, L7).
@@ -270,7 +283,9 @@ impl Oracle {
                 let named = task.and_then(|task| account.crashes.get(&task));
                 named.is_some_and(|named| named.len() >= usize::from(CRASHES_MAX))
             }
-            FailureCause::LostTooOften { .. } => of(&account.troubles) >= u32::from(LOSSES_MAX),
+            FailureCause::LostTooOften { .. } | FailureCause::InputUnreachable { .. } => {
+                of(&account.troubles) >= u32::from(LOSSES_MAX)
+            }
             FailureCause::JobTimeout { .. } => {
                 ground.note(Fact::JobTimedOut);
                 job.deadline_age_ms()
@@ -278,7 +293,6 @@ impl Oracle {
             }
             FailureCause::InputIsDirectory { .. }
             | FailureCause::InputUnreadable { .. }
-            | FailureCause::InputUnreachable { .. }
             | FailureCause::InputChanged { .. }
             | FailureCause::InvalidInput { .. }
             | FailureCause::PlanTooLarge { .. }

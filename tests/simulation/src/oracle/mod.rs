@@ -14,6 +14,7 @@ mod repeats;
 mod retries;
 mod rounds;
 mod segments;
+mod stages;
 
 use std::collections::{BTreeMap, BTreeSet};
 

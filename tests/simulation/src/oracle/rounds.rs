@@ -49,7 +49,8 @@ impl Oracle {
                 });
                 return;
             }
-            Work::Notify { .. } => return,
+            Work::Stage(work) => return self.check_stage(attempt, spec, work),
+            Work::PlanStages(_) | Work::Notify { .. } => return,
             Work::Commit { parts, blocks, .. } => {
                 let step = spec.steps.last();
                 let copies = step.is_some_and(|step| step.closes);

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use vivat_shared::attempt::{AttemptFailure, Outcome, PlanFindings, Work};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, JobId};
+use vivat_shared::job::JobSpec;
 use vivat_shared::plan::checksum;
 
 use super::{Held, Pending, Phase};
@@ -116,7 +117,7 @@ impl World {
         let spec = held.spec.clone();
         let work = held.assignment.work.clone();
         let gathered = held.gathered.clone();
-        let (nature, reducers) = (Nature::of(&spec), jobs::reducers(&spec));
+        let nature = Nature::of(&spec);
         self.oracle.check_reads(attempt, &spec, &work);
         if nature.kills(attempt.task) {
             self.ground.note(Fact::TaskPoisoned);
@@ -130,6 +131,18 @@ impl World {
             self.finish(at, attempt, failed(cause));
             return;
         }
+        self.work(at, attempt, (&spec, work), gathered);
+    }
+
+    /// Does the work of an attempt that does not fail.
+    fn work(
+        &mut self,
+        at: MachineAt,
+        attempt: AttemptId,
+        (spec, work): (&JobSpec, Work),
+        gathered: BTreeMap<u32, u16>,
+    ) {
+        let (nature, reducers) = (Nature::of(spec), jobs::reducers(spec));
         match work {
             Work::Plan { .. } => {
                 if let Some(held) = self.held_mut(at, attempt) {
@@ -155,8 +168,16 @@ impl World {
                 let outcome = self.reduced(at, attempt, output);
                 self.finish(at, attempt, outcome);
             }
+            Work::PlanStages(work) => {
+                let outcome = self.staged(at, attempt, spec, work.output);
+                self.finish(at, attempt, outcome);
+            }
+            Work::Stage(work) => {
+                let outcome = self.ran_stage(at, attempt, &work);
+                self.finish(at, attempt, outcome);
+            }
             Work::Close { output, .. } => {
-                let outcome = self.closed(at, attempt, &spec, output);
+                let outcome = self.closed(at, attempt, spec, output);
                 self.finish(at, attempt, outcome);
             }
             Work::Commit { parts, .. } => {
@@ -198,6 +219,8 @@ impl World {
                 datasets, previous, ..
             } => previous.or(datasets.first().copied()),
             Work::Map { .. }
+            | Work::PlanStages(_)
+            | Work::Stage(_)
             | Work::Reduce { .. }
             | Work::Close { .. }
             | Work::Commit { .. }
@@ -291,7 +314,7 @@ impl World {
     }
 }
 
-fn failed(cause: FailureCause) -> Outcome {
+pub(super) fn failed(cause: FailureCause) -> Outcome {
     Outcome::Failed(AttemptFailure {
         log: None,
         cause,

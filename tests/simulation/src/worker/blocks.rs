@@ -1,16 +1,19 @@
 //! The blocks of datasets on a worker's disk. The worker reports them page by page, and
 //! deletes them only when the leader says so.
 
-use vivat_shared::attempt::{ClosedBroadcast, Metric, Metrics, Outcome};
+use vivat_shared::attempt::{ClosedBroadcast, Metric, Metrics, Outcome, PlanFindings};
+use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{ReplicatedBlock, output_block};
 use vivat_shared::ids::{AttemptId, BlockId, DatasetId};
 use vivat_shared::job::JobSpec;
+use vivat_shared::stage::StageWork;
 
 use super::Pending;
+use super::attempts::failed;
 use crate::event::{MachineAt, Request, WorkerTimer};
 use crate::evidence::Fact;
-use crate::jobs;
 use crate::world::World;
+use crate::{jobs, stages};
 
 /// Time between two reports of the whole disk.
 const REPORT_MS: u64 = 4_000;
@@ -113,6 +116,55 @@ impl World {
             metrics: Metrics::from([("round".to_owned(), metric)]),
             again: jobs::again(spec, id),
         }
+    }
+
+    /// Returns the outcome of a plan attempt that appends stages.
+    pub(super) fn staged(
+        &mut self,
+        at: MachineAt,
+        attempt: AttemptId,
+        spec: &JobSpec,
+        output: DatasetId,
+    ) -> Outcome {
+        let plan = if stages::is_stored(attempt.task.round) {
+            let block = output_block(output, 0, attempt.number, 0);
+            ClosedBroadcast::Stored(vec![self.store_block(at, block, 70)])
+        } else {
+            ClosedBroadcast::Inline(jobs::close_result(attempt.task.round))
+        };
+        let findings = PlanFindings {
+            fingerprint: Some(self.oracle.input_version(attempt.job())),
+            staging_is_new: false,
+        };
+        Outcome::Staged(Box::new(stages::planned(spec, plan, findings)))
+    }
+
+    /// Returns the outcome of a task of a stage. It fails if no machine has a block that it reads.
+    pub(super) fn ran_stage(
+        &mut self,
+        at: MachineAt,
+        attempt: AttemptId,
+        work: &StageWork,
+    ) -> Outcome {
+        let read = work
+            .written
+            .values()
+            .filter_map(|it| self.oracle.blocks_of(*it));
+        let is_there = |block: BlockId| {
+            let mut machines = self.machines.iter().enumerate();
+            machines.any(|(at, it)| self.answers(at) && it.blocks.contains_key(&block))
+        };
+        if !read.flatten().all(is_there) {
+            self.ground.note(Fact::StageInputMissed);
+            let (path, detail) = ("a stage".to_owned(), "nobody has it".to_owned());
+            return failed(FailureCause::InputUnreachable { path, detail });
+        }
+        if stages::outdates(attempt) {
+            self.ground.note(Fact::PlanOutdated);
+            let reason = "it was a guess".to_owned();
+            return Outcome::Outdated { reason };
+        }
+        self.reduced(at, attempt, work.output)
     }
 
     /// Writes a block to this machine and another.

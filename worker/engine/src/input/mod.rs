@@ -69,7 +69,7 @@ pub use table_plan::{TablePlan, csv_line_of, plan_table, table_header};
 pub use text::knows_encoding;
 pub(crate) use united::{UnitedRows, lacks, own_and_table};
 pub use united::{UnitedTables, columns_of_table};
-pub use whole::{Rows, WholeFile, WholeInput};
+pub use whole::{FileSplit, Rows, WholeFile, WholeInput};
 
 /// How many bytes of a text are inspected to detect its form.
 const FRONT_BYTES: usize = 4 * 1024;

@@ -209,7 +209,7 @@ fn count_in(
 }
 
 /// Returns the number of lines before a split's first line.
-fn lines_before(file: &InputFile, opener: &dyn InputOpener, start: u64) -> Option<u64> {
+pub(super) fn lines_before(file: &InputFile, opener: &dyn InputOpener, start: u64) -> Option<u64> {
     let mut reader = opener.open(file).ok()?;
     let mut buffer = vec![0; READ_BYTES];
     let (mut at, mut lines) = (0, 0);

@@ -1,19 +1,23 @@
-//! Reads whole files, for a program that reads its input itself and has no maps.
+//! Reads files and their splits, for a program that divides its work itself.
 
+use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::Arc;
 
 use vivat_mapreduce::{CsvFields, CsvHeader, CsvRow, Record};
-use vivat_shared::attempt::{Counters, InputFile, SplitRange};
+use vivat_shared::attempt::{Counters, InputFile, InputOrigin, SplitRange};
 use vivat_shared::job::InputFormat;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::reading::{Reading, TableFormat};
 
 use super::describe::{ResultKind, find_format};
+use super::table_plan::lines_before;
 use super::{
-    Input, InputError, InputOpener, InputOptions, PeekedReader, TABLE_FRONT_BYTES, csv_header,
-    csv_line_of, of_input, parquet, with_columns,
+    Input, InputError, InputOpener, InputOptions, PeekedReader, TABLE_FRONT_BYTES,
+    csv_cuts_in_parallel, csv_header, csv_line_of, is_indivisible, of_input, parquet, plan_table,
+    with_columns,
 };
+use crate::control::CancelFlag;
 use crate::error::{EngineError, InputProblem};
 
 /// The files that one input of a job names.
@@ -45,7 +49,7 @@ pub trait Rows {
     /// Whatever ends the reading.
     fn header(&mut self, names: &[Vec<u8>]) -> Result<(), EngineError>;
 
-    /// Receives a row with one field for each column. `offset` is for [`WholeFile::bad_row`].
+    /// Receives a row with one field for each column. `offset` is for [`FileSplit::bad_row`].
     ///
     /// # Errors
     ///
@@ -65,7 +69,12 @@ impl WholeFile {
         if parquet::begins_like_parquet(raw.map_err(|error| self.error(error))?.front()) {
             return Ok(Some(TableFormat::Parquet));
         }
-        let input = self.open(InputFormat::Text, reading)?;
+        let input = Input::open(
+            &self.file,
+            self.opener.as_ref(),
+            lines(reading),
+            0..self.file.bytes,
+        )?;
         let found = PeekedReader::new(input.reader, TABLE_FRONT_BYTES)
             .and_then(|text| find_format(&self.file, text.front(), reading, self.result));
         Ok(found.map_err(|error| self.error(error))?.0)
@@ -103,19 +112,79 @@ impl WholeFile {
         read().map_err(|error| self.error(error))
     }
 
-    /// Passes each line to `each`, with its number from 1. The elements of a JSON array count as
-    /// lines if `reading` names JSON.
+    /// Returns where a text may be cut into splits of about this size. `format` is `None` for plain
+    /// lines. A log that is cut gets the header that its splits need.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read, or the task was told to stop.
+    pub fn cuts(
+        &mut self,
+        (format, reading): (Option<TableFormat>, &Reading),
+        split_bytes: u64,
+        threads: NonZeroUsize,
+        cancel: &CancelFlag,
+    ) -> Result<Vec<u64>, EngineError> {
+        let (file, opener) = (&self.file, self.opener.as_ref());
+        let options = match format {
+            Some(TableFormat::JsonLines) | None => lines(reading),
+            Some(_) => super::csv::table(reading),
+        };
+        if file.bytes <= split_bytes || is_indivisible(file, opener, options)? {
+            return Ok(Vec::new());
+        }
+        let stopped = &|| cancel.is_cancelled();
+        let step = usize::try_from(split_bytes.max(1)).unwrap_or(usize::MAX);
+        let anywhere = (0..file.bytes).step_by(step).skip(1);
+        let cuts = match format {
+            // Finding the ends of its records would mean to fetch it twice.
+            Some(TableFormat::Csv) if matches!(file.origin, InputOrigin::Remote { .. }) => {
+                Vec::new()
+            }
+            Some(TableFormat::Csv) => {
+                csv_cuts_in_parallel(file, opener, reading, split_bytes, threads, stopped)?
+            }
+            Some(TableFormat::JsonLines) | None => anywhere.collect(),
+            Some(TableFormat::Log | TableFormat::Parquet) => {
+                let Some(plan) = plan_table(file, opener, reading, split_bytes, stopped)? else {
+                    return Ok(Vec::new());
+                };
+                self.file.header = plan.header;
+                plan.cuts.unwrap_or_else(|| anywhere.collect())
+            }
+        };
+        cancel.check().map(|()| cuts)
+    }
+
+    fn error(&self, error: InputError) -> EngineError {
+        of_input(&self.file.display, error)
+    }
+}
+
+/// The records that begin in a range of a text.
+#[derive(Debug, Clone)]
+pub struct FileSplit {
+    /// The file.
+    pub whole: WholeFile,
+    /// Its ends are those of the file, or come from [`WholeFile::cuts`].
+    pub range: Range<u64>,
+    /// How the file is read.
+    pub reading: Reading,
+}
+
+impl FileSplit {
+    /// Passes each line to `each`, with its number in the split, from 1. The elements of a JSON
+    /// array count as lines if the reading names JSON.
     ///
     /// # Errors
     ///
     /// The file cannot be read, or `each` returns an error.
     pub fn lines(
         &self,
-        reading: &Reading,
         each: &mut dyn FnMut(Record<'_>, u64) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
-        let mut input = self.open(InputFormat::Text, reading)?;
-        let mut blocks = input.blocks(self.all(), InputFormat::Text, 0)?;
+        let mut input = self.open(&self.whole.file, lines(&self.reading))?;
+        let mut blocks = input.blocks(self.split(), InputFormat::Text, 0)?;
         let mut number = 0;
         while let Some(block) = blocks.next()? {
             for record in block.records() {
@@ -131,21 +200,21 @@ impl WholeFile {
     /// # Errors
     ///
     /// The file cannot be read, a record is no row of the table, or `rows` returns an error.
-    pub fn rows(&self, reading: &Reading, rows: &mut dyn Rows) -> Result<Counters, EngineError> {
-        let options = super::csv::table(reading);
-        let with_header = with_columns(&self.file, self.opener.as_ref(), options, &|| false)?;
-        let file = with_header.as_ref().unwrap_or(&self.file);
-        let Some(header) = csv_header(file, self.opener.as_ref(), reading)? else {
+    pub fn rows(&self, rows: &mut dyn Rows) -> Result<Counters, EngineError> {
+        let (options, opener) = (super::csv::table(&self.reading), self.whole.opener.as_ref());
+        let with_header = with_columns(&self.whole.file, opener, options, &|| false)?;
+        let file = with_header.as_ref().unwrap_or(&self.whole.file);
+        let Some(header) = csv_header(file, opener, &self.reading)? else {
             return Ok(Counters::new());
         };
         rows.header(header.names())?;
-        let mut input = Input::open(file, self.opener.as_ref(), options, 0..file.bytes)?;
-        let mut blocks = input.blocks(self.all(), InputFormat::Csv, header.end)?;
+        let mut input = self.open(file, options)?;
+        let mut blocks = input.blocks(self.split(), InputFormat::Csv, header.end)?;
         let (mut row, mut repeated) = (CsvRow::default(), 0);
         while let Some(block) = blocks.next()? {
             for record in block.records() {
                 let fields = row.read(record, header.names().len());
-                match fields.map_err(|error| self.bad_row(reading, record.offset, error.detail))? {
+                match fields.map_err(|error| self.bad_row(record.offset, error.detail))? {
                     fields if is_header(fields, &header) => repeated += 1,
                     fields => rows.row(fields, record.offset)?,
                 }
@@ -154,6 +223,7 @@ impl WholeFile {
         input.check()?;
         let passed_over = [
             (PassedOver::NoLogLine, input.other_lines().0),
+            (PassedOver::ShortRow, row.short_rows()),
             (PassedOver::RepeatedHeader, repeated),
         ];
         let passed_over = passed_over.into_iter().filter(|(_, count)| *count > 0);
@@ -163,39 +233,57 @@ impl WholeFile {
 
     /// Returns the error for the row at an offset. It reads the file again to find the line.
     #[must_use]
-    pub fn bad_row(&self, reading: &Reading, offset: u64, detail: String) -> EngineError {
-        let all = 0..self.file.bytes;
-        let line = csv_line_of(&self.file, self.opener.as_ref(), reading, all, offset);
+    pub fn bad_row(&self, offset: u64, detail: String) -> EngineError {
+        let WholeFile { file, opener, .. } = &self.whole;
+        let range = self.range.clone();
+        let line = csv_line_of(file, opener.as_ref(), &self.reading, range, offset);
         self.bad_record(offset, line, detail)
     }
 
-    /// Returns the error for a record of this file.
+    /// Returns the error for a line that [`Self::lines`] has passed on.
     #[must_use]
-    pub fn bad_record(&self, offset: u64, line: Option<u64>, detail: String) -> EngineError {
-        self.error(InputError::Problem(InputProblem::BadRecord {
+    pub fn bad_line(&self, offset: u64, number: u64, detail: String) -> EngineError {
+        let line = match self.range.start {
+            0 => Some(number),
+            _ => lines_before(&self.whole.file, self.whole.opener.as_ref(), offset),
+        };
+        self.bad_record(offset, line, detail)
+    }
+
+    fn bad_record(&self, offset: u64, line: Option<u64>, detail: String) -> EngineError {
+        let problem = InputProblem::BadRecord {
             offset,
             line,
             detail,
-        }))
+        };
+        self.whole.error(InputError::Problem(problem))
     }
 
-    fn open(&self, format: InputFormat, reading: &Reading) -> Result<Input<'_>, EngineError> {
-        let options = InputOptions { format, reading };
-        let all = 0..self.file.bytes;
-        Input::open(&self.file, self.opener.as_ref(), options, all)
+    fn open<'f>(
+        &self,
+        file: &'f InputFile,
+        options: InputOptions<'_>,
+    ) -> Result<Input<'f>, EngineError> {
+        Input::open_slice(
+            file,
+            self.whole.opener.as_ref(),
+            options,
+            self.range.clone(),
+        )
     }
 
-    fn all(&self) -> SplitRange {
+    fn split(&self) -> SplitRange {
         SplitRange {
             file: 0,
-            offset: 0,
-            bytes: self.file.bytes,
+            offset: self.range.start,
+            bytes: self.range.end.saturating_sub(self.range.start),
         }
     }
+}
 
-    fn error(&self, error: InputError) -> EngineError {
-        of_input(&self.file.display, error)
-    }
+fn lines(reading: &Reading) -> InputOptions<'_> {
+    let format = InputFormat::Text;
+    InputOptions { format, reading }
 }
 
 /// The name of a single column may well be one of its values.

@@ -5,9 +5,9 @@ use std::path::Path;
 use vivat_mapreduce::{EncodedKey, MapContext, Program};
 use vivat_shared::attempt::MapDigest;
 
+use crate::control::CancelFlag;
 use crate::error::{EngineError, StorageUse};
 use crate::segment::{Finished, SegmentCompression, SegmentError, SegmentWriter};
-use crate::task::CancelFlag;
 use vivat_failpoint::point;
 
 /// What the sort buffer and the merge table need to know about the task.

@@ -13,12 +13,13 @@ use vivat_mapreduce::{Combiner, EmitValue, Key, Program, Value, Values};
 use vivat_shared::attempt::MapDigest;
 
 use super::run::{Place, RunFile, storage};
+use crate::control::Progress;
 use crate::error::{EngineError, StorageUse};
 use crate::merge::{Groups, group_len};
 use crate::segment::{
     FileRange, Finished, SegmentCompression, SegmentError, SegmentFile, SegmentReader,
 };
-use crate::task::{MapTask, Progress};
+use crate::task::MapTask;
 use vivat_failpoint::point;
 
 /// While records are collected, merges get `1 / MERGE_SHARE` of a task's memory.

@@ -106,7 +106,7 @@ impl ObjectOutput {
         let keys: Vec<String> = keys
             .map(|(index, part)| self.key(index, part.attempt))
             .collect();
-        let ours = Manifest::new(self.cluster, self.job, parts);
+        let ours = Manifest::new(self.cluster, self.job, parts, &self.suffix);
         for _ in 0..RACES_MAX {
             let (manifest, mode) = match self.manifest().await? {
                 Some((found, _)) if found.is_of(self.cluster, self.job) => return Ok(found),

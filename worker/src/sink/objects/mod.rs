@@ -31,6 +31,7 @@ use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, ClusterId, JobId};
 use vivat_shared::limits::REDUCERS_MAX;
+use vivat_shared::stage::is_suffix;
 
 use super::manifest::{MANIFEST, Manifest, ManifestError, SUCCESS};
 use crate::remote::{Location, RemoteError, RemoteObject, Stores, Waiting, patiently, soon};
@@ -52,6 +53,8 @@ pub(crate) struct ObjectOutput {
     display: String,
     cluster: ClusterId,
     job: JobId,
+    /// What the names of the parts end with.
+    suffix: String,
     waiting: Waiting,
 }
 
@@ -85,10 +88,17 @@ impl ObjectOutput {
             display,
             cluster: owner.cluster,
             job: owner.job,
+            suffix: String::new(),
             waiting,
         };
         output.prefix().map_err(|error| output.cause(&error))?;
         Ok(output)
+    }
+
+    /// Lets the names of the parts end with this.
+    pub(crate) fn with_suffix(self, suffix: &str) -> Self {
+        let suffix = suffix.to_owned();
+        Self { suffix, ..self }
     }
 
     /// Converts this error to the failure of the job.
@@ -168,7 +178,11 @@ impl ObjectOutput {
 
     /// Returns the name of an attempt's object.
     fn key(&self, partition: u32, attempt: u16) -> String {
-        format!("part-{partition:05}.{}.{attempt}", self.tag())
+        format!(
+            "part-{partition:05}.{}.{attempt}{}",
+            self.tag(),
+            self.suffix
+        )
     }
 
     fn prefix(&self) -> Result<Path, RemoteError> {
@@ -261,14 +275,16 @@ fn identity(manifest: &Manifest) -> OutputIdentity {
 /// name.
 fn attempt_tag(name: &str) -> Option<&str> {
     let (part, rest) = name.split_once('.')?;
-    let (tag, attempt) = rest.rsplit_once('.')?;
+    let (tag, rest) = rest.split_once('.')?;
+    let (attempt, suffix) = rest.split_at(rest.find('.').unwrap_or(rest.len()));
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let (cluster, job) = tag.split_once("-job-")?;
     let is_ours = part.strip_prefix("part-").is_some_and(digits)
         && cluster.len() == 8
         && cluster.bytes().all(|byte| byte.is_ascii_hexdigit())
         && digits(job)
-        && digits(attempt);
+        && digits(attempt)
+        && (suffix.is_empty() || is_suffix(suffix));
     is_ours.then_some(tag)
 }
 
@@ -278,7 +294,7 @@ pub(crate) fn is_attempt_name(name: &str) -> bool {
 }
 
 /// Names of the objects that mark an output.
-pub const MARKERS: [&str; 2] = [MANIFEST, SUCCESS];
+pub(crate) const MARKERS: [&str; 2] = [MANIFEST, SUCCESS];
 
 /// Returns the names below the prefix that a manifest lists, in order.
 pub(crate) fn named_by(json: &[u8]) -> Result<Vec<String>, ManifestError> {

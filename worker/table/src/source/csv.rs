@@ -4,13 +4,14 @@
 use std::collections::HashMap;
 
 use datafusion::arrow::datatypes::Field;
-use vivat_engine::{EngineError, Rows, WholeFile};
+use vivat_engine::{EngineError, FileSplit, Rows};
 use vivat_mapreduce::CsvFields;
-use vivat_shared::reading::{Reading, TableFormat};
+use vivat_shared::attempt::Counters;
 
-use super::text::{Batches, NO_UTF_8, Seen};
-use super::values::{Texts, Values};
-use super::{Found, Looking};
+use super::column::Column;
+use super::look::{Columns, Seen};
+use super::text::{Batches, NO_UTF_8};
+use super::values::Values;
 use crate::names::distinct;
 
 fn names_of(header: &[Vec<u8>]) -> Vec<String> {
@@ -18,88 +19,99 @@ fn names_of(header: &[Vec<u8>]) -> Vec<String> {
     distinct(names.map(|name| String::from_utf8_lossy(name).into_owned()))
 }
 
-pub(super) fn look(
-    files: &[WholeFile],
-    format: Option<TableFormat>,
-    looking: &Looking<'_>,
-) -> Result<Found, EngineError> {
-    let mut columns = Columns {
-        all: Vec::new(),
-        by_name: HashMap::new(),
-        of_file: Vec::new(),
-        seen: Seen::new(looking),
-    };
-    for file in files {
-        let read = file.rows(&looking.settings.reading(file, format), &mut columns);
-        columns.seen.end(read)?;
-    }
-    let fields = columns.all.iter();
-    let fields = fields.map(|(name, values)| Field::new(name, values.data_type(), true));
-    Ok(columns.seen.found(fields.collect(), files))
+/// The columns of some rows.
+#[derive(Debug, Default)]
+pub(super) struct Header {
+    columns: Vec<(String, Values)>,
+    /// Positions in `columns`, by names in lower case.
+    positions: HashMap<String, usize>,
 }
 
-/// The columns of all files so far.
-struct Columns<'l> {
-    all: Vec<(String, Values)>,
-    /// Positions in `all`, by names in lower case.
-    by_name: HashMap<String, usize>,
-    /// Those of the current file's columns.
-    of_file: Vec<usize>,
-    seen: Seen<'l>,
-}
-
-impl Rows for Columns<'_> {
-    fn header(&mut self, header: &[Vec<u8>]) -> Result<(), EngineError> {
-        let positions = names_of(header).into_iter().map(|name| {
-            *self.by_name.entry(name.to_lowercase()).or_insert_with(|| {
-                self.all.push((name, Values::default()));
-                self.all.len() - 1
+impl Header {
+    fn position(&mut self, name: String) -> usize {
+        *self
+            .positions
+            .entry(name.to_lowercase())
+            .or_insert_with(|| {
+                self.columns.push((name, Values::default()));
+                self.columns.len() - 1
             })
-        });
-        self.of_file = positions.collect();
+    }
+}
+
+impl Columns for Header {
+    fn read(&mut self, split: &FileSplit, seen: &mut Seen<'_>) -> Result<Counters, EngineError> {
+        split.rows(&mut Looker {
+            header: self,
+            of_file: Vec::new(),
+            seen,
+        })
+    }
+
+    fn merge(&mut self, later: Self) {
+        for (name, values) in later.columns {
+            let position = self.position(name);
+            self.columns[position].1.merge(&values);
+        }
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        let columns = self.columns.iter();
+        let fields = columns.map(|(name, values)| Field::new(name, values.data_type(), true));
+        fields.collect()
+    }
+
+    fn is_undecided(&self) -> bool {
+        self.columns.iter().any(|(_, values)| values.is_undecided())
+    }
+}
+
+struct Looker<'l, 's> {
+    header: &'l mut Header,
+    /// The positions of the file's columns.
+    of_file: Vec<usize>,
+    seen: &'l mut Seen<'s>,
+}
+
+impl Rows for Looker<'_, '_> {
+    fn header(&mut self, header: &[Vec<u8>]) -> Result<(), EngineError> {
+        let names = names_of(header).into_iter();
+        self.of_file = names.map(|name| self.header.position(name)).collect();
         Ok(())
     }
 
-    fn row(&mut self, fields: CsvFields<'_>, _: u64) -> Result<(), EngineError> {
+    fn row(&mut self, fields: CsvFields<'_>, offset: u64) -> Result<(), EngineError> {
         for (field, position) in fields.iter().zip(&self.of_file) {
             // Bytes that are not UTF-8 matter only if the query needs their column.
-            self.all[*position].1.add(&String::from_utf8_lossy(field));
+            let text = str::from_utf8(field).unwrap_or("\u{FFFD}");
+            self.header.columns[*position].1.add(text);
         }
-        self.seen.record()
+        self.seen.record(offset)
     }
 }
 
-pub(super) fn read(
-    file: &WholeFile,
-    reading: &Reading,
-    batches: &mut Batches<'_>,
-) -> Result<(), EngineError> {
+pub(super) fn read(split: &FileSplit, batches: &mut Batches<'_>) -> Result<Counters, EngineError> {
     let fields = batches.schema.fields().iter();
+    let columns = fields.map(|it| (Column::new(it.data_type().clone()), None));
     let mut reader = Reader {
-        columns: fields
-            .map(|it| Texts::new(it.data_type().clone()))
-            .collect(),
-        positions: Vec::new(),
-        file,
-        reading,
+        columns: columns.collect(),
+        split,
         batches,
     };
-    file.rows(reading, &mut reader)?;
-    reader.send()
+    let passed_over = split.rows(&mut reader)?;
+    reader.send().map(|()| passed_over)
 }
 
 struct Reader<'r, 'b> {
-    columns: Vec<Texts>,
-    /// Where the file has each of them.
-    positions: Vec<Option<usize>>,
-    file: &'r WholeFile,
-    reading: &'r Reading,
+    /// The needed columns, and where the file has each of them.
+    columns: Vec<(Column, Option<usize>)>,
+    split: &'r FileSplit,
     batches: &'r mut Batches<'b>,
 }
 
 impl Reader<'_, '_> {
     fn send(&mut self) -> Result<(), EngineError> {
-        let columns = self.columns.iter_mut().map(Texts::finish);
+        let columns = self.columns.iter_mut().map(|(column, _)| column.finish());
         self.batches.send(columns.collect())
     }
 }
@@ -108,23 +120,22 @@ impl Rows for Reader<'_, '_> {
     fn header(&mut self, header: &[Vec<u8>]) -> Result<(), EngineError> {
         let names = names_of(header).into_iter().map(|name| name.to_lowercase());
         let names: HashMap<String, usize> = names.zip(0..).collect();
-        let needed = self.batches.schema.fields().iter();
-        let positions = needed.map(|it| names.get(&it.name().to_lowercase()).copied());
-        self.positions = positions.collect();
+        for ((_, position), field) in self.columns.iter_mut().zip(self.batches.schema.fields()) {
+            *position = names.get(&field.name().to_lowercase()).copied();
+        }
         Ok(())
     }
 
     fn row(&mut self, fields: CsvFields<'_>, offset: u64) -> Result<(), EngineError> {
         let mut bytes = 0;
-        for (number, position) in self.positions.iter().enumerate() {
+        for (number, (column, position)) in self.columns.iter_mut().enumerate() {
             let field = position.map_or(&[][..], |position| fields.get(position));
-            let text = str::from_utf8(field).map_err(|_| {
+            if !column.add_field(field) {
                 let name = self.batches.schema.field(number).name();
                 let detail = format!("column `{name}` {NO_UTF_8}");
-                self.file.bad_row(self.reading, offset, detail)
-            })?;
-            self.columns[number].add_field(text);
-            bytes += text.len();
+                return Err(self.split.bad_row(offset, detail));
+            }
+            bytes += field.len();
         }
         match self.batches.count(bytes) {
             true => self.send(),

@@ -6,9 +6,10 @@ use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, String
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::arrow::error::ArrowError;
 use percent_encoding::percent_decode_str;
-use vivat_engine::WholeFile;
 
-use super::values::{Texts, Values};
+use super::PlannedFile;
+use super::column::Column;
+use super::values::Values;
 use crate::names::FILENAME;
 
 /// What Hive and Spark write for a missing value.
@@ -16,7 +17,7 @@ const MISSING: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// Returns the columns, with a row for each file. A column of the files themselves wins.
 pub(super) fn columns(
-    files: &[WholeFile],
+    files: &[PlannedFile],
     own: &Schema,
     has_filename: bool,
 ) -> Result<RecordBatch, ArrowError> {
@@ -52,8 +53,10 @@ fn column<'p>(name: &str, paths: impl Iterator<Item = &'p str>) -> Result<ArrayR
     let texts: Vec<_> = texts.collect();
     let mut values = Values::default();
     texts.iter().for_each(|text| values.add(text));
-    let mut column = Texts::new(values.data_type());
-    texts.iter().for_each(|text| column.add_field(text));
+    let mut column = Column::new(values.data_type());
+    for text in &texts {
+        column.add_field(text.as_bytes());
+    }
     column.finish()
 }
 

@@ -4,30 +4,29 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, ListArray, StructArray};
-use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
-use datafusion::arrow::datatypes::{DataType, Field, Fields};
+use datafusion::arrow::array::{ArrayRef, ListArray, NullBufferBuilder, StructArray};
+use datafusion::arrow::buffer::OffsetBuffer;
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use datafusion::arrow::error::ArrowError;
 use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
-use vivat_engine::{EngineError, WholeFile};
+use vivat_engine::{EngineError, FileSplit};
 use vivat_mapreduce::Record;
 use vivat_shared::attempt::Counters;
-use vivat_shared::reading::{Reading, TableFormat};
+use vivat_shared::shown::shown;
 
-use super::text::{Batches, NO_UTF_8, Seen};
-use super::values::{Texts, Values};
-use super::{Found, Looking};
+use super::column::{Column, misfit};
+use super::look::{Columns, Seen};
+use super::text::{Batches, NO_UTF_8};
+use super::values::Values;
 
 /// An object with more fields has ids as keys. If it is nested, it stays JSON.
 const FIELDS_MAX: usize = 2_000;
 /// What is nested more deeply stays JSON.
 const DEPTH_MAX: usize = 16;
-
-/// The keys of an object with the JSON of their values, in order.
-type Members<'j> = Vec<(Cow<'j, str>, &'j str)>;
 
 /// What the values of a field have been so far.
 #[derive(Debug, Default)]
@@ -40,21 +39,48 @@ enum Shape {
     Mixed,
 }
 
+/// The fields of some objects.
 #[derive(Debug, Default)]
-struct Object {
+pub(super) struct Object {
     fields: Vec<(String, Shape)>,
     positions: HashMap<String, usize>,
 }
 
 impl Object {
-    fn add(&mut self, members: Members<'_>, depth: usize) {
-        for (key, value) in members {
-            let position = self.positions.get(&*key).copied().unwrap_or_else(|| {
-                self.positions.insert(key.to_string(), self.fields.len());
-                self.fields.push((key.into_owned(), Shape::Null));
-                self.fields.len() - 1
-            });
-            self.fields[position].1.add(value, depth + 1);
+    fn field(&mut self, key: &str) -> &mut Shape {
+        let position = self.positions.get(key).copied().unwrap_or_else(|| {
+            self.positions.insert(key.to_owned(), self.fields.len());
+            self.fields.push((key.to_owned(), Shape::Null));
+            self.fields.len() - 1
+        });
+        &mut self.fields[position].1
+    }
+
+    fn add(&mut self, json: &str, depth: usize) -> Result<(), serde_json::Error> {
+        members(json, |key, value| self.field(key).add(value, depth + 1))
+    }
+}
+
+impl Columns for Object {
+    fn read(&mut self, split: &FileSplit, seen: &mut Seen<'_>) -> Result<Counters, EngineError> {
+        split.lines(&mut |record, number| {
+            let bad = |detail| split.bad_line(record.offset, number, detail);
+            let Some(json) = json_of(record).map_err(bad)? else {
+                return Ok(());
+            };
+            self.add(json, 0).map_err(|it| bad(no_object(&it)))?;
+            if self.fields.len() > FIELDS_MAX {
+                let detail = format!("there are more than {FIELDS_MAX} columns: are the keys ids?");
+                return Err(bad(detail));
+            }
+            seen.record(record.offset)
+        })?;
+        Ok(Counters::new())
+    }
+
+    fn merge(&mut self, later: Self) {
+        for (key, shape) in later.fields {
+            self.field(&key).merge(shape);
         }
     }
 
@@ -62,6 +88,10 @@ impl Object {
         let fields = self.fields.iter();
         let fields = fields.map(|(name, shape)| Field::new(name, shape.data_type(), true));
         fields.collect()
+    }
+
+    fn is_undecided(&self) -> bool {
+        self.fields.is_empty() || self.fields.iter().any(|(_, shape)| shape.is_undecided())
     }
 }
 
@@ -80,8 +110,7 @@ impl Shape {
         match (&mut *self, first) {
             (Self::Null | Self::Mixed, _) | (_, Some(b'n') | None) => {}
             (Self::Object(object), Some(b'{')) => {
-                object.add(members(json).unwrap_or_default(), depth);
-                if object.fields.len() > FIELDS_MAX {
+                if object.add(json, depth).is_err() || object.fields.len() > FIELDS_MAX {
                     *self = Self::Mixed;
                 }
             }
@@ -89,6 +118,34 @@ impl Shape {
             (Self::Plain(values), Some(b'"')) => values.add_text(&text_of(json)),
             (Self::Plain(values), Some(b'-' | b'0'..=b'9' | b't' | b'f')) => values.add(json),
             (Self::Plain(_) | Self::Object(_) | Self::List(_), Some(_)) => *self = Self::Mixed,
+        }
+    }
+
+    fn merge(&mut self, later: Self) {
+        match (&mut *self, later) {
+            (_, Self::Null) => {}
+            (Self::Null, later) => *self = later,
+            (Self::Plain(values), Self::Plain(later)) => values.merge(&later),
+            (Self::List(item), Self::List(later)) => item.merge(*later),
+            (Self::Object(object), Self::Object(later)) => {
+                object.merge(later);
+                if object.fields.len() > FIELDS_MAX {
+                    *self = Self::Mixed;
+                }
+            }
+            (Self::Plain(_) | Self::List(_) | Self::Object(_) | Self::Mixed, _) => {
+                *self = Self::Mixed;
+            }
+        }
+    }
+
+    fn is_undecided(&self) -> bool {
+        match self {
+            Self::Null => true,
+            Self::Plain(values) => values.is_undecided(),
+            Self::Object(object) => object.is_undecided(),
+            Self::List(item) => item.is_undecided(),
+            Self::Mixed => false,
         }
     }
 
@@ -104,51 +161,21 @@ impl Shape {
     }
 }
 
-pub(super) fn look(files: &[WholeFile], looking: &Looking<'_>) -> Result<Found, EngineError> {
-    let (mut columns, mut seen) = (Object::default(), Seen::new(looking));
-    for file in files {
-        let reading = looking.settings.reading(file, Some(TableFormat::JsonLines));
-        let read = file.lines(&reading, &mut |record, number| {
-            let bad = |detail| file.bad_record(record.offset, Some(number), detail);
-            let Some(json) = json_of(record).map_err(bad)? else {
-                return Ok(());
-            };
-            columns.add(members(json).map_err(|it| bad(no_object(&it)))?, 0);
-            if columns.fields.len() > FIELDS_MAX {
-                let detail = format!("there are more than {FIELDS_MAX} columns: are the keys ids?");
-                return Err(bad(detail));
-            }
-            seen.record()
-        });
-        seen.end(read.map(|()| Counters::new()))?;
-    }
-    Ok(seen.found(columns.fields(), files))
-}
-
-pub(super) fn read(
-    file: &WholeFile,
-    reading: &Reading,
-    batches: &mut Batches<'_>,
-) -> Result<(), EngineError> {
-    let mut records: Vec<String> = Vec::new();
-    let send = |records: &mut Vec<String>, batches: &mut Batches<'_>| {
-        let objects: Vec<_> = records.iter().map(|json| Some(json.as_str())).collect();
-        let columns = children(&objects, batches.schema.fields());
-        records.clear();
-        batches.send(columns)
-    };
-    file.lines(reading, &mut |record, number| {
-        let bad = |detail| file.bad_record(record.offset, Some(number), detail);
+pub(super) fn read(split: &FileSplit, batches: &mut Batches<'_>) -> Result<Counters, EngineError> {
+    let mut objects = Objects::new(batches.schema.fields(), batches.known.fields());
+    split.lines(&mut |record, number| {
+        let bad = |detail| split.bad_line(record.offset, number, detail);
         let Some(json) = json_of(record).map_err(bad)? else {
             return Ok(());
         };
-        records.push(json.to_owned());
+        objects.add(Some(json)).map_err(|it| bad(no_object(&it)))?;
         match batches.count(json.len()) {
-            true => send(&mut records, batches),
+            true => batches.send(objects.finish()),
             false => Ok(()),
         }
     })?;
-    send(&mut records, batches)
+    batches.send(objects.finish())?;
+    Ok(Counters::new())
 }
 
 /// Returns the text of a line, or `None` if it is blank or an empty array.
@@ -164,66 +191,130 @@ fn no_object(error: &serde_json::Error) -> String {
     format!("it is not a JSON object: {problem} at column {column}")
 }
 
-/// Returns an array for each field of the objects.
-fn children(objects: &[Option<&str>], fields: &Fields) -> Result<Vec<ArrayRef>, ArrowError> {
-    let names = fields.iter().map(|field| field.name().as_str());
-    let positions: HashMap<&str, usize> = names.zip(0..).collect();
-    let mut columns = vec![vec![None; objects.len()]; fields.len()];
-    for (row, json) in objects.iter().enumerate() {
-        let members = json.map(members).transpose();
-        let members = members.map_err(|error| ArrowError::JsonError(no_object(&error)))?;
-        for (key, value) in members.unwrap_or_default() {
-            if let Some(position) = positions.get(&*key) {
-                columns[*position][row] = unless_null(value);
-            }
-        }
-    }
-    let columns = columns.iter().zip(fields);
-    let arrays = columns.map(|(values, field)| array(values, field.data_type()));
-    arrays.collect()
+/// Collects some fields of objects.
+struct Objects {
+    builders: Vec<Builder>,
+    /// All known keys, each with its builder if it is needed.
+    keys: Vec<(String, Option<usize>)>,
+    positions: HashMap<String, usize>,
+    /// Where the current object has the value for each builder.
+    places: Vec<Option<Range<usize>>>,
+    /// A key that the plan has not seen.
+    unknown: Option<String>,
 }
 
-fn array(values: &[Option<&str>], data_type: &DataType) -> Result<ArrayRef, ArrowError> {
-    let nulls = || Some(values.iter().map(Option::is_some).collect::<NullBuffer>());
-    match data_type {
-        DataType::Struct(fields) => {
-            let arrays = children(values, fields)?;
-            Ok(Arc::new(StructArray::try_new(
-                fields.clone(),
-                arrays,
-                nulls(),
-            )?))
+impl Objects {
+    fn new(needed: &Fields, known: &Fields) -> Self {
+        let builders: HashMap<&String, usize> =
+            needed.iter().map(|it| it.name()).zip(0..).collect();
+        let names = known.iter().map(|field| field.name());
+        let keys = names
+            .clone()
+            .map(|it| (it.clone(), builders.get(it).copied()));
+        Self {
+            builders: needed
+                .iter()
+                .map(|it| Builder::new(it.data_type()))
+                .collect(),
+            keys: keys.collect(),
+            positions: names.cloned().zip(0..).collect(),
+            places: vec![None; needed.len()],
+            unknown: None,
         }
-        DataType::List(item) => {
-            let (mut items, mut lengths) = (Vec::new(), Vec::new());
-            for json in values {
-                let before = items.len();
-                items.extend(json.iter().flat_map(|json| elements(json)).map(unless_null));
-                lengths.push(items.len() - before);
+    }
+
+    fn add(&mut self, json: Option<&str>) -> Result<(), serde_json::Error> {
+        let (mut next, text) = (0, json.unwrap_or("{}"));
+        let read = members(text, |key, value| {
+            // Most objects have their keys in the same order.
+            let position = match self.keys.get(next) {
+                Some((expected, _)) if expected == key => Some(next),
+                Some(_) | None => self.positions.get(key).copied(),
+            };
+            let Some(position) = position else {
+                self.unknown = Some(key.to_owned());
+                return;
+            };
+            next = position + 1;
+            if let Some(builder) = self.keys[position].1 {
+                let start = value.as_ptr().addr() - text.as_ptr().addr();
+                self.places[builder] = Some(start..start + value.len());
             }
-            let (offsets, items) = (
-                OffsetBuffer::from_lengths(lengths),
-                array(&items, item.data_type())?,
-            );
-            Ok(Arc::new(ListArray::try_new(
-                item.clone(),
-                offsets,
-                items,
-                nulls(),
-            )?))
+        });
+        for (builder, place) in self.builders.iter_mut().zip(&mut self.places) {
+            builder.add(place.take().map(|place| &text[place]));
         }
-        plain => {
-            let mut texts = Texts::new(plain.clone());
-            for json in values {
-                texts.add(json.map(text_of).as_deref());
-            }
-            texts.finish()
+        read
+    }
+
+    fn finish(&mut self) -> Result<Vec<ArrayRef>, ArrowError> {
+        if let Some(key) = &self.unknown {
+            return Err(misfit(&format!("there is another key, `{}`", shown(key))));
         }
+        self.builders.iter_mut().map(Builder::finish).collect()
     }
 }
 
-fn unless_null(json: &str) -> Option<&str> {
-    (json != "null").then_some(json)
+/// Collects the values of one field.
+enum Builder {
+    Plain(Column),
+    Struct(Fields, Objects, NullBufferBuilder),
+    /// With the length of each list.
+    List(FieldRef, Box<Builder>, Vec<Option<usize>>),
+    /// A value was not of the planned kind.
+    Mixed,
+}
+
+impl Builder {
+    fn new(data_type: &DataType) -> Self {
+        match data_type {
+            DataType::Struct(fields) => {
+                let objects = Objects::new(fields, fields);
+                Self::Struct(fields.clone(), objects, NullBufferBuilder::new(0))
+            }
+            DataType::List(item) => {
+                let items = Box::new(Self::new(item.data_type()));
+                Self::List(item.clone(), items, Vec::new())
+            }
+            plain => Self::Plain(Column::new(plain.clone())),
+        }
+    }
+
+    fn add(&mut self, json: Option<&str>) {
+        match (&mut *self, json.filter(|json| *json != "null")) {
+            (Self::Plain(column), Some(json)) if !json.starts_with('"') => {
+                column.add_field(json.as_bytes());
+            }
+            (Self::Plain(column), json) => column.add_text(json.map(text_of).as_deref()),
+            (Self::Struct(_, objects, nulls), json) => match objects.add(json) {
+                Ok(()) => nulls.append(json.is_some()),
+                Err(_) => *self = Self::Mixed,
+            },
+            (Self::List(_, items, lengths), json) if json.is_none_or(|it| it.starts_with('[')) => {
+                let add = |json| elements(json).map(|item| items.add(Some(item))).count();
+                lengths.push(json.map(add));
+            }
+            (Self::List(..) | Self::Mixed, _) => *self = Self::Mixed,
+        }
+    }
+
+    fn finish(&mut self) -> Result<ArrayRef, ArrowError> {
+        match self {
+            Self::Plain(column) => column.finish(),
+            Self::Struct(fields, objects, nulls) => {
+                let built = StructArray::try_new(fields.clone(), objects.finish()?, nulls.finish());
+                Ok(Arc::new(built?))
+            }
+            Self::List(item, items, lengths) => {
+                let nulls = Some(lengths.iter().map(Option::is_some).collect());
+                let offsets =
+                    OffsetBuffer::from_lengths(lengths.drain(..).map(|it| it.unwrap_or(0)));
+                let built = ListArray::try_new(item.clone(), offsets, items.finish()?, nulls);
+                Ok(Arc::new(built?))
+            }
+            Self::Mixed => Err(misfit("a field has values of several kinds")),
+        }
+    }
 }
 
 /// Returns the text of a string, and any other value as it is.
@@ -245,27 +336,26 @@ fn elements(json: &str) -> impl Iterator<Item = &str> {
     elements.into_iter().map(RawValue::get)
 }
 
-fn members(json: &str) -> Result<Members<'_>, serde_json::Error> {
+/// Passes the keys of an object to `each`, in order, with the JSON of their values.
+fn members<'j>(json: &'j str, each: impl FnMut(&str, &'j str)) -> Result<(), serde_json::Error> {
     let mut reader = serde_json::Deserializer::from_str(json);
-    let members = reader.deserialize_map(InOrder)?;
-    reader.end().map(|()| members)
+    reader.deserialize_map(InOrder(each))?;
+    reader.end()
 }
 
-/// Reads an object and keeps the order of its keys, which is that of the columns.
-struct InOrder;
+struct InOrder<F>(F);
 
-impl<'j> Visitor<'j> for InOrder {
-    type Value = Members<'j>;
+impl<'j, F: FnMut(&str, &'j str)> Visitor<'j> for InOrder<F> {
+    type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
     }
 
-    fn visit_map<M: MapAccess<'j>>(self, mut map: M) -> Result<Self::Value, M::Error> {
-        let mut members = Vec::new();
+    fn visit_map<M: MapAccess<'j>>(mut self, mut map: M) -> Result<(), M::Error> {
         while let Some((key, value)) = map.next_entry::<&RawValue, &RawValue>()? {
-            members.push((text_of(key.get()), value.get()));
+            self.0(&text_of(key.get()), value.get());
         }
-        Ok(members)
+        Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! Parquet. DataFusion decodes it and skips columns, row groups and pages. This module gives it the
 //! bytes, and unites the columns of several files by name.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -14,42 +15,49 @@ use datafusion::datasource::physical_plan::{FileSource, ParquetFileReaderFactory
 use datafusion::datasource::table_schema::TableSchema;
 use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
 use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::arrow::parquet_to_arrow_schema;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use vivat_engine::{EngineError, WholeFile};
-use vivat_shared::attempt::Counters;
+use vivat_shared::attempt::counters;
 
-use super::thread::on_thread;
-use super::{Failures, Found, Looking, file_of, no_table, text};
+use super::look::{Found, Looking};
+use super::scan::Opened;
+use super::{Notes, no_table, on_thread};
 
 /// Most footers fit, so that one request is enough.
 const FOOTER_BYTES: usize = 64 << 10;
 /// The footers of a table with more files are not kept for the statistics of its columns.
 const FOOTERS_MAX: usize = 64;
 
-pub(super) fn look(files: &[WholeFile], looking: &Looking<'_>) -> Result<Found, EngineError> {
+/// Returns the columns, and for each file where its row groups begin.
+pub(super) fn look(
+    files: &[WholeFile],
+    looking: Looking<'_>,
+) -> Result<(Found, Vec<Vec<u64>>), EngineError> {
     // Each column has the first file in which it occurs.
     let mut columns: Vec<(Field, &str)> = Vec::new();
-    let (mut footers, mut rows) = (Vec::new(), 0_usize);
+    let (mut footers, mut cuts, mut rows) = (Vec::new(), Vec::new(), 0_u64);
+    let notes = Arc::<Notes>::default();
     for file in files {
         if looking.cancel.is_cancelled() {
             return Err(EngineError::Cancelled);
         }
         let display = file.file.display.as_str();
-        let (footer, schema) = footer(file, looking).map_err(|error| {
+        let (footer, schema) = footer(file, &notes, looking).map_err(|error| {
             let error = DataFusionError::from(error);
-            let known = looking.failures.behind(&error);
+            let known = notes.behind(&error);
             known.unwrap_or_else(|| no_table(display, error.to_string()))
         })?;
         for field in schema.fields() {
             unite(&mut columns, field, display)?;
         }
         rows = rows.saturating_add(footer.file_metadata().num_rows().try_into().unwrap_or(0));
+        cuts.push(cuts_of(&footer, file.file.bytes));
         footers.extend((files.len() <= FOOTERS_MAX).then_some(footer));
     }
     let columns: Vec<Field> = columns.into_iter().map(|(field, _)| field).collect();
@@ -59,21 +67,33 @@ pub(super) fn look(files: &[WholeFile], looking: &Looking<'_>) -> Result<Found, 
     let each = each.collect::<Result<Vec<_>>>().ok();
     let merged = each.filter(|each| !each.is_empty());
     let merged = merged.and_then(|each| Statistics::try_merge_iter(&each, &schema).ok());
-    Ok(Found {
-        statistics: merged.unwrap_or_else(|| text::statistics(&schema, rows, files)),
-        schema,
-        counters: Counters::new(),
-        is_complete: true,
-    })
+    let columns = schema.fields().iter().map(|field| Field::clone(field));
+    let mut found = Found::new(columns.collect(), rows, files);
+    found.statistics = merged.unwrap_or(found.statistics);
+    found.counters = [(counters::MAP_INPUT_RECORDS.to_owned(), rows)].into();
+    Ok((found, cuts))
+}
+
+/// Returns where the row groups after the first begin.
+fn cuts_of(footer: &ParquetMetaData, bytes: u64) -> Vec<u64> {
+    let firsts = footer
+        .row_groups()
+        .iter()
+        .filter_map(|it| it.columns().first());
+    let starts = firsts.map(|it| it.dictionary_page_offset().unwrap_or(it.data_page_offset()));
+    let starts = starts.filter_map(|start| u64::try_from(start).ok());
+    let starts: BTreeSet<u64> = starts.filter(|start| (1..bytes).contains(start)).collect();
+    starts.into_iter().skip(1).collect()
 }
 
 fn footer(
     file: &WholeFile,
-    looking: &Looking<'_>,
+    notes: &Arc<Notes>,
+    looking: Looking<'_>,
 ) -> Result<(Arc<ParquetMetaData>, Schema), ParquetError> {
     let mut reader = Reader {
         file: file.clone(),
-        failures: looking.failures.clone(),
+        notes: notes.clone(),
     };
     let footer = looking.runtime.block_on(reader.get_metadata(None))?;
     let of_file = footer.file_metadata();
@@ -110,13 +130,12 @@ fn unite<'f>(
 }
 
 /// Returns the scan of a table.
-pub(super) fn source(schema: TableSchema, failures: Arc<Failures>) -> Arc<dyn FileSource> {
-    let readers = Arc::new(Readers(failures));
-    Arc::new(ParquetSource::new(schema).with_parquet_file_reader_factory(readers))
+pub(super) fn source(schema: TableSchema) -> Arc<dyn FileSource> {
+    Arc::new(ParquetSource::new(schema).with_parquet_file_reader_factory(Arc::new(Readers)))
 }
 
 #[derive(Debug)]
-struct Readers(Arc<Failures>);
+struct Readers;
 
 impl ParquetFileReaderFactory for Readers {
     fn create_reader(
@@ -126,25 +145,36 @@ impl ParquetFileReaderFactory for Readers {
         _: Option<usize>,
         _: &ExecutionPlanMetricsSet,
     ) -> Result<Box<dyn AsyncFileReader + Send>> {
-        let (file, failures) = (file_of(&entry)?, self.0.clone());
-        Ok(Box::new(Reader { file, failures }))
+        let Opened { split, notes, .. } = Opened::of(&entry)?;
+        let file = split.whole;
+        Ok(Box::new(Reader { file, notes }))
     }
 }
 
 struct Reader {
     file: WholeFile,
-    failures: Arc<Failures>,
+    notes: Arc<Notes>,
 }
 
 impl AsyncFileReader for Reader {
     fn get_bytes(&mut self, range: Range<u64>) -> BoxFuture<'_, Result<Bytes, ParquetError>> {
+        let read = self.get_byte_ranges(vec![range]);
+        read.map_ok(|mut one| one.pop().unwrap_or_default()).boxed()
+    }
+
+    fn get_byte_ranges(
+        &mut self,
+        ranges: Vec<Range<u64>>,
+    ) -> BoxFuture<'_, Result<Vec<Bytes>, ParquetError>> {
         let read = async move {
             let file = self.file.clone();
-            let read = on_thread(move || file.bytes(range)).await;
-            self.failures.decoding(&self.file.file.display);
+            let each = ranges
+                .into_iter()
+                .map(move |it| file.bytes(it).map(Bytes::from));
+            let read = on_thread(|| each.collect::<Result<_, _>>()).await;
+            self.notes.decoding(&self.file.file.display);
             let read = read.map_err(|error| ParquetError::General(error.to_string()))?;
-            let bytes = read.map_err(|error| ParquetError::General(self.failures.keep(error)))?;
-            Ok(bytes.into())
+            read.map_err(|error| ParquetError::General(self.notes.keep(error)))
         };
         read.boxed()
     }
@@ -154,7 +184,7 @@ impl AsyncFileReader for Reader {
         options: Option<&'a ArrowReaderOptions>,
     ) -> BoxFuture<'a, Result<Arc<ParquetMetaData>, ParquetError>> {
         let read = async move {
-            self.failures.decoding(&self.file.file.display);
+            self.notes.decoding(&self.file.file.display);
             let reader = ParquetMetaDataReader::new().with_arrow_reader_options(options);
             let reader = reader.with_prefetch_hint(Some(FOOTER_BYTES));
             let bytes = self.file.file.bytes;

@@ -140,10 +140,14 @@ impl Settings {
     }
 
     /// Returns how the engine reads a file of this format.
-    pub(super) fn reading(&self, file: &WholeFile, format: Option<TableFormat>) -> Reading {
+    pub(super) fn reading(
+        &self,
+        result: Option<ResultKind>,
+        format: Option<TableFormat>,
+    ) -> Reading {
         // A part may have a single row, from which no delimiter can be guessed.
         let of_result = ",".parse().ok();
-        let of_result = of_result.filter(|_| file.result == Some(ResultKind::Table));
+        let of_result = of_result.filter(|_| result == Some(ResultKind::Table));
         Reading {
             table: format.unwrap_or_default(),
             delimiter: self.reading.delimiter.or(of_result),

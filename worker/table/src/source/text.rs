@@ -1,14 +1,12 @@
-//! What the formats of text share: a scan whose reader runs on a thread of its own, and the count
-//! of records while columns are looked for.
+//! What the formats of text share: a scan whose reader runs on a thread of its own.
 
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
-use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::error::ArrowError;
-use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{DataFusionError, Result, Statistics};
+use datafusion::common::{DataFusionError, Result};
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::{
     FileOpenFuture, FileOpener, FileScanConfig, FileSource,
@@ -22,12 +20,12 @@ use datafusion::physical_plan::{PhysicalExpr, apply_expression_roots};
 use futures_util::{FutureExt, StreamExt};
 use object_store::ObjectStore;
 use tokio::sync::mpsc::Sender;
-use vivat_engine::{EngineError, WholeFile};
-use vivat_shared::attempt::Counters;
-use vivat_shared::reading::{Reading, TableFormat};
+use vivat_engine::{EngineError, FileSplit};
+use vivat_shared::attempt::{Counters, counters};
+use vivat_shared::reading::TableFormat;
 
-use super::thread::on_thread;
-use super::{Failures, Found, Looking, Settings, file_of, no_table};
+use super::scan::Opened;
+use super::{no_table, on_thread};
 
 /// A batch ends with this many rows unless the query wants fewer, or with this many bytes.
 const BATCH_ROWS: usize = 8_192;
@@ -35,18 +33,23 @@ const BATCH_BYTES: usize = 4 << 20;
 /// The advice for bytes that are not UTF-8.
 pub(super) const NO_UTF_8: &str = "is not UTF-8: name the encoding, like --encoding windows-1252";
 
-/// Reads a file of one format, and sends the columns that `Batches` asks for.
-pub(super) type Read = fn(&WholeFile, &Reading, &mut Batches<'_>) -> Result<(), EngineError>;
+/// Reads a split of one format, and sends the columns that `Batches` asks for. Returns the counters
+/// of what it passed over.
+pub(super) type Read = fn(&FileSplit, &mut Batches<'_>) -> Result<Counters, EngineError>;
 
-/// Takes the batches of one file.
+/// Takes the batches of one split.
 pub(super) struct Batches<'b> {
     /// The columns that the query needs.
     pub(super) schema: SchemaRef,
+    /// All columns of the files.
+    pub(super) known: SchemaRef,
     display: &'b str,
     sender: &'b Sender<Result<RecordBatch>>,
     rows_max: usize,
     rows: usize,
     bytes: usize,
+    /// The rows of earlier batches.
+    sent: u64,
 }
 
 impl Batches<'_> {
@@ -63,79 +66,27 @@ impl Batches<'_> {
         columns: Result<Vec<ArrayRef>, ArrowError>,
     ) -> Result<(), EngineError> {
         let rows = RecordBatchOptions::new().with_row_count(Some(self.rows));
+        self.sent += self.rows as u64;
         (self.rows, self.bytes) = (0, 0);
         let schema = self.schema.clone();
         let batch = columns.and_then(|it| RecordBatch::try_new_with_options(schema, it, &rows));
-        // All values had their types when the columns were found.
-        let changed = |error| no_table(self.display, format!("has it changed? {error}"));
-        let sent = self.sender.blocking_send(Ok(batch.map_err(changed)?));
+        let batch = batch.map_err(|error| self.unexpected(&error))?;
+        let sent = self.sender.blocking_send(Ok(batch));
         sent.map_err(|_| EngineError::Cancelled)
     }
-}
 
-/// Counts the records of a table while its columns are looked for.
-pub(super) struct Seen<'l> {
-    looking: &'l Looking<'l>,
-    in_file: u64,
-    rows: usize,
-    is_complete: bool,
-    pub(super) counters: Counters,
-}
-
-impl<'l> Seen<'l> {
-    pub(super) fn new(looking: &'l Looking<'l>) -> Self {
-        Self {
-            looking,
-            in_file: 0,
-            rows: 0,
-            is_complete: true,
-            counters: Counters::new(),
-        }
+    /// Returns the error for values that do not have the planned types. If these came from a
+    /// sample, the query is planned again.
+    pub(super) fn unexpected(&self, error: &ArrowError) -> EngineError {
+        let detail = match error {
+            ArrowError::SchemaError(detail) => detail.clone(),
+            other => other.to_string(),
+        };
+        no_table(
+            self.display,
+            format!("it is not as the plan has found it: {detail}"),
+        )
     }
-
-    /// Counts a record. Fails if the file's sample is complete, or the task must stop.
-    pub(super) fn record(&mut self) -> Result<(), EngineError> {
-        self.in_file += 1;
-        self.rows += 1;
-        match self.in_file > self.looking.records_max || self.looking.cancel.is_cancelled() {
-            true => Err(EngineError::Cancelled),
-            false => Ok(()),
-        }
-    }
-
-    /// Ends a file with what its reader returned.
-    pub(super) fn end(&mut self, read: Result<Counters, EngineError>) -> Result<(), EngineError> {
-        self.in_file = 0;
-        match read {
-            Err(EngineError::Cancelled) if !self.looking.cancel.is_cancelled() => {
-                self.is_complete = false;
-            }
-            read => {
-                for (name, count) in read? {
-                    *self.counters.entry(name).or_default() += count;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    pub(super) fn found(self, columns: Vec<Field>, files: &[WholeFile]) -> Found {
-        let schema = Arc::new(Schema::new(columns));
-        Found {
-            statistics: statistics(&schema, self.rows, files),
-            schema,
-            counters: self.counters,
-            is_complete: self.is_complete,
-        }
-    }
-}
-
-/// Returns the size of a table, by which joins choose their smaller side.
-pub(super) fn statistics(schema: &Schema, rows: usize, files: &[WholeFile]) -> Statistics {
-    let bytes: u64 = files.iter().map(|it| it.file.bytes).sum();
-    Statistics::new_unknown(schema)
-        .with_num_rows(Precision::Inexact(rows))
-        .with_total_byte_size(Precision::Inexact(bytes.try_into().unwrap_or(usize::MAX)))
 }
 
 /// Returns the scan of a table of text.
@@ -143,8 +94,6 @@ pub(super) fn source(
     schema: TableSchema,
     format: Option<TableFormat>,
     read: Read,
-    settings: Settings,
-    failures: Arc<Failures>,
 ) -> Arc<dyn FileSource> {
     Arc::new(TextSource {
         projection: SplitProjection::unprojected(&schema),
@@ -152,8 +101,6 @@ pub(super) fn source(
         format,
         read,
         rows_max: BATCH_ROWS,
-        settings,
-        failures,
         metrics: ExecutionPlanMetricsSet::new(),
     })
 }
@@ -165,33 +112,40 @@ struct TextSource {
     format: Option<TableFormat>,
     read: Read,
     rows_max: usize,
-    settings: Settings,
-    failures: Arc<Failures>,
     metrics: ExecutionPlanMetricsSet,
 }
 
 impl FileOpener for TextSource {
     fn open(&self, entry: PartitionedFile) -> Result<FileOpenFuture> {
-        let (file, source) = (file_of(&entry)?, self.clone());
+        let (opened, source) = (Opened::of(&entry)?, self.clone());
         let schema = self.schema.file_schema();
         let schema = Arc::new(schema.project(&self.projection.file_indices)?);
         let open = async move {
             let mut stream = RecordBatchReceiverStreamBuilder::new(schema.clone(), 1);
             let sender = stream.tx();
             let read = move || {
+                let Opened { split, notes, .. } = &opened;
                 let mut batches = Batches {
                     schema,
-                    display: &file.file.display,
+                    known: source.schema.file_schema().clone(),
+                    display: &split.whole.file.display,
                     sender: &sender,
                     rows_max: source.rows_max,
                     rows: 0,
                     bytes: 0,
+                    sent: 0,
                 };
-                let reading = source.settings.reading(&file, source.format);
-                match (source.read)(&file, &reading, &mut batches) {
+                match (source.read)(split, &mut batches) {
+                    Ok(mut sums) if opened.is_counted => {
+                        sums.insert(counters::MAP_INPUT_RECORDS.to_owned(), batches.sent);
+                        notes.count(sums);
+                        Ok(())
+                    }
                     // Whatever is wrong with the rest of the file, the query does not need it.
-                    Err(_) if sender.is_closed() => Ok(()),
-                    read => read.map_err(|it| DataFusionError::Execution(source.failures.keep(it))),
+                    Err(error) if !sender.is_closed() => {
+                        Err(DataFusionError::Execution(notes.keep(error)))
+                    }
+                    Ok(_) | Err(_) => Ok(()),
                 }
             };
             stream.spawn(async { on_thread(read).await? });

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 /// Runs `read` on a new thread. The runtime's own threads will not do: the worker's sources refuse
 /// to wait on any thread that belongs to a runtime.
-pub(super) async fn on_thread<T: Send + 'static>(
+pub(crate) async fn on_thread<T: Send + 'static>(
     read: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
     let (sender, ended) = oneshot::channel();

@@ -1,13 +1,10 @@
-//! Finds the type of a column of text from all of its values, and converts them.
+//! Finds the type of a column of text from its values.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use datafusion::arrow::array::timezone::Tz;
-use datafusion::arrow::array::{ArrayRef, StringBuilder};
 use datafusion::arrow::compute::kernels::cast_utils::{Parser, string_to_datetime};
-use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Date32Type, Time64NanosecondType, TimeUnit};
-use datafusion::arrow::error::ArrowError;
 use vivat_engine::ValueKind;
 use vivat_programs::USUALLY_MISSING;
 
@@ -60,6 +57,47 @@ pub(super) struct Values {
 }
 
 impl Values {
+    /// Returns values that have this type, and keep it as long as only such values are added.
+    pub(super) fn of(data_type: &DataType) -> Self {
+        let places_of = |unit: &TimeUnit| match unit {
+            TimeUnit::Nanosecond => MICRO_PLACES + 1,
+            _ => 0,
+        };
+        let (kind, whole, places) = match data_type {
+            DataType::Int64 => (Kind::Integer, 0, 0),
+            DataType::Decimal128(digits, places) => {
+                let places = usize::from(places.unsigned_abs());
+                let whole = usize::from(*digits).saturating_sub(places);
+                (Kind::Decimal, whole, places)
+            }
+            DataType::Float64 => (Kind::Float, 0, 0),
+            DataType::Date32 => (Kind::Date, 0, 0),
+            DataType::Timestamp(unit, None) => (Kind::Timestamp, 0, places_of(unit)),
+            DataType::Timestamp(unit, Some(_)) => (Kind::ZonedTimestamp, 0, places_of(unit)),
+            DataType::Time64(unit) => (Kind::TimeOfDay, 0, places_of(unit)),
+            DataType::Boolean => (Kind::Boolean, 0, 0),
+            _ => (Kind::Text, 0, 0),
+        };
+        let kind = Some(kind);
+        Self {
+            kind,
+            whole,
+            places,
+        }
+    }
+
+    /// Adds the values of another part of the column.
+    pub(super) fn merge(&mut self, other: &Self) {
+        other.kind.into_iter().for_each(|kind| self.widen(kind));
+        self.whole = self.whole.max(other.whole);
+        self.places = self.places.max(other.places);
+    }
+
+    /// Returns true if the column is text only for lack of values that tell another type.
+    pub(super) fn is_undecided(&self) -> bool {
+        self.kind != Some(Kind::Text) && self.data_type() == DataType::Utf8
+    }
+
     /// Adds a value whose type only its text tells.
     pub(super) fn add(&mut self, text: &str) {
         let text = text.trim_ascii();
@@ -138,44 +176,7 @@ impl Values {
     }
 }
 
-fn is_missing(text: &str) -> bool {
+pub(super) fn is_missing(text: &str) -> bool {
     let may_be_word = text.starts_with(|it: char| it.is_ascii_alphabetic());
     text.is_empty() || may_be_word && USUALLY_MISSING.split(',').any(|word| word == text)
-}
-
-/// Collects the texts of a column, and converts them to its type.
-#[derive(Debug)]
-pub(super) struct Texts {
-    texts: StringBuilder,
-    data_type: DataType,
-}
-
-impl Texts {
-    pub(super) fn new(data_type: DataType) -> Self {
-        let texts = StringBuilder::new();
-        Self { texts, data_type }
-    }
-
-    /// Adds a field of a table. An empty one is missing, and so is `NA` unless the column is text.
-    pub(super) fn add_field(&mut self, text: &str) {
-        self.add(Some(text).filter(|text| !text.is_empty()));
-    }
-
-    /// Adds a value. In a column of texts, an empty one stays empty.
-    pub(super) fn add(&mut self, text: Option<&str>) {
-        self.texts.append_option(match self.data_type {
-            DataType::Utf8 => text,
-            _ => text.map(str::trim_ascii).filter(|text| !is_missing(text)),
-        });
-    }
-
-    /// Returns the values that were added, and begins anew.
-    pub(super) fn finish(&mut self) -> Result<ArrayRef, ArrowError> {
-        let texts: ArrayRef = Arc::new(self.texts.finish());
-        let strict = CastOptions {
-            safe: false,
-            ..CastOptions::default()
-        };
-        cast_with_options(&texts, &self.data_type, &strict)
-    }
 }

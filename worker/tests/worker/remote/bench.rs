@@ -123,7 +123,6 @@ impl Bench {
             maps: u32::try_from(maps).unwrap(),
             output: None,
             broadcast: Broadcast::None,
-            reads: Default::default(),
         };
         let outcome = self.run(spec, attempt, work).await;
         let Outcome::Reduced { output, .. } = outcome else {

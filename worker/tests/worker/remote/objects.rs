@@ -346,7 +346,6 @@ fn attempt_that_is_killed_in_the_middle_leaves_nothing_and_the_next_one_counts()
                 maps: 1,
                 output: None,
                 broadcast: Broadcast::None,
-                reads: Default::default(),
             };
             let attempt = killed;
             bench.leader.grant(&spec, [Assignment { attempt, work }]);

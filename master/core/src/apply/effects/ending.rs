@@ -14,7 +14,7 @@ use super::reuse::keep_tasks;
 use crate::apply::Context;
 use crate::apply::retry_job::bound_kept;
 use crate::command::Event;
-use crate::state::{Active, Ended, Job, JobEnd, Resume, Stage, State};
+use crate::state::{Active, Ended, Job, JobEnd, Life, Resume, State};
 
 /// Ends an active job: revokes its attempts and drops its tables. Does nothing if the job has
 /// already ended, because its end is final (S3).
@@ -25,7 +25,7 @@ pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEn
     let Some(job) = context.state.job_mut(id) else {
         return;
     };
-    let Stage::Active(active) = &job.stage else {
+    let Life::Active(active) = &job.life else {
         return;
     };
     assert!(
@@ -51,7 +51,7 @@ pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEn
         end: end.clone(),
     };
     job.counts.killed += live.len() as u64;
-    let before = std::mem::replace(&mut job.stage, Stage::Ended(Box::new(ended)));
+    let before = std::mem::replace(&mut job.life, Life::Ended(Box::new(ended)));
     job.datasets.clear();
     job.side_datasets.clear();
     let kept = job.reads();
@@ -60,7 +60,7 @@ pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEn
     }
     context.state.active.remove(&id);
     context.state.ended.push_back(id);
-    if let Stage::Active(active) = before {
+    if let Life::Active(active) = before {
         keep_tasks(context, id, *active, &end);
     }
     let unread = read.difference(&kept).copied().collect();

@@ -12,6 +12,7 @@ mod reading;
 mod repeats;
 mod reuse;
 mod rounds;
+mod stages;
 mod workers;
 
 pub(super) use attempts::{
@@ -24,5 +25,6 @@ pub(super) use output::{finish_output, lose_outputs, output_name, release_datase
 pub(super) use reading::keep_first;
 pub(super) use repeats::{reset_reduces, supersedes};
 pub(super) use reuse::{drop_kept_tasks, use_findings};
-pub(super) use rounds::{close_round, end_work, fail_job, let_go, open_output};
+pub(super) use rounds::{close_round, end_work, fail_job, keep_broadcast, let_go, open_output};
+pub(super) use stages::{begin_stage, has_lost_input, plan_again};
 pub(super) use workers::{expire, forget_worker};

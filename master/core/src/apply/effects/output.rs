@@ -11,6 +11,7 @@ use vivat_shared::dataset::{
 };
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, TaskId, TaskKind, WorkerEpoch};
 use vivat_shared::job::{InputFormat, OutputLocation};
+use vivat_shared::stage::part_suffix;
 
 use super::rounds::resume_work;
 use super::{Lost, charge_loss, end_job};
@@ -103,7 +104,7 @@ fn dataset_of(state: &State, job: &Job, name: Option<&str>) -> Option<Dataset> {
     let files: Vec<DatasetFile> = (0..)
         .zip(&active.round().outputs)
         .map(|(partition, part)| DatasetFile {
-            name: part_name(partition),
+            name: part_name(partition) + part_suffix(&job.spec),
             bytes: part.bytes,
             crc32c: part.crc32c,
         })

@@ -17,7 +17,7 @@ use crate::apply::Context;
 use crate::command::Event;
 use crate::level::Level;
 use crate::limits::{KEPT_TASKS_BYTES_MAX, RESUMABLE_MAX};
-use crate::state::{Active, Job, JobEnd, KeptTasks, Phase, Reuse, Stage, State, Worker};
+use crate::state::{Active, Job, JobEnd, KeptTasks, Life, Phase, Reuse, State, Worker};
 
 /// Keeps the tasks of a job that has just ended, if a retry can use them. `active` is what the job
 /// was until then.
@@ -57,6 +57,8 @@ fn is_useful(state: &State, id: JobId, active: &Active, end: &JobEnd) -> bool {
     *end != JobEnd::Succeeded
         && !is_harmful
         && round.finished_tasks() > 0
+        // A new plan discards the stages.
+        && state.job(id).is_some_and(|job| !job.has_stages(round.id))
         // A close replaces the broadcast that the tasks have read.
         && !round.close.all_completed()
         && state.job(id).is_some_and(|it| it.reuse.fingerprint.is_some())
@@ -149,7 +151,7 @@ fn begin_anew(context: &mut Context<'_>, id: JobId) {
     let outputs: Vec<DatasetId> = active.outputs().collect();
     let mut first = Active::new(first_round(id), &job.spec, age_ms, job.numbers);
     first.unsettled = active.unsettled;
-    job.stage = Stage::Active(Box::new(first));
+    job.life = Life::Active(Box::new(first));
     job.history.forget_from(first_round(id));
     job.counters.clear();
     job.skipped_records = 0;

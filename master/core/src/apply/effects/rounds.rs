@@ -9,14 +9,15 @@ use std::sync::Arc;
 
 use vivat_shared::attempt::{ClosedBroadcast, Metrics};
 use vivat_shared::cause::{FailureCause, JobFailure};
-use vivat_shared::dataset::{REPLICAS_DEFAULT, ReplicatedBlock};
+use vivat_shared::dataset::REPLICAS_DEFAULT;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, RoundId, TaskId, TaskKind, WorkerEpoch};
-use vivat_shared::job::{JobSpec, OutputLocation, StepInput};
+use vivat_shared::job::{JobSpec, OutputLocation, StepInput, StepSpec};
 use vivat_shared::limits::CLOSE_BLOCKS_MAX;
 
 use super::history::keep_rows;
 use super::output::{own_output, owned, release_dataset};
 use super::reading::nothing_recognised;
+use super::stages::end_stage;
 use super::{end_job, finish_output, lose_map, revoke};
 use crate::apply::Context;
 use crate::command::Event;
@@ -34,6 +35,10 @@ pub(in crate::apply) fn end_work(context: &mut Context<'_>, id: JobId) {
     let Some(job) = context.state.job(id) else {
         return;
     };
+    if job.current_step().is_some_and(StepSpec::has_stages) {
+        end_stage(context, id);
+        return;
+    }
     if job.current_step().is_some_and(|step| step.closes) {
         begin_close(context, id);
         return;
@@ -43,7 +48,7 @@ pub(in crate::apply) fn end_work(context: &mut Context<'_>, id: JobId) {
 }
 
 /// Revokes reruns of maps. They are no longer needed, because all reduces are done.
-fn stop_work(context: &mut Context<'_>, id: JobId) {
+pub(super) fn stop_work(context: &mut Context<'_>, id: JobId) {
     let Some(active) = context.state.active_mut(id) else {
         return;
     };
@@ -119,46 +124,42 @@ pub(in crate::apply) fn close_round(
 
 /// Replaces the previous broadcast with the one from the close.
 fn hand_on(context: &mut Context<'_>, id: JobId, broadcast: &ClosedBroadcast) {
+    let handed_on = keep_broadcast(context, id, broadcast);
     let Some(active) = context.state.active_mut(id) else {
         return;
     };
-    let place = active.close_output.take();
-    let former = std::mem::take(&mut active.handed_on);
-    if let Some(place) = place {
-        context.state.directory.close_output(place);
-    }
-    let handed_on = match (broadcast, place) {
-        (ClosedBroadcast::Inline(bytes), _) if bytes.is_empty() => StoredBroadcast::Nothing,
-        (ClosedBroadcast::Inline(bytes), _) => StoredBroadcast::Inline(Arc::from(bytes.as_slice())),
-        (ClosedBroadcast::Stored(blocks), Some(place)) => {
-            keep_broadcast(context, id, place, blocks);
-            StoredBroadcast::Stored(place)
-        }
-        (ClosedBroadcast::Stored(_), None) => StoredBroadcast::Nothing,
-    };
-    if let Some(active) = context.state.active_mut(id) {
-        active.handed_on = handed_on;
-    }
-    match former {
-        StoredBroadcast::Stored(dataset) => let_go(context, id, dataset),
-        StoredBroadcast::Nothing | StoredBroadcast::Inline(_) => {}
+    if let Some(former) = std::mem::replace(&mut active.handed_on, handed_on).dataset() {
+        let_go(context, id, former);
     }
 }
 
-/// Keeps a broadcast as a dataset, so that its blocks are replicated and can be found like others.
-fn keep_broadcast(
+/// Keeps a broadcast in the state, or in the dataset that was reserved for it, so that its blocks
+/// are replicated and can be found like others.
+pub(in crate::apply) fn keep_broadcast(
     context: &mut Context<'_>,
     id: JobId,
-    dataset: DatasetId,
-    blocks: &[ReplicatedBlock],
-) {
-    let mut table = BlockTable::default();
-    for block in blocks {
-        table.push(block);
+    broadcast: &ClosedBroadcast,
+) -> StoredBroadcast {
+    let active = context.state.active_mut(id);
+    let place = active.and_then(|active| active.close_output.take());
+    if let Some(place) = place {
+        context.state.directory.close_output(place);
     }
-    let made = owned(context.state, id, dataset, table, REPLICAS_DEFAULT);
-    context.state.directory.insert(made);
-    context.events.push(Event::DatasetChanged { dataset });
+    match (broadcast, place) {
+        (ClosedBroadcast::Inline(bytes), _) if bytes.is_empty() => StoredBroadcast::Nothing,
+        (ClosedBroadcast::Inline(bytes), _) => StoredBroadcast::Inline(Arc::from(bytes.as_slice())),
+        (ClosedBroadcast::Stored(blocks), Some(dataset)) => {
+            let mut table = BlockTable::default();
+            for block in blocks {
+                table.push(block);
+            }
+            let made = owned(context.state, id, dataset, table, REPLICAS_DEFAULT);
+            context.state.directory.insert(made);
+            context.events.push(Event::DatasetChanged { dataset });
+            StoredBroadcast::Stored(dataset)
+        }
+        (ClosedBroadcast::Stored(_), None) => StoredBroadcast::Nothing,
+    }
 }
 
 /// Removes a job from the readers of one of its own datasets, which deletes the dataset if no other
@@ -171,7 +172,7 @@ pub(in crate::apply) fn let_go(context: &mut Context<'_>, id: JobId, dataset: Da
     release_dataset(context, dataset);
 }
 
-fn end_round(context: &mut Context<'_>, id: JobId, metrics: &Metrics) {
+pub(super) fn end_round(context: &mut Context<'_>, id: JobId, metrics: &Metrics) {
     let age_ms = context.state.age_ms;
     let Some(job) = context.state.job_mut(id) else {
         return;
@@ -210,7 +211,7 @@ fn sums(context: &Context<'_>, id: JobId) -> SumsBefore {
 }
 
 /// Drops the output of the current round, which is no longer needed.
-fn give_up_output(context: &mut Context<'_>, id: JobId) {
+pub(super) fn give_up_output(context: &mut Context<'_>, id: JobId) {
     let output = context
         .state
         .active_mut(id)
@@ -220,24 +221,32 @@ fn give_up_output(context: &mut Context<'_>, id: JobId) {
     }
 }
 
-/// Reserves an id for the new round's output, if the round writes into a dataset.
+/// Reserves an id for what the new round writes into a dataset: its output, or a plan of stages.
 pub(in crate::apply) fn open_output(context: &mut Context<'_>, id: JobId) {
-    let Some(job) = context.state.job(id) else {
+    let Some((job, active)) = context
+        .state
+        .job(id)
+        .and_then(|it| Some((it, it.active()?)))
+    else {
         return;
     };
-    let step = job.active().map(|active| active.round().id.step);
-    if !step.is_some_and(|step| writes_dataset(&job.spec, usize::from(step))) {
+    let has_stages = job.current_step().is_some_and(StepSpec::has_stages);
+    let plans_stages = has_stages && active.phase == Phase::Plan;
+    let step = usize::from(active.round().id.step);
+    if !plans_stages && !active.has_later_stage() && !writes_dataset(&job.spec, step) {
         return;
     }
     let dataset = context.state.directory.mint_output(id);
-    if let Some(active) = context.state.active_mut(id) {
-        active.output = Some(DatasetOutput::new(dataset));
+    match context.state.active_mut(id) {
+        Some(active) if plans_stages => active.close_output = Some(dataset),
+        Some(active) => active.output = Some(DatasetOutput::new(dataset)),
+        None => {}
     }
 }
 
 /// Continues after the last round of a step: starts the next step or makes the job's output
 /// visible.
-fn end_step(context: &mut Context<'_>, id: JobId) {
+pub(super) fn end_step(context: &mut Context<'_>, id: JobId) {
     let Some(job) = context.state.job(id) else {
         return;
     };

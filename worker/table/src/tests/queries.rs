@@ -1,106 +1,11 @@
-//! Queries over files in a temporary directory, from the text to the bytes of the result.
+//! Single queries, from the text to the bytes of the result.
 
 use std::fs;
-use std::path::Path;
-use std::sync::{Arc, mpsc};
 
-use tempfile::TempDir;
-use vivat_engine::{CancelFlag, EngineError, LocalFiles, WholeFile, WholeInput};
+use vivat_engine::EngineError;
 
-use crate::query::{self, Order};
-use crate::sink::Pieces;
-use crate::source::Settings;
-use crate::sql::{Action, Catalog, deep_thread, statements};
-
-struct Files {
-    dir: TempDir,
-    memory_bytes: usize,
-    cancel: CancelFlag,
-}
-
-impl Files {
-    fn new(files: &[(&str, &str)]) -> Self {
-        let made = Self {
-            dir: tempfile::tempdir().unwrap(),
-            memory_bytes: 256 << 20,
-            cancel: CancelFlag::default(),
-        };
-        files.iter().for_each(|(name, text)| made.put(name, text));
-        made
-    }
-
-    fn put(&self, name: &str, bytes: impl AsRef<[u8]>) {
-        let path = self.dir.path().join(name);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, bytes).unwrap();
-    }
-
-    /// Writes the result of a query as a file.
-    fn save(&self, name: &str, format: &str, query: &str) {
-        self.put(name, self.run(query, format).unwrap());
-    }
-
-    fn list(&self, name: &str) -> Vec<WholeFile> {
-        let path = self.dir.path().join(name);
-        let Ok(entries) = fs::read_dir(&path) else {
-            return vec![WholeFile {
-                file: LocalFiles::describe(&path, name).unwrap(),
-                opener: Arc::new(LocalFiles),
-                result: None,
-            }];
-        };
-        let mut names: Vec<_> = entries.map(|it| it.unwrap().file_name()).collect();
-        names.sort();
-        let below = names.iter().map(|it| Path::new(name).join(it));
-        below
-            .flat_map(|it| self.list(it.to_str().unwrap()))
-            .collect()
-    }
-
-    fn run(&self, text: &str, format: &str) -> Result<Vec<u8>, EngineError> {
-        let (mut catalog, mut last) = (Catalog::default(), Action::Done);
-        for statement in statements(text)? {
-            last = catalog.take(statement, text)?;
-        }
-        let Action::Run(query) = last else {
-            panic!("{text} is no query");
-        };
-        let inputs = query.inputs.into_iter().map(|display| WholeInput {
-            files: self.list(&display),
-            display,
-        });
-        let order = Order {
-            query: &query.text,
-            inputs: query.names.into_iter().zip(inputs).collect(),
-            settings: Settings::default(),
-            parts_format: format,
-            scratch: self.dir.path(),
-            memory_bytes: self.memory_bytes,
-            cancel: &self.cancel,
-        };
-        let (sender, pieces) = mpsc::sync_channel(1);
-        std::thread::scope(|scope| {
-            let run = move || query::run(order, &Pieces::new(sender));
-            let running = deep_thread().spawn_scoped(scope, run).unwrap();
-            let bytes = pieces.into_iter().flatten().collect();
-            running.join().unwrap().map(|_| bytes)
-        })
-    }
-
-    /// Checks the CSV of a query, with `|` for line ends.
-    #[track_caller]
-    fn gives(&self, query: &str, expected: &str) {
-        let found = self.run(query, "csv").unwrap_or_else(|it| panic!("{it}"));
-        let found = String::from_utf8(found).unwrap();
-        assert_eq!(found.trim_end().replace('\n', "|"), expected, "{query}");
-    }
-
-    #[track_caller]
-    fn refuses(&self, query: &str, expected: &str) {
-        let message = self.run(query, "csv").unwrap_err().to_string();
-        assert!(message.contains(expected), "{message}");
-    }
-}
+use super::Files;
+use crate::sql::statements;
 
 #[test]
 fn column_of_text_has_the_type_that_keeps_all_its_values() {
@@ -181,6 +86,13 @@ fn names_match_in_any_case_and_results_keep_their_spelling() {
     // The inner table has the column, although in another case than the outer one.
     let inner = "select id from 'b.jsonl' where exists (select 1 from 'a.csv' where id = pts - 4)";
     files.gives(inner, "id|1");
+}
+
+#[test]
+fn hashes_and_encodings_are_among_the_functions() {
+    let query = "select md5(line) m, encode(line::bytea, 'hex') h from 'a.txt'";
+    let expected = "m,h|900150983cd24fb0d6963f7d28e17f72,616263";
+    Files::new(&[("a.txt", "abc\n")]).gives(query, expected);
 }
 
 #[test]
@@ -280,7 +192,9 @@ fn files_are_united_by_name_and_folders_are_columns_that_skip_files() {
         "a,b,c,filename|1,x,,c/1.csv|,y,2,c/2.csv",
     );
     let moved = "select filename, * exclude (filename) from 'c/1.csv'";
-    files.gives(moved, "filename,a,b|c/1.csv,1,x");
+    for query in [moved, "select filename, * from 'c/1.csv'"] {
+        files.gives(query, "filename,a,b|c/1.csv,1,x");
+    }
     files.save("p/year=2025/m=01/f", "parquet", "select 1::int a, 'x' b");
     files.save(
         "p/year=2026/m=02/f",

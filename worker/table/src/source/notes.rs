@@ -1,28 +1,41 @@
-//! Keeps the errors of inputs while DataFusion unwinds, because it passes on only their text.
+//! Keeps what readers tell their task past DataFusion, which passes on only batches and the text
+//! of errors.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::DataFusionError;
 use vivat_engine::EngineError;
+use vivat_shared::attempt::Counters;
 
-/// What went wrong in the sources of one query.
+/// What the sources of one task have found.
 #[derive(Debug, Default)]
-pub(crate) struct Failures(Mutex<Known>);
+pub(crate) struct Notes(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
     first: Option<EngineError>,
     /// The Parquet file that was read last. The decoder's errors do not name their file.
     decoded: String,
+    counters: Counters,
 }
 
-impl Failures {
+impl Notes {
     /// Keeps an error, and returns its text.
-    pub(super) fn keep(&self, error: EngineError) -> String {
+    pub(crate) fn keep(&self, error: EngineError) -> String {
         let text = error.to_string();
         self.lock().first.get_or_insert(error);
         text
+    }
+
+    /// Adds to the task's counters.
+    pub(super) fn count(&self, counters: Counters) {
+        super::add_counters(&mut self.lock().counters, counters);
+    }
+
+    /// Returns the counters.
+    pub(crate) fn counters(&self) -> Counters {
+        self.lock().counters.clone()
     }
 
     /// Notes that bytes of a Parquet file go to the decoder.

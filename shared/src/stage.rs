@@ -1,0 +1,196 @@
+//! Steps whose plan appends stages, as a query's does.
+//!
+//! A stage is a round without maps and without a shuffle. Its tasks count as reduces. They read
+//! splits of the step's input, which the plan names, and the outputs of earlier stages. Each output
+//! is a dataset that keeps its partitions. Masters know which stage reads which, and nothing of
+//! what a task does with its input.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::attempt::{Broadcast, ClosedBroadcast, Counters, OutputIdentity, PlanFindings};
+use crate::ids::DatasetId;
+use crate::job::JobSpec;
+use crate::limits::{REDUCERS_MAX, STAGES_MAX};
+
+/// The programs whose steps may have stages.
+pub const PROGRAMS: [&str; 1] = ["sql"];
+
+/// The parameter of a job's last step that makes each part a file of its own, with this suffix.
+pub const PART_SUFFIX: &str = "part-suffix";
+
+/// The reason for a new plan that masters give themselves.
+pub const LOST: &str = "lost: every copy of an earlier stage's output is gone";
+
+const SUFFIX_BYTES_MAX: usize = 16;
+
+/// The names of the metrics that a finished stage has in its job's history.
+pub mod metrics {
+    /// Its number, from 1.
+    pub const STAGE: &str = "stage";
+    /// How many stages its plan has.
+    pub const STAGES: &str = "stages";
+    /// How many tasks it had.
+    pub const TASKS: &str = "tasks";
+    /// The rows that they wrote.
+    pub const ROWS: &str = "rows";
+    /// The bytes that they wrote.
+    pub const BYTES: &str = "bytes";
+}
+
+/// The output of an earlier stage, as a later one reads it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StageInput {
+    /// The stage that writes it, from 0.
+    pub stage: u32,
+    /// Each task reads all of it. Otherwise a task reads its own partitions.
+    pub is_whole: bool,
+}
+
+/// Lets one task read several partitions, if they turn out to be small.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Merging {
+    /// How many tasks can run at once.
+    pub slots: u32,
+    /// Less input is not worth another task.
+    pub bytes_min: u64,
+    /// More input may not fit a task's memory.
+    pub bytes_max: u64,
+}
+
+/// One stage.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StageSpec {
+    /// The most tasks that it has, 1 to [`REDUCERS_MAX`].
+    pub tasks_max: u32,
+    /// The outputs that it reads.
+    pub inputs: Vec<StageInput>,
+    /// `None` if it always has `tasks_max` tasks.
+    pub merging: Option<Merging>,
+}
+
+impl StageSpec {
+    /// Returns the number of its tasks, if the inputs that it reads by partition have this size.
+    #[must_use]
+    pub fn tasks(&self, bytes: u64) -> u32 {
+        let Some(merging) = self.merging else {
+            return self.tasks_max;
+        };
+        let slots = u64::from(merging.slots.max(1));
+        let needed = bytes.div_ceil(merging.bytes_max.max(1));
+        let tasks = match needed.div_ceil(slots).min(u64::from(REDUCERS_MAX)) {
+            0 | 1 => needed.max(bytes.div_ceil(merging.bytes_min.max(1)).min(slots)),
+            // Plans have such a number of partitions, so each task gets equally many.
+            waves => slots * waves.next_power_of_two(),
+        };
+        let tasks = u32::try_from(tasks).unwrap_or(u32::MAX);
+        tasks.min(self.tasks_max).max(1)
+    }
+}
+
+/// What the plan attempt of such a step reports.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StagedPlan {
+    /// They run one after the other. The last one writes the step's output.
+    pub stages: Vec<StageSpec>,
+    /// The program's own plan, which every task gets. It is stored like a broadcast.
+    pub plan: ClosedBroadcast,
+    /// The size of the step's input.
+    pub input_bytes: u64,
+    /// Sums of what the plan has read itself.
+    pub counters: Counters,
+    /// The output that is there now, if `overwrite` allows replacing it.
+    pub replaces: Option<OutputIdentity>,
+    /// What a retry needs to know.
+    pub findings: PlanFindings,
+}
+
+impl StagedPlan {
+    /// Returns true if the stages are within their limits, and each reads only earlier ones.
+    #[must_use]
+    pub fn is_sound(&self) -> bool {
+        let is_sound = |(number, stage): (u32, &StageSpec)| {
+            (1..=REDUCERS_MAX).contains(&stage.tasks_max)
+                && stage.inputs.iter().all(|input| input.stage < number)
+        };
+        (1..=STAGES_MAX).contains(&self.stages.len()) && (0..).zip(&self.stages).all(is_sound)
+    }
+}
+
+/// The work of a plan attempt.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlanWork {
+    /// The datasets that the job's inputs name, in the order of the inputs.
+    pub datasets: Vec<DatasetId>,
+    /// The dataset of an earlier step, if the step reads that instead of the job's inputs.
+    pub previous: Option<DatasetId>,
+    /// Number of slots that can run the stages.
+    pub slots: u32,
+    /// Where a plan is stored that is too large to be inline, as the partition 0.
+    pub output: DatasetId,
+    /// Why earlier plans of this step were discarded, in order.
+    pub reasons: Vec<String>,
+}
+
+/// The work of one task of a stage.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StageWork {
+    /// The stage, from 0.
+    pub stage: u32,
+    /// How many tasks it has.
+    pub tasks: u32,
+    /// The program's own plan.
+    pub plan: Broadcast,
+    /// The datasets in which the step's input is.
+    pub datasets: Vec<DatasetId>,
+    /// The outputs that it reads, by stage.
+    pub written: BTreeMap<u32, DatasetId>,
+    /// The dataset that its output goes to, if any.
+    pub output: Option<DatasetId>,
+}
+
+/// Returns true if parts can have this suffix, like `.csv.gz`.
+#[must_use]
+pub fn is_suffix(suffix: &str) -> bool {
+    let is_word = |word: &str| !word.is_empty() && word.bytes().all(|it| it.is_ascii_lowercase());
+    let words = suffix.strip_prefix('.').map(|words| words.split('.'));
+    suffix.len() <= SUFFIX_BYTES_MAX && words.is_some_and(|mut words| words.all(is_word))
+}
+
+/// Returns what the names of a job's parts end with. It is empty unless they are files of their
+/// own.
+#[must_use]
+pub fn part_suffix(spec: &JobSpec) -> &str {
+    let last = spec.steps.last().filter(|step| step.has_stages());
+    let suffix = last.and_then(|step| step.parameters.get(PART_SUFFIX));
+    suffix.filter(|it| is_suffix(it)).map_or("", String::as_str)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_partitions_share_tasks_and_large_ones_fill_whole_waves() {
+        let stage = StageSpec {
+            tasks_max: 48,
+            inputs: Vec::new(),
+            merging: Some(Merging {
+                slots: 6,
+                bytes_min: 10,
+                bytes_max: 100,
+            }),
+        };
+        let tasks = [0, 10, 11, 59, 600, 601, 1_201, u64::MAX].map(|bytes| stage.tasks(bytes));
+        assert_eq!(tasks, [1, 1, 2, 6, 6, 12, 24, 48]);
+    }
+
+    #[test]
+    fn suffix_is_never_a_path() {
+        assert!(is_suffix(".csv.gz"));
+        for suffix in ["", ".", "csv", "./x", ".a/../b", "..", ".1"] {
+            assert!(!is_suffix(suffix), "{suffix}");
+        }
+    }
+}

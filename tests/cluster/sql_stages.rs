@@ -1,0 +1,179 @@
+//! Queries with several stages: faults between them, results of several files, what people see.
+
+use std::fmt::Write;
+use std::fs;
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use vivat_testkit::failpoints::Orders;
+
+use crate::faults::await_true;
+use crate::harness::{Cluster, Extras, JobView, Shape, Ui, describe};
+
+const ROWS: u64 = 6_000;
+const SHOPS: u64 = 40;
+const TINY: [&str; 4] = ["--tables", "shop", "--split-size", "2KiB"];
+const RANKS: &str = "select city, sum(price) total, rank() over (order by sum(price) desc) place \
+    from sales left join shops using (shop) \
+    where price > (select min(price) from sales) group by city order by place";
+/// The failpoint at the end of a task.
+pub const POINT: &str = "stage-done";
+
+fn start(masters: usize, workers: usize) -> Cluster {
+    let shape = Shape {
+        masters,
+        workers,
+        slots: 1,
+    };
+    let cluster = Cluster::start_with(shape, &Extras::short_lease());
+    let (mut sales, mut shops) = ("shop,price\n".to_owned(), "shop,city\n".to_owned());
+    for row in 0..ROWS {
+        writeln!(sales, "{},{row}", row % SHOPS).expect("memory takes it");
+    }
+    for shop in 0..SHOPS {
+        writeln!(shops, "{shop},city {}", shop % 4).expect("memory takes it");
+    }
+    fs::create_dir(cluster.path("shop")).expect("the test owns it");
+    for (name, text) in [("shop/sales.csv", sales), ("shop/shops.csv", shops)] {
+        fs::write(cluster.path(name), text).expect("the test owns it");
+    }
+    cluster
+}
+
+fn printed(cluster: &Cluster, args: &[&str]) -> String {
+    String::from_utf8(cluster.run(args)).expect("it is text")
+}
+
+fn ranks() -> String {
+    let row = |city: u64| {
+        let total: u64 = (0..ROWS).filter(|row| row % 4 == city).sum();
+        format!("city {city},{total},{}\n", 4 - city)
+    };
+    let rows: String = (0..4).rev().map(row).collect();
+    format!("city,total,place\n{rows}")
+}
+
+/// Runs [`RANKS`], and does `fault` while the worker of the given index holds its third task.
+fn ranks_amid(cluster: &mut Cluster, fault: impl FnOnce(&mut Cluster, usize)) -> JobView {
+    let orders: Vec<Orders> = (0..3).map(|it| cluster.worker_orders(it)).collect();
+    orders
+        .iter()
+        .for_each(|it| it.give(&[format!("{POINT} wait 2")]));
+    let line = [
+        "sql",
+        RANKS,
+        "--detach",
+        "--speculation=off",
+        "--output=out",
+    ];
+    let id = cluster.submit_line(&[&line[..], &TINY].concat());
+    let holder = || orders.iter().position(|it| !it.struck().is_empty());
+    await_true("a held task", || holder().is_some());
+    fault(cluster, holder().expect("awaited just now"));
+    orders.iter().for_each(Orders::withdraw);
+    let view = cluster.await_success(&id);
+    assert_eq!(printed(cluster, &["sql", "select * from 'out'"]), ranks());
+    assert_eq!(view.attempts("reruns_of_completed"), 0, "{}", view.0);
+    view
+}
+
+#[test]
+fn death_of_the_leader_repeats_no_task_and_the_stages_are_shown() {
+    let mut cluster = start(3, 3);
+    let view = ranks_amid(&mut cluster, |cluster, _| {
+        let kill = cluster.kill_leader();
+        cluster.await_other_leader(kill);
+    });
+    assert_eq!(
+        view.attempts("started"),
+        view.attempts("succeeded"),
+        "{}",
+        view.0
+    );
+
+    let shown = printed(&cluster, &["job", "show", "job-1"]);
+    let stages: Vec<&str> = shown.lines().filter(|it| it.starts_with("stage")).collect();
+    let explain = format!("explain {RANKS}");
+    let plan = printed(&cluster, &[&["sql", &explain], &TINY[..]].concat());
+    assert_eq!(
+        stages.len(),
+        plan.matches("Stage ").count(),
+        "{shown}\n{plan}"
+    );
+    assert!(
+        stages.len() >= 4 && stages[stages.len() - 1].contains("rows 4,"),
+        "{shown}"
+    );
+    assert!(shown.contains("left join shops"), "{shown}");
+    let page = Ui::start(&cluster).page("/jobs/job-1");
+    assert!(page.contains(&format!("2 of {}", stages.len())), "{page}");
+    assert!(page.contains("left join shops"), "{page}");
+}
+
+#[test]
+fn death_of_a_worker_repeats_no_finished_task() {
+    let view = ranks_amid(&mut start(1, 3), Cluster::kill_worker);
+    assert!(view.attempts("lost") > 0, "{}", view.0);
+}
+
+#[test]
+fn each_task_of_the_last_stage_writes_a_file_of_its_own() {
+    let cluster = start(1, 2);
+    let sums = format!("n,s\n{ROWS},{}\n", (0..ROWS).sum::<u64>());
+    for (output, format) in [
+        ("p", "parquet"),
+        ("c", "csv.gz"),
+        ("vivat://j", "jsonl"),
+        ("vivat://p", "parquet"),
+    ] {
+        let line = [
+            "sql",
+            "select * from sales",
+            "--output",
+            output,
+            "--parts-format",
+            format,
+        ];
+        cluster.run(&[&line[..], &TINY].concat());
+        let query = format!("select count(*) n, sum(price) s from '{output}'");
+        assert_eq!(printed(&cluster, &["sql", &query]), sums, "{output}");
+    }
+    for file in ["p/part-00001.parquet", "c/part-00001.csv.gz"] {
+        assert!(cluster.path(file).is_file(), "{file}");
+    }
+    let lines = printed(&cluster, &["job", "output", "job-5"]);
+    assert_eq!(lines.lines().count() as u64, ROWS);
+    // Several files of Parquet, one after the other, would be no file of Parquet.
+    let refused = cluster.vivat(&["job", "output", "job-7"]);
+    assert_eq!(refused.status.code(), Some(2), "{}", describe(&refused));
+    assert!(describe(&refused).contains("separate .parquet files"));
+
+    let again = [
+        "sql",
+        "select count(*) n from 'shop/shops.csv'",
+        "--output",
+        "p",
+    ];
+    assert_eq!(cluster.vivat(&again).status.code(), Some(4));
+    cluster.run(&[&again[..], &["--overwrite"]].concat());
+    assert_eq!(printed(&cluster, &["sql", "select * from 'p'"]), "n\n40\n");
+}
+
+#[test]
+fn plan_that_is_too_large_for_the_log_is_stored_in_blocks() {
+    let cluster = start(1, 2);
+    fs::create_dir(cluster.path("many")).expect("the test owns it");
+    // The names must not compress well.
+    let mut random = StdRng::seed_from_u64(1);
+    for file in 0..400_u64 {
+        let letter = |_| char::from(random.random_range(b'a'..=b'z'));
+        let name: String = (0..220).map(letter).collect();
+        fs::write(
+            cluster.path(&format!("many/{name}.csv")),
+            format!("n\n{file}\n"),
+        )
+        .expect("the test owns it");
+    }
+    let query = ["sql", "select sum(n) s from 'many'", "--split-size=1KiB"];
+    assert_eq!(printed(&cluster, &query), "s\n79800\n");
+}

@@ -1,0 +1,61 @@
+//! Jobs whose plan appends stages: their plan, and what their tasks report.
+
+use vivat_shared::attempt::{ClosedBroadcast, Counters, PlanFindings};
+use vivat_shared::ids::{AttemptId, RoundId};
+use vivat_shared::job::JobSpec;
+use vivat_shared::stage::{Merging, StageInput, StageSpec, StagedPlan};
+
+use crate::jobs;
+
+/// The tasks of the last stage.
+pub const PARTS: u32 = 2;
+
+/// Returns two to four stages. Each reads the one before by partition, and all of the first.
+#[must_use]
+pub fn of(spec: &JobSpec) -> Vec<StageSpec> {
+    let last = 1 + jobs::splits(spec) % 3;
+    let stage = |number: u32| {
+        let read = [
+            (number.checked_sub(1), false),
+            ((number > 1).then_some(0), true),
+        ];
+        let input = |(stage, is_whole): (Option<u32>, bool)| {
+            stage.map(|stage| StageInput { stage, is_whole })
+        };
+        StageSpec {
+            tasks_max: if number == last { PARTS } else { 4 },
+            inputs: read.into_iter().filter_map(input).collect(),
+            merging: (0 < number && number < last).then_some(Merging {
+                slots: 3,
+                bytes_min: 150,
+                bytes_max: 1_000,
+            }),
+        }
+    };
+    (0..=last).map(stage).collect()
+}
+
+/// Returns what the plan attempt of a round reports.
+#[must_use]
+pub fn planned(spec: &JobSpec, plan: ClosedBroadcast, findings: PlanFindings) -> StagedPlan {
+    StagedPlan {
+        stages: of(spec),
+        plan,
+        input_bytes: 0,
+        counters: Counters::new(),
+        replaces: None,
+        findings,
+    }
+}
+
+/// Returns true if the plan of this round is stored in blocks.
+#[must_use]
+pub fn is_stored(plan: RoundId) -> bool {
+    plan.job.0.is_multiple_of(3)
+}
+
+/// Returns true if the task finds its plan outdated. Every other job meets that once.
+#[must_use]
+pub fn outdates(attempt: AttemptId) -> bool {
+    attempt.job().0.is_multiple_of(2) && (attempt.task.round.round, attempt.task.index) == (1, 0)
+}

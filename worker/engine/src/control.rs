@@ -1,0 +1,70 @@
+//! What a running task shares with its worker: its progress, and the request to stop.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use vivat_mapreduce::StopSignal;
+
+use crate::error::EngineError;
+
+/// How much of a task is done. The engine updates it, and the worker reads it.
+#[derive(Debug, Default)]
+pub struct Progress {
+    bytes: AtomicU64,
+    records: AtomicU64,
+}
+
+impl Progress {
+    /// Bytes of input done.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Records of input done.
+    #[must_use]
+    pub fn records(&self) -> u64 {
+        self.records.load(Ordering::Relaxed)
+    }
+
+    /// Resets the progress to an earlier value, because the work since then is repeated.
+    pub(crate) fn put_back(&self, bytes: u64, records: u64) {
+        self.bytes.store(bytes, Ordering::Relaxed);
+        self.records.store(records, Ordering::Relaxed);
+    }
+
+    pub(crate) fn add(&self, bytes: u64, records: u64) {
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.records.fetch_add(records, Ordering::Relaxed);
+    }
+}
+
+/// Tells a running task to stop. The task notices after a few thousand records at most.
+#[derive(Debug, Default)]
+pub struct CancelFlag(AtomicBool);
+
+impl CancelFlag {
+    /// Asks the task to stop.
+    pub fn cancel(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns true if the task was asked to stop.
+    #[must_use]
+    pub fn is_cancelled(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn check(&self) -> Result<(), EngineError> {
+        if self.is_cancelled() {
+            Err(EngineError::Cancelled)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl StopSignal for CancelFlag {
+    fn is_stopped(&self) -> bool {
+        self.is_cancelled()
+    }
+}

@@ -1,0 +1,108 @@
+//! Programs whose plan appends [stages](vivat_shared::stage), and the tasks that they get.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::num::NonZeroUsize;
+use std::path::Path;
+use std::sync::Arc;
+
+use vivat_shared::attempt::{Counters, InputFile};
+use vivat_shared::job::InputFormat;
+use vivat_shared::stage::StageSpec;
+
+use crate::control::CancelFlag;
+use crate::error::EngineError;
+use crate::input::{InputOpener, WholeInput};
+use crate::segment::SegmentCompression;
+use crate::task::ReduceReport;
+
+/// A program that divides its work itself.
+pub trait StagedProgram {
+    /// Plans the stages.
+    ///
+    /// # Errors
+    ///
+    /// See [`EngineError`].
+    fn plan(&self, task: PlanTask<'_>) -> Result<PlanReport, EngineError>;
+
+    /// Runs one task of a stage.
+    ///
+    /// # Errors
+    ///
+    /// See [`EngineError`]. The output can be used only after [`StageEnd::Done`].
+    fn run(&self, task: StageTask<'_>, output: &mut dyn Write) -> Result<StageEnd, EngineError>;
+}
+
+/// What plans and stages both get from the worker.
+#[derive(Debug, Clone, Copy)]
+pub struct StageSetting<'t> {
+    /// The step's format. Whole files mean that the user has named none.
+    pub format: InputFormat,
+    /// The step's parameters.
+    pub parameters: &'t BTreeMap<String, String>,
+    /// An existing directory, used by this attempt only.
+    pub scratch: &'t Path,
+    /// The memory of one slot.
+    pub memory_bytes: usize,
+    /// Set when the task must stop.
+    pub cancel: &'t CancelFlag,
+}
+
+/// A plan attempt.
+#[derive(Debug)]
+pub struct PlanTask<'t> {
+    /// Its surroundings.
+    pub setting: StageSetting<'t>,
+    /// The inputs of the step.
+    pub inputs: Vec<WholeInput>,
+    /// The job's split size.
+    pub split_bytes: u64,
+    /// How many tasks the cluster can run at once.
+    pub slots: u32,
+    /// How many threads may read inputs.
+    pub threads: NonZeroUsize,
+    /// Why earlier plans were discarded, in order.
+    pub reasons: &'t [String],
+}
+
+/// What a plan attempt has decided.
+#[derive(Debug)]
+pub struct PlanReport {
+    /// The stages, in the order in which they run.
+    pub stages: Vec<StageSpec>,
+    /// What each of their tasks gets.
+    pub plan: Vec<u8>,
+    /// Sums of what the plan has read.
+    pub counters: Counters,
+}
+
+/// One task of a stage.
+#[derive(Debug)]
+pub struct StageTask<'t> {
+    /// Its surroundings.
+    pub setting: StageSetting<'t>,
+    /// See [`PlanReport::plan`].
+    pub plan: &'t [u8],
+    /// The stage, from 0.
+    pub stage: u32,
+    /// The task, from 0.
+    pub task: u32,
+    /// How many tasks the stage has.
+    pub tasks: u32,
+    /// The parts that the tasks of earlier stages wrote, by stage and in order. Empty ones are left
+    /// out.
+    pub written: BTreeMap<u32, Vec<InputFile>>,
+    /// Opens those parts, and the files of the step's inputs.
+    pub opener: Arc<dyn InputOpener + Send>,
+    /// How the worker wants data compressed that only later tasks read.
+    pub compression: SegmentCompression,
+}
+
+/// How a task of a stage has ended.
+#[derive(Debug)]
+pub enum StageEnd {
+    /// Its output is complete.
+    Done(ReduceReport),
+    /// It needs another plan, for this reason.
+    Outdated(String),
+}

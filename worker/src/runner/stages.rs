@@ -1,0 +1,132 @@
+//! Plans the stages of a step, and runs their tasks.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::Path;
+use std::sync::Arc;
+
+use vivat_engine::{
+    EngineError, PlanTask, ReduceReport, StageEnd, StageSetting, StageTask, StagedProgram,
+};
+use vivat_failpoint::point;
+use vivat_shared::attempt::{Outcome, PlanFindings};
+use vivat_shared::cause::FailureCause;
+use vivat_shared::stage::{PlanWork, StageWork, StagedPlan};
+
+use super::inputs::all_files;
+use super::programs::BuiltProgram;
+use super::rounds::format_of;
+use super::side::of_reader;
+use super::work::{fault_of, step};
+use super::{Fault, Runner, SlotContext};
+use crate::held::Grant;
+
+impl Runner {
+    pub(super) fn plan_stages(
+        &self,
+        grant: &Arc<Grant>,
+        work: &PlanWork,
+        slot: &SlotContext,
+    ) -> Result<Outcome, Fault> {
+        let program = self.program(grant)?;
+        let listed = match work.previous {
+            None => self.each_input(grant, step(grant)?, &work.datasets)?,
+            Some(written) => vec![self.earlier_output(grant, written)?],
+        };
+        let files = all_files(grant, listed.iter().flat_map(|it| it.files.iter().cloned()));
+        let of_job = work.previous.is_none().then_some(files.as_slice());
+        let fingerprint = self.fingerprint(grant, &work.datasets, of_job);
+        let (replaces, staging_is_new) = self.check_destination(grant)?;
+        let inputs = listed.into_iter().map(|it| self.whole_input(grant, it));
+        let scratch = self.dir.slot_scratch(slot.cell);
+        let scratch = scratch.map_err(self.storage("a plan"))?;
+        let report = staged(&program)?.plan(PlanTask {
+            setting: self.setting(grant, &program, &scratch)?,
+            inputs: inputs.collect::<Result<_, _>>()?,
+            split_bytes: grant.spec.split_bytes,
+            slots: work.slots,
+            threads: self.threads_of_plan(),
+            reasons: &work.reasons,
+        });
+        let report = report.map_err(|error| self.stage_fault(grant, error))?;
+        point("plan-done").map_err(self.storage("a plan"))?;
+        Ok(Outcome::Staged(Box::new(StagedPlan {
+            stages: report.stages,
+            plan: self.hand_on(grant, (work.output, 0), report.plan)?,
+            input_bytes: files.iter().map(|it| it.file.bytes).sum(),
+            counters: report.counters,
+            replaces,
+            findings: PlanFindings {
+                fingerprint,
+                staging_is_new,
+            },
+        })))
+    }
+
+    /// Runs the program. Returns an error of the output to the caller, who knows what it means.
+    pub(super) fn stage_into(
+        &self,
+        output: &mut dyn Write,
+        grant: &Arc<Grant>,
+        work: &StageWork,
+        slot: &SlotContext,
+    ) -> Result<Result<ReduceReport, EngineError>, Fault> {
+        let program = self.program(grant)?;
+        let plan = self.given(grant, &work.plan)?.broadcast;
+        let (opener, mut written) = (self.opener(grant), BTreeMap::new());
+        for (stage, dataset) in &work.written {
+            let display = format!("output of stage {}", u64::from(*stage) + 1);
+            let list = opener.list(*dataset, &(0..u64::MAX), &display);
+            let list = list.map_err(|error| of_reader(&display, error))?;
+            written.insert(*stage, list.parts(&display));
+        }
+        let scratch = self.dir.slot_scratch(slot.cell);
+        let scratch = scratch.map_err(self.storage("a spill"))?;
+        let task = StageTask {
+            setting: self.setting(grant, &program, &scratch)?,
+            plan: &plan,
+            stage: work.stage,
+            task: grant.attempt.task.index,
+            tasks: work.tasks,
+            written,
+            opener,
+            compression: self.segment_compression,
+        };
+        match staged(&program)?.run(task, output) {
+            Ok(StageEnd::Done(report)) => {
+                point("stage-done").map_err(self.storage("a stage"))?;
+                Ok(Ok(report))
+            }
+            Ok(StageEnd::Outdated(reason)) => Err(Fault::Outdated(reason)),
+            Err(error @ EngineError::Output { .. }) => Ok(Err(error)),
+            Err(error) => Err(self.stage_fault(grant, error)),
+        }
+    }
+
+    /// The next attempt asks again where blocks are, because they may have moved.
+    fn stage_fault(&self, grant: &Grant, error: EngineError) -> Fault {
+        self.block_lists.forget(&[grant.attempt.job()]);
+        fault_of(grant, error)
+    }
+
+    fn setting<'t>(
+        &self,
+        grant: &'t Grant,
+        program: &'t BuiltProgram,
+        scratch: &'t Path,
+    ) -> Result<StageSetting<'t>, Fault> {
+        Ok(StageSetting {
+            format: format_of(&grant.spec, step(grant)?),
+            parameters: &program.parameters,
+            scratch,
+            memory_bytes: self.slot_memory_bytes,
+            cancel: &grant.cancel,
+        })
+    }
+}
+
+fn staged(program: &BuiltProgram) -> Result<&dyn StagedProgram, FailureCause> {
+    let detail = "a program without stages was built for a step that has them".to_owned();
+    let staged = program.executable.as_staged();
+    staged.ok_or(FailureCause::Internal { detail })
+}

@@ -1,0 +1,135 @@
+//! Reads some partitions of the parts that a stage wrote.
+
+use std::ops::Range;
+
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::common::{DataFusionError, Result};
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
+use tokio::sync::mpsc::Sender;
+use vivat_engine::WholeFile;
+use vivat_shared::attempt::InputFile;
+
+use super::{ENTRY_BYTES, LZ4, PLAIN, ZSTD, damaged};
+use crate::ipc::decode;
+use crate::source::{Access, on_thread};
+
+/// The first read of a part. It gets the index, and all of a small part.
+const TAIL_BYTES: u64 = 64 << 10;
+/// Runs that follow one another are read together up to this size.
+const READ_BYTES_MAX: u64 = 2 << 20;
+
+/// Returns the batches of these partitions, part by part. The order is always the same, so sums of
+/// floats do not depend on timing.
+pub(crate) fn read(
+    parts: Vec<InputFile>,
+    partitions: Range<usize>,
+    schema: SchemaRef,
+    access: Access,
+) -> SendableRecordBatchStream {
+    let mut stream = RecordBatchReceiverStreamBuilder::new(schema.clone(), 2);
+    let reader = Reader {
+        partitions,
+        schema,
+        access,
+        sender: stream.tx(),
+    };
+    let read = move || match parts.into_iter().try_for_each(|it| reader.part(it)) {
+        // The query needs no more.
+        Err(_) if reader.sender.is_closed() => Ok(()),
+        read => read,
+    };
+    stream.spawn(async { on_thread(read).await? });
+    stream.build()
+}
+
+struct Reader {
+    partitions: Range<usize>,
+    schema: SchemaRef,
+    access: Access,
+    sender: Sender<Result<RecordBatch>>,
+}
+
+impl Reader {
+    fn part(&self, file: InputFile) -> Result<()> {
+        let part = WholeFile {
+            file,
+            opener: self.access.opener.clone(),
+            result: None,
+        };
+        let fetch = |range| {
+            let kept = |error| DataFusionError::Execution(self.access.notes.keep(error));
+            part.bytes(range).map_err(kept)
+        };
+        let tail_start = part.file.bytes.saturating_sub(TAIL_BYTES);
+        let tail = fetch(tail_start..part.file.bytes)?;
+        let bytes = |range: Range<u64>| {
+            let within = |at: u64| usize::try_from(at.checked_sub(tail_start)?).ok();
+            let known = within(range.start).zip(within(range.end));
+            let known = known.and_then(|(start, end)| tail.get(start..end));
+            known.map_or_else(|| fetch(range), |known| Ok(known.to_vec()))
+        };
+        let runs = u32::from_le_bytes(*tail.last_chunk().ok_or_else(damaged)?);
+        let index_end = part.file.bytes - size_of::<u32>() as u64;
+        let index_start = index_end.checked_sub(u64::from(runs) * ENTRY_BYTES as u64);
+        let index = bytes(index_start.ok_or_else(damaged)?..index_end)?;
+        for range in self.ranges(&index) {
+            self.frames(&bytes(range)?)?;
+        }
+        Ok(())
+    }
+
+    /// Returns where the runs of its partitions are.
+    fn ranges(&self, index: &[u8]) -> Vec<Range<u64>> {
+        let (mut ranges, mut end) = (Vec::<Range<u64>>::new(), 0_u64);
+        for [a, b, c, d, bytes @ ..] in index.as_chunks::<ENTRY_BYTES>().0 {
+            let start = end;
+            end = end.saturating_add(u64::from_le_bytes(*bytes));
+            if !self
+                .partitions
+                .contains(&(u32::from_le_bytes([*a, *b, *c, *d]) as usize))
+            {
+                continue;
+            }
+            match ranges.last_mut() {
+                Some(last) if last.end == start && end - last.start <= READ_BYTES_MAX => {
+                    last.end = end;
+                }
+                Some(_) | None => ranges.push(start..end),
+            }
+        }
+        ranges
+    }
+
+    fn frames(&self, mut run: &[u8]) -> Result<()> {
+        while !run.is_empty() {
+            let batch = decode(unpack(&mut run).ok_or_else(damaged)?)?;
+            // The columns of a union may have other names in each of its tables.
+            let rows = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+            let (schema, columns) = (self.schema.clone(), batch.into_parts().1);
+            let batch = RecordBatch::try_new_with_options(schema, columns, &rows)?;
+            self.sender
+                .blocking_send(Ok(batch))
+                .map_err(|_| damaged())?;
+        }
+        Ok(())
+    }
+}
+
+/// Takes the first frame off a run. Its batch gets bytes of its own, because operators count all
+/// memory that a batch keeps.
+fn unpack(run: &mut &[u8]) -> Option<Vec<u8>> {
+    let (kind, rest) = run.split_first()?;
+    let (plain, rest) = rest.split_first_chunk()?;
+    let (stored, rest) = rest.split_first_chunk()?;
+    let (stored, rest) = rest.split_at_checked(u32::from_le_bytes(*stored) as usize)?;
+    let plain = u32::from_le_bytes(*plain) as usize;
+    *run = rest;
+    match *kind {
+        PLAIN => Some(stored.to_vec()),
+        LZ4 => lz4_flex::decompress(stored, plain).ok(),
+        ZSTD => zstd::bulk::decompress(stored, plain).ok(),
+        _ => None,
+    }
+}

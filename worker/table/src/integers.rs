@@ -1,0 +1,160 @@
+//! Makes integers that overflow an error. DataFusion lets them wrap around.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, Datum};
+use datafusion::arrow::compute::kernels::numeric;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::error::ArrowError;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, Result, internal_err};
+use datafusion::logical_expr::expr::WindowFunctionParams;
+use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
+use datafusion::logical_expr::{
+    Aggregate, BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, Projection,
+    ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, Window, cast,
+};
+use datafusion::optimizer::AnalyzerRule;
+use datafusion::physical_expr_common::datum::apply;
+
+/// Holds the sum of more 64-bit integers than anybody has.
+const WIDE: DataType = DataType::Decimal128(28, 0);
+
+/// Replaces `+`, `-` and `*` of integers. It runs before types are coerced.
+#[derive(Debug)]
+pub(crate) struct CheckedArithmetic;
+
+impl FunctionRewrite for CheckedArithmetic {
+    fn name(&self) -> &str {
+        "checked_arithmetic"
+    }
+
+    fn rewrite(
+        &self,
+        sum: Expr,
+        schema: &DFSchema,
+        _: &ConfigOptions,
+    ) -> Result<Transformed<Expr>> {
+        let Expr::BinaryExpr(BinaryExpr { left, op, right }) = &sum else {
+            return Ok(Transformed::no(sum));
+        };
+        let is_checked = matches!(op, Operator::Plus | Operator::Minus | Operator::Multiply);
+        let integer = |it: &Expr| it.get_type(schema).ok().filter(DataType::is_integer);
+        let result = is_checked.then(|| integer(left).and(integer(right)).and(integer(&sum)));
+        let Some(result) = result.flatten() else {
+            return Ok(Transformed::no(sum));
+        };
+        let operands = [left, right].map(|it| cast(Expr::clone(it), result.clone()));
+        let checked = ScalarUDF::from(Checked {
+            operator: *op,
+            signature: Signature::exact(vec![result; 2], Volatility::Immutable),
+        });
+        Ok(Transformed::yes(checked.call(operands.into())))
+    }
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Checked {
+    operator: Operator,
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for Checked {
+    fn name(&self) -> &str {
+        match self.operator {
+            Operator::Plus => "plus",
+            Operator::Minus => "minus",
+            _ => "times",
+        }
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, operands: &[DataType]) -> Result<DataType> {
+        Ok(operands.first().cloned().unwrap_or(DataType::Int64))
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let kernel: fn(&dyn Datum, &dyn Datum) -> Result<ArrayRef, ArrowError> = match self.operator
+        {
+            Operator::Plus => numeric::add,
+            Operator::Minus => numeric::sub,
+            _ => numeric::mul,
+        };
+        match &call.args[..] {
+            [left, right] => apply(left, right, kernel),
+            _ => internal_err!("{} takes two operands", self.name()),
+        }
+    }
+}
+
+/// Adds integers up as wide decimals, and casts the sum back. It runs after types are coerced.
+#[derive(Debug)]
+pub(crate) struct CheckedSums;
+
+impl AnalyzerRule for CheckedSums {
+    fn name(&self) -> &str {
+        "checked_sums"
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        let checked = plan.transform_up_with_subqueries(|plan| {
+            let wide = match &plan {
+                LogicalPlan::Aggregate(it)
+                    if let Some(sums) = widened(&it.aggr_expr, &it.input) =>
+                {
+                    let groups = it.group_expr.clone();
+                    LogicalPlan::Aggregate(Aggregate::try_new(it.input.clone(), groups, sums)?)
+                }
+                LogicalPlan::Window(it) if let Some(sums) = widened(&it.window_expr, &it.input) => {
+                    LogicalPlan::Window(Window::try_new(sums, it.input.clone())?)
+                }
+                _ => return Ok(Transformed::no(plan)),
+            };
+            let columns = plan.schema().iter().zip(wide.schema().iter());
+            let columns = columns.map(|((table, before), (wide_table, now))| {
+                let column = Expr::from((wide_table, now));
+                match before == now {
+                    true => column,
+                    false => cast(column, before.data_type().clone())
+                        .alias_qualified(table.cloned(), before.name()),
+                }
+            });
+            let narrow = Projection::try_new(columns.collect(), Arc::new(wide.clone()))?;
+            Ok(Transformed::yes(LogicalPlan::Projection(narrow)))
+        });
+        Ok(checked?.data)
+    }
+}
+
+/// Returns the calls with wide sums, or `None` if none of them adds integers up.
+fn widened(calls: &[Expr], input: &LogicalPlan) -> Option<Vec<Expr>> {
+    let (mut calls, mut is_changed) = (calls.to_vec(), false);
+    for summed in calls.iter_mut().filter_map(summed) {
+        if summed
+            .get_type(input.schema())
+            .is_ok_and(|it| it.is_integer())
+        {
+            *summed = cast(summed.clone(), WIDE);
+            is_changed = true;
+        }
+    }
+    is_changed.then_some(calls)
+}
+
+/// Returns the argument of a call of `sum`.
+fn summed(call: &mut Expr) -> Option<&mut Expr> {
+    match call {
+        Expr::Alias(alias) => summed(&mut alias.expr),
+        Expr::AggregateFunction(it) if it.func.name() == "sum" => it.params.args.first_mut(),
+        Expr::WindowFunction(window) => {
+            let (function, WindowFunctionParams { args, .. }) = (&window.fun, &mut window.params);
+            let is_sum = function.name() == "sum";
+            args.first_mut().filter(|_| is_sum)
+        }
+        _ => None,
+    }
+}

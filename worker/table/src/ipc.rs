@@ -1,0 +1,26 @@
+//! One batch as bytes, in Arrow's IPC format.
+
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::buffer::Buffer;
+use datafusion::arrow::ipc::reader::StreamDecoder;
+use datafusion::arrow::ipc::writer::StreamWriter;
+use datafusion::common::{DataFusionError, Result};
+
+/// Encodes a batch with its columns.
+pub(crate) fn encode(batch: &RecordBatch) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    encode_into(batch, &mut bytes).map(|()| bytes)
+}
+
+/// The same, at the end of `bytes`.
+pub(crate) fn encode_into(batch: &RecordBatch, bytes: &mut Vec<u8>) -> Result<()> {
+    let mut writer = StreamWriter::try_new(bytes, batch.schema_ref())?;
+    writer.write(batch)?;
+    Ok(writer.finish()?)
+}
+
+/// Decodes a batch, whose columns then share these bytes.
+pub(crate) fn decode(bytes: Vec<u8>) -> Result<RecordBatch> {
+    let batch = StreamDecoder::new().decode(&mut Buffer::from(bytes))?;
+    batch.ok_or_else(|| DataFusionError::Internal("a stored batch is cut off".to_owned()))
+}

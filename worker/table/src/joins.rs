@@ -1,0 +1,95 @@
+//! Decides which joins may be broadcast.
+//!
+//! DataFusion lets all partitions probe one table, and lets the last of them emit the rows that
+//! found no partner. Tasks do not know what the others have matched. So a join can be broadcast
+//! only if each of its rows comes from one row of the probing side.
+
+use std::sync::Arc;
+
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{JoinType, Result};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::join_selection::JoinSelection;
+use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
+use datafusion::physical_plan::joins::{
+    CrossJoinExec, HashJoinExec, NestedLoopJoinExec, PartitionMode,
+};
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// What the tasks of a join need of its two sides.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sides {
+    /// All of the first, and any part of the second.
+    Broadcast,
+    /// All of both.
+    Together,
+}
+
+/// Returns `None` unless the operator is a join whose partitions share its first side.
+pub(crate) fn sides(plan: &Plan) -> Option<Sides> {
+    let join_type = if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
+        // `not in` must know whether any row has a null.
+        if join.null_aware {
+            return Some(Sides::Together);
+        }
+        (*join.partition_mode() != PartitionMode::Partitioned).then_some(*join.join_type())?
+    } else if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
+        *join.join_type()
+    } else {
+        plan.is::<CrossJoinExec>().then_some(JoinType::Inner)?
+    };
+    Some(match join_type {
+        JoinType::Inner
+        | JoinType::Right
+        | JoinType::RightSemi
+        | JoinType::RightAnti
+        | JoinType::RightMark => Sides::Broadcast,
+        JoinType::Left
+        | JoinType::Full
+        | JoinType::LeftSemi
+        | JoinType::LeftAnti
+        | JoinType::LeftMark => Sides::Together,
+    })
+}
+
+/// Returns DataFusion's rules, with ours after the one that chooses how to join.
+pub(crate) fn rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
+    let (mut rules, selection) = (PhysicalOptimizer::new().rules, JoinSelection::new());
+    let at = rules.iter().position(|it| it.name() == selection.name());
+    rules.insert(at.map_or(0, |at| at + 1), Arc::new(HashInstead));
+    rules
+}
+
+/// Divides both sides of a join by their keys, if it would otherwise need one task.
+#[derive(Debug)]
+struct HashInstead;
+
+impl PhysicalOptimizerRule for HashInstead {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+        let divided = plan.transform_up(|plan| match plan.downcast_ref::<HashJoinExec>() {
+            Some(join)
+                if sides(&plan) == Some(Sides::Together)
+                    && !join.null_aware
+                    && join.right().output_partitioning().partition_count() > 1 =>
+            {
+                let join = join
+                    .builder()
+                    .with_partition_mode(PartitionMode::Partitioned);
+                join.build_exec().map(Transformed::yes)
+            }
+            Some(_) | None => Ok(Transformed::no(plan)),
+        });
+        Ok(divided?.data)
+    }
+
+    fn name(&self) -> &str {
+        "hash_instead"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,169 @@
+//! The plan attempt of a query, and the plan that it stores.
+
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use datafusion::common::{DataFusionError, Result, SchemaError};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use serde::{Deserialize, Serialize};
+use vivat_engine::{EngineError, PlanReport, PlanTask, WholeInput};
+use vivat_shared::attempt::Counters;
+
+use crate::query::{Facts, Script};
+use crate::source::{Looked, Looking, Scan, add_counters};
+use crate::sql::Mistake;
+use crate::stages::{Parts, Stages};
+use crate::tuning::{Given, TYPES, Tuning};
+use crate::waiting::{Waiting, failed};
+
+/// A stored plan begins with this. Other versions may plan otherwise, or encode batches otherwise.
+const PLANNER: [&str; 2] = [env!("CARGO_PKG_VERSION"), datafusion::DATAFUSION_VERSION];
+
+/// What every task gets.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Stored {
+    pub(crate) facts: Facts,
+    /// See [`Stages::digest`].
+    pub(crate) digest: u64,
+}
+
+impl Stored {
+    fn encode(&self) -> Result<Vec<u8>, EngineError> {
+        let bytes = postcard::to_stdvec(&(PLANNER, self)).map_err(std::io::Error::other);
+        let packed = bytes.and_then(|bytes| zstd::encode_all(bytes.as_slice(), 1));
+        packed.map_err(|error| failed(format!("the plan cannot be stored: {error}")))
+    }
+
+    /// Returns `None` if another version has stored it.
+    pub(crate) fn decode(packed: &[u8]) -> Option<Self> {
+        let bytes = zstd::decode_all(packed).ok()?;
+        let (planner, rest) = postcard::take_from_bytes::<[&str; 2]>(&bytes).ok()?;
+        (planner == PLANNER).then(|| postcard::from_bytes(rest).ok())?
+    }
+}
+
+/// What the step's parameters ask of a plan.
+pub(crate) struct Asked {
+    /// The inputs, with their names as tables.
+    pub(crate) tables: Vec<(String, WholeInput)>,
+    pub(crate) partitions: Option<u32>,
+    pub(crate) parts: Parts,
+}
+
+/// Plans a query. Also returns the stages, which the tasks of this worker need not plan again.
+pub(crate) fn plan(
+    script: &Script,
+    asked: Asked,
+    task: &PlanTask<'_>,
+    waiting: &Waiting<'_>,
+) -> Result<(PlanReport, Stages), EngineError> {
+    let looking = Looking {
+        runtime: &waiting.runtime,
+        threads: task.threads,
+        cancel: task.setting.cancel,
+    };
+    let sample = |table: (String, WholeInput)| {
+        let settings = script.settings(&table.0).map_err(|it| Mistake::new(&it))?;
+        Looked::sample(table, settings, looking)
+    };
+    let tables = asked.tables.into_iter().map(sample);
+    let mut tables = tables.collect::<Result<Vec<_>, _>>()?;
+    let tuning = Tuning::new(Given {
+        input_bytes: tables.iter().map(Looked::bytes).sum(),
+        split_bytes: task.split_bytes,
+        memory_bytes: task.setting.memory_bytes as u64,
+        slots: task.slots,
+        partitions: asked.partitions,
+        reasons: task.reasons,
+    });
+    let is_doubted = task.reasons.iter().any(|it| it.starts_with(TYPES));
+    let mut needs_all = !may_trust_samples(script, &tables, tuning, waiting)? || is_doubted;
+    for table in &mut tables {
+        table.cut(tuning.split_bytes(table.bytes()), looking)?;
+    }
+    loop {
+        for table in &mut tables {
+            if needs_all || table.is_undecided() || tuning.is_small(table.bytes()) {
+                table.complete(looking)?;
+            }
+        }
+        let facts = facts(&tables, tuning)?;
+        let planned = waiting.wait(Stages::plan(script, &facts, asked.parts))?;
+        let is_certain = tables.iter().all(Looked::is_complete);
+        match planned {
+            Ok(stages) if is_certain || !stops_early(stages.whole(), false) => {
+                return Ok((report(&tables, facts, &stages)?, stages));
+            }
+            Err(error) if is_certain => return Err(waiting.error(&error)),
+            Ok(_) | Err(_) => needs_all = true,
+        }
+    }
+}
+
+fn facts(tables: &[Looked], tuning: Tuning) -> Result<Facts, EngineError> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    Ok(Facts {
+        now_ns: now.map_or(0, |now| now.as_nanos().try_into().unwrap_or(i64::MAX)),
+        tuning,
+        tables: tables
+            .iter()
+            .map(Looked::planned)
+            .collect::<Result<_, _>>()?,
+    })
+}
+
+fn report(tables: &[Looked], facts: Facts, stages: &Stages) -> Result<PlanReport, EngineError> {
+    let mut counters = Counters::new();
+    for table in tables {
+        add_counters(&mut counters, table.counters());
+    }
+    let digest = stages.digest();
+    Ok(PlanReport {
+        stages: stages.specs(),
+        plan: Stored { facts, digest }.encode()?,
+        counters,
+    })
+}
+
+/// Returns false if the query needs the types of all values before it runs. Reports a wrong name
+/// before more than the samples is read.
+fn may_trust_samples(
+    script: &Script,
+    tables: &[Looked],
+    tuning: Tuning,
+    waiting: &Waiting<'_>,
+) -> Result<bool, EngineError> {
+    if tables.iter().all(Looked::is_complete) {
+        return Ok(true);
+    }
+    match waiting.wait(script.logical(&facts(tables, tuning)?))? {
+        Ok(_) => Ok(!script.describes()),
+        Err(error) if is_wrong_name(&error, tables.iter().all(Looked::has_all_columns)) => {
+            Err(waiting.error(&error))
+        }
+        Err(_) => Ok(false),
+    }
+}
+
+/// Returns true for mistakes that other types of the columns would not mend.
+fn is_wrong_name(error: &DataFusionError, has_all_columns: bool) -> bool {
+    match error.iter().next().unwrap_or(error).find_root() {
+        DataFusionError::SchemaError(problem, _) => {
+            has_all_columns || !matches!(**problem, SchemaError::FieldNotFound { .. })
+        }
+        DataFusionError::Plan(problem) => problem.starts_with("Invalid function"),
+        _ => false,
+    }
+}
+
+/// Returns true if a limit may end a scan before it has checked the types of a sample.
+fn stops_early(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) -> bool {
+    let reads_all = plan.is::<SortExec>() || plan.is::<AggregateExec>();
+    let is_limited = !reads_all && (is_limited || plan.fetch().is_some());
+    match Scan::of(plan).and_then(Scan::table) {
+        Some(table) => is_limited && !table.is_complete,
+        None => plan.children().iter().any(|it| stops_early(it, is_limited)),
+    }
+}

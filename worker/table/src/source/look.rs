@@ -1,0 +1,303 @@
+//! Finds the format, the columns and the splits of an input, for a plan.
+
+use std::num::NonZeroUsize;
+use std::panic::resume_unwind;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
+use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::common::Statistics;
+use datafusion::common::stats::Precision;
+use tokio::runtime::Runtime;
+use vivat_engine::{CancelFlag, EngineError, FileSplit, ResultKind, WholeFile, WholeInput};
+use vivat_shared::attempt::{Counters, counters};
+use vivat_shared::reading::TableFormat;
+
+use super::{
+    PlannedFile, PlannedTable, Settings, Sizes, add_counters, csv, json, lines, no_table, parquet,
+};
+
+/// How many records of each file a sample has.
+const SAMPLE_RECORDS: u64 = 1_000;
+/// How many splits each thread looks at before their columns are united.
+const SPLITS_AT_ONCE: usize = 64;
+
+/// What a plan has for looking at its inputs.
+#[derive(Clone, Copy)]
+pub(crate) struct Looking<'t> {
+    pub(crate) runtime: &'t Runtime,
+    pub(crate) threads: NonZeroUsize,
+    pub(crate) cancel: &'t CancelFlag,
+}
+
+/// What a format has found out about its files.
+#[derive(Debug)]
+pub(super) struct Found {
+    pub(super) schema: SchemaRef,
+    pub(super) statistics: Statistics,
+    /// The rows, and what the readers passed over.
+    pub(super) counters: Counters,
+    pub(super) is_complete: bool,
+    /// Some column has had no value that tells its type.
+    pub(super) is_undecided: bool,
+}
+
+impl Found {
+    /// Returns a complete table of about this many rows, by which joins choose their smaller side.
+    pub(super) fn new(columns: Vec<Field>, rows: u64, files: &[WholeFile]) -> Self {
+        let schema = Arc::new(Schema::new(columns));
+        let about = |count: u64| Precision::Inexact(count.try_into().unwrap_or(usize::MAX));
+        let statistics = Statistics::new_unknown(&schema)
+            .with_num_rows(about(rows))
+            .with_total_byte_size(about(files.iter().map(|it| it.file.bytes).sum()));
+        Self {
+            schema,
+            statistics,
+            counters: Counters::new(),
+            is_complete: true,
+            is_undecided: false,
+        }
+    }
+}
+
+/// The columns of some records of a text.
+pub(super) trait Columns: Default + Send {
+    /// Adds the records of a split, and tells `seen` of each. Returns what it passed over.
+    fn read(&mut self, split: &FileSplit, seen: &mut Seen<'_>) -> Result<Counters, EngineError>;
+    /// Adds the records that follow.
+    fn merge(&mut self, later: Self);
+    fn fields(&self) -> Vec<Field>;
+    /// See [`Found::is_undecided`].
+    fn is_undecided(&self) -> bool;
+}
+
+/// Counts the records of a split while its columns are looked for.
+pub(super) struct Seen<'t> {
+    cancel: &'t CancelFlag,
+    records_max: u64,
+    records: u64,
+    /// Where the last one begins.
+    offset: u64,
+}
+
+impl Seen<'_> {
+    /// Counts a record. Fails if the sample is complete, or the task must stop.
+    pub(super) fn record(&mut self, offset: u64) -> Result<(), EngineError> {
+        (self.records, self.offset) = (self.records + 1, offset);
+        match self.records > self.records_max || self.cancel.is_cancelled() {
+            true => Err(EngineError::Cancelled),
+            false => Ok(()),
+        }
+    }
+}
+
+/// An input, while it is looked at.
+pub(crate) struct Looked {
+    name: String,
+    format: Option<TableFormat>,
+    settings: Settings,
+    files: Vec<WholeFile>,
+    /// Where each file may be split.
+    cuts: Vec<Vec<u64>>,
+    found: Found,
+}
+
+impl Looked {
+    /// Finds the format, and the columns of the first records of each file.
+    pub(crate) fn sample(
+        (name, input): (String, WholeInput),
+        settings: Settings,
+        looking: Looking<'_>,
+    ) -> Result<Self, EngineError> {
+        // An empty file has no format, and no rows.
+        let mut files = input.files;
+        files.retain(|it| it.file.bytes > 0);
+        let mut looked = Self {
+            name,
+            format: settings.format_of(&files, looking.cancel)?,
+            settings,
+            cuts: vec![Vec::new(); files.len()],
+            found: lines::found(&files),
+            files,
+        };
+        match looked.format {
+            Some(TableFormat::Parquet) => {
+                (looked.found, looked.cuts) = parquet::look(&looked.files, looking)?;
+            }
+            Some(_) | None => looked.read(SAMPLE_RECORDS, looking)?,
+        }
+        Ok(looked)
+    }
+
+    /// Finds where the files of a text can be split.
+    pub(crate) fn cut(
+        &mut self,
+        split_bytes: u64,
+        looking: Looking<'_>,
+    ) -> Result<(), EngineError> {
+        if self.format == Some(TableFormat::Parquet) {
+            return Ok(());
+        }
+        for (file, cuts) in self.files.iter_mut().zip(&mut self.cuts) {
+            let reading = self.settings.reading(file.result, self.format);
+            let how = (self.format, &reading);
+            *cuts = file.cuts(how, split_bytes, looking.threads, looking.cancel)?;
+        }
+        Ok(())
+    }
+
+    /// Finds the types from all values, unless they are certain already.
+    pub(crate) fn complete(&mut self, looking: Looking<'_>) -> Result<(), EngineError> {
+        match self.found.is_complete {
+            true => Ok(()),
+            false => self.read(u64::MAX, looking),
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.files.iter().map(|it| it.file.bytes).sum()
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.found.is_complete
+    }
+
+    /// Returns true if a scan could not tell whether the types of the sample hold.
+    pub(crate) fn is_undecided(&self) -> bool {
+        self.found.is_undecided
+    }
+
+    /// Returns true if no later record can add a column.
+    pub(crate) fn has_all_columns(&self) -> bool {
+        self.is_complete() || self.format != Some(TableFormat::JsonLines)
+    }
+
+    /// Returns its counters. Unless it is complete, a scan counts the rows.
+    pub(crate) fn counters(&self) -> Counters {
+        let read = self.found.counters.clone().into_iter();
+        let bytes = (counters::MAP_INPUT_BYTES.to_owned(), self.bytes());
+        read.filter(|_| self.is_complete()).chain([bytes]).collect()
+    }
+
+    pub(crate) fn planned(&self) -> Result<PlannedTable, EngineError> {
+        let sizes = Sizes::new(&self.found.schema, &self.found.statistics);
+        Ok(PlannedTable {
+            name: self.name.clone(),
+            format: self.format,
+            files: self.planned_files().collect(),
+            sizes: sizes.map_err(|error| no_table(&self.name, error.to_string()))?,
+            is_complete: self.is_complete(),
+        })
+    }
+
+    fn planned_files(&self) -> impl Iterator<Item = PlannedFile> {
+        let files = self.files.iter().zip(&self.cuts);
+        files.map(|(whole, cuts)| PlannedFile {
+            file: whole.file.clone(),
+            is_part: whole.result == Some(ResultKind::Table),
+            cuts: cuts.clone(),
+        })
+    }
+
+    fn read(&mut self, records_max: u64, looking: Looking<'_>) -> Result<(), EngineError> {
+        self.found = match self.format {
+            Some(TableFormat::JsonLines) => self.columns::<json::Object>(records_max, looking)?,
+            Some(_) => self.columns::<csv::Header>(records_max, looking)?,
+            None => return Ok(()),
+        };
+        Ok(())
+    }
+
+    fn columns<C: Columns>(
+        &self,
+        records_max: u64,
+        looking: Looking<'_>,
+    ) -> Result<Found, EngineError> {
+        let files = self.files.iter().zip(self.planned_files());
+        let mut splits = files.flat_map(|(whole, planned)| {
+            let ranges: Vec<_> = planned.splits().collect();
+            ranges.into_iter().map(|range| FileSplit {
+                reading: self.settings.reading(whole.result, self.format),
+                whole: whole.clone(),
+                range,
+            })
+        });
+        let read = |split: &FileSplit| {
+            let mut columns = C::default();
+            let mut seen = Seen {
+                cancel: looking.cancel,
+                records_max,
+                records: 0,
+                offset: 0,
+            };
+            match columns.read(split, &mut seen) {
+                Err(EngineError::Cancelled) if !looking.cancel.is_cancelled() => {
+                    let record_bytes = (seen.offset / seen.records).max(1);
+                    let rows = seen.records.max(split.whole.file.bytes / record_bytes);
+                    Ok((columns, rows, None))
+                }
+                read => Ok((columns, seen.records, Some(read?))),
+            }
+        };
+        let (mut all, mut rows, mut sums) = (C::default(), 0, Some(Counters::new()));
+        loop {
+            let some = splits.by_ref().take(SPLITS_AT_ONCE * looking.threads.get());
+            let some: Vec<FileSplit> = some.collect();
+            if some.is_empty() {
+                break;
+            }
+            for (columns, records, passed_over) in in_parallel(&some, looking.threads, &read)? {
+                all.merge(columns);
+                rows += records;
+                sums = sums.zip(passed_over).map(|(mut sums, more)| {
+                    add_counters(&mut sums, more);
+                    sums
+                });
+            }
+        }
+        let mut found = Found::new(all.fields(), rows, &self.files);
+        (found.is_complete, found.is_undecided) = (sums.is_some(), all.is_undecided());
+        found.counters = sums.unwrap_or_default();
+        found
+            .counters
+            .insert(counters::MAP_INPUT_RECORDS.to_owned(), rows);
+        Ok(found)
+    }
+}
+
+/// Returns what `each` makes of the splits, in their order, or the first of its errors.
+fn in_parallel<T: Send>(
+    splits: &[FileSplit],
+    threads: NonZeroUsize,
+    each: &(dyn Fn(&FileSplit) -> Result<T, EngineError> + Sync),
+) -> Result<Vec<T>, EngineError> {
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let mut done = Vec::new();
+        loop {
+            let number = next.fetch_add(1, Ordering::Relaxed);
+            let Some(split) = splits.get(number) else {
+                return done;
+            };
+            let made = each(split);
+            if made.is_err() {
+                next.store(splits.len(), Ordering::Relaxed);
+            }
+            done.push((number, made));
+        }
+    };
+    let mut done = thread::scope(|scope| {
+        // This thread does the work of one that cannot start.
+        let start = |_| thread::Builder::new().spawn_scoped(scope, work).ok();
+        let others = (1..threads.get().min(splits.len())).filter_map(start);
+        let others: Vec<_> = others.collect();
+        let mut done = work();
+        for other in others {
+            done.extend(other.join().unwrap_or_else(|panic| resume_unwind(panic)));
+        }
+        done
+    });
+    done.sort_by_key(|(number, _)| *number);
+    done.into_iter().map(|(_, made)| made).collect()
+}

@@ -1,0 +1,290 @@
+//! A table as DataFusion sees it. This adds the columns that come from a file's path, skips files
+//! by them, and divides the rest among tasks.
+//!
+//! A plan is shared by the tasks of a worker. So its scans only name files. Each task makes scans
+//! of its own from them, which can open its files and no others.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::arrow::array::{AsArray, RecordBatch};
+use datafusion::arrow::datatypes::{Fields, SchemaRef};
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::{
+    Column, DFSchema, Result, ScalarValue, Statistics, internal_datafusion_err,
+};
+use datafusion::datasource::listing::{FileRange, PartitionedFile};
+use datafusion::datasource::physical_plan::{
+    FileGroup, FileScanConfig, FileScanConfigBuilder, FileSource,
+};
+use datafusion::datasource::source::DataSourceExec;
+use datafusion::datasource::table_schema::TableSchema;
+use datafusion::datasource::{TableType, ViewTable, provider_as_source};
+use datafusion::execution::object_store::ObjectStoreUrl;
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableProviderFilterPushDown};
+use datafusion::physical_plan::ExecutionPlan;
+use vivat_engine::{FileSplit, InputOpener};
+use vivat_shared::reading::TableFormat;
+
+use super::{Notes, PlannedTable, Settings, csv, folders, json, lines, parquet, text, whole};
+use crate::names::Spellings;
+use crate::tuning::Tuning;
+
+/// The files of one input as a table.
+#[derive(Debug, Clone)]
+pub(crate) struct Table {
+    planned: Arc<PlannedTable>,
+    settings: Arc<Settings>,
+    /// The columns that come from the paths, with a row for each file.
+    of_paths: RecordBatch,
+    schema: TableSchema,
+    statistics: Statistics,
+    tuning: Tuning,
+}
+
+impl Table {
+    /// `has_filename` gives it a column with the names of its files.
+    pub(crate) fn new(
+        planned: PlannedTable,
+        settings: Settings,
+        has_filename: bool,
+        tuning: Tuning,
+    ) -> Result<Self> {
+        let (own, mut statistics) = planned.sizes.open()?;
+        let of_paths = folders::columns(&planned.files, &own, has_filename)?;
+        let unknown = Statistics::unknown_column(&of_paths.schema());
+        statistics.column_statistics.extend(unknown);
+        let schema = TableSchema::builder(own);
+        let schema = schema.with_table_partition_cols(of_paths.schema().fields().clone());
+        Ok(Self {
+            planned: Arc::new(planned),
+            settings: Arc::new(settings),
+            of_paths,
+            schema: schema.build(),
+            statistics,
+            tuning,
+        })
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.planned.name
+    }
+
+    pub(crate) fn columns(&self) -> &Fields {
+        self.schema.table_schema().fields()
+    }
+
+    /// Returns the table for DataFusion, with its columns in the query's spelling.
+    pub(crate) fn provider(&self, spellings: &Spellings) -> Result<Arc<dyn TableProvider>> {
+        let table = Arc::new(self.clone());
+        let names = self.columns().iter().map(|field| field.name());
+        if names.clone().all(|name| spellings.of(name) == *name) {
+            return Ok(table);
+        }
+        let column = |name: &String| Expr::Column(Column::from_name(name));
+        let renamed = names.map(|name| column(name).alias(spellings.of(name)));
+        let scan = LogicalPlanBuilder::scan("files", provider_as_source(table), None)?;
+        let plan = scan.project(renamed)?.build()?;
+        Ok(Arc::new(ViewTable::new(plan, None)))
+    }
+
+    /// Returns for each file whether it can have rows that pass the filters.
+    fn wanted(&self, session: &dyn Session, filters: &[Expr]) -> Result<Vec<bool>> {
+        let schema = DFSchema::try_from(self.of_paths.schema())?;
+        let mut wanted = vec![true; self.planned.files.len()];
+        for filter in filters.iter().filter(|filter| self.is_on_paths(filter)) {
+            let filter = datafusion::logical_expr::expr_rewriter::unnormalize_col(filter.clone());
+            let passes = session.create_physical_expr(filter, &schema)?;
+            let passes = passes.evaluate(&self.of_paths)?.into_array(wanted.len())?;
+            let passes = passes.as_boolean_opt().into_iter().flatten();
+            for (wanted, passes) in wanted.iter_mut().zip(passes) {
+                *wanted &= passes == Some(true);
+            }
+        }
+        Ok(wanted)
+    }
+
+    fn is_on_paths(&self, filter: &Expr) -> bool {
+        let (columns, schema) = (filter.column_refs(), self.of_paths.schema());
+        let is_of_path = |column: &&Column| schema.index_of(&column.name).is_ok();
+        !filter.is_volatile() && !columns.is_empty() && columns.iter().all(is_of_path)
+    }
+
+    fn source(&self) -> Arc<dyn FileSource> {
+        let read = match self.planned.format {
+            Some(TableFormat::Parquet) => return parquet::source(self.schema.clone()),
+            Some(TableFormat::Csv | TableFormat::Log) => csv::read,
+            Some(TableFormat::JsonLines) => json::read,
+            None => lines::read,
+        };
+        text::source(self.schema.clone(), self.planned.format, read)
+    }
+
+    /// Gives each task neighbouring splits of about the same size in all.
+    fn groups(&self, wanted: &[bool]) -> Result<Vec<FileGroup>> {
+        let files = self.planned.files.iter().enumerate();
+        let files = files.filter(|(number, _)| wanted[*number]);
+        let bytes: u64 = files.clone().map(|(_, it)| it.file.bytes).sum();
+        let task_bytes = bytes.div_ceil(self.tuning.scan_tasks(bytes)).max(1);
+        let (mut splits, mut before) = (Vec::<(u64, usize, Range<u64>)>::new(), 0);
+        for (number, file) in files {
+            for range in file.splits() {
+                let task = (before + range.start.midpoint(range.end)) / task_bytes;
+                match splits.last_mut() {
+                    Some(last) if (last.0, last.1) == (task, number) => last.2.end = range.end,
+                    Some(_) | None => splits.push((task, number, range)),
+                }
+            }
+            before += file.file.bytes;
+        }
+        let groups = splits.chunk_by(|one, next| one.0 == next.0).map(|splits| {
+            let entries = splits.iter().map(|it| self.entry(it.1, it.2.clone()));
+            entries.collect::<Result<_>>().map(FileGroup::new)
+        });
+        let mut groups = groups.collect::<Result<Vec<_>>>()?;
+        groups.resize_with(groups.len().max(1), FileGroup::default);
+        Ok(groups)
+    }
+
+    fn entry(&self, number: usize, range: Range<u64>) -> Result<PartitionedFile> {
+        let file = &self.planned.files[number].file;
+        let values = self.of_paths.columns().iter();
+        let values = values.map(|column| ScalarValue::try_from_array(column, number));
+        let entry = PartitionedFile::new(&file.display, file.bytes);
+        let mut entry = entry.with_partition_values(values.collect::<Result<_>>()?);
+        if range != (0..file.bytes) {
+            // The first and the last are open, so that no row group lies outside of all.
+            let within = |at: u64| i64::try_from(at).ok().filter(|_| 0 < at && at < file.bytes);
+            entry.range = Some(FileRange {
+                start: within(range.start).unwrap_or(i64::MIN),
+                end: within(range.end).unwrap_or(i64::MAX),
+            });
+        }
+        Ok(entry.with_extension(Named {
+            table: self.planned.clone(),
+            settings: self.settings.clone(),
+            number,
+            range,
+        }))
+    }
+}
+
+#[async_trait]
+impl TableProvider for Table {
+    fn schema(&self) -> SchemaRef {
+        self.schema.table_schema().clone()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(
+        &self,
+        filters: &[&Expr],
+    ) -> Result<Vec<TableProviderFilterPushDown>> {
+        let support = filters.iter().map(|filter| match self.is_on_paths(filter) {
+            true => TableProviderFilterPushDown::Inexact,
+            false => TableProviderFilterPushDown::Unsupported,
+        });
+        Ok(support.collect())
+    }
+
+    async fn scan(
+        &self,
+        session: &dyn Session,
+        projection: Option<&[usize]>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        // DataFusion wants a store, but the sources never use it.
+        let scan = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), self.source())
+            .with_file_groups(self.groups(&self.wanted(session, filters)?)?)
+            .with_statistics(self.statistics.clone())
+            .with_limit(limit)
+            .with_projection_indices(projection.map(<[usize]>::to_vec))?;
+        Ok(DataSourceExec::from_data_source(scan.build()))
+    }
+}
+
+/// A split in a plan.
+#[derive(Debug)]
+struct Named {
+    table: Arc<PlannedTable>,
+    settings: Arc<Settings>,
+    /// The number of its file.
+    number: usize,
+    range: Range<u64>,
+}
+
+/// A split in a task.
+#[derive(Debug, Clone)]
+pub(super) struct Opened {
+    pub(super) split: FileSplit,
+    pub(super) notes: Arc<Notes>,
+    /// Its rows go into the job's counters.
+    pub(super) is_counted: bool,
+}
+
+impl Opened {
+    pub(super) fn of(entry: &PartitionedFile) -> Result<Self> {
+        let opened = entry.extension::<Self>().cloned();
+        opened.ok_or_else(|| internal_datafusion_err!("a scan has lost its file"))
+    }
+}
+
+/// How one task reaches its files.
+#[derive(Debug, Clone)]
+pub(crate) struct Access {
+    pub(crate) opener: Arc<dyn InputOpener + Send>,
+    pub(crate) notes: Arc<Notes>,
+}
+
+/// A scan of a table in a plan.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Scan<'p>(&'p FileScanConfig);
+
+impl<'p> Scan<'p> {
+    /// Returns the scan, if the operator is one.
+    pub(crate) fn of(plan: &'p Arc<dyn ExecutionPlan>) -> Option<Self> {
+        let source = plan.downcast_ref::<DataSourceExec>()?.data_source();
+        source.downcast_ref().map(Self)
+    }
+
+    /// Returns its table, unless it reads no file.
+    pub(crate) fn table(self) -> Option<&'p PlannedTable> {
+        let entry = self.0.file_groups.first()?.iter().next()?;
+        Some(&entry.extension::<Named>()?.table)
+    }
+
+    /// Returns a scan with one partition that reads these of the plan's.
+    pub(crate) fn for_task(
+        self,
+        partitions: Range<usize>,
+        access: &Access,
+        is_counted: bool,
+    ) -> Arc<dyn ExecutionPlan> {
+        let open = |entry: &PartitionedFile| {
+            let Some(named) = entry.extension::<Named>() else {
+                return entry.clone();
+            };
+            let planned = &named.table.files[named.number];
+            let split = FileSplit {
+                whole: whole(&planned.file, &access.opener),
+                range: named.range.clone(),
+                reading: named.settings.reading(planned.result(), named.table.format),
+            };
+            entry.clone().with_extension(Opened {
+                split,
+                notes: access.notes.clone(),
+                is_counted: is_counted && !named.table.is_complete,
+            })
+        };
+        let groups = self.0.file_groups.get(partitions).unwrap_or_default();
+        let entries = groups.iter().flat_map(FileGroup::iter).map(open);
+        let scan = FileScanConfigBuilder::from(self.0.clone());
+        let scan = scan.with_file_groups(vec![FileGroup::new(entries.collect())]);
+        DataSourceExec::from_data_source(scan.build())
+    }
+}

@@ -1,0 +1,240 @@
+//! Finds the stages in a plan. Each function returns `None` if the plan cannot be divided.
+
+use std::collections::BTreeSet;
+
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::{ExecutionPlanProperties, Partitioning};
+use vivat_shared::limits::{REDUCERS_MAX, STAGES_MAX};
+
+use super::{Node, Parts, Plan, Role, Stage, Value};
+use crate::joins::{self, Sides};
+use crate::source::Scan;
+use crate::tuning::Tuning;
+
+/// The operators that look at one row at a time.
+const ROW_BY_ROW: [&str; 3] = ["CooperativeExec", "FilterExec", "ProjectionExec"];
+/// The other operators whose partitions share nothing.
+const BY_PARTITION: [&str; 13] = [
+    "AggregateExec",
+    "BoundedWindowAggExec",
+    "CoalesceBatchesExec",
+    "GlobalLimitExec",
+    "HashJoinExec",
+    "LocalLimitExec",
+    "PartialSortExec",
+    "PartitionedTopKExec",
+    "SortExec",
+    "SortExec(TopK)",
+    "SortMergeJoinExec",
+    "UnnestExec",
+    "WindowAggExec",
+];
+/// The operators that make rows of nothing.
+const SOURCES: [&str; 4] = [
+    "DataSourceExec",
+    "EmptyExec",
+    "LazyMemoryExec",
+    "PlaceholderRowExec",
+];
+
+pub(super) struct Cutter {
+    tuning: Tuning,
+    /// The query calls a function like `random`, so nothing may be computed twice.
+    is_volatile: bool,
+    stages: Vec<Stage>,
+    /// The values of the subqueries around the current operator.
+    around: Vec<Value>,
+    /// Those that are inside the current stage.
+    inside: Vec<Value>,
+    /// The tables whose rows a scan counts already.
+    counted: BTreeSet<String>,
+}
+
+impl Cutter {
+    pub(super) fn new(tuning: Tuning, is_volatile: bool) -> Self {
+        Self {
+            tuning,
+            is_volatile,
+            stages: Vec::new(),
+            around: Vec::new(),
+            inside: Vec::new(),
+            counted: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn cut(mut self, plan: &Plan, parts: Parts) -> Option<Vec<Stage>> {
+        let root = match parts {
+            Parts::One => self.gathered(plan)?,
+            Parts::Several => self.node(plan)?,
+        };
+        let values = std::mem::take(&mut self.inside);
+        self.push(root, None, values)?;
+        Some(self.stages)
+    }
+
+    fn push(
+        &mut self,
+        root: Node,
+        hashing: Option<Partitioning>,
+        values: Vec<Value>,
+    ) -> Option<u32> {
+        let fits = (1..=REDUCERS_MAX as usize).contains(&root.partitions());
+        let number = Some(self.stages.len()).filter(|it| fits && *it < STAGES_MAX)?;
+        self.stages.push(Stage {
+            root,
+            hashing,
+            values,
+        });
+        number.try_into().ok()
+    }
+
+    /// Makes a stage of a plan, and returns its number.
+    fn stage(&mut self, plan: &Plan, hashing: Option<Partitioning>) -> Option<u32> {
+        let outside = std::mem::take(&mut self.inside);
+        let root = self.node(plan)?;
+        let mut values = std::mem::replace(&mut self.inside, outside);
+        values.extend(self.around.iter().cloned());
+        self.push(root, hashing, values)
+    }
+
+    fn node(&mut self, plan: &Plan) -> Option<Node> {
+        if let Some(subqueries) = plan.downcast_ref::<ScalarSubqueryExec>() {
+            return self.after_subqueries(subqueries);
+        }
+        if let Some(scan) = Scan::of(plan) {
+            let table = scan.table().map(|table| table.name.clone());
+            let is_counted = table.is_some_and(|name| self.counted.insert(name));
+            return Some(Node::leaf(plan, Role::Scan { is_counted }));
+        }
+        if let Some(role) = self.exchange(plan)? {
+            return Some(Node::leaf(plan, role));
+        }
+        let children = plan.children();
+        let (role, children) = match (joins::sides(plan), &children[..]) {
+            (Some(Sides::Broadcast), [build, probe]) if partitions(plan) > 1 => (
+                Role::Broadcast,
+                vec![self.broadcast(build)?, self.node(probe)?],
+            ),
+            (Some(Sides::Together), [build, probe]) if partitions(plan) > 1 => {
+                let is_hashed = matches!(plan.output_partitioning(), Partitioning::Hash(..));
+                let is_free = !is_hashed && plan.output_ordering().is_none();
+                let both = vec![self.node(build)?, self.gathered(probe)?];
+                (is_free.then_some(Role::FirstTask)?, both)
+            }
+            (sides, children) => {
+                let role = role_of(plan, sides.is_some())?;
+                let nodes = children.iter().map(|child| self.node(child));
+                (role, nodes.collect::<Option<_>>()?)
+            }
+        };
+        Some(Node {
+            plan: plan.clone(),
+            role,
+            children,
+        })
+    }
+
+    /// If the operator moves rows between partitions, makes a stage of its input, and returns how
+    /// that is read.
+    fn exchange(&mut self, plan: &Plan) -> Option<Option<Role>> {
+        if let Some(repartition) = plan.downcast_ref::<RepartitionExec>() {
+            let hashing = repartition.partitioning();
+            let is_known =
+                matches!(hashing, Partitioning::Hash(..)) && !repartition.preserve_order();
+            let hashing = Some(is_known.then_some(hashing.clone())?);
+            return Some(Some(Role::Partitions(
+                self.stage(repartition.input(), hashing)?,
+            )));
+        }
+        Some(match plan.children()[..] {
+            [input] if partitions(input) == 1 => None,
+            [input] if plan.is::<CoalescePartitionsExec>() => {
+                Some(Role::Whole(self.stage(input, None)?))
+            }
+            [input] if plan.is::<SortPreservingMergeExec>() => {
+                Some(Role::Merge(self.stage(input, None)?))
+            }
+            _ => None,
+        })
+    }
+
+    /// Runs scalar subqueries first. The expressions below then find their values.
+    fn after_subqueries(&mut self, plan: &ScalarSubqueryExec) -> Option<Node> {
+        let mut values = Vec::new();
+        for subquery in plan.subqueries() {
+            values.push(Value {
+                stage: self.stage(&subquery.plan, None)?,
+                results: plan.results().clone(),
+                index: subquery.index,
+                data_type: subquery.plan.schema().fields().first()?.data_type().clone(),
+            });
+        }
+        let before = self.around.len();
+        self.around.extend(values.iter().cloned());
+        let node = self.node(plan.input());
+        self.around.truncate(before);
+        self.inside.extend(values);
+        node
+    }
+
+    /// Returns all rows of a plan as one partition.
+    fn gathered(&mut self, plan: &Plan) -> Option<Node> {
+        if partitions(plan) == 1 {
+            return self.node(plan);
+        }
+        let stage = self.stage(plan, None)?;
+        let all: Plan = std::sync::Arc::new(CoalescePartitionsExec::new(plan.clone()));
+        Some(Node::leaf(&all, Role::Whole(stage)))
+    }
+
+    /// Returns the side of a join that every task reads. It has one partition.
+    fn broadcast(&mut self, plan: &Plan) -> Option<Node> {
+        let is_written = plan.is::<CoalescePartitionsExec>() && plan.fetch().is_none();
+        let is_written = is_written && plan.children().iter().all(|it| partitions(it) > 1);
+        if is_written || self.is_cheap(plan) {
+            return self.node(plan);
+        }
+        let stage = self.stage(plan, None)?;
+        let all: Plan = std::sync::Arc::new(CoalescePartitionsExec::new(plan.clone()));
+        Some(Node::leaf(&all, Role::Whole(stage)))
+    }
+
+    /// Returns true if each task can make these rows faster than a stage could pass them on.
+    fn is_cheap(&self, plan: &Plan) -> bool {
+        match (Scan::of(plan), &plan.children()[..]) {
+            (Some(scan), _) => {
+                let is_small = scan
+                    .table()
+                    .is_none_or(|it| self.tuning.is_small(it.bytes()));
+                is_small && !self.is_volatile
+            }
+            (None, [input]) => ROW_BY_ROW.contains(&plan.name()) && self.is_cheap(input),
+            (None, _) => false,
+        }
+    }
+}
+
+fn partitions(plan: &Plan) -> usize {
+    plan.output_partitioning().partition_count()
+}
+
+/// Returns the role of an operator that needs no other task's rows.
+fn role_of(plan: &Plan, is_join: bool) -> Option<Role> {
+    let is_aligned = plan
+        .children()
+        .iter()
+        .all(|it| partitions(it) == partitions(plan));
+    let passes_on = plan.is::<CoalescePartitionsExec>() || plan.is::<SortPreservingMergeExec>();
+    let name = plan.name();
+    let is_known =
+        is_join || passes_on || ROW_BY_ROW.contains(&name) || BY_PARTITION.contains(&name);
+    match name {
+        "UnionExec" => Some(Role::Union),
+        "InterleaveExec" if is_aligned => Some(Role::Interleave),
+        _ if SOURCES.contains(&name) => Some(Role::Source),
+        _ => (is_known && is_aligned).then_some(Role::Each),
+    }
+}

@@ -1,0 +1,153 @@
+//! Runs one task of a stage, and says when only another plan can help.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{AsArray, RecordBatch, StringArray};
+use datafusion::common::{DataFusionError, Result};
+use datafusion::execution::memory_pool::{FairSpillPool, GreedyMemoryPool, MemoryPool};
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use futures_util::TryStreamExt;
+use vivat_engine::{EngineError, InputProblem, StageTask};
+use vivat_shared::attempt::Counters;
+
+use crate::exchange::Writer;
+use crate::query;
+use crate::sink::{Pieces, Sink};
+use crate::source::Access;
+use crate::stages::{Answer, Local, ONE_TASK, Stages};
+use crate::tuning::{MEMORY, TYPES, Thrift};
+use crate::waiting::Waiting;
+
+/// Operators get this many quarters of a slot's memory. Readers and writers need the rest.
+const OPERATORS_QUARTERS: usize = 3;
+/// The part of it that a sort keeps for merging what it has spilled.
+const MERGE_PART: usize = 16;
+
+/// How a task has ended.
+pub(crate) enum Ended {
+    Done {
+        rows: u64,
+        counters: Counters,
+        /// It belongs to the last stage.
+        is_result: bool,
+    },
+    Outdated(String),
+}
+
+/// One task.
+pub(crate) struct Task<'t> {
+    pub(crate) given: &'t StageTask<'t>,
+    pub(crate) stages: &'t Stages,
+    pub(crate) parts_format: &'t str,
+    pub(crate) out: Pieces,
+}
+
+impl Task<'_> {
+    pub(crate) fn run(&self, waiting: &Waiting<'_>) -> Result<Ended, EngineError> {
+        let access = Access {
+            opener: self.given.opener.clone(),
+            notes: Arc::default(),
+        };
+        let error = match waiting.wait(self.write(access.clone()))? {
+            Ok(rows) => {
+                return Ok(Ended::Done {
+                    rows,
+                    counters: access.notes.counters(),
+                    is_result: self.stages.get(self.given.stage).is_some_and(|it| it.1),
+                });
+            }
+            Err(error) => error,
+        };
+        let is_full = matches!(error.find_root(), DataFusionError::ResourcesExhausted(_));
+        if is_full && self.stages.tuning.thrift < Thrift::MergedJoins {
+            let reason = format!("{MEMORY}: a task needed more than a slot has");
+            return Ok(Ended::Outdated(reason));
+        }
+        let of_input = access.notes.behind(&error);
+        let error = of_input.unwrap_or_else(|| waiting.error(&error));
+        // With other types the query may have no mistake, such as a division by zero.
+        let may_be_of_types = matches!(
+            error,
+            EngineError::Parameter { .. }
+                | EngineError::BadInput {
+                    problem: InputProblem::NoTable { .. },
+                    ..
+                }
+        );
+        match may_be_of_types && self.stages.has_samples && !is_full {
+            true => Ok(Ended::Outdated(format!("{TYPES}: {error}"))),
+            false => Err(error),
+        }
+    }
+
+    /// Writes the task's part, and returns the number of its rows.
+    async fn write(&self, access: Access) -> Result<u64> {
+        let given = self.given;
+        let unknown = || DataFusionError::Internal("the plan has no such stage".to_owned());
+        let (stage, is_last) = self.stages.get(given.stage).ok_or_else(unknown)?;
+        if let Answer::Lines(text) = &self.stages.answer {
+            return self.write_lines(text.lines());
+        }
+        let written = &given.written;
+        let local = Local { access, written };
+        let plan = local.plan(stage, given.task, given.tasks).await?;
+        let batches = plan.execute(0, self.context()?)?;
+        if !is_last {
+            let how = (given.compression, given.setting.memory_bytes);
+            let out = self.out.buffered();
+            let mut writer = Writer::new(out, &plan.schema(), stage.hashing.as_ref(), how)?;
+            let rows = each_batch(batches, |batch| writer.write(batch)).await?;
+            return writer.finish().map(|()| rows);
+        }
+        let Answer::Rows(names) = &self.stages.answer else {
+            let batches: Vec<RecordBatch> = batches.try_collect().await?;
+            let plans = batches.iter();
+            let plans = plans.filter_map(|it| it.columns().last()?.as_string_opt::<i32>());
+            let lines = plans.flatten().flatten().flat_map(str::lines);
+            return self.write_lines(std::iter::once(ONE_TASK).chain(lines));
+        };
+        let mut sink = Sink::new(self.parts_format, &plan.schema(), names, &self.out)?;
+        let rows = each_batch(batches, |batch| sink.write(&batch)).await?;
+        sink.finish().map(|()| rows)
+    }
+
+    fn write_lines<'l>(&self, lines: impl Iterator<Item = &'l str>) -> Result<u64> {
+        let lines = StringArray::from_iter_values(lines.collect::<Vec<_>>());
+        let lines = RecordBatch::try_from_iter([("plan", Arc::new(lines) as _)])?;
+        let names = ["plan".to_owned()];
+        let mut sink = Sink::new(self.parts_format, &lines.schema(), &names, &self.out)?;
+        sink.write(&lines)?;
+        sink.finish().map(|()| lines.num_rows() as u64)
+    }
+
+    fn context(&self) -> Result<Arc<TaskContext>> {
+        let (setting, tuning) = (self.given.setting, self.stages.tuning);
+        let memory_bytes = setting.memory_bytes / 4 * OPERATORS_QUARTERS;
+        let memory: Arc<dyn MemoryPool> = match tuning.thrift {
+            Thrift::None | Thrift::SmallPartitions => Arc::new(GreedyMemoryPool::new(memory_bytes)),
+            // Several sorts run at once, and the first must not take all.
+            Thrift::MergedJoins => Arc::new(FairSpillPool::new(memory_bytes)),
+        };
+        let runtime = RuntimeEnvBuilder::new()
+            .with_memory_pool(memory)
+            .with_temp_file_path(setting.scratch);
+        let mut config = query::config(tuning)?;
+        config.options_mut().execution.sort_spill_reservation_bytes = memory_bytes / MERGE_PART;
+        let context = TaskContext::default().with_session_config(config);
+        Ok(Arc::new(context.with_runtime(runtime.build_arc()?)))
+    }
+}
+
+/// Passes the batches to `take`, and returns the number of their rows.
+async fn each_batch(
+    mut batches: SendableRecordBatchStream,
+    mut take: impl FnMut(RecordBatch) -> Result<()>,
+) -> Result<u64> {
+    let mut rows = 0;
+    while let Some(batch) = batches.try_next().await? {
+        rows += batch.num_rows() as u64;
+        take(batch)?;
+    }
+    Ok(rows)
+}

@@ -1,0 +1,232 @@
+//! Runs queries over files in a temporary directory, stage by stage as a cluster would.
+
+mod queries;
+mod random;
+mod stages;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fs;
+use std::num::NonZeroUsize;
+use std::path::Path;
+use std::sync::Arc;
+
+use tempfile::TempDir;
+use vivat_engine::{
+    CancelFlag, EngineError, LocalFiles, PlanReport, PlanTask, SegmentCompression, StageEnd,
+    StageSetting, StageTask, StagedProgram, WholeFile, WholeInput,
+};
+use vivat_programs::validate_parameters;
+use vivat_shared::attempt::{Counters, InputFile};
+use vivat_shared::job::InputFormat;
+
+use crate::source::add_counters;
+use crate::sql::{Action, Catalog, Query, statements};
+use crate::{ENTRY, PARTS_FORMAT, QUERY, TABLES};
+
+/// Every table is small beside such a split, so one task runs the query.
+const ONE_TASK: u64 = 1 << 40;
+const TINY_SPLITS: u64 = 64;
+const SLOTS: u32 = 3;
+
+struct Files {
+    dir: TempDir,
+    memory_bytes: usize,
+    cancel: CancelFlag,
+    /// What the last query did.
+    ran: RefCell<Ran>,
+}
+
+#[derive(Debug, Default)]
+struct Ran {
+    /// Why plans were discarded.
+    reasons: Vec<String>,
+    /// The tasks of each stage of the last plan.
+    tasks: Vec<u32>,
+    counters: Counters,
+}
+
+fn query_of(text: &str) -> Result<Query, EngineError> {
+    let (mut catalog, mut last) = (Catalog::default(), Action::Done);
+    for statement in statements(text)? {
+        last = catalog.take(statement, text)?;
+    }
+    let Action::Run(query) = last else {
+        panic!("{text} is no query");
+    };
+    Ok(query)
+}
+
+impl Files {
+    fn new(files: &[(&str, &str)]) -> Self {
+        let made = Self {
+            dir: tempfile::tempdir().unwrap(),
+            memory_bytes: 256 << 20,
+            cancel: CancelFlag::default(),
+            ran: RefCell::default(),
+        };
+        files.iter().for_each(|(name, text)| made.put(name, text));
+        made
+    }
+
+    fn put(&self, name: &str, bytes: impl AsRef<[u8]>) {
+        let path = self.dir.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, bytes).unwrap();
+    }
+
+    /// Writes the result of a query as a file.
+    fn save(&self, name: &str, format: &str, query: &str) {
+        self.put(name, self.run(query, format).unwrap());
+    }
+
+    fn list(&self, name: &str) -> Vec<WholeFile> {
+        let path = self.dir.path().join(name);
+        let Ok(entries) = fs::read_dir(&path) else {
+            return vec![WholeFile {
+                file: LocalFiles::describe(&path, name).unwrap(),
+                opener: Arc::new(LocalFiles),
+                result: None,
+            }];
+        };
+        let mut names: Vec<_> = entries.map(|it| it.unwrap().file_name()).collect();
+        names.sort();
+        let below = names.iter().map(|it| Path::new(name).join(it));
+        below
+            .flat_map(|it| self.list(it.to_str().unwrap()))
+            .collect()
+    }
+
+    fn run(&self, text: &str, format: &str) -> Result<Vec<u8>, EngineError> {
+        self.run_in(ONE_TASK, text, format)
+    }
+
+    fn run_in(&self, split_bytes: u64, text: &str, format: &str) -> Result<Vec<u8>, EngineError> {
+        let query = query_of(text)?;
+        let names = serde_json::json!(query.names).to_string();
+        let given = [
+            (QUERY, &*query.text),
+            (TABLES, &names),
+            (PARTS_FORMAT, format),
+        ];
+        let given = given.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let parameters = validate_parameters(&ENTRY, &given.into()).unwrap();
+        // One worker plans, and another must make the same of what it has stored.
+        let [planner, runner] = [(); 2].map(|()| (ENTRY.build)(&parameters).unwrap());
+        let setting = StageSetting {
+            format: InputFormat::WholeFile,
+            parameters: &parameters.to_map(),
+            scratch: self.dir.path(),
+            memory_bytes: self.memory_bytes,
+            cancel: &self.cancel,
+        };
+        self.ran.take();
+        loop {
+            let inputs = query.inputs.iter().map(|display| WholeInput {
+                files: self.list(display),
+                display: display.clone(),
+            });
+            let plan = planner.as_staged().unwrap().plan(PlanTask {
+                setting,
+                inputs: inputs.collect(),
+                split_bytes,
+                slots: SLOTS,
+                threads: NonZeroUsize::new(2).unwrap(),
+                reasons: &self.ran.borrow().reasons,
+            })?;
+            match self.run_stages(runner.as_staged().unwrap(), &plan, setting)? {
+                Ok(result) => return Ok(result),
+                Err(reason) => self.ran.borrow_mut().reasons.push(reason),
+            }
+            assert!(self.ran.borrow().reasons.len() < 4, "{:?}", self.ran);
+        }
+    }
+
+    /// Returns the result, or the reason for another plan.
+    fn run_stages(
+        &self,
+        program: &dyn StagedProgram,
+        plan: &PlanReport,
+        setting: StageSetting<'_>,
+    ) -> Result<Result<Vec<u8>, String>, EngineError> {
+        let (mut ran, mut last) = (self.ran.borrow_mut(), Vec::new());
+        (ran.tasks, ran.counters) = (Vec::new(), plan.counters.clone());
+        let mut written: BTreeMap<u32, Vec<InputFile>> = BTreeMap::new();
+        for (stage, spec) in (0..).zip(&plan.stages) {
+            let divided = spec.inputs.iter().filter(|it| !it.is_whole);
+            let bytes = divided
+                .flat_map(|it| &written[&it.stage])
+                .map(|it| it.bytes);
+            let (tasks, mut parts) = (spec.tasks(bytes.sum()), Vec::new());
+            for task in 0..tasks {
+                let read = spec
+                    .inputs
+                    .iter()
+                    .map(|it| (it.stage, written[&it.stage].clone()));
+                let given = StageTask {
+                    setting,
+                    plan: &plan.plan,
+                    stage,
+                    task,
+                    tasks,
+                    written: read.collect(),
+                    opener: Arc::new(LocalFiles),
+                    compression: SegmentCompression::ALL[task as usize % 3],
+                };
+                last.clear();
+                match program.run(given, &mut last)? {
+                    StageEnd::Done(report) => add_counters(&mut ran.counters, report.counters),
+                    StageEnd::Outdated(reason) => return Ok(Err(reason)),
+                }
+                if !last.is_empty() {
+                    let name = format!("stages/{stage}-{task}");
+                    self.put(&name, &last);
+                    parts.push(self.list(&name).remove(0).file);
+                }
+            }
+            written.insert(stage, parts);
+            ran.tasks.push(tasks);
+        }
+        Ok(Ok(last))
+    }
+
+    /// Returns the CSV of a query, with `|` for line ends.
+    #[track_caller]
+    fn answer(&self, split_bytes: u64, query: &str) -> String {
+        let found = self.run_in(split_bytes, query, "csv");
+        let found = found.unwrap_or_else(|it| panic!("{query}, splits of {split_bytes}: {it}"));
+        String::from_utf8(found)
+            .unwrap()
+            .trim_end()
+            .replace('\n', "|")
+    }
+
+    /// Checks a query's answer in one task, and with tiny splits.
+    #[track_caller]
+    fn gives(&self, query: &str, expected: &str) {
+        for split_bytes in [ONE_TASK, self.tiny_splits()] {
+            let found = self.answer(split_bytes, query);
+            assert_eq!(found, expected, "{query}, splits of {split_bytes}");
+        }
+    }
+
+    #[track_caller]
+    fn refuses(&self, query: &str, expected: &str) {
+        for split_bytes in [ONE_TASK, self.tiny_splits()] {
+            let message = self
+                .run_in(split_bytes, query, "csv")
+                .unwrap_err()
+                .to_string();
+            assert!(message.contains(expected), "{message}");
+        }
+    }
+
+    /// Returns a size that gives the largest file about a dozen tasks.
+    fn tiny_splits(&self) -> u64 {
+        let files = self.list("").into_iter();
+        let files = files.filter(|it| !it.file.display.starts_with("stages"));
+        files
+            .map(|it| it.file.bytes / 96)
+            .fold(TINY_SPLITS, u64::max)
+    }
+}

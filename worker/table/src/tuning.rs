@@ -1,0 +1,142 @@
+//! How finely a query is divided, and how it joins. A plan decides this once, from the size of the
+//! input and of the cluster, and from what went wrong with earlier plans.
+
+use serde::{Deserialize, Serialize};
+use vivat_shared::stage::Merging;
+
+/// How the reasons for a new plan begin.
+pub(crate) const MEMORY: &str = "memory";
+pub(crate) const TYPES: &str = "types";
+
+/// The most tasks of one scan, and the most partitions. A task of the next stage reads from each.
+pub(crate) const TASKS_MAX: u32 = 1_024;
+/// A task scans at least this part of a split, and at most this many splits.
+const SPLIT_FACTOR: u64 = 8;
+/// The rows between stages have no unused columns, so a smaller input is worth a task.
+const EXCHANGE_PART: u64 = 32;
+/// The part of a slot's memory that the compressed partitions of one task may have.
+const PARTITIONS_PART: u64 = 8;
+/// The part of it that the estimated size of a broadcast may have.
+const BROADCAST_PART: u64 = 16;
+/// By how much partitions shrink after memory was short.
+const SHRINKING: u64 = 8;
+
+/// How sparing a plan is with memory. Each failure for lack of memory leads to the next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Thrift {
+    /// Small sides of joins are broadcast.
+    None,
+    /// Nothing is broadcast, because the estimates were wrong, and partitions are smaller.
+    SmallPartitions,
+    /// Joins merge sorted tables. Sorts can spill, and hash tables cannot.
+    MergedJoins,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Tuning {
+    slots: u64,
+    split_bytes: u64,
+    /// Into how many partitions rows are hashed. With 1, one task runs the whole query.
+    pub(crate) partitions: u32,
+    pub(crate) merging: Option<Merging>,
+    /// The side of a join that is estimated to be smaller than this is broadcast.
+    pub(crate) broadcast_bytes: u64,
+    pub(crate) thrift: Thrift,
+}
+
+/// What a plan knows of its surroundings.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Given<'t> {
+    pub(crate) input_bytes: u64,
+    pub(crate) split_bytes: u64,
+    pub(crate) memory_bytes: u64,
+    pub(crate) slots: u32,
+    /// The number of partitions, if the user has named one.
+    pub(crate) partitions: Option<u32>,
+    pub(crate) reasons: &'t [String],
+}
+
+impl Tuning {
+    pub(crate) fn new(given: Given<'_>) -> Self {
+        let reasons = given.reasons.iter();
+        let thrift = match reasons.filter(|it| it.starts_with(MEMORY)).count() {
+            0 => Thrift::None,
+            1 => Thrift::SmallPartitions,
+            _ => Thrift::MergedJoins,
+        };
+        let is_short = thrift > Thrift::None;
+        let shrinking = if is_short { SHRINKING } else { 1 };
+        let slots = given.slots.clamp(1, TASKS_MAX);
+        let merging = Merging {
+            slots,
+            bytes_min: given.split_bytes / EXCHANGE_PART,
+            bytes_max: (given.memory_bytes / PARTITIONS_PART / shrinking).max(1),
+        };
+        let waves = given.input_bytes.div_ceil(merging.bytes_max);
+        let waves = waves
+            .div_ceil(slots.into())
+            .clamp(shrinking, TASKS_MAX.into());
+        let enough = u32::try_from(u64::from(slots) * waves.next_power_of_two());
+        let is_small = given.input_bytes <= given.split_bytes / SPLIT_FACTOR && !is_short;
+        let partitions = match given.partitions {
+            Some(named) if !is_short => named,
+            Some(_) | None if is_small => 1,
+            Some(_) | None => enough.unwrap_or(TASKS_MAX).min(TASKS_MAX),
+        };
+        Self {
+            slots: slots.into(),
+            split_bytes: given.split_bytes,
+            partitions,
+            // A join can make far more of a small input, which is why memory was short.
+            merging: Some(merging).filter(|_| given.partitions.is_none() && !is_short),
+            broadcast_bytes: if is_short {
+                0
+            } else {
+                given.memory_bytes / BROADCAST_PART
+            },
+            thrift,
+        }
+    }
+
+    /// Returns the same for a query that cannot be divided.
+    pub(crate) fn in_one_task(self) -> Self {
+        let partitions = 1;
+        Self { partitions, ..self }
+    }
+
+    pub(crate) fn is_one_task(&self) -> bool {
+        self.partitions == 1
+    }
+
+    /// Returns true if a table is not worth a second task, or a stage of its own.
+    pub(crate) fn is_small(&self, bytes: u64) -> bool {
+        bytes <= self.split_bytes / SPLIT_FACTOR
+    }
+
+    /// Returns how many tasks scan this many bytes: one for each slot, or several for each.
+    pub(crate) fn scan_tasks(&self, bytes: u64) -> u64 {
+        match self.is_one_task() {
+            true => 1,
+            false => self.splits(bytes),
+        }
+    }
+
+    /// Returns how many tasks join this many parts of a scan with a broadcast. Each builds its hash
+    /// table anew, so fewer tasks are faster.
+    pub(crate) fn probing_tasks(&self, parts: u32) -> u32 {
+        let tasks = u64::from(parts).div_ceil(SPLIT_FACTOR);
+        u32::try_from(tasks.next_multiple_of(self.slots)).map_or(parts, |it| it.min(parts))
+    }
+
+    /// Returns the size of the splits of a text.
+    pub(crate) fn split_bytes(&self, table_bytes: u64) -> u64 {
+        table_bytes.div_ceil(self.splits(table_bytes)).max(1)
+    }
+
+    fn splits(&self, bytes: u64) -> u64 {
+        let useful = bytes.div_ceil((self.split_bytes / SPLIT_FACTOR).max(1));
+        let needed = bytes.div_ceil(self.split_bytes.saturating_mul(SPLIT_FACTOR).max(1));
+        let tasks = needed.min(TASKS_MAX.into()).next_multiple_of(self.slots);
+        tasks.min(useful).clamp(1, TASKS_MAX.into())
+    }
+}
