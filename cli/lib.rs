@@ -159,6 +159,9 @@ impl Vivat {
     /// program is invalid or taken.
     #[must_use]
     pub fn run(mut self) -> ExitCode {
+        // With huge pages, each thread's part of the heap takes at least 2 MiB. That adds up to
+        // more than half of a small process's memory. So this precedes the first allocation.
+        system::allow_huge_pages(false);
         if std::env::args_os().nth(1).as_deref() == Some(exec::SUPERVISOR_ARGUMENT.as_ref()) {
             return exec::supervise();
         }
@@ -180,15 +183,14 @@ impl Vivat {
 
 fn run_command() -> ExitCode {
     descriptors::raise();
-    // With huge pages, each thread's part of the heap takes at least 2 MiB. That adds up to more
-    // than half of the process's memory, and gains no speed.
-    system::take_small_pages();
     let arguments: Vec<OsString> = std::env::args_os().collect();
     match parse(&arguments) {
         Ok(invocation) => {
             if matches!(invocation.cli.command, args::Command::Worker(_)) {
-                allocator::give_back_at_once(&arguments);
+                allocator::give_back_soon(&arguments);
             }
+            // Queries fill large hash tables with new memory, and this process may run them.
+            system::allow_huge_pages(matches!(invocation.cli.command, args::Command::Sql(_)));
             run(invocation)
         }
         Err(Parsed::Text(code)) => code,

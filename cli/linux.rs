@@ -10,10 +10,10 @@ use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat, open};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use rustix::thread::disable_transparent_huge_pages;
 
-/// Turns huge pages off for this process.
-pub fn take_small_pages() {
+/// Turns huge pages on or off for this process.
+pub fn allow_huge_pages(is_allowed: bool) {
     // Not every kernel has huge pages.
-    let _unknown = disable_transparent_huge_pages(true);
+    let _unknown = disable_transparent_huge_pages(!is_allowed);
 }
 
 /// Asks the kernel to kill this process when its parent ends.

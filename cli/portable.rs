@@ -12,8 +12,8 @@ use rustix::process::{Signal, getpid, getppid, kill_process};
 /// Interval between two checks whether the parent has ended.
 const PARENT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Does nothing: there are no huge pages to turn off.
-pub fn take_small_pages() {}
+/// Does nothing: there are no huge pages.
+pub fn allow_huge_pages(_is_allowed: bool) {}
 
 /// Starts a thread that kills this process when its parent has ended.
 pub fn end_with_parent() -> io::Result<()> {
