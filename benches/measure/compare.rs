@@ -25,10 +25,8 @@ const ROWS: [&str; 10] = [
 /// Compares the rows of these names, or the usual ones.
 pub fn run(options: &Options, names: &[&str]) {
     let old = options.old.clone().expect("compare needs --old BINARY");
-    let new = options.new.clone();
-    let new = new.unwrap_or_else(|| env!("CARGO_BIN_EXE_vivat").into());
     let runs = options.runs_asked.unwrap_or(RUNS_DEFAULT);
-    let pair = Pair::new([old, new], runs);
+    let pair = Pair::new([old, options.binary()], runs);
     println!("medians of {runs} in ms, with the least and the most; goal: new <= {GOAL} x old");
     for name in if names.is_empty() { &ROWS[..] } else { names } {
         let [old, new] = match *name {

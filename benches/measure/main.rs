@@ -12,11 +12,12 @@
 //! `cargo bench --bench measure -- control [ROW ...] [--runs 3]`
 //! `cargo bench --bench measure -- control workers [--workers 10000]`
 //! `cargo bench --bench measure -- control shuffle [--workers 1000]`
+//! `cargo bench --bench measure -- sql [ROW ...] --tables DIR --queries DIR [--official]`
 //! `cargo bench --bench measure -- compare [ROW ...] --old BINARY [--new BINARY] [--runs 9]`
 //!
 //! They are run by hand, on a machine with nothing else to do. No test measures times. A benchmark
 //! fails if something happens that must not happen, but a missed goal is only printed. Without a
-//! name, everything but `compare` runs.
+//! name, everything but `sql` and `compare` runs.
 
 #![expect(clippy::print_stdout, reason = "its output is what it is for")]
 
@@ -45,6 +46,7 @@ mod plot;
 mod put;
 mod security;
 mod skew;
+mod sql;
 mod workloads;
 mod writer;
 
@@ -77,6 +79,7 @@ fn main() {
         Some("large-sort") => workloads::large_sort::run(&options),
         Some("skew") => skew::run(&options, &options.words_from(1)),
         Some("control") => control::run(&options, &options.words_from(1)),
+        Some("sql") => sql::run(&options, &options.words_from(1)),
         Some("compare") => compare::run(&options, &options.words_from(1)),
         // A side of a workload, in a process of its own.
         Some("limit") => workloads::run_limit(&options.words_from(1)),
@@ -95,7 +98,7 @@ fn main() {
         Some(other) => {
             panic!(
                 "`{other}`: leader-kill, hand-over, long-job, put, security, workloads, growth, \
-                 large-sort, skew, control or compare"
+                 large-sort, skew, control, sql or compare"
             )
         }
     }

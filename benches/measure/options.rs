@@ -26,6 +26,12 @@ pub struct Options {
     pub old: Option<PathBuf>,
     /// The binary that is compared with it, if it is not the one of this build.
     pub new: Option<PathBuf>,
+    /// A folder with a Parquet file for each table.
+    pub tables: Option<PathBuf>,
+    /// A folder with a file for each query.
+    pub queries: Option<PathBuf>,
+    /// The tables are those for which that folder has official answers.
+    pub is_official: bool,
 }
 
 impl Options {
@@ -39,6 +45,9 @@ impl Options {
             python: std::env::var_os(PYTHON).map(PathBuf::from),
             old: None,
             new: None,
+            tables: None,
+            queries: None,
+            is_official: false,
         };
         let mut args = args.filter(|arg| arg != "--bench");
         while let Some(arg) = args.next() {
@@ -52,11 +61,20 @@ impl Options {
                 "--python" => options.python = Some(value().into()),
                 "--old" => options.old = Some(value().into()),
                 "--new" => options.new = Some(value().into()),
+                "--tables" => options.tables = Some(value().into()),
+                "--queries" => options.queries = Some(value().into()),
+                "--official" => options.is_official = true,
                 _ => options.words.push(arg),
             }
         }
         assert!(options.runs() > 0, "--runs 0 measures nothing");
         options
+    }
+
+    /// Returns the binary that is measured.
+    pub fn binary(&self) -> PathBuf {
+        let built = || env!("CARGO_BIN_EXE_vivat").into();
+        self.new.clone().unwrap_or_else(built)
     }
 
     /// Returns the bytes of input of a workload.

@@ -27,7 +27,7 @@ def duckdb(main):
     run(main, connection)
 
 
-def spark(main):
+def spark_session():
     from pyspark.sql import SparkSession
 
     session = (
@@ -38,6 +38,11 @@ def spark(main):
         .getOrCreate()
     )
     session.range(100).repartition(2).count()
+    return session
+
+
+def spark(main):
+    session = spark_session()
     run(main, session)
     session.stop()
 

@@ -104,8 +104,8 @@ fn goals(row: &Row, lines: &[Line], ours_s: f64, ours_kib: u64) {
         }
         return;
     }
-    let embedded = lines.iter().find(|line| line.side.is_embedded());
-    let embedded_s = embedded.and_then(Line::median);
+    let embedded = lines.iter().filter(|line| line.side.is_embedded());
+    let embedded = embedded.filter_map(|line| Some((&line.side.name, line.median()?)));
     for line in lines {
         let Some(median) = line.median() else {
             continue;
@@ -125,8 +125,9 @@ fn goals(row: &Row, lines: &[Line], ours_s: f64, ours_kib: u64) {
                 "  goal: <= {goal} x {name}: {ratio:.2} {}",
                 verdict(ratio <= goal)
             );
-            if let Some(ratio) = embedded_s.map(|seconds| seconds / median) {
-                println!("    by `vivat run`: {ratio:.2} {}", verdict(ratio <= goal));
+            for (side, seconds) in embedded.clone() {
+                let ratio = seconds / median;
+                println!("    by {side}: {ratio:.2} {}", verdict(ratio <= goal));
             }
         }
     }

@@ -90,6 +90,14 @@ pub struct Row {
 }
 
 impl Row {
+    /// Returns the same question in SQL, over the table `input`.
+    pub fn query(&self) -> Option<&'static str> {
+        self.name.starts_with("top-groups").then_some(
+            "select player_id, count(*) games, sum(pts) points from input \
+             where wl = 'W' and pts >= 10 group by 1 order by points desc, 1 limit 10",
+        )
+    }
+
     /// Returns the bytes of its input.
     pub fn bytes(&self, options: &Options) -> u64 {
         let asked = options.size() * self.input.factor;

@@ -24,6 +24,8 @@ pub const LIMIT: &str = "limit";
 const OURS: &str = "vivat";
 /// The name of our side without a running cluster.
 const EMBEDDED: &str = "vivat-run";
+/// The name of our side in SQL, also without one.
+const SQL: &str = "vivat-sql";
 /// Our Python module, as it is in this checkout.
 const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python");
 
@@ -44,6 +46,8 @@ enum Kind {
     Ours,
     /// `vivat run`, which starts a cluster of its own.
     Embedded,
+    /// The program `sql` with this query, which does so too.
+    Sql(&'static str),
     Limit,
     Tool(Tool),
     Peer(PathBuf, PathBuf),
@@ -126,6 +130,7 @@ pub fn of(row: &Row, peers: &[Peer]) -> Vec<Side> {
     if matches!(row.input.form, Form::Table(_)) {
         sides.push(side(EMBEDDED, Kind::Embedded));
     }
+    sides.extend(row.query().map(|query| side(SQL, Kind::Sql(query))));
     for tool in row.tools {
         let kind = match has(tool.name) {
             true => Kind::Tool(*tool),
@@ -175,16 +180,16 @@ impl Side {
         self.name == OURS
     }
 
-    /// Returns true for `vivat run`.
+    /// Returns true for `vivat run` and `vivat sql`.
     pub fn is_embedded(&self) -> bool {
-        matches!(self.kind, Kind::Embedded)
+        matches!(self.kind, Kind::Embedded | Kind::Sql(_))
     }
 
     /// Returns why the side cannot run here.
     pub fn absence(&self) -> Option<&str> {
         match &self.kind {
             Kind::Absent(reason) => Some(reason),
-            Kind::Ours | Kind::Embedded | Kind::Limit | Kind::Tool(_) | Kind::Peer(..) => None,
+            _ => None,
         }
     }
 
@@ -206,6 +211,13 @@ impl Side {
                 let mut command = command(cluster.dir());
                 command.args(["run", row.program, "--quiet"]);
                 command.args(&inputs.formed).args(row.args);
+                command.stdout(File::create(output).expect("a file can be made"));
+                ran(memory::run(&mut command))
+            }
+            Kind::Sql(query) => {
+                let mut command = command(cluster.dir());
+                command.args(["run", "sql", "--quiet", "-p", &format!("query={query}")]);
+                command.args(&inputs.formed);
                 command.stdout(File::create(output).expect("a file can be made"));
                 ran(memory::run(&mut command))
             }

@@ -1,0 +1,201 @@
+"""The peers of `measure sql`, and the comparison of answers.
+
+queries.py tpch CRATE QUERIES                 writes queries and official answers from `tpchgen`
+queries.py tpcds SOURCE QUERIES               writes the queries in a dialect that all take
+queries.py run PEER TABLES QUERIES ANSWERS    prints the seconds of each query
+queries.py compare ANSWERS OTHERS             prints the queries whose rows differ
+queries.py official QUERIES ANSWERS           the same for the official answers at scale 1
+"""
+
+import math
+import re
+import sys
+import time
+from collections.abc import Callable, Iterable
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+
+import pyarrow
+import pyarrow.parquet
+from peer import THREADS
+
+Engine = Callable[[str], Any]
+Row = tuple[Any, ...]
+# A quotient of decimals has four more places than its dividend, and a float has all.
+TOLERANCE = {"rel_tol": 1e-9, "abs_tol": 1e-4}
+# The official answers have two places, and that of query 17 differs from the exact one by 0.03.
+OFFICIAL_TOLERANCE = {"rel_tol": 1e-7, "abs_tol": 0.01}
+# The values for which TPC-H publishes its answers, and the number of rows that it asks for.
+PARAMETERS = [
+    "90",
+    "15|BRASS|EUROPE",
+    "BUILDING|1995-03-15",
+    "1993-07-01",
+    "ASIA|1994-01-01",
+    "1994-01-01|0.06|24",
+    "FRANCE|GERMANY",
+    "BRAZIL|AMERICA|ECONOMY ANODIZED STEEL",
+    "green",
+    "1993-10-01",
+    "GERMANY|0.0001",
+    "MAIL|SHIP|1994-01-01",
+    "special|requests",
+    "1995-09-01",
+    "1996-01-01",
+    "Brand#45|MEDIUM POLISHED|49|14|23|45|19|3|36|9",
+    "Brand#23|MED BOX",
+    "300",
+    "Brand#12|Brand#23|Brand#34|1|10|20",
+    "forest|1994-01-01|CANADA",
+    "SAUDI ARABIA",
+    "13|31|23|29|30|18|17",
+]
+LIMITS = {2: 100, 3: 10, 10: 20, 18: 100, 21: 100}
+
+
+def statements(text: str) -> list[str]:
+    plain = re.sub(r"--.*", "", text)
+    return [statement.strip() for statement in plain.split(";") if statement.strip()]
+
+
+def write_queries(number: int, text: str, queries: str) -> None:
+    Path(queries).mkdir(parents=True, exist_ok=True)
+    view, written = "", 0
+    for statement in statements(re.sub(r"([+-])\s*(\d+) days", r"\1 interval '\2' day", text)):
+        if made := re.fullmatch(r"create view (.*?) as\s(.*)", statement, re.S):
+            view = f"with {made[1]} as ({made[2]}) "
+        elif not statement.startswith("drop"):
+            Path(queries, f"{number:02}{'b' * written}.sql").write_text(view + statement)
+            written += 1
+
+
+def tpcds(source: str, queries: str) -> None:
+    for path in Path(source).glob("q*.sql"):
+        write_queries(int(path.stem[1:]), path.read_text(), queries)
+
+
+def tpch(crate: str, queries: str) -> None:
+    def texts(name: str) -> list[str]:
+        source = Path(crate, "src", "q_and_a", name).read_text()
+        return re.findall(r'pub const Q\d+\w*: &str = r#"(.*?)"#;', source, re.S)
+
+    both = zip(texts("queries.rs"), texts("answers_sf1.rs"), PARAMETERS, strict=True)
+    for number, (text, answer, parameters) in enumerate(both, 1):
+        for place, value in reversed(list(enumerate(parameters.split("|"), 1))):
+            text = text.replace(f":{place}", value)
+        text = text.replace(":s", "").replace("day (3)", "day").rstrip("; \n")
+        limit = f" limit {LIMITS[number]}" if number in LIMITS else ""
+        write_queries(number, text + limit, queries)
+        if number == 11:
+            # The crate's copy lacks the last two digits of each key.
+            answer = re.sub(r"(?m)^ *(\d*) +\|", r"\1??|", answer)
+        Path(queries, f"{number:02}.official").write_text(answer.strip())
+
+
+def datafusion(tables: list[Path]) -> Engine:
+    from datafusion import SessionConfig, SessionContext
+
+    config = SessionConfig().with_target_partitions(THREADS)
+    session = SessionContext(config.set("datafusion.sql_parser.parse_float_as_decimal", "true"))
+    for table in tables:
+        session.register_parquet(table.stem, str(table))
+    return lambda query: session.sql(query).to_arrow_table()
+
+
+def duckdb(tables: list[Path]) -> Engine:
+    from duckdb import connect
+
+    session = connect(config={"threads": THREADS})
+    for table in tables:
+        session.read_parquet(str(table)).create_view(table.stem)
+    return lambda query: session.sql(query).to_arrow_table()
+
+
+def pyspark(tables: list[Path]) -> Engine:
+    from peer import spark_session
+
+    session = spark_session()
+    for table in tables:
+        session.read.parquet(str(table)).createOrReplaceTempView(table.stem)
+    return lambda query: session.sql(query).toArrow()
+
+
+def run(peer: str, tables: str, queries: str, answers: str) -> None:
+    start = {"datafusion": datafusion, "duckdb": duckdb, "pyspark": pyspark}[peer]
+    engine = start(sorted(Path(tables).glob("*.parquet")))
+    Path(answers).mkdir(parents=True, exist_ok=True)
+    for path in sorted(Path(queries).glob("*.sql")):
+        began = time.perf_counter()
+        try:
+            answer = engine(path.read_text())
+        except Exception as error:
+            print(f"{peer} refuses {path.name}: {error}"[:200], file=sys.stderr)
+            continue
+        print(f"seconds {path.stem} {time.perf_counter() - began:.6f}")
+        answer = answer.rename_columns([str(number) for number in range(answer.num_columns)])
+        pyarrow.parquet.write_table(answer, Path(answers, f"{path.stem}.parquet"))
+
+
+def is_inexact(value: Any) -> bool:
+    return isinstance(value, float | Decimal)
+
+
+def rows(path: Path) -> list[Row]:
+    columns = [column.to_pylist() for column in pyarrow.parquet.ParquetFile(path).read().columns]
+    return list(zip(*columns, strict=True))
+
+
+def order(row: Row) -> tuple[str, list[float]]:
+    """Does not depend on ties or on the last digits."""
+    exact = [None if is_inexact(value) else value for value in row]
+    return repr(exact), [round(float(value), 2) for value in row if is_inexact(value)]
+
+
+def is_same(one: Any, other: Any) -> bool:
+    if is_inexact(one) and is_inexact(other):
+        return math.isclose(one, other, **TOLERANCE) or (math.isnan(one) and math.isnan(other))
+    return bool(one == other)
+
+
+def is_official(value: Any, text: str) -> bool:
+    if is_inexact(value):
+        return math.isclose(value, float(text), **OFFICIAL_TOLERANCE)
+    if text.endswith("??"):
+        return str(value)[:-2] == text[:-2]
+    return str(value).strip() == text.strip()
+
+
+def agree(ours: list[Row], theirs: list[Row], same: Callable[[Any, Any], bool]) -> bool:
+    if list(map(len, ours)) != list(map(len, theirs)):
+        return False
+    return all(all(map(same, one, other)) for one, other in zip(ours, theirs, strict=True))
+
+
+def judge(
+    expected: Iterable[Path], answers: str, is_right: Callable[[list[Row], Path], bool]
+) -> None:
+    pairs = [(Path(answers, f"{path.stem}.parquet"), path) for path in sorted(expected)]
+    wrong = [it.stem for it, path in pairs if not (it.exists() and is_right(rows(it), path))]
+    print(f"  {len(pairs) - len(wrong)} of {len(pairs)} equal", *wrong)
+    sys.exit(bool(wrong) or not pairs)
+
+
+def compare(answers: str, others: str) -> None:
+    def is_right(ours: list[Row], path: Path) -> bool:
+        return agree(sorted(ours, key=order), sorted(rows(path), key=order), is_same)
+
+    judge(Path(answers).glob("*.parquet"), others, is_right)
+
+
+def official(queries: str, answers: str) -> None:
+    def is_right(ours: list[Row], path: Path) -> bool:
+        lines = path.read_text().splitlines()[1:]
+        return agree(ours, [tuple(line.split("|")) for line in lines], is_official)
+
+    judge(Path(queries).glob("*.official"), answers, is_right)
+
+
+if __name__ == "__main__":
+    actions: list[Callable[..., None]] = [tpch, tpcds, run, compare, official]
+    {action.__name__: action for action in actions}[sys.argv[1]](*sys.argv[2:])
