@@ -133,8 +133,9 @@ mod tests {
         assert_eq!(know("key"), [true; 4]);
         assert_eq!(know("input.delimiter"), [false, true, true, true]);
         assert_eq!(know("input.sheet"), [false, false, false, true]);
-        let query = StepSpec::once("sql", 1);
-        let runs = workers.map(|worker| worker.knows_settings(&query));
-        assert_eq!(runs, [false, false, true, false]);
+        let run = |step| workers.map(|worker| worker.knows_settings(&step));
+        assert_eq!(run(StepSpec::once("sql", 0)), [false, false, true, false]);
+        // With reducers, it is a binary's own program of that name.
+        assert_eq!(run(StepSpec::once("sql", 1)), [true; 4]);
     }
 }
