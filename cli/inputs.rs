@@ -5,6 +5,7 @@ use std::path::Path;
 
 use vivat_shared::job::{JobSpec, SpecError, StepSpec};
 use vivat_shared::limits::INPUTS_MAX;
+use vivat_shared::shown::shown;
 use vivat_shared::submission::{Submission, SubmittedStep};
 use vivat_worker::is_marker;
 
@@ -34,6 +35,19 @@ pub fn typed(what: WhatArgs, file: &JobFile) -> Result<Vec<String>, Failure> {
         )));
     }
     Ok(without_markers(chosen))
+}
+
+/// Puts the job's only input into a line of SQL that a refusal suggests.
+pub fn with_input(mut failure: Failure, inputs: &Result<Vec<String>, Failure>) -> Failure {
+    let is_plain = |input: &String| !input.contains(['\'', '"', '$', '`', '\\']);
+    if let Ok([input]) = inputs.as_deref()
+        && is_plain(input)
+    {
+        failure.message = failure
+            .message
+            .replace("'FILE'", &format!("'{}'", shown(input)));
+    }
+    failure
 }
 
 /// Removes marker files such as `_SUCCESS` if other files of their folder are named too: then a

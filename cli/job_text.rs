@@ -176,10 +176,9 @@ fn reading(spec: &JobSpec) -> Vec<(&'static str, Value)> {
     let keys = keys.filter(|key| !key.contains('_'));
     settings.extend(keys.filter_map(|key| {
         let value = setting(key)?;
-        Some((
-            key,
-            value.parse().map_or(Value::String(value), Value::Integer),
-        ))
+        let typed = value.parse().map(Value::Integer).ok();
+        let typed = typed.or((key == "no-header").then_some(Value::Boolean(true)));
+        Some((key, typed.unwrap_or(Value::String(value))))
     }));
     settings
 }

@@ -173,6 +173,7 @@ impl Vivat {
         {
             self.programs.push(vivat_table::ENTRY);
         }
+        vivat_table::install();
         if let Err(error) = vivat_programs::register(&self.programs) {
             let failure = Failure::usage(format!("this binary's own programs: {error}"));
             return report(&failure, false, false);

@@ -109,7 +109,7 @@ fn count(job: &JobView, kind: Kind) -> u64 {
 fn records(job: &JobView, kind: Kind) -> Option<u64> {
     if job.programs.len() > 1
         || crate::stages::other_rounds(job).len() > 1
-        || kind == Kind::Reason(PassedOver::Unsplit)
+        || matches!(kind, Kind::Reason(reason) if !reason.counts_records())
     {
         return None;
     }

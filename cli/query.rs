@@ -1,10 +1,12 @@
 //! Which steps are queries, and which results are tables, for a client.
 
+use vivat_programs::Parameters;
+use vivat_programs::question::Question;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{InputFormat, StepInput, StepSpec};
 use vivat_shared::reading::TABLE_OF_STEP;
 use vivat_shared::shown::shown;
-use vivat_table::{ENTRY, PARTS_FORMAT, QUERY};
+use vivat_table::{ENTRY, KEY_ORDER, PARTS_FORMAT, QUERY};
 
 /// Returns true if a step is a query. A binary's own program may have that name instead.
 pub fn is_query(step: &StepSpec) -> bool {
@@ -17,9 +19,34 @@ pub fn reads_input(steps: &[StepSpec]) -> bool {
     readers.all(is_query)
 }
 
+/// Returns true if the steps that read the job's input run as queries.
+pub fn has_no_maps(steps: &[StepSpec]) -> bool {
+    let mut readers = steps.iter().filter(|step| step.input == StepInput::Job);
+    readers.all(StepSpec::has_stages)
+}
+
+/// Returns the step that runs a program over typed tables as a query, if it can.
+pub fn of_program(step: &StepSpec, parameters: &Parameters) -> Option<StepSpec> {
+    let reads_input = step.input == StepInput::Job;
+    Question::of(parameters).ok()?.filter(|_| reads_input)?;
+    let mut query = StepSpec {
+        reducers: 0,
+        ..step.clone()
+    };
+    if step.reducers == 1 {
+        query
+            .parameters
+            .insert(KEY_ORDER.to_owned(), true.to_string());
+    }
+    Some(query)
+}
+
 /// Returns the format of a query's result, unless that is plain CSV.
 pub fn other_format(step: &StepSpec) -> Option<&str> {
-    let format = step.parameters.get(PARTS_FORMAT).filter(|_| is_query(step));
+    let format = step
+        .parameters
+        .get(PARTS_FORMAT)
+        .filter(|_| step.has_stages());
     format.map(String::as_str).filter(|format| *format != "csv")
 }
 

@@ -1,15 +1,20 @@
 //! Checks the flags that describe a job's input format, and detects what they leave open.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use vivat_client::host;
-use vivat_shared::job::InputFormat;
-use vivat_shared::reading::{Reading, TableFormat};
+use vivat_shared::job::{InputFormat, StepSpec};
+use vivat_shared::reading::{Quote, Reading, TableFormat};
 use vivat_worker::other_table_format;
 
 use crate::args::reading::ReadingArgs;
+use crate::args::settings::JobArgs;
 use crate::failure::Failure;
 use crate::paths::{Place, PlaceKind};
+
+/// How many inputs of a join are opened to compare their formats.
+const LOOKED_MAX: usize = 16;
 
 /// Takes the settings for reading the input out of a program's parameters.
 ///
@@ -24,13 +29,37 @@ pub fn reading_of(parameters: &mut BTreeMap<String, String>) -> Result<Reading, 
 /// Detects the format of a local table if the user names none. Remote files are assumed to be CSV.
 /// If that is wrong, the reader's error says which format to name.
 pub fn table_format(inputs: &[Place], typed: &ReadingArgs) -> TableFormat {
-    let says_csv = typed.delimiter.is_some() || typed.quote.is_some() || typed.skip_lines.is_some();
+    let says_csv = typed.reading(TableFormat::Csv).says_csv() || typed.skip_lines.is_some();
     let first = inputs
         .first()
         .filter(|place| place.kind == PlaceKind::Files && !says_csv);
     let first = first.map(|place| place.clone().input(&host::identity()));
     let found = first.and_then(|pattern| other_table_format(&pattern));
     found.unwrap_or(TableFormat::Csv)
+}
+
+/// Returns true if programs over these tables run as queries: the tables have types, or a join has
+/// several formats.
+pub fn is_typed(inputs: &[Place], steps: &[StepSpec], flags: &JobArgs, reading: &Reading) -> bool {
+    let has_types =
+        |format: &TableFormat| matches!(format, TableFormat::Parquet | TableFormat::JsonLines);
+    let mut formats = vec![reading.table];
+    let is_named = flags.format.is_some_and(|it| it.table != TableFormat::Csv);
+    if !is_named && steps.iter().any(|step| step.program == "join") {
+        // A shell may have listed thousands of files. One with each suffix is enough.
+        let mut suffixes = BTreeSet::new();
+        let local = inputs.iter().filter(|it| it.kind == PlaceKind::Files);
+        let some = local.filter(|it| {
+            inputs.len() <= LOOKED_MAX || suffixes.insert(Path::new(&it.path).extension())
+        });
+        let found = some
+            .take(LOOKED_MAX)
+            .map(|it| other_table_format(&it.clone().input(&host::identity())));
+        formats.extend(found.map(Option::unwrap_or_default));
+    }
+    let is_mixed = flags.format.is_none() && formats.iter().any(|it| *it != reading.table);
+    // Only text programs can skip records.
+    flags.skipped_max == 0 && (is_mixed || formats.iter().any(has_types))
 }
 
 /// Refuses settings that would have no effect, and unknown encodings.
@@ -45,6 +74,7 @@ pub fn check_reading(reading: &Reading, format: InputFormat) -> Result<(), Failu
         ("--quote", reading.quote.is_some()),
         ("--escape", reading.escape.is_some()),
         ("--skip-lines", reading.skip_lines > 0),
+        ("--no-header", reading.no_header),
         ("--comment-lines", reading.comment.is_some()),
     ];
     let given = of_tables.iter().find(|(_, is_given)| *is_given);
@@ -62,7 +92,7 @@ pub fn check_reading(reading: &Reading, format: InputFormat) -> Result<(), Failu
     check_values(reading)
 }
 
-/// Refuses invalid patterns of logs, and unknown encodings.
+/// Refuses invalid patterns of logs, an escape without quotes, and unknown encodings.
 ///
 /// # Errors
 ///
@@ -71,6 +101,10 @@ pub fn check_values(reading: &Reading) -> Result<(), Failure> {
     if let Some(pattern) = &reading.log_pattern {
         vivat_worker::check_log_pattern(pattern)
             .map_err(|error| Failure::usage(format!("--log-pattern: {error}")))?;
+    }
+    if reading.quote == Some(Quote(None)) && reading.escape.is_some() {
+        return Err(Failure::usage("--escape has no effect with --quote none")
+            .hint("it escapes only within quotes: leave out one of the two"));
     }
     match &reading.encoding {
         Some(label) if !vivat_worker::knows_encoding(label) => {

@@ -4,9 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use vivat_programs::{
-    Executable, Format, ParameterError, Parameters, ProgramEntry, validate_parameters,
-};
+use vivat_programs::{Executable, Format, ParameterError, Parameters, ProgramEntry};
 use vivat_shared::job::{
     HostIdentity, InputFormat, JobSpec, OutputLocation, SideFile, StepInput, StepSpec,
 };
@@ -29,7 +27,9 @@ use crate::piped::Piped;
 use crate::programs;
 use crate::quantity::{ByteSize, TimeSpan};
 use crate::query;
-use crate::reading::{check_reading, check_values, reading_of, table_format};
+use crate::reading::{check_reading, check_values, is_typed, reading_of, table_format};
+
+type SideFiles = Vec<(String, Place)>;
 
 /// A job as the user asked for it. Only the place of its output may be missing.
 #[derive(Debug, Clone)]
@@ -45,13 +45,16 @@ pub struct Draft {
     /// The key, when one is named.
     pub key: Option<String>,
     /// The resolved side files, by name.
-    pub side_files: Vec<(String, Place)>,
+    pub side_files: SideFiles,
     /// The job as it was typed, and by whom.
     pub typed: Submission,
     /// Whether the output is a temporary directory that this process reads and removes.
     pub is_interim: bool,
     /// The dataset with the names of its inputs, if they are stored separately.
     pub names: Option<String>,
+    /// The steps and side files with which programs over typed tables read rows of text. `None` if
+    /// no such program runs as a query.
+    over_text: Option<(Vec<StepSpec>, SideFiles)>,
     /// Keeps the copies of piped inputs.
     _piped: Vec<Piped>,
     settings: JobArgs,
@@ -89,9 +92,11 @@ impl Draft {
         };
         let mut settings = file.settings(given)?;
         let params: Vec<Param> = args.params.iter().cloned().chain(module).collect();
-        let steps = steps(&file.step, &params, &settings, given)?;
+        let typed_inputs = inputs::typed(what, &file);
+        let steps = steps(&file.step, &params, &settings, given);
+        let steps = steps.map_err(|failure| inputs::with_input(failure, &typed_inputs))?;
         settings.name.get_or_insert_with(|| name_of(&steps));
-        let typed_inputs = inputs::typed(what, &file)?;
+        let typed_inputs = typed_inputs?;
         let submission = inputs::submission(&steps, &typed_inputs);
         let mut inputs = inputs::places(&typed_inputs, directory)?;
         let output = settings.output.as_deref();
@@ -112,26 +117,30 @@ impl Draft {
         };
         let mut reading = settings.reading.reading(table);
         check_flags(&steps, &settings, &reading, format)?;
-        let mut expanded = expand(&steps, format)?;
+        let expanded = [false, true].map(|is_typed| expand(&steps, format, is_typed));
         let notify = settings.notify.as_deref().map(notify).transpose()?;
-        let mut side_files = file.side_files;
-        let typed = args.side_files.iter();
-        side_files.extend(typed.map(|file| (file.name.clone(), file.path.clone())));
-        let side_files = side_files.into_iter().map(|(name, typed)| {
-            let place = Place::parse(&typed, "side file", directory)?;
-            Ok::<_, Failure>((name, place))
+        let side_files = side_files(file.side_files, args, directory)?;
+        let [of_text, of_types] = expanded.map(|expanded| {
+            let (mut expanded, mut side_files) = (expanded?, side_files.clone());
+            path_params::bring(&mut expanded, &mut side_files, directory)?;
+            Ok::<_, Failure>((expanded, side_files))
         });
-        let mut side_files = side_files.collect::<Result<_, _>>()?;
-        path_params::bring(&mut expanded, &mut side_files, directory)?;
+        let (mut of_text, mut of_types) = (of_text?, of_types?);
         // Pipes are read last, so that a mistake in a flag is reported at once.
         let piped = inputs::take_piped(&mut inputs)?;
         if !piped.is_empty() && settings.format.is_none() && format == InputFormat::Csv {
             reading.table = table_format(&inputs, &settings.reading);
             check_reading(&reading, format)?;
         }
-        for step in expanded.iter_mut().filter(|it| it.input == StepInput::Job) {
+        let all = of_text.0.iter_mut().chain(&mut of_types.0);
+        for step in all.filter(|it| it.input == StepInput::Job) {
             reading.add_to(&mut step.parameters);
         }
+        let is_typed = of_text.0 != of_types.0 && is_typed(&inputs, &steps, &settings, &reading);
+        let ((expanded, side_files), over_text) = match is_typed {
+            true => (of_types, Some(of_text)),
+            false => (of_text, None),
+        };
         Ok(Self {
             inputs,
             output,
@@ -142,10 +151,23 @@ impl Draft {
             typed: submission,
             is_interim: false,
             names: None,
+            over_text,
             _piped: piped,
             settings,
             notify,
         })
+    }
+
+    /// Returns true if a program over typed tables runs as a query.
+    pub fn has_typed_programs(&self) -> bool {
+        self.over_text.is_some()
+    }
+
+    /// Lets such programs read rows of text instead.
+    pub fn use_text_programs(&mut self) {
+        if let Some(over_text) = self.over_text.take() {
+            (self.steps, self.side_files) = over_text;
+        }
     }
 
     /// Returns advice if a CSV file would be read as plain lines, header included, by a program
@@ -227,6 +249,19 @@ impl Draft {
     }
 }
 
+/// Returns the side files of a job file and of the flags.
+fn side_files(
+    mut all: BTreeMap<String, String>,
+    args: &JobArgs,
+    directory: &Path,
+) -> Result<SideFiles, Failure> {
+    let typed = args.side_files.iter();
+    all.extend(typed.map(|file| (file.name.clone(), file.path.clone())));
+    let place =
+        |(name, typed): (_, String)| Ok((name, Place::parse(&typed, "side file", directory)?));
+    all.into_iter().map(place).collect()
+}
+
 /// Refuses flags that would have no effect.
 fn check_flags(
     steps: &[StepSpec],
@@ -252,11 +287,6 @@ pub fn parameters(step: &StepSpec) -> Result<Parameters, Failure> {
     made(step).map(|(parameters, _)| parameters)
 }
 
-/// Returns true if the step's program takes rows that need no parsing.
-pub fn takes_rows(step: &StepSpec) -> bool {
-    made(step).is_ok_and(|(_, program)| program.takes_rows())
-}
-
 /// Returns whether small input files may share a task or a mapper. `slots` is the number of slots
 /// that can run the step's maps.
 pub fn sharing(step: &StepSpec, format: InputFormat, slots: u32) -> Sharing {
@@ -270,9 +300,7 @@ fn made(step: &StepSpec) -> Result<(Parameters, Box<dyn Executable>), Failure> {
     let refused = |error: ParameterError| Failure::from(&error.cause());
     let mut parameters = step.parameters.clone();
     reading_of(&mut parameters)?;
-    let parameters = validate_parameters(entry, &parameters).map_err(refused)?;
-    let executable = (entry.build)(&parameters).map_err(refused)?;
-    Ok((parameters, executable))
+    vivat_programs::build(entry, &parameters, step.has_stages()).map_err(refused)
 }
 
 fn steps(
@@ -316,7 +344,8 @@ fn steps(
                 closes: step.rounds.is_some(),
                 ..StepSpec::once(&step.program, own_reducers.unwrap_or(settings.reducers))
             };
-            let (_, executable) = made(&step)?;
+            let format = settings.format.map_or(InputFormat::Text, |it| it.input);
+            let (_, executable) = made(&vivat_programs::with_format(&step, format))?;
             if step.closes && !executable.closes() {
                 let number = position + 1;
                 return Err(Failure::usage(format!(
@@ -370,8 +399,13 @@ fn check_names(steps: &[StepFile]) -> Result<(), Failure> {
 }
 
 /// Expands each user step into the steps that implement it, and checks that it accepts its input
-/// format. The last step of an expansion writes the user step's output.
-fn expand(steps: &[StepSpec], format: InputFormat) -> Result<Vec<StepSpec>, Failure> {
+/// format. The last step of an expansion writes the user step's output. With `is_typed`,
+/// programs over tables become queries where they can.
+fn expand(
+    steps: &[StepSpec],
+    format: InputFormat,
+    is_typed: bool,
+) -> Result<Vec<StepSpec>, Failure> {
     let mut all = Vec::new();
     let mut places: Vec<u16> = Vec::new();
     let mut steps = steps.to_vec();
@@ -400,6 +434,11 @@ fn expand(steps: &[StepSpec], format: InputFormat) -> Result<Vec<StepSpec>, Fail
         }
         let expanded = vivat_programs::expand(step, format);
         let expanded = expanded.map_err(|error| Failure::from(&error.cause()))?;
+        let query = match is_typed && read == InputFormat::Csv {
+            true => query::of_program(step, &parameters(step)?),
+            false => None,
+        };
+        let expanded = query.map_or(expanded, |query| vec![query]);
         let expanded = vivat_programs::placed(expanded, all.len());
         for step in expanded.iter().filter(|expanded| *expanded != step) {
             parameters(step)?;

@@ -16,7 +16,7 @@ fn count(round: &RoundView, name: &str) -> Option<u64> {
     round.metrics.get(name).map(|it| it.value() as u64)
 }
 
-/// Returns true if a step of the job has stages.
+/// Returns true if a step of the job may have stages.
 pub fn has_stages(job: &JobView, step: u16) -> bool {
     let program = job.programs.get(usize::from(step));
     program.is_some_and(|program| PROGRAMS.contains(&program.as_str()))

@@ -13,11 +13,12 @@
 //! `cargo bench --bench measure -- control workers [--workers 10000]`
 //! `cargo bench --bench measure -- control shuffle [--workers 1000]`
 //! `cargo bench --bench measure -- sql [ROW ...] --tables DIR --queries DIR [--official]`
+//! `cargo bench --bench measure -- programs [QUESTION ...] --tables DIR [--size 256MiB]`
 //! `cargo bench --bench measure -- compare [ROW ...] --old BINARY [--new BINARY] [--runs 9]`
 //!
 //! They are run by hand, on a machine with nothing else to do. No test measures times. A benchmark
 //! fails if something happens that must not happen, but a missed goal is only printed. Without a
-//! name, everything but `sql` and `compare` runs.
+//! name, everything but `sql`, `programs` and `compare` runs.
 
 #![expect(clippy::print_stdout, reason = "its output is what it is for")]
 
@@ -43,6 +44,7 @@ mod memory;
 mod options;
 mod pair;
 mod plot;
+mod programs;
 mod put;
 mod security;
 mod skew;
@@ -80,6 +82,7 @@ fn main() {
         Some("skew") => skew::run(&options, &options.words_from(1)),
         Some("control") => control::run(&options, &options.words_from(1)),
         Some("sql") => sql::run(&options, &options.words_from(1)),
+        Some("programs") => programs::run(&options, &options.words_from(1)),
         Some("compare") => compare::run(&options, &options.words_from(1)),
         // A side of a workload, in a process of its own.
         Some("limit") => workloads::run_limit(&options.words_from(1)),

@@ -1,11 +1,11 @@
 //! Arguments that say how an input is written.
 
-use clap::Args;
+use clap::{ArgAction, Args};
 use serde::Deserialize;
 use vivat_shared::job::InputFormat;
-use vivat_shared::reading::{Decimal, Reading, Sign, TableFormat};
+use vivat_shared::reading::{Decimal, Quote, Reading, Sign, TableFormat};
 
-use crate::file_value::text;
+use crate::file_value::{scalar, text};
 
 /// Lists the formats that `--format` accepts, for help and errors.
 pub(super) fn formats() -> String {
@@ -34,10 +34,10 @@ pub struct ReadingArgs {
     #[arg(long, value_name = "point|comma")]
     #[serde(deserialize_with = "text::<Decimal, _, _>")]
     pub decimal: Option<Decimal>,
-    /// Quote character around the fields of a table
+    /// Quote character around the fields of a table, or none if quotes are plain text
     #[arg(long, value_name = "SIGN")]
-    #[serde(deserialize_with = "text::<Sign, _, _>")]
-    pub quote: Option<Sign>,
+    #[serde(deserialize_with = "text::<Quote, _, _>")]
+    pub quote: Option<Quote>,
     /// Character that escapes a quote within quotes; without it, such a quote is doubled
     #[arg(long, value_name = "SIGN")]
     #[serde(deserialize_with = "text::<Sign, _, _>")]
@@ -46,6 +46,20 @@ pub struct ReadingArgs {
     #[arg(long, value_name = "N")]
     #[serde(alias = "skip_lines")]
     pub skip_lines: Option<u32>,
+    /// The table has no header; its columns are column1, column2, ...
+    #[arg(
+        long,
+        action = ArgAction::Set,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        default_value = "false",
+        hide_default_value = true,
+        hide_possible_values = true,
+        value_name = "BOOL"
+    )]
+    #[serde(alias = "no_header", deserialize_with = "scalar::<bool, _, _>")]
+    pub no_header: bool,
     /// Skip the lines of a table that begin with this
     #[arg(long, value_name = "SIGN")]
     #[serde(alias = "comment_lines", deserialize_with = "text::<Sign, _, _>")]
@@ -70,6 +84,7 @@ impl ReadingArgs {
             quote: self.quote,
             escape: self.escape,
             skip_lines: self.skip_lines.unwrap_or_default(),
+            no_header: self.no_header,
             comment: self.comment_lines,
             log_pattern: self.log_pattern.clone(),
             mentions: None,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use vivat_client::{LeaderClient, host};
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::JobId;
-use vivat_shared::job::OutputLocation;
+use vivat_shared::job::{OutputLocation, StepSpec};
 use vivat_shared::view::JobView;
 
 use crate::app::App;
@@ -15,7 +15,9 @@ use crate::args::FlagSources;
 use crate::args::job::RunArgs;
 use crate::commands::job::{end_of, rounds_table, summary};
 use crate::commands::run_as::Written;
-use crate::commands::submit::{bring_and_submit, is_far, leave_names, submit_draft};
+use crate::commands::submit::{
+    bring_and_submit, fit_to_cluster, is_far, leave_names, submit_draft,
+};
 use crate::commands::ui::{Beside, beside};
 use crate::commands::{data, output, table_file, upload};
 use crate::embedded::Embedded;
@@ -26,7 +28,7 @@ use crate::progress::Progress;
 use crate::quantity::TimeSpan;
 use crate::signals::Interrupt;
 use crate::spec::{Draft, local_output};
-use crate::{form, passed_over, query, sequential};
+use crate::{form, passed_over, sequential};
 
 /// Reports the end of a job, and returns a failure if it did not succeed.
 pub type OnEnd<'a> = dyn Fn(&JobView) -> Result<(), Failure> + 'a;
@@ -35,8 +37,10 @@ pub type OnEnd<'a> = dyn Fn(&JobView) -> Result<(), Failure> + 'a;
 pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
     let mut draft = Draft::new(args.what, &args.job, given, &paths::here()?)?;
     if args.sequential {
+        draft.use_text_programs();
         return sequential::run(app, &draft);
     }
+    fit_to_cluster(app, &mut draft).await?;
     let written = Written::take(&mut draft, args.output_format)?;
     if let Some(advice) = draft.advice() {
         app.note(&advice);
@@ -111,7 +115,7 @@ async fn run_watched(
         return result;
     }
     let embedded = tokio::select! {
-        started = Embedded::start(draft.steps.iter().all(query::is_query)) => started?,
+        started = Embedded::start(draft.steps.iter().all(StepSpec::has_stages)) => started?,
         () = interrupt.wait() => return Err(interrupted("the start")),
     };
     let run = Run {

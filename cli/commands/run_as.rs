@@ -1,7 +1,7 @@
 //! `vivat run --output-format`: writes a result that is a table as one file.
 //!
-//! The job writes its parts into a temporary directory, as CSV. This process makes one file of
-//! them.
+//! The job writes its parts into a temporary directory: a query in that format, and any other
+//! program as CSV. This process makes one file of them.
 
 use std::fs::File;
 use std::io;
@@ -19,7 +19,6 @@ use crate::commands::output;
 use crate::commands::table_file;
 use crate::failure::Failure;
 use crate::paths::{Place, PlaceKind};
-use crate::query;
 use crate::query::{NoTable, no_table};
 use crate::spec::{Draft, local_output};
 
@@ -45,7 +44,7 @@ impl Written {
         let Some(format) = format else {
             return Ok(None);
         };
-        let query = draft.steps.last_mut().filter(|step| query::is_query(step));
+        let query = draft.steps.last_mut().filter(|step| step.has_stages());
         let is_written = query.is_some();
         if let Some((query, name)) = query.zip(format.to_possible_value()) {
             let name = name.get_name().to_owned();
@@ -107,7 +106,7 @@ impl Written {
         }
         let parts = output::parts(&self.scratch.path().join("result"))?;
         let Some(place) = &self.file else {
-            return table_file::print(parts, self.format).await;
+            return table_file::print(app, parts, self.format).await;
         };
         let path = Path::new(&place.path);
         let failed = |error: io::Error| Failure::file("write", path, &error);
@@ -118,7 +117,7 @@ impl Written {
         let file = Builder::new().make_in(directory, |path| File::create_new(path));
         let file = file.map_err(failed)?;
         let handle = file.as_file().try_clone().map_err(failed)?;
-        table_file::write_to(parts, self.format, handle, path).await?;
+        table_file::write_to(app, parts, self.format, handle, path).await?;
         let kept = match self.overwrites {
             true => file.persist(path),
             false => file.persist_noclobber(path),

@@ -20,15 +20,41 @@ use crate::quantity::TimeSpan;
 use crate::spec::Draft;
 
 use serde_json::json;
+use vivat_master::Level;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::features::Features;
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::input_list;
 use vivat_shared::job::{JobSpec, OutputLocation};
 
 /// Submits, and waits when asked to.
 pub async fn submit(app: &App, args: SubmitArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    let draft = Draft::new(args.what, &args.job, given, &paths::here()?)?;
+    let mut draft = Draft::new(args.what, &args.job, given, &paths::here()?)?;
+    fit_to_cluster(app, &mut draft).await?;
     submit_as(app, draft, args.wait, args.job.timeout).await
+}
+
+/// Lets programs over typed tables read rows of text if the cluster is too old for queries.
+///
+/// # Errors
+///
+/// If there is no leader.
+pub async fn fit_to_cluster(app: &App, draft: &mut Draft) -> Result<(), Failure> {
+    if app.cluster.is_none() || !draft.has_typed_programs() {
+        return Ok(());
+    }
+    let client = app.client()?;
+    let (cluster, nodes) = tokio::try_join!(client.cluster_status(), client.list_workers())?;
+    let live = nodes.iter().filter(|node| node.worker.state.is_connected());
+    let mut live = live
+        .map(|node| Features::from_labels(&node.worker.labels))
+        .peekable();
+    let knows = |worker: Features<'_>| draft.steps.iter().all(|step| worker.knows_settings(step));
+    let are_older = live.peek().is_some() && !live.any(knows);
+    if are_older || cluster.level < Level::STAGES.0 {
+        draft.use_text_programs();
+    }
+    Ok(())
 }
 
 /// Submits a drafted job and prints its id. If it `waits`, it does so for at most `timeout`.

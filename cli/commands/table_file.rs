@@ -9,9 +9,12 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
 use tempfile::{Builder, TempDir};
+use vivat_shared::attempt::Counters;
 use vivat_shared::job::JobSpec;
-use vivat_worker::{TableOutput, TableWriteError, write_table};
+use vivat_shared::passed_over::PassedOver;
+use vivat_worker::EngineError;
 
+use crate::app::App;
 use crate::args::job::ResultFormat;
 use crate::failure::{Failure, exit};
 use crate::query::{NoTable, no_table};
@@ -77,10 +80,10 @@ pub fn scratch_in(directory: &Path) -> Result<TempDir, Failure> {
 /// # Errors
 ///
 /// Those of [`write`].
-pub async fn print(parts: Vec<PathBuf>, format: ResultFormat) -> Result<(), Failure> {
+pub async fn print(app: &App, parts: Vec<PathBuf>, format: ResultFormat) -> Result<(), Failure> {
     let out = io::stdout().as_fd().try_clone_to_owned();
     let out = out.map_err(|error| Failure::output(&error))?;
-    write(parts, format, File::from(out), Failure::output).await
+    write(app, parts, format, File::from(out), Failure::output).await
 }
 
 /// Writes the table to an open file. `path` is for error messages.
@@ -89,6 +92,7 @@ pub async fn print(parts: Vec<PathBuf>, format: ResultFormat) -> Result<(), Fail
 ///
 /// Those of [`write`].
 pub async fn write_to(
+    app: &App,
     parts: Vec<PathBuf>,
     format: ResultFormat,
     file: File,
@@ -96,7 +100,7 @@ pub async fn write_to(
 ) -> Result<(), Failure> {
     let path = path.to_owned();
     let failed = move |error: &io::Error| Failure::file("write", &path, error);
-    write(parts, format, file, failed).await
+    write(app, parts, format, file, failed).await
 }
 
 /// Writes on a thread of its own, so that Ctrl-C works meanwhile.
@@ -106,6 +110,7 @@ pub async fn write_to(
 /// If the parts are not a table or cannot be read, the file cannot be written, or Ctrl-C was
 /// pressed.
 async fn write(
+    app: &App,
     parts: Vec<PathBuf>,
     format: ResultFormat,
     file: File,
@@ -115,7 +120,14 @@ async fn write(
     let writing = tokio::task::spawn_blocking(move || write_now(&parts, format, file, failed));
     tokio::select! {
         written = writing => {
-            written.unwrap_or_else(|_| Err(Failure::failed("writing the result failed")))
+            let failed = |_| Err(Failure::failed("writing the result failed"));
+            let why = PassedOver::NoUtf8;
+            if let Some(count) = written.unwrap_or_else(failed)?.get(why.counter()) {
+                let remedy = why.remedy().unwrap_or_default();
+                let what = "had bytes that are not UTF-8, which became U+FFFD";
+                app.note(&format!("{count} of the values {what}: {remedy}"));
+            }
+            Ok(())
         }
         () = interrupt.wait() => {
             let message = "interrupted: the result was not written";
@@ -129,24 +141,24 @@ fn write_now(
     format: ResultFormat,
     file: File,
     failed: impl Fn(&io::Error) -> Failure,
-) -> Result<(), Failure> {
+) -> Result<Counters, Failure> {
     let mut out = BufWriter::new(file);
-    let written = match format {
+    let converted = match format {
         ResultFormat::Csv => {
             for part in parts {
                 let part = File::open(part).map_err(|error| Failure::file("read", part, &error));
                 io::copy(&mut part?, &mut out).map_err(|error| failed(&error))?;
             }
-            Ok(())
+            out.flush().map_err(|error| failed(&error))?;
+            return Ok(Counters::new());
         }
-        ResultFormat::Jsonl => write_table(parts, TableOutput::JsonLines, &mut out),
-        ResultFormat::Parquet => write_table(parts, TableOutput::Parquet, &mut out),
+        ResultFormat::Jsonl => vivat_table::convert(parts, "jsonl", out),
+        ResultFormat::Parquet => vivat_table::convert(parts, "parquet", out),
     };
-    match written {
-        Ok(()) => out.flush().map_err(|error| failed(&error)),
-        Err(TableWriteError::Output { source }) => Err(failed(&source)),
-        Err(error) => Err(Failure::from(&error.cause())),
-    }
+    converted.map_err(|error| match error {
+        EngineError::Output { source } => failed(&source),
+        other => Failure::from(&other.cause()),
+    })
 }
 
 #[cfg(test)]

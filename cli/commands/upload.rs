@@ -87,7 +87,7 @@ impl Uploads {
         let typed = mem::take(&mut draft.inputs);
         // Each input of a query is a table of its own.
         let are_tables = query::reads_input(&draft.steps);
-        let format = if are_tables {
+        let format = if query::has_no_maps(&draft.steps) {
             CUT_ANYWHERE
         } else {
             draft.format
@@ -99,7 +99,7 @@ impl Uploads {
                 draft.inputs.extend_from_slice(places);
                 continue;
             }
-            for load in loads(places, are_tables).await? {
+            for load in loads(places, are_tables || draft.format == InputFormat::Csv).await? {
                 let place = self.put(app, key, load, format).await?;
                 draft.inputs.push(place);
             }

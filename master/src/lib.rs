@@ -13,3 +13,4 @@ pub mod storage;
 
 pub use http::browsers;
 pub use raft::bootstrap;
+pub use vivat_core::Level;

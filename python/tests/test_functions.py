@@ -202,6 +202,20 @@ def test_input_is_not_read_for_a_format_that_is_named(
     assert vivat.rows(tmp_path / "people", format="jsonl").collect() == [{"name": "Ada"}]
 
 
+def test_whole_files_are_records(tmp_path: Path) -> None:
+    texts = ["{\n}\n", "no end"]
+    for number, text in enumerate(texts):
+        (tmp_path / str(number)).write_text(text)
+    assert sorted(vivat.files(tmp_path, format="whole-file").collect()) == sorted(texts)
+
+
+def test_values_of_a_key_may_be_longer_than_a_line_and_keep_their_order(tmp_path: Path) -> None:
+    (tmp_path / "numbers").write_text("".join(f"{number}\n" for number in range(70)))
+    long = vivat.files(tmp_path / "numbers").map(lambda line: line.zfill(1 << 20))
+    groups = long.key_by(len).group().map(lambda pair: [int(it[-2:]) for it in pair[1]])
+    assert groups.collect() == [list(range(70))]
+
+
 def test_empty_file_has_no_records(tmp_path: Path) -> None:
     (tmp_path / "empty.txt").touch()
     flow = vivat.files(tmp_path / "empty.txt")

@@ -34,6 +34,8 @@ _SMALL_BYTES = 4 << 20
 # Lets a task read several small files. It is an environment variable, because workers of earlier
 # releases refuse parameters that they do not know.
 _READS_FRAMES = "env.VIVAT_READS_FRAMES"
+# Tells the tasks that their input is one record.
+_READS_WHOLE_FILES = "env.VIVAT_WHOLE_FILES"
 # Matches the environment variables that describe a task's input file. A function may read such a
 # variable only once, so a job that mentions one gets one file per task.
 _OF_FILE = re.compile(rb"map[._]input")
@@ -200,6 +202,8 @@ class Flow(Generic[T]):
         archive.write_bytes(packed)
         file = directory / "job.toml"
         variables: dict[str, str] = {} if _OF_FILE.search(packed) else {_READS_FRAMES: "1"}
+        if self._options.get("format") == "whole-file":
+            variables = {_READS_WHOLE_FILES: "1"}
         if fingerprint is not None:
             variables[FINGERPRINT] = fingerprint
         file.write_text(self._text(archive, variables), encoding="utf-8")
@@ -216,8 +220,8 @@ class Flow(Generic[T]):
             f"side-files = {{ {_toml('job.zip')} = {_toml(str(archive))} }}",
         ]
         if self._plan.reads_rows:
-            # The option `format` overrides the job file. The other three options imply CSV.
-            known = {"format", "delimiter", "quote", "skip_lines"}
+            # The option `format` overrides the job file. The other options imply CSV.
+            known = {"format", "delimiter", "quote", "skip_lines", "no_header"}
             is_told = not known.isdisjoint(self._options)
             format = "csv" if is_told else self._cluster.table_format(self._inputs[0])
             text.append(f"format = {_toml(format)}")

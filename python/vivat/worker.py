@@ -25,7 +25,7 @@ from typing import IO, Any, Callable
 from vivat import codec, counters
 from vivat.errors import TRACEBACK_MARK
 from vivat.plan import Plan, applied
-from vivat.shuffles import Shuffle
+from vivat.shuffles import Grouping, Shuffle
 from vivat.sinks import Between, Sink
 
 _READ_BYTES = 1 << 20
@@ -33,6 +33,7 @@ _READ_BYTES = 1 << 20
 _ROWS = 1000
 # Keys and values that a map holds before it writes them.
 _HELD_MAX = 500_000
+_GROUP_BYTES_MAX = 8 << 20
 _RECORD_SHOWN = 300
 # The caller gets the last 4 KiB of the log, which must hold the record and the traceback.
 _TRACEBACK_BYTES_MAX = 2600
@@ -184,6 +185,8 @@ class Task:
         batches: Iterable[Sequence[Any]]
         if self._plan.reads_rows and step == 0:
             batches = _rows(self._source)
+        elif os.environ.get("VIVAT_WHOLE_FILES") and step == 0:
+            batches = [[self._source.read().decode("utf-8", "surrogateescape")]]
         else:
             records_of = _records_of_lines if step else _texts_of_lines
             batches = map(records_of, _pieces_of_files(self._source))
@@ -207,7 +210,8 @@ class Task:
 
     def _send(self, shuffle: Shuffle) -> None:
         pairs = self._reading.keys(shuffle.drain())
-        self._out.writelines(itertools.starmap(codec.pair_line, pairs))
+        lines = _lines_of_group if isinstance(shuffle, Grouping) else codec.pair_line
+        self._out.writelines(itertools.starmap(lines, pairs))
 
     def reduce(self, step: int) -> None:
         """Reduces the values of each key in a partition to records."""
@@ -221,6 +225,16 @@ class Task:
     def _sink(self, step: int) -> Sink:
         is_last = step + 1 >= len(self._plan.steps)
         return self._plan.sink if is_last and self._plan.sink else Between()
+
+
+def _lines_of_group(key: Any, values: Any) -> bytes:
+    """Divides the values of a frequent key among several lines, because lines have a limit."""
+    line = codec.pair_line(key, values)
+    if len(line) <= _GROUP_BYTES_MAX or len(values) < 2:
+        return line
+    step = max(1, len(values) * _GROUP_BYTES_MAX // len(line) // 2)
+    starts = range(0, len(values), step)
+    return b"".join(_lines_of_group(key, values[start : start + step]) for start in starts)
 
 
 def _pieces_of_files(source: IO[bytes]) -> Iterator[bytes]:

@@ -25,17 +25,41 @@ pub enum PassedOver {
     NoUtf8,
     /// A large compressed file that one task reads alone. It is reported at byte 0.
     Unsplit,
+    /// The first line of a table looks like a record, and was taken for its header.
+    NoHeader,
+    /// A value was ordered as text, although it or its neighbours are meant as numbers or dates.
+    AsText,
+    /// A word like `NA` stands where it may be a text or a missing value.
+    UnclearNa,
+    /// A quantile has rounded the row's number.
+    Estimate,
+    /// The key of a row in a join is empty.
+    EmptyKey,
+    /// A left row of a join has no partner. Reduces count these, so they have no place.
+    UnmatchedLeft,
+    /// The same for a right row.
+    UnmatchedRight,
+    /// The last record of a JSON file has no end.
+    CutOff,
 }
 
 impl PassedOver {
     /// Every reason.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 14] = [
         Self::NoLogLine,
         Self::ShortRow,
         Self::RepeatedHeader,
         Self::NoNumber,
         Self::NoUtf8,
         Self::Unsplit,
+        Self::NoHeader,
+        Self::AsText,
+        Self::UnclearNa,
+        Self::Estimate,
+        Self::EmptyKey,
+        Self::UnmatchedLeft,
+        Self::UnmatchedRight,
+        Self::CutOff,
     ];
 
     /// Returns the name of the counter for such records.
@@ -48,6 +72,14 @@ impl PassedOver {
             Self::NoNumber => "map.passed.no-number",
             Self::NoUtf8 => "map.passed.no-utf-8",
             Self::Unsplit => "map.passed.unsplit",
+            Self::NoHeader => "map.passed.no-header",
+            Self::AsText => "map.passed.as-text",
+            Self::UnclearNa => "map.passed.unclear-na",
+            Self::Estimate => "map.passed.estimate",
+            Self::EmptyKey => "map.passed.empty-key",
+            Self::UnmatchedLeft => "map.passed.unmatched-left",
+            Self::UnmatchedRight => "map.passed.unmatched-right",
+            Self::CutOff => "map.passed.cut-off",
         }
     }
 
@@ -64,13 +96,23 @@ impl PassedOver {
         self.counter().trim_start_matches(COUNTERS)
     }
 
+    /// Returns true if the count is a share of the records that the job read.
+    #[must_use]
+    pub fn counts_records(self) -> bool {
+        matches!(self.unit(1), "line" | "row" | "record")
+    }
+
     /// Returns the noun for `count` such records.
     #[must_use]
     pub fn unit(self, count: u64) -> &'static str {
         let (one, many) = match self {
             Self::NoLogLine | Self::NoUtf8 => ("line", "lines"),
-            Self::ShortRow | Self::RepeatedHeader => ("row", "rows"),
-            Self::NoNumber => ("record", "records"),
+            Self::ShortRow | Self::RepeatedHeader | Self::EmptyKey => ("row", "rows"),
+            Self::NoHeader => ("first line", "first lines"),
+            Self::AsText | Self::UnclearNa | Self::Estimate => ("value", "values"),
+            Self::UnmatchedLeft => ("left row", "left rows"),
+            Self::UnmatchedRight => ("right row", "right rows"),
+            Self::NoNumber | Self::CutOff => ("record", "records"),
             Self::Unsplit => ("file", "files"),
         };
         if count == 1 { one } else { many }
@@ -105,6 +147,31 @@ impl PassedOver {
                 "was read by one task alone, because compressed data cannot be cut",
                 "were read by one task each, because compressed data cannot be cut",
             ),
+            Self::NoHeader => (
+                "looks like a record, but was taken for the header",
+                "look like records, but were taken for headers",
+            ),
+            Self::AsText => (
+                "was ordered as text: it is not a number or a date",
+                "were ordered as text: each is not a number or a date",
+            ),
+            Self::UnclearNa => (
+                "is NA, NaN or null, which may be a text or a missing value there",
+                "are NA, NaN or null, which may be texts or missing values there",
+            ),
+            Self::Estimate => (
+                "was rounded for a quantile, which is an estimate within 0.2 %",
+                "were rounded for a quantile, which is an estimate within 0.2 %",
+            ),
+            Self::EmptyKey => (
+                "has an empty key, which matches every other empty key",
+                "have an empty key, which matches every other empty key",
+            ),
+            Self::CutOff => (
+                "was left out: its file ends before it does",
+                "were left out: their files end before they do",
+            ),
+            Self::UnmatchedLeft | Self::UnmatchedRight => ("found no partner", "found no partner"),
         };
         if count == 1 { one } else { many }
     }
@@ -115,7 +182,21 @@ impl PassedOver {
         match self {
             Self::NoUtf8 => Some("name the encoding, like --encoding windows-1252"),
             Self::Unsplit => Some("several smaller files are read side by side"),
-            Self::NoLogLine | Self::ShortRow | Self::RepeatedHeader | Self::NoNumber => None,
+            Self::NoHeader => Some("if the table has no header, add --no-header"),
+            Self::AsText => Some(
+                "name words for missing values with -p missing=N/A, drop signs with \
+                 replace(COLUMN, '$', ''), or read dates with strptime(COLUMN, '%m/%d/%Y')",
+            ),
+            Self::UnclearNa => Some("say which with -p missing=NA, or -p missing= for a text"),
+            Self::Estimate => Some("vivat sql has the exact median(x) and percentile_cont(x, 0.9)"),
+            Self::EmptyKey => Some("a join in vivat sql leaves such rows out"),
+            Self::UnmatchedLeft => Some("keys match only if they are written alike: 1 is not 1.0"),
+            Self::CutOff => Some("the file is still being written, or was copied only in part"),
+            Self::NoLogLine
+            | Self::ShortRow
+            | Self::RepeatedHeader
+            | Self::NoNumber
+            | Self::UnmatchedRight => None,
         }
     }
 }

@@ -27,7 +27,7 @@ pub enum TableFormat {
     Csv,
     /// One JSON object per line.
     JsonLines,
-    /// A log of a web server, or lines that a pattern describes.
+    /// A log of a web server, syslog, logfmt, or lines that a pattern describes.
     Log,
     /// Parquet.
     Parquet,
@@ -86,14 +86,16 @@ pub struct Reading {
     /// The decimal sign of numbers. The other sign may stand between groups of digits.
     pub decimal: Option<Decimal>,
     /// The quote character around fields, if not `"`.
-    pub quote: Option<Sign>,
+    pub quote: Option<Quote>,
     /// The character that escapes a quote or itself within quotes.
     pub escape: Option<Sign>,
     /// Number of lines to skip before the header.
     pub skip_lines: u32,
+    /// The first line of a table is a record. The columns are `column1`, `column2`, and so on.
+    pub no_header: bool,
     /// The character that begins comment lines.
     pub comment: Option<Sign>,
-    /// The pattern of a log's lines, if it isn't the log of a web server.
+    /// The pattern of a log's lines, if its format isn't one that is recognised.
     pub log_pattern: Option<String>,
     /// The values of the program's parameters, if it uses only columns named there. Other columns
     /// then need not be read. This isn't a user's setting and isn't sent with the job.
@@ -143,6 +145,30 @@ impl FromStr for Sign {
             expected: Self::EXPECTED,
             text: text.to_owned(),
         })
+    }
+}
+
+/// The character around fields. `None` says that quotes are text like any other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Quote(pub Option<Sign>);
+
+impl fmt::Display for Quote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Some(sign) => sign.fmt(f),
+            None => f.write_str("none"),
+        }
+    }
+}
+
+impl FromStr for Quote {
+    type Err = ReadingError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let sign = (text != "none").then(|| text.parse()).transpose();
+        let expected = Self::EXPECTED;
+        sign.map(Self)
+            .map_err(|error| ReadingError { expected, ..error })
     }
 }
 
@@ -198,6 +224,12 @@ impl Reading {
         self.mentions = Some(texts.join("\n").to_lowercase());
     }
 
+    /// Returns true if a setting makes sense only for CSV, so that no other format is looked for.
+    #[must_use]
+    pub fn says_csv(&self) -> bool {
+        self.delimiter.is_some() || self.quote.is_some() || self.skip_lines > 0 || self.no_header
+    }
+
     /// Returns whether a program may use a column.
     #[must_use]
     pub fn needs(&self, column: &str) -> bool {
@@ -210,7 +242,7 @@ impl Reading {
     }
 
     /// Returns the settings that travel with a job, by their names after [`PREFIX`].
-    fn settings(&mut self) -> [(&'static str, &mut dyn Setting); 10] {
+    fn settings(&mut self) -> [(&'static str, &mut dyn Setting); 11] {
         let Self {
             as_is,
             table,
@@ -220,6 +252,7 @@ impl Reading {
             quote,
             escape,
             skip_lines,
+            no_header,
             comment,
             log_pattern,
             mentions: _,
@@ -234,6 +267,7 @@ impl Reading {
             ("quote", quote),
             ("escape", escape),
             ("skip-lines", skip_lines),
+            ("no-header", no_header),
             ("comment-lines", comment),
             ("log-pattern", log_pattern),
         ]
@@ -292,6 +326,7 @@ mod tests {
             quote: Some("'".parse().unwrap()),
             escape: Some("\\".parse().unwrap()),
             skip_lines: 2,
+            no_header: true,
             comment: Some("#".parse().unwrap()),
             log_pattern: Some("$time $text".to_owned()),
             mentions: None,
@@ -300,11 +335,12 @@ mod tests {
         let own = BTreeMap::from([("key".to_owned(), "city".to_owned())]);
         let mut parameters = own.clone();
         given.add_to(&mut parameters);
-        assert_eq!(parameters.len(), 11);
+        assert_eq!(parameters.len(), 12);
         assert_eq!(Reading::take_from(&mut parameters), Ok(given));
         assert_eq!(parameters, own);
         let grouped = Reading {
             decimal: Some(Decimal::Point),
+            quote: Some(Quote(None)),
             ..Reading::default()
         };
         grouped.add_to(&mut parameters);

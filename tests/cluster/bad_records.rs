@@ -62,7 +62,7 @@ const CASES: [Case; 6] = [
         what: "an infinity",
         text: "team,points\nA,1\nB,inf\n",
         args: SUM,
-        told: "in.csv: line 3: column `points`: `inf` is not a number",
+        told: "in.csv: line 3: column `points`: `inf` is too large to compute with",
         skipped: Some(1),
     },
     Case {

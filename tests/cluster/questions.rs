@@ -98,19 +98,8 @@ struct Question {
     answer: fn(&[Visit]) -> String,
 }
 
-/// The first one has the most maps, so that it runs when the faults come.
+/// The first one has many maps, so that it runs when the faults come.
 static QUESTIONS: [Question; 6] = [
-    Question {
-        line: &[
-            "group-by",
-            "visits.jsonl",
-            "--format=jsonl",
-            "-pkey=date(time)",
-            "-paggregate=users = distinct-count(user)",
-            "-porder-by=date(time)",
-        ],
-        answer: users_of_each_day,
-    },
     Question {
         line: &[
             "group-by",
@@ -123,6 +112,17 @@ static QUESTIONS: [Question; 6] = [
             "-plimit=20",
         ],
         answer: most_errors,
+    },
+    Question {
+        line: &[
+            "group-by",
+            "visits.jsonl",
+            "--format=jsonl",
+            "-pkey=date(time)",
+            "-paggregate=users = distinct-count(user)",
+            "-porder-by=date(time)",
+        ],
+        answer: users_of_each_day,
     },
     Question {
         line: &[

@@ -134,6 +134,56 @@ fn cases() -> Vec<Case> {
     ]
 }
 
+/// Returns logs, and tables without a header or quotes.
+fn cases_of_other_forms() -> Vec<Case> {
+    let of = |name, content: &str, program, answer| Case {
+        name,
+        content: content.into(),
+        program,
+        answer,
+    };
+    let syslog = "Dec 31 23:59:58 alpha sshd[11]: refused\nJan  1 00:00:03 beta cron: started\n\
+        <14>1 2026-01-10T08:00:00Z alpha sshd 13 - - accepted\n";
+    vec![
+        of(
+            "bare.csv",
+            "Köln,12.5\nLyon,7.25\nKöln,1.5\n",
+            &["group-by", "--no-header", "-p", "key=column1"],
+            "column1,count\nKöln,2\nLyon,1\n",
+        ),
+        of(
+            "inches.csv",
+            "Size,Region,Amount\n\"5,Köln,14\n7\",Lyon,7.25\n",
+            &["group-by", "--quote", "none"],
+            REGIONS,
+        ),
+        of(
+            "syslog",
+            syslog,
+            &["group-by", "--format", "log", "-p", "key=host"],
+            "host,count\nalpha,2\nbeta,1\n",
+        ),
+        of(
+            "pairs.log",
+            "Region=Köln by=Anna\nRegion=\"Lyon\" Amount=7.25\nAmount=14 Region=Köln\n",
+            &["group-by", "--format", "log"],
+            REGIONS,
+        ),
+        of(
+            "app.log",
+            "2026-03-01 10:00:00,5 Köln  14\n  at line 3\nMar  1 10:00:01 Lyon 7.25\n",
+            &[
+                "group-by",
+                "--format",
+                "log",
+                "--log-pattern",
+                "$time $Region $Amount",
+            ],
+            REGIONS,
+        ),
+    ]
+}
+
 /// Encodes a text with one byte for each character, which works for all texts of this test.
 fn encoding_of_the_west(text: &str) -> Vec<u8> {
     let byte = |letter| u8::try_from(u32::from(letter)).expect("a letter of the West");
@@ -143,7 +193,7 @@ fn encoding_of_the_west(text: &str) -> Vec<u8> {
 #[test]
 fn answer_is_the_same_however_a_file_is_written_and_wherever_it_lies() {
     let cluster = Cluster::start(three_workers());
-    for case in cases() {
+    for case in cases().into_iter().chain(cases_of_other_forms()) {
         fs::write(cluster.path(case.name), &case.content).expect("the test owns it");
         let mut asked = vec!["run"];
         asked.extend(case.program);

@@ -14,7 +14,8 @@ fn releases() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
     let entries = fs::read_dir(folder).expect("it is in the checkout");
     let paths = entries.map(|entry| entry.expect("it can be listed").path());
-    let releases: Vec<PathBuf> = paths.filter(|path| path.is_dir()).collect();
+    let is_release = |path: &PathBuf| path.join("backup.vivat").is_file();
+    let releases: Vec<PathBuf> = paths.filter(is_release).collect();
     assert!(!releases.is_empty(), "there is no release");
     releases
 }
@@ -81,6 +82,29 @@ fn clusters_of_older_releases_keep_their_jobs_and_data() {
         );
         cluster.assert_serves_another_job();
     }
+}
+
+/// The finished maps have read Parquet with the decoder of that release. The others must give each
+/// key the same text.
+#[test]
+fn group_by_over_parquet_that_an_older_release_has_begun_is_finished() {
+    let files = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/parquet-0.2.0");
+    let cluster = Cluster::start_as(&Setup {
+        plain: true,
+        extras: Extras {
+            files: Some(files),
+            ..Extras::default()
+        },
+        ..Setup::default()
+    });
+    cluster.await_success("job-1");
+    let expected = "day,at,price,count,sum_price,max_at,first_day\n\
+        ,2026-11-22T00:00:00+00:00,2.25,60,135,2026-11-22T00:00:00+00:00,\n\
+        2026-11-21,2026-11-21T16:48:21.5+00:00,1.50,60,90,2026-11-21T16:48:21.5+00:00,2026-11-21\n";
+    assert_eq!(printed(&cluster, &["data", "cat", "sums"]), expected);
+    // No finished map has run again.
+    let job = parse(&cluster.vivat(&["job", "show", "job-1", "-o", "json"]));
+    assert_eq!(*at(&job, "/counters/map.input.records"), 120, "{job}");
 }
 
 #[test]

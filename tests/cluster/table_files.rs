@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::datasets::refused;
-use crate::harness::{Cluster, Shape, parse};
+use crate::harness::{Cluster, Shape};
 use crate::reading::gzip;
 use crate::table_jobs::serve;
 
@@ -63,6 +63,43 @@ fn table_that_a_job_made_is_fetched_as_json_lines_and_as_parquet() {
     assert_eq!(written, "city,sum_price\nOslo,7\nRome,20\n");
     let again = [&get[..], &["--output-format=csv"]].concat();
     assert!(refused(&cluster, 4, &again).contains("exists"));
+}
+
+#[test]
+fn programs_over_typed_tables_are_queries_unless_they_need_rows_of_text() {
+    let cluster = one_master();
+    let lines = "{\"city\":\"Oslo\",\"price\":3,\"id\":\"07\"}\n{\"city\":\"Oslo\",\"price\":4}\n";
+    fs::write(cluster.path("sales.jsonl"), lines).expect("the test owns it");
+    let sums = [&["group-by", "sales.jsonl"][..], &SUMS[..4]].concat();
+    for (more, maps) in [(&[][..], 0), (&["--skip-bad-records=1"], 1)] {
+        let job = submit(&cluster, &[&sums[..], more].concat());
+        assert_eq!(cluster.await_success(&job).map("total"), maps, "{more:?}");
+        let found = cluster.run(&["job", "output", &job]);
+        assert_eq!(text(found), "city,sum_price\nOslo,7\n");
+    }
+    fs::write(cluster.path("cities.csv"), "city,land\nOslo,NO\n").expect("the test owns it");
+    let join = "run join sales.jsonl cities.csv -p left=s* -p right=c* -p left-columns=city \
+        -p where=price<4 --output-format jsonl";
+    let found = cluster.run(&join.split_whitespace().collect::<Vec<_>>());
+    let expected = "{\"city\":\"Oslo\",\"price\":3,\"id\":\"07\",\"land\":\"NO\"}\n";
+    assert_eq!(text(found), expected);
+    let median = [&["run"][..], &sums[..4], &["-p", "aggregate=median(price)"]].concat();
+    assert!(refused(&cluster, 2, &median).contains("from 'sales.jsonl'"));
+}
+
+#[test]
+fn command_gets_the_path_of_each_whole_file() {
+    let cluster = one_master();
+    fs::write(cluster.path("sales.csv"), SALES).expect("the test owns it");
+    let raw = [
+        "--format=whole-file",
+        "-p",
+        "raw=true",
+        "-p",
+        "mapper=sh -c 'wc -l <$0'",
+    ];
+    let found = cluster.run(&[&["run", "exec", "sales.csv"][..], &raw].concat());
+    assert_eq!(text(found).trim(), "4");
 }
 
 #[test]
@@ -135,30 +172,5 @@ fn results_datasets_and_urls_are_described_with_all_their_rows() {
         let found = description(&cluster, input);
         assert_eq!(found["compression"], json!(["gzip"]), "{found}");
         assert_eq!(found["rows"], 3, "{found}");
-    }
-}
-
-/// Where `sort` cuts its parts depends on the splits, and must not depend on the cluster.
-#[test]
-fn only_group_by_gets_fewer_splits_of_parquet_for_few_slots_as_its_plan_says() {
-    let cluster = one_master();
-    let rows: String = (0..3_000).map(|row| format!("{row}\n")).collect();
-    fs::write(cluster.path("ids.csv"), format!("id\n{rows}")).expect("the test owns it");
-    let as_parquet = ["--output-format", "parquet", "--output", "ids.parquet"];
-    let sort = ["run", "sort", "ids.csv", "--format", "csv"];
-    cluster.run(&[&sort[..], &as_parquet].concat());
-    let file = fs::metadata(cluster.path("ids.parquet")).expect("it was written");
-    let split_bytes = (file.len() / 10).to_string();
-    let input = ["ids.parquet", "--split-size", &split_bytes];
-    for (program, splits) in [
-        (["group-by", "-p", "key=id"], 9..=11),
-        (["sort", "-p", "order-by=id"], 36..=44),
-    ] {
-        let job = [&program[..], &input].concat();
-        let plan = cluster.vivat(&[&["job", "plan", "-o", "json"][..], &job].concat());
-        let done = cluster.await_success(&submit(&cluster, &job));
-        let maps = done.map("total");
-        assert!(splits.contains(&maps), "{program:?} has {maps} maps");
-        assert_eq!(parse(&plan)["splits"], maps, "{program:?}");
     }
 }

@@ -51,13 +51,12 @@ pub use source::history::refuse as refuse_history;
 pub use source::{
     Cutting, DescribedFiles, GLOB_CHARACTERS, InputPreview, Preview, Sharing, Standing, UrlFile,
     UrlReader, alternatives, describe_files, describe_url, list_inputs, other_table_format,
-    preview, preview_for_slots, readable, standing,
+    preview, readable, standing,
 };
 pub use start_error::StartError;
-/// The error of [`write_table`].
-pub use vivat_engine::EngineError as TableWriteError;
+pub use vivat_engine::typed::begins_like_parquet;
 pub use vivat_engine::{
-    ColumnDescription, Compression, Count, Description, SegmentCompression, TableOutput,
-    UNKNOWN_ENCODING, begins_like_parquet, check_log_pattern, knows_encoding, write_table,
+    ColumnDescription, Compression, Count, Description, EngineError, SegmentCompression,
+    UNKNOWN_ENCODING, check_log_pattern, knows_encoding,
 };
 pub use worker::{Worker, WorkerHandle};

@@ -32,7 +32,7 @@ pub async fn get_table(
     let parts = fetch_parts(app, name, scratch.path()).await?;
     let file = File::create_new(&beside.temporary);
     let file = file.map_err(|error| Failure::file("write", dest, &error))?;
-    table_file::write_to(parts, format, file, dest).await?;
+    table_file::write_to(app, parts, format, file, dest).await?;
     beside.appear()?;
     let dest = dest.to_string_lossy();
     app.note(&format!("{name}: fetched to {}", shown(&dest)));

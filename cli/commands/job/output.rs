@@ -36,7 +36,7 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
         None if is_url(&view.output) => output::fetch_objects(&view.output, scratch.path()).await?,
         None => output::parts(Path::new(&view.output_path))?,
     };
-    table_file::print(parts, format).await
+    table_file::print(app, parts, format).await
 }
 
 /// Refuses parts that would not be one file if they were joined.

@@ -11,9 +11,7 @@ use vivat_shared::dataset::SCHEME;
 use vivat_shared::job::{JobSpec, OutputLocation, StepInput, StepSpec};
 use vivat_shared::shown::shown;
 use vivat_shared::view::WorkerState;
-use vivat_worker::{
-    Cutting, InputPreview, Preview, Sharing, Standing, UrlFile, preview_for_slots, standing,
-};
+use vivat_worker::{Cutting, InputPreview, Preview, Sharing, Standing, UrlFile, preview, standing};
 
 use crate::app::App;
 use crate::args::job::PlanArgs;
@@ -25,7 +23,7 @@ use crate::paths;
 use crate::quantity::{ByteSize, counted};
 use crate::query;
 use crate::reading::reading_of;
-use crate::spec::{Draft, sharing, takes_rows};
+use crate::spec::{Draft, sharing};
 use crate::worker_names::label_of;
 use crate::worker_settings::{opens, runs};
 
@@ -92,14 +90,10 @@ async fn inputs(
             Some(_) | None => Sharing::Nothing,
         },
     };
-    let slots = match spec.steps.first().is_some_and(takes_rows) {
-        true => slots,
-        false => 0,
-    };
-    let found = preview_for_slots(&spec.inputs, cutting, slots, client).await;
+    let found = preview(&spec.inputs, cutting, client).await;
     let mut found = found.map_err(|cause| Failure::from(&cause))?;
     // A query has no maps.
-    if query::reads_input(&spec.steps) {
+    if query::has_no_maps(&spec.steps) {
         let all = found.patterns.iter_mut().chain([&mut found.sum]);
         all.for_each(|preview| preview.splits = 0);
     }
@@ -374,7 +368,10 @@ impl Plan {
             };
             let mut text = format!("{}: {reads}", step.program);
             if step.has_stages() {
-                text = format!("{}: the stages that `explain` shows", step.program);
+                text = format!(
+                    "{}: a query, whose plan decides on the stages",
+                    step.program
+                );
             } else {
                 let _infallible = write!(text, ", {}", counted(u64::from(step.reducers), "part"));
             }

@@ -13,7 +13,7 @@ fn releases() -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap();
     let releases: Vec<PathBuf> = entries
         .map(|entry| entry.unwrap().path())
-        .filter(|path| path.is_dir())
+        .filter(|path| path.join("backup.vivat").is_file())
         .collect();
     assert!(!releases.is_empty());
     releases

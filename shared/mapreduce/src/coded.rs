@@ -1,16 +1,7 @@
-//! Rows whose fields are entries of dictionaries, as Parquet stores most columns.
-//!
-//! A mapper that takes rows in this form reads each entry once, not once for each row.
+//! The arguments of [`Mapper::map_coded`](crate::Mapper::map_coded), which is never called. They
+//! remain so that programs which implement it compile.
 
 /// The texts that the fields of a column may have, and which of them each row has.
-///
-/// ```
-/// use vivat_mapreduce::CodedColumn;
-///
-/// let cities = CodedColumn::new(b"OsloBonn", &[4, 8], &[1, 2, 1]);
-/// let fields = [0, 1, 2].map(|row| cities.entry(cities.code(row)));
-/// assert_eq!(fields, [&b"Bonn"[..], b"", b"Bonn"]);
-/// ```
 #[derive(Debug, Clone, Copy)]
 pub struct CodedColumn<'r> {
     text: &'r [u8],
@@ -28,7 +19,6 @@ impl<'r> CodedColumn<'r> {
     }
 
     /// Returns the number of entries. Every code is less.
-    #[inline]
     #[must_use]
     pub fn entries(&self) -> usize {
         self.ends.len() + 1
@@ -48,7 +38,6 @@ impl<'r> CodedColumn<'r> {
     /// # Panics
     ///
     /// Panics if there is no such row.
-    #[inline]
     #[must_use]
     pub fn code(&self, row: usize) -> usize {
         (self.codes[row].cast_unsigned() as usize).min(self.ends.len())

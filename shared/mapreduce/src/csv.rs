@@ -30,15 +30,17 @@ pub const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 
 #[cold]
 fn unclosed(offset: u64) -> ProgramError {
-    ProgramError::at(offset, "the record has a quote that is never closed")
+    let detail = "the record has a quote that is never closed: if quotes are plain text in this \
+                  table, add --quote none";
+    ProgramError::at(offset, detail)
 }
 
 #[cold]
 fn behind_quote(offset: u64) -> ProgramError {
     ProgramError::at(
         offset,
-        "there is text after a closing quote: double each quote inside a quoted field, or name \
-         the character that escapes it with --escape",
+        "there is text after a closing quote: double each quote inside a quoted field, name the \
+         character that escapes it with --escape, or add --quote none if quotes are plain text",
     )
 }
 

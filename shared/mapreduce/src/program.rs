@@ -60,10 +60,8 @@ pub trait Program: Send + Sync + 'static {
     /// of a table may then be read as empty.
     const NAMES_ITS_COLUMNS: bool = false;
 
-    /// Whether the mappers implement [`Mapper::map_row`]. If so, formats whose fields need no
-    /// parsing, such as Parquet, reach the mappers row by row. If the program also sets
-    /// [`Self::NAMES_ITS_COLUMNS`], it sees only the named columns. The splits of such files then
-    /// depend on the number of slots, so the result must not depend on the splits.
+    /// Has no effect.
+    #[deprecated(note = "mappers always get records")]
     const TAKES_ROWS: bool = false;
 
     /// Whether the program implements [`Program::close`]. If it does not, the command line refuses
@@ -90,10 +88,8 @@ pub trait Program: Send + Sync + 'static {
         None
     }
 
-    /// Returns the column names that would change how the program reads a table if they were added
-    /// to this header. Case is ignored. If the list is empty, the plan need not scan a whole JSON
-    /// lines file for more columns. The default is `None`, which means that any column may matter.
-    /// A program that returns a list also sets [`Self::NAMES_ITS_COLUMNS`].
+    /// Is never called.
+    #[deprecated(note = "a plan finds all columns")]
     fn names_that_matter(&self, header: &CsvHeader) -> Option<Vec<String>> {
         let _ = header;
         None
@@ -232,14 +228,12 @@ pub trait Mapper<K: Key, V: Value> {
         Ok(records)
     }
 
-    /// Maps a row, for [`Program::TAKES_ROWS`]. It must treat the row exactly like a CSV record.
-    /// After an error, the engine restarts the task with records, because an error message can name
-    /// a record's position in the file.
+    /// Is never called.
     ///
     /// # Errors
     ///
-    /// The task starts again. The default always fails, because a mapper that does not implement
-    /// this function takes records only.
+    /// The default always fails.
+    #[deprecated(note = "mappers always get records")]
     fn map_row<E: Emit<K, V>>(
         &mut self,
         row: CsvFields<'_>,
@@ -249,8 +243,8 @@ pub trait Mapper<K: Key, V: Value> {
         Err(ProgramError::new("this program does not take rows"))
     }
 
-    /// Maps many rows at once, for [`Program::TAKES_ROWS`]. Returns false if it has mapped none of
-    /// them, as the default does. They then come to [`Mapper::map_row`].
+    /// Is never called.
+    #[deprecated(note = "mappers always get records")]
     fn map_coded<E: Emit<K, V>>(&mut self, rows: &CodedRows<'_>, emit: &mut E) -> bool {
         let _ = (rows, emit);
         false

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use super::{Decimal, Sign, TableFormat};
+use super::{Decimal, Quote, Sign, TableFormat};
 
 /// A field that travels with a job.
 pub(super) trait Setting {
@@ -26,6 +26,10 @@ impl Value for String {
 
 impl Value for Sign {
     const EXPECTED: &'static str = "one character of ASCII, or `tab`";
+}
+
+impl Value for Quote {
+    const EXPECTED: &'static str = "one character of ASCII, or `none`";
 }
 
 impl Value for Decimal {

@@ -55,13 +55,6 @@ pub trait Executable: Send + Sync {
         false
     }
 
-    /// Returns the names of further columns that would change how the step reads a table with the
-    /// header `file`. See [`Program::names_that_matter`](vivat_mapreduce::Program).
-    fn names_that_matter(&self, file: &CsvHeader) -> Option<Vec<String>> {
-        let _ = file;
-        None
-    }
-
     /// Returns true if one task may map several small files.
     fn combines_files(&self) -> bool {
         false
@@ -69,11 +62,6 @@ pub trait Executable: Send + Sync {
 
     /// Returns true if one mapper may map several small files of lines.
     fn joins_files(&self) -> bool {
-        false
-    }
-
-    /// Returns true if the mappers take rows that need no parsing.
-    fn takes_rows(&self) -> bool {
         false
     }
 

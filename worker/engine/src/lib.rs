@@ -24,9 +24,9 @@ mod map;
 mod merge;
 mod reduce;
 mod runner;
+pub mod scalar;
 pub mod segment;
 mod staged;
-mod table_output;
 mod task;
 mod view;
 
@@ -35,13 +35,13 @@ pub use control::{CancelFlag, Progress};
 pub use error::{EngineError, InputProblem, StorageUse};
 pub use executable::Executable;
 pub use input::{
-    Answer, CSV_HEADER_BYTES_MAX, ColumnDescription, ColumnSearch, ColumnTest, Count, Description,
-    FileSplit, InputError, InputOpener, InputOptions, InputReader, JsonTable, KeptFile, LocalFiles,
-    ResultKind, RowChoice, Rows, TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind, WholeFile,
-    WholeInput, begins_like_parquet, check_log_pattern, columns_of_table, csv_cuts,
-    csv_cuts_behind, csv_cuts_in_parallel, csv_header, csv_header_line, csv_line_of, describe,
-    header_of_another_file, is_indivisible, json_tables, knows_encoding, plan_table,
-    table_format_of, table_header, write_as_read, written_row,
+    CSV_HEADER_BYTES_MAX, ColumnDescription, ColumnSearch, Count, Description, FileSplit,
+    InputError, InputOpener, InputOptions, InputReader, JsonTable, KeptFile, LocalFiles,
+    ResultKind, RowGroup, Rows, TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind, WholeFile,
+    WholeInput, check_log_pattern, columns_of_table, csv_cuts, csv_cuts_behind,
+    csv_cuts_in_parallel, csv_header, csv_header_line, csv_line_of, describe,
+    header_of_another_file, is_indivisible, json_object, json_tables, knows_encoding, plan_table,
+    table_format_of, table_header, typed, write_as_read, written_row,
 };
 pub use map::free_spare_memory;
 pub use runner::Runner;
@@ -49,7 +49,6 @@ pub use segment::{
     SegmentCompression, SegmentError, SegmentFile, SegmentReader, SegmentWriter, verify,
 };
 pub use staged::{PlanReport, PlanTask, StageEnd, StageSetting, StageTask, StagedProgram};
-pub use table_output::{TableOutput, write_table};
 pub use task::{
     ClosePart, CloseReport, CloseTask, MapReport, MapTask, OpenPart, ReduceReport, ReduceTask,
     SegmentData, SegmentSource,

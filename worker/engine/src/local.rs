@@ -214,20 +214,14 @@ fn find_json_columns(
     options: &LocalOptions,
 ) -> Result<(), EngineError> {
     // Invalid parameters are reported when the files are cut.
-    let mut reading = Reading::take_from(&mut options.parameters.clone()).unwrap_or_default();
+    let reading = Reading::take_from(&mut options.parameters.clone()).unwrap_or_default();
     let is_table = options.format == InputFormat::Csv && !reading.as_is;
     if !is_table || reading.table != TableFormat::JsonLines {
         return Ok(());
     }
-    reading.skips_bad = options.skipped_max > 0;
-    if program.names_its_columns() {
-        reading.mention(&options.parameters);
-    }
     let search = ColumnSearch {
         reading: &reading,
         threads: 1,
-        part_bytes: options.split_bytes.min(ColumnSearch::PART_BYTES),
-        names_that_matter: &|header| program.names_that_matter(header),
         stopped: &|| false,
     };
     let displays = files.iter().map(|file| file.display.as_str());

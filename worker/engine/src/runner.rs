@@ -67,25 +67,11 @@ impl<P: Program> Executable for Runner<P> {
         P::NAMES_ITS_COLUMNS
     }
 
-    fn names_that_matter(&self, file: &CsvHeader) -> Option<Vec<String>> {
-        let Some(view) = &self.view else {
-            return self.program.names_that_matter(file);
-        };
-        let seen = view.header(file).ok()?;
-        let mut names = view.names_that_matter(file)?;
-        names.extend(self.program.names_that_matter(&seen)?);
-        Some(names)
-    }
-
     fn combines_files(&self) -> bool {
         P::COMBINES_FILES
     }
 
     fn joins_files(&self) -> bool {
         self.program.joins_files()
-    }
-
-    fn takes_rows(&self) -> bool {
-        P::TAKES_ROWS
     }
 }

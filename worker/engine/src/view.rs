@@ -3,13 +3,13 @@
 use std::fmt;
 
 use vivat_mapreduce::{
-    Block, CodedRows, CsvFields, CsvHeader, Emit, Key, MapContext, Mapper, Program, ProgramError,
-    Record, RepeatedHeaders, Value,
+    Block, CsvHeader, Emit, Key, MapContext, Mapper, PassedOver, Program, ProgramError, Record,
+    RepeatedHeaders, Tally, Value,
 };
 use vivat_shared::reading::{Reading, TableFormat};
 
 use crate::error::EngineError;
-use crate::input::{RowChoice, UnitedRows};
+use crate::input::{UnitedRows, looks_like_record};
 
 /// What a program sees of the tables that it reads.
 pub trait TableView: fmt::Debug + Send + Sync {
@@ -20,13 +20,6 @@ pub trait TableView: fmt::Debug + Send + Sync {
     /// Returns an error if the file lacks a column that the view needs.
     fn header(&self, file: &CsvHeader) -> Result<CsvHeader, ProgramError>;
 
-    /// Returns the column names that would change the view if they were appended to `file`. See
-    /// [`Program::names_that_matter`].
-    fn names_that_matter(&self, file: &CsvHeader) -> Option<Vec<String>> {
-        let _ = file;
-        None
-    }
-
     /// Prepares to read the rows of a split. Returns `None` if the program sees the file as it is.
     ///
     /// # Errors
@@ -36,21 +29,13 @@ pub trait TableView: fmt::Debug + Send + Sync {
         &'v self,
         file: &'v CsvHeader,
     ) -> Result<Option<Box<dyn RowsOfTable + 'v>>, ProgramError>;
-
-    /// Returns tests with which a reader can skip rows before it reads all of their columns. By
-    /// default there are none.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the file lacks a column that the view needs.
-    fn choice(&self, file: &CsvHeader) -> Result<RowChoice<'_>, ProgramError> {
-        let _ = file;
-        Ok(RowChoice::default())
-    }
 }
 
 /// Passes the rows of one split on.
 pub trait RowsOfTable {
+    /// Counts what the user should know about the rows, after the last of them.
+    fn report(&self, _counters: &vivat_mapreduce::CounterSet) {}
+
     /// Calls `pass` with blocks of the rows that the program sees, in order. Each block keeps its
     /// offset in the file. Returns the number of rows before filtering.
     ///
@@ -62,33 +47,19 @@ pub trait RowsOfTable {
         block: &Block<'_>,
         pass: &mut dyn FnMut(&Block<'_>) -> Result<u64, ProgramError>,
     ) -> Result<u64, ProgramError>;
-
-    /// Returns a row as the program sees it, or `None` if it does not see the row. `is_chosen` says
-    /// that the row is known to fulfil the condition, see [`TableView::choice`].
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a value does not fit the view.
-    fn row<'r>(
-        &'r mut self,
-        row: CsvFields<'r>,
-        is_chosen: bool,
-    ) -> Result<Option<CsvFields<'r>>, ProgramError>;
-
-    /// Returns true if the program sees the rows that fulfil the condition with the file's columns.
-    fn keeps_columns(&self) -> bool {
-        false
-    }
 }
 
 /// A program's mapper, together with the view that filters and extends its rows.
 pub(crate) struct Viewer<'v, M> {
     /// Leaves out the repeated headers of a CSV file before anything else looks at the records.
     repeated: Option<RepeatedHeaders<'v>>,
+    /// The header of a user's CSV, until it has been compared with the file's first rows.
+    unchecked: Option<(&'v CsvHeader, Tally)>,
     /// Completes the rows of a file that lacks columns of its table.
     united: Option<UnitedRows>,
     rows: Option<Box<dyn RowsOfTable + 'v>>,
     mapper: M,
+    counters: &'v vivat_mapreduce::CounterSet,
 }
 
 /// The columns of a table: those of its file, and those that the program sees. Other inputs have
@@ -132,14 +103,6 @@ impl<'v> Columns<'v> {
     pub fn seen(&self) -> Option<&CsvHeader> {
         self.seen.as_ref().or(self.file.as_ref())
     }
-
-    /// Returns tests with which a reader can skip rows that the program does not see.
-    pub fn choice(&self) -> Result<RowChoice<'_>, ProgramError> {
-        match self.view.zip(self.file.as_ref()) {
-            Some((view, file)) => view.choice(file),
-            None => Ok(RowChoice::all()),
-        }
-    }
 }
 
 /// Makes a mapper that sees the rows of the view, if there is one.
@@ -157,35 +120,15 @@ pub(crate) fn mapper<'t, P: Program>(
     let own = columns.own.as_ref().or(columns.file.as_ref());
     // Only CSV has a header row. In other formats, a record that looks like one is data.
     let repeatable = own.filter(|_| reading.table == TableFormat::Csv);
+    let unchecked = repeatable.filter(|_| context.split_offset == 0 && !reading.as_is);
     Ok(Viewer {
+        unchecked: unchecked.map(|header| (header, context.passed_over(PassedOver::NoHeader))),
         repeated: repeatable.and_then(|header| RepeatedHeaders::of(header, context)),
         united: united.map(|(own, table)| UnitedRows::new(own, table, context)),
         rows,
         mapper: program.mapper(context)?,
+        counters: context.counters,
     })
-}
-
-impl<M> Viewer<'_, M> {
-    /// Maps a row, if the program sees it. `is_chosen` says that it fulfils the view's condition.
-    #[inline]
-    pub fn pass_row<K: Key, V: Value, E: Emit<K, V>>(
-        &mut self,
-        row: CsvFields<'_>,
-        is_chosen: bool,
-        emit: &mut E,
-    ) -> Result<(), ProgramError>
-    where
-        M: Mapper<K, V>,
-    {
-        let seen = match &mut self.rows {
-            None => Some(row),
-            Some(rows) => rows.row(row, is_chosen)?,
-        };
-        match seen {
-            Some(row) => self.mapper.map_row(row, emit),
-            None => Ok(()),
-        }
-    }
 }
 
 impl<K: Key, V: Value, M: Mapper<K, V>> Mapper<K, V> for Viewer<'_, M> {
@@ -203,7 +146,14 @@ impl<K: Key, V: Value, M: Mapper<K, V>> Mapper<K, V> for Viewer<'_, M> {
             united,
             rows,
             mapper,
+            unchecked,
+            ..
         } = self;
+        if let Some((header, tally)) = unchecked.take()
+            && looks_like_record(header, block)
+        {
+            tally.add(0);
+        }
         let mut map = |block: &Block<'_>| match rows.as_mut() {
             None => mapper.map_block(block, emit),
             Some(rows) => rows.each(block, &mut |block| mapper.map_block(block, emit)),
@@ -218,17 +168,14 @@ impl<K: Key, V: Value, M: Mapper<K, V>> Mapper<K, V> for Viewer<'_, M> {
         }
     }
 
-    /// All rows must be known to fulfil the view's condition.
-    fn map_coded<E: Emit<K, V>>(&mut self, rows: &CodedRows<'_>, emit: &mut E) -> bool {
-        self.rows.as_ref().is_none_or(|rows| rows.keeps_columns())
-            && self.mapper.map_coded(rows, emit)
-    }
-
     fn wanted_offsets(&self, gap_bytes: u64) -> Option<Vec<u64>> {
         self.mapper.wanted_offsets(gap_bytes)
     }
 
     fn finish<E: Emit<K, V>>(self, emit: &mut E) -> Result<(), ProgramError> {
+        if let Some(rows) = &self.rows {
+            rows.report(self.counters);
+        }
         self.mapper.finish(emit)
     }
 }

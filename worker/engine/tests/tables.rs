@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use vivat_engine::{
-    EngineError, InputError, InputOpener, InputOptions, InputReader, LocalFiles, TableOutput,
-    ValueKind, describe, table_format_of, write_as_read, write_table,
+    EngineError, InputError, InputOpener, InputReader, LocalFiles, ValueKind, describe,
+    table_format_of,
 };
 use vivat_shared::attempt::{InputFile, counters};
-use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{Reading, TableFormat};
 
 use crate::csv::{run_skipping, run_with};
@@ -49,30 +48,12 @@ pub fn records(text: &[u8], table: TableFormat, split_bytes: u64) -> Result<Stri
     run_with(false, "table", text, split_bytes, parameters)
 }
 
-/// Returns the table as CSV.
-pub fn as_csv(text: &[u8], table: TableFormat) -> String {
-    let directory = tempfile::tempdir().unwrap();
-    let (path, copy) = (
-        directory.path().join("table"),
-        directory.path().join("copy"),
-    );
-    fs::write(&path, text).unwrap();
-    let file = LocalFiles::describe(&path, "table").unwrap();
-    let options = InputOptions {
-        format: InputFormat::Csv,
-        reading: &reading(table),
-    };
-    assert!(write_as_read(&file, &LocalFiles, options, &copy).unwrap());
-    fs::read_to_string(copy).unwrap()
-}
-
 #[test]
 fn records_are_the_same_however_a_table_is_cut() {
     for (text, table, count) in [
         (LOG.as_bytes(), TableFormat::Log, 3),
         (EXTENDED.as_bytes(), TableFormat::Log, 3),
         (JSON.as_bytes(), TableFormat::JsonLines, 5),
-        (PARQUET, TableFormat::Parquet, 4),
     ] {
         let whole = records(text, table, 1 << 20).unwrap();
         assert_eq!(whole.lines().count(), count, "{whole}");
@@ -95,26 +76,6 @@ fn json_keys_may_have_blanks_or_a_byte_order_mark_around_them() {
             assert_eq!(found, expected, "{text}");
         }
     }
-}
-
-#[test]
-fn every_type_of_parquet_has_its_text() {
-    let expected = concat!(
-        "id,small,unsigned,price,total,rate,ratio,ok,name,day,at,clock,time,tags,by.name,by.age,",
-        "points,stock,raw\r",
-        "9223372036854775807,-3,18446744073709551615,12.50,12345678901234567890123456789.0001,",
-        "0.1,1.5,true,\"Köln, \"\"Dom\"\"\",2024-02-29,2026-11-21T16:48:21.25+00:00,",
-        "1969-12-31T23:59:59,16:48:21.000005,\"[\"\"a\"\",\"\"b\\\"\"c\"\"]\",Anna,7,",
-        "\"[{\"\"x\"\":1,\"\"y\"\":[1,2]},{\"\"x\"\":null,\"\"y\"\":[]}]\",",
-        "\"{\"\"a\"\":1,\"\"b\"\":null}\",00ff\n",
-        "\"\",,,,,,,,,,,,,,,,,,\n",
-        "-1,127,0,-0.05,0.0000,1000000000000000000000,-0.25,false,\"two\nlines\",1582-10-15,",
-        "1970-01-01T00:00:00+00:00,2026-01-02T03:04:05.678901,00:00:00,[],,,[],{},text\n",
-        "0,0,1,3.00,-1.5000,NaN,0,true,,1970-01-01,2000-01-01T00:00:00+00:00,",
-        "2000-01-01T00:00:00,23:59:59,\"[null,\"\"\"\"]\",Bo,0,",
-        "\"[{\"\"x\"\":2,\"\"y\"\":null}]\",\"{\"\"c\"\":3}\",\n",
-    );
-    assert_eq!(as_csv(PARQUET, TableFormat::Parquet), expected);
 }
 
 #[test]
@@ -184,7 +145,7 @@ fn array_of_objects_without_an_end_is_refused_and_can_be_described_in_part() {
 fn description_tells_types_and_missing_values() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("table");
-    let csv = "id;at;price;note\n1;2026-11-21;1.5;x\n2;2026-11-22;2;\n3;2026-11-23;;\n";
+    let csv = "id;at;price;note\n1;2026-11-21;1.5;x\n2;2026-11-22;NA;\n3;2026-11-23;;\n";
     let kinds = |text: &[u8]| {
         fs::write(&path, text).unwrap();
         let file = LocalFiles::describe(&path, "table").unwrap();
@@ -208,41 +169,8 @@ fn description_tells_types_and_missing_values() {
     ];
     let named = expected.map(|(name, kind, missing)| (name.to_owned(), Some(kind), missing));
     assert_eq!(columns, named);
-    let (table, _, rows, columns) = kinds(PARQUET);
-    assert_eq!((table, rows, columns.len()), (TableFormat::Parquet, 4, 19));
-    assert_eq!(columns[13], ("tags".to_owned(), Some(ValueKind::Json), 1));
     assert_eq!(kinds(LOG.as_bytes()).0, TableFormat::Log);
     assert_eq!(kinds(JSON.as_bytes()).2, 5);
-}
-
-#[test]
-fn result_in_parts_is_one_table_in_every_format() {
-    let directory = tempfile::tempdir().unwrap();
-    let parts = [
-        "id,price,day,note\n1,0.10,2026-11-21,\"a\"\"b\"\n",
-        "",
-        "2,12.5,,\n",
-    ];
-    let paths = parts.iter().enumerate().map(|(number, text)| {
-        let path = directory.path().join(format!("part-{number}"));
-        fs::write(&path, text).unwrap();
-        path
-    });
-    let paths: Vec<_> = paths.collect();
-    let written = |format| {
-        let mut out = Vec::new();
-        write_table(&paths, format, &mut out).unwrap();
-        out
-    };
-    let lines = "{\"id\":1,\"price\":0.10,\"day\":\"2026-11-21\",\"note\":\"a\\\"b\"}\n\
-        {\"id\":2,\"price\":12.5,\"day\":null,\"note\":null}\n";
-    assert_eq!(
-        String::from_utf8(written(TableOutput::JsonLines)).unwrap(),
-        lines
-    );
-    let read = as_csv(&written(TableOutput::Parquet), TableFormat::Parquet);
-    let expected = "id,price,day,note\r1,0.10,2026-11-21,\"a\"\"b\"\n2,12.50,,\n";
-    assert_eq!(read, expected);
 }
 
 /// Opens local files, and counts the bytes that are read from them.

@@ -126,9 +126,17 @@ pub fn expand(step: &StepSpec, format: InputFormat) -> Result<Vec<StepSpec>, Par
         return Ok(vec![step.clone()]);
     };
     match entry.steps {
-        Steps::One => Ok(vec![step.clone()]),
-        Steps::OfFormat(of_format) => Ok(vec![of_format(step, format)]),
+        Steps::One | Steps::OfFormat(_) => Ok(vec![with_format(step, format)]),
         Steps::Several(expand) => expand(step, &checked(entry, step)?, format),
+    }
+}
+
+/// Returns the step with the parameters that its program takes from the format of the job's input.
+#[must_use]
+pub fn with_format(step: &StepSpec, format: InputFormat) -> StepSpec {
+    match find(&step.program).map(|entry| entry.steps) {
+        Some(Steps::OfFormat(of_format)) => of_format(step, format),
+        Some(Steps::One | Steps::Several(_)) | None => step.clone(),
     }
 }
 

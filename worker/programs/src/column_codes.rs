@@ -9,8 +9,8 @@ use std::io::Read;
 
 use vivat_engine::{Executable, Runner};
 use vivat_mapreduce::{
-    CloseContext, Closed, CsvHeader, CsvRow, Emit, MapContext, Mapper, Output, Parts, Program,
-    ProgramError, Record, ReduceContext, Reducer, Values,
+    CloseContext, Closed, CsvRow, Emit, MapContext, Mapper, Output, Parts, Program, ProgramError,
+    Record, ReduceContext, Reducer, Values,
 };
 use vivat_shared::job::StepSpec;
 use vivat_shared::reading::TABLE_OF_STEP;
@@ -99,10 +99,6 @@ impl Program for ColumnCodes {
     /// All files are one table.
     fn table_of(&self, _: &str) -> Option<u32> {
         Some(0)
-    }
-
-    fn names_that_matter(&self, header: &CsvHeader) -> Option<Vec<String>> {
-        header.unsettled(self.columns.iter().map(String::as_str))
     }
 
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<Collect<'t>, ProgramError> {

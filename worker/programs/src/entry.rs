@@ -10,6 +10,7 @@ use vivat_mapreduce::{Program, SideFiles, edits};
 use vivat_shared::job::{InputFormat, StepSpec};
 
 use crate::parameters::{ParameterError, ParameterSpec, Parameters};
+use crate::sql_line;
 
 /// A program that is ready to run, or the error about a parameter that it refuses.
 pub type Built = Result<Box<dyn Executable>, ParameterError>;
@@ -216,9 +217,11 @@ pub fn validate_parameters(
                 return Err(error(spec.name, detail));
             }
         };
-        spec.kind
-            .check(value)
-            .map_err(|detail| error(spec.name, detail))?;
+        spec.kind.check(value).map_err(|detail| {
+            let advice = sql_line::instead(entry.name, spec.name, given);
+            let advice = advice.map_or(String::new(), |advice| format!("; {advice}"));
+            error(spec.name, detail + &advice)
+        })?;
         values.insert(spec.name.to_owned(), value.to_owned());
     }
     Ok(Parameters {

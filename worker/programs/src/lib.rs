@@ -26,10 +26,12 @@ mod numbers;
 mod oracles;
 mod ordered;
 mod parameters;
+pub mod question;
 mod reverse_links;
 mod sample;
 mod sort;
 mod splitmix;
+mod sql_line;
 mod sums;
 mod table;
 mod term_vector;
@@ -40,7 +42,7 @@ mod word_count;
 mod words;
 
 pub use catalogue::{
-    RegisterError, asks_a_table, catalogue, expand, find, hidden, nearest, register,
+    RegisterError, asks_a_table, catalogue, expand, find, hidden, nearest, register, with_format,
     writes_a_model, writes_a_table,
 };
 pub use entry::{
@@ -49,5 +51,5 @@ pub use entry::{
 };
 pub use expanded::placed;
 pub use parameters::{ParameterError, ParameterKind, ParameterSpec, Parameters};
-pub use table::USUALLY_MISSING;
+pub use question::build;
 pub use vivat_engine::{Executable, Runner};

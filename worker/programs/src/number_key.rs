@@ -4,6 +4,7 @@
 //! the sign, followed by the digits in pairs, without zeros at either end. So equal numbers have
 //! equal bytes, however they were written.
 
+use vivat_engine::scalar::Numeral;
 use vivat_mapreduce::Component;
 
 /// A power of ten of this magnitude or more is stored in full after the first two bytes.
@@ -14,71 +15,12 @@ const ZERO: [u8; 2] = [0x80, 0x00];
 /// The encoding of text that is not a number. It sorts before every number.
 const NONE: [u8; 2] = [0x00, 0x00];
 
-/// A number as it is written.
-struct Written<'t> {
-    is_negative: bool,
-    /// The digits before and after the decimal point.
-    digits: [&'t [u8]; 2],
-    exponent: i64,
-}
-
-impl<'t> Written<'t> {
-    /// Parses digits with at most one decimal point, an optional sign and an optional exponent.
-    /// Words such as `nan` and `inf` are not numbers.
-    #[inline]
-    fn of(text: &'t [u8]) -> Option<Self> {
-        let (is_negative, text) = match text {
-            [b'-', rest @ ..] => (true, rest),
-            [b'+', rest @ ..] => (false, rest),
-            _ => (false, text),
-        };
-        let (whole, rest) = split(text);
-        let (part, rest) = match rest {
-            [b'.', rest @ ..] => split(rest),
-            _ => (&[][..], rest),
-        };
-        let exponent = match rest {
-            [] => 0,
-            [b'e' | b'E', rest @ ..] => exponent(rest)?,
-            _ => return None,
-        };
-        let is_number = !whole.is_empty() || !part.is_empty();
-        is_number.then_some(Self {
-            is_negative,
-            digits: [whole, part],
-            exponent,
-        })
-    }
-}
-
-/// Splits a text after the digits that it begins with.
-#[inline]
-fn split(text: &[u8]) -> (&[u8], &[u8]) {
-    let end = text.iter().position(|byte| !byte.is_ascii_digit());
-    text.split_at(end.unwrap_or(text.len()))
-}
-
-fn exponent(text: &[u8]) -> Option<i64> {
-    let digits = text.strip_prefix(b"+").or(text.strip_prefix(b"-"));
-    let digits = digits.unwrap_or(text);
-    if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
-        return None;
-    }
-    let size = digits.iter().fold(0_i64, |size, digit| {
-        size.saturating_mul(10)
-            .saturating_add(i64::from(digit - b'0'))
-    });
-    // Limited to half of the range, so that the number of digits can be added.
-    let size = size.min(i64::MAX / 2);
-    Some(if text[0] == b'-' { -size } else { size })
-}
-
 /// Writes the sort key of a text, for descending order if `reverse` is set. Returns false if the
 /// text is not a number. All such texts have the same key, which sorts before every number.
 #[inline]
 pub(crate) fn encode(text: &[u8], reverse: bool, out: &mut Vec<u8>) -> bool {
     out.clear();
-    let number = Written::of(text.trim_ascii());
+    let number = Numeral::parse(text.trim_ascii());
     let is_negative = number.as_ref().is_some_and(|it| it.is_negative);
     match &number {
         None => out.extend_from_slice(&NONE),
@@ -98,8 +40,8 @@ pub(crate) fn encode(text: &[u8], reverse: bool, out: &mut Vec<u8>) -> bool {
 
 /// Writes the absolute value of a number.
 #[inline]
-fn encode_size(number: &Written<'_>, out: &mut Vec<u8>) {
-    let [whole, part] = number.digits;
+fn encode_size(number: &Numeral<'_>, out: &mut Vec<u8>) {
+    let Numeral { whole, part, .. } = number;
     let all = whole.len() + part.len();
     let digit = |at: usize| match at < whole.len() {
         true => whole[at] - b'0',
@@ -111,7 +53,7 @@ fn encode_size(number: &Written<'_>, out: &mut Vec<u8>) {
     };
     let last = (first..all).rfind(|at| digit(*at) != 0).unwrap_or(first);
     let places = i64::try_from(whole.len()).unwrap_or(0) - i64::try_from(first).unwrap_or(0);
-    let power = number.exponent + places;
+    let power = number.exponent.unwrap_or(0) + places;
     let near = power.clamp(-POWER_MAX, POWER_MAX);
     out.extend_from_slice(&(near + POSITIVE).to_be_bytes()[6..]);
     if near.abs() == POWER_MAX {

@@ -1,5 +1,6 @@
 //! Reads lines of numbers that are separated by commas or white space.
 
+use vivat_engine::scalar::{double, is_not_finite};
 use vivat_mapreduce::{MapContext, ProgramError, Record};
 
 /// Numbers of this magnitude or more are refused, so that products of two stay within the range of
@@ -31,27 +32,17 @@ pub(crate) fn read(line: &[u8], numbers: &mut Vec<f64>) -> Result<usize, String>
 }
 
 fn number(field: &str, before: usize) -> Result<f64, String> {
-    let column = before + 1;
+    let problem = match double(field) {
+        Some(number) if number.abs() < LARGEST => return Ok(number),
+        Some(_) => "which is too large".to_owned(),
+        None if is_not_finite(field.as_bytes()) => "but numbers must be finite".to_owned(),
+        None if before == 0 && field.starts_with(char::is_alphabetic) => {
+            format!("which is not a number{OF_HEADER}")
+        }
+        None => "which is not a number".to_owned(),
+    };
     let shown: String = field.chars().take(SHOWN_CHARS_MAX).collect();
-    match field.parse::<f64>() {
-        Ok(number) if !number.is_finite() => Err(format!(
-            "column {column} is `{shown}`, but numbers must be finite"
-        )),
-        Ok(number) if number.abs() >= LARGEST => {
-            Err(format!("column {column} is `{shown}`, which is too large"))
-        }
-        Ok(number) => Ok(number),
-        Err(_) => {
-            let is_name = before == 0 && field.starts_with(char::is_alphabetic);
-            let advice = match is_name {
-                true => OF_HEADER,
-                false => "",
-            };
-            Err(format!(
-                "column {column} is `{shown}`, which is not a number{advice}"
-            ))
-        }
-    }
+    Err(format!("column {} is `{shown}`, {problem}", before + 1))
 }
 
 /// Returns the name of a task's file for errors about records. It is empty for a table, because the

@@ -4,7 +4,6 @@
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
 use tempfile::TempDir;
-use vivat_engine::TableOutput;
 use vivat_shared::job::InputFormat;
 
 use crate::common::{Inputs, Shape};
@@ -69,19 +68,15 @@ fn file_with_another_order_of_columns_is_read_by_name_in_every_format() {
         ("mlp-train", &TRAINING),
         ("mlp-train", &scaled),
     ] {
-        for format in [
-            None,
-            Some(TableOutput::JsonLines),
-            Some(TableOutput::Parquet),
-        ] {
+        for is_json in [false, true] {
             let learn = |second: &str| {
                 let mut inputs = tables(&[&first, second]);
-                if let Some(format) = format {
-                    inputs = inputs.written_as(format);
+                if is_json {
+                    inputs = inputs.in_json();
                 }
                 inputs.try_steps(program, parameters, WHOLE, 0).unwrap()
             };
-            assert!(learn(&other) == learn(&second), "{program} {format:?}");
+            assert!(learn(&other) == learn(&second), "{program} {is_json}");
         }
     }
 }

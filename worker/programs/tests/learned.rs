@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use tempfile::TempDir;
-use vivat_engine::TableOutput;
 use vivat_mapreduce::CsvHeader;
 use vivat_programs::{asks_a_table, expand, find, validate_parameters};
 use vivat_shared::job::{InputFormat, StepSpec};
@@ -287,11 +286,10 @@ fn predictions_have_the_order_of_the_input_however_a_table_is_cut() {
     let texts = [visits(0), visits(60)];
     let expected = tables(&texts).try_steps("linear-predict", &parameters, WHOLE, 0);
     let expected = expected.unwrap();
-    for format in [TableOutput::JsonLines, TableOutput::Parquet] {
-        let table = tables(&texts).written_as(format);
-        let found = table.try_steps("linear-predict", &parameters, cut, 0);
-        assert!(found.unwrap() == expected, "{format:?}");
-    }
+    let found = tables(&texts)
+        .in_json()
+        .try_steps("linear-predict", &parameters, cut, 0);
+    assert!(found.unwrap() == expected);
 }
 
 /// Users are told before the rounds, which may take hours.

@@ -116,6 +116,47 @@ fn lines_that_are_no_log_lines_are_counted_and_passed_over() {
     assert_eq!(counters[PassedOver::NoLogLine.counter()], 1);
 }
 
+/// One request in each format.
+const REQUEST: &str = concat!(
+    r#"::1 - CORP\\tom [21/Nov/2026:00:30:00 +0100] "GET /a\"b HTTP/1.1" 200 5 "/r" "curl""#,
+    "\n",
+    r#"{"ts":1795217400,"user_id":"CORP\\tom","size":5,"status":200,"request":{"client_ip":"::1","#,
+    r#""remote_ip":"::2","method":"GET","uri":"/a\"b","#,
+    r#""headers":{"Referer":["/r"],"User-Agent":["curl"]}}}"#,
+    "\n2026/11/20 23:30:00.000\tINFO\thttp.log.access\thandled request\t",
+    r#"{"user":"CORP\\tom","size":5,"status":200,"ip":"::1","request":"GET /a\"b HTTP/2.0","#,
+    r#""referer":"/r","agent":"curl"}"#,
+    "\n#Fields: date time c-ip cs-username cs-method cs-uri sc-status sc-bytes cs(Referer) ",
+    "cs(User-Agent)\n",
+    r#"2026-11-20 23:30:00 ::1 CORP\tom GET /a"b 200 5 /r curl"#,
+);
+
+#[test]
+fn expressions_see_the_columns_and_values_of_the_log_as_a_table() {
+    let inputs = Inputs::new(&[REQUEST.as_bytes()]);
+    for (key, value) in [
+        ("time", "2026-11-20T23:30:00+00:00"),
+        ("date(time)", "2026-11-20"),
+        ("host", "::1"),
+        ("user", r"CORP\tom"),
+        ("method", "GET"),
+        ("url", "/a\"b"),
+        ("status", "200"),
+        ("bytes", "5"),
+        ("referrer", "/r"),
+        ("agent", "curl"),
+        ("{user-agent}", "curl"),
+    ] {
+        let parameters = [("key", key), ("where", "time >= '2026-11-01'")];
+        inputs.check("url-count", &parameters, &[1 << 20], &[LARGE]);
+        let (out, _) = inputs.run("url-count", &parameters, ONE);
+        assert_eq!(String::from_utf8(out).unwrap(), format!("{value}\t4\n"));
+    }
+    for field in ["user", "referrer", "agent"] {
+        inputs.check("url-count", &[("field", field)], &[1 << 20], &[LARGE]);
+    }
+}
+
 /// Makes lines that are log lines, or nearly so.
 fn nearly_a_line() -> impl Strategy<Value = String> {
     let before = &[

@@ -336,10 +336,7 @@ fn bad_tables_are_refused_by_regressions_with_what_is_wrong_and_where() {
             "x,k,y\n1,a,two\n",
             "line 2: column `y`: `two` is not a number",
         ),
-        (
-            "x,k,y\n1,a,inf\n",
-            "line 2: column `y`: `inf` is not a number",
-        ),
+        ("x,k,y\n1,a,inf\n", "line 2: column `y`: `inf` is too large"),
         (
             "x,k,y\n1,a,-1e400\n",
             "line 2: column `y`: `-inf` is not 0 and not between",

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use vivat_engine::SegmentCompression;
 use vivat_engine::local::{self, LocalOptions};
-use vivat_engine::{SegmentCompression, TableOutput};
-use vivat_mapreduce::{CsvHeader, SideFiles};
+use vivat_mapreduce::SideFiles;
 use vivat_programs::{Parameters, expand, find, validate_parameters};
 use vivat_shared::attempt::counters;
 use vivat_shared::job::{InputFormat, StepSpec};
@@ -52,23 +52,6 @@ fn sorted_files_have_the_columns_of_all_with_the_new_ones_last() {
     let parameters = [("where", "shop is null"), ("csv-column", "city")];
     let found = given(&months, "sort", &parameters);
     let expected = "id,city,amount,shop\n4,Bonn,3,\n1,Oslo,5,\n2,Rome,7,\n";
-    assert_eq!(found, expected);
-}
-
-#[test]
-fn parquet_files_with_different_columns_are_one_table() {
-    let months = Inputs::named(InputFormat::Csv, &MONTHS);
-    let rows = |inputs: &Inputs, program: &str, parameters: &[(&str, &str)]| {
-        let found = inputs.try_steps(program, parameters, ONE, 0).unwrap();
-        String::from_utf8(found).unwrap()
-    };
-    let questions = [
-        ("sort", &[("order-by", "amount desc")][..]),
-        ("group-by", &[("key", "shop"), ("aggregate", "max(city)")]),
-    ];
-    let expected = questions.map(|(program, parameters)| rows(&months, program, parameters));
-    let months = months.written_as(TableOutput::Parquet);
-    let found = questions.map(|(program, parameters)| rows(&months, program, parameters));
     assert_eq!(found, expected);
 }
 
@@ -262,38 +245,5 @@ fn line_that_is_no_json_behind_the_last_new_column_is_told_with_its_number() {
         let refused = of_json(&[&text], split_bytes, "group-by", &[("key", "ms")]).unwrap_err();
         let told = "0.jsonl: line 21: it is not a JSON object: expected value at column";
         assert!(refused.contains(told), "{refused}");
-    }
-}
-
-#[test]
-fn program_names_the_columns_that_could_still_change_its_answer() {
-    let header = CsvHeader::parse(b"city,ms,Level\n", true).unwrap().unwrap();
-    for (parameters, expected) in [
-        (&[("key", "city"), ("where", "ms > 100")][..], Some("")),
-        (
-            &[("key", "city"), ("aggregate", "count where ms > 5")],
-            Some(""),
-        ),
-        (
-            &[
-                ("key", "city"),
-                ("derive", "s = ms / 60"),
-                ("aggregate", "sum(s)"),
-            ],
-            Some(""),
-        ),
-        (&[("key", "city"), ("aggregate", "sum(bytes)")], None),
-        (&[("key", "city"), ("where", "town == 'Oslo'")], None),
-        // A column `level` would be the right one.
-        (&[("key", "level")], Some("level")),
-        // These may be the names of columns.
-        (&[("key", "lower(city)")], Some("lower(city)")),
-        (&[("key", "city"), ("where", "ms > 1000")], Some("1000")),
-    ] {
-        let entry = find("group-by").unwrap();
-        let program = (entry.build)(&checked("group-by", parameters)).unwrap();
-        let found = program.names_that_matter(&header);
-        let found = found.map(|names| names.join(","));
-        assert_eq!(found.as_deref(), expected, "{parameters:?}");
     }
 }

@@ -56,6 +56,10 @@ impl Runner {
                 })?;
                 self.dataset_files(grant, *dataset, &input.display)?
             };
+            if step.has_stages() || grant.spec.format == InputFormat::Csv {
+                let files: Vec<_> = files.iter().map(|it| it.file.clone()).collect();
+                self.refuse_history(grant, input, &files)?;
+            }
             count += files.len();
             if count > INPUT_FILES_MAX as usize {
                 let detail = format!("more than {INPUT_FILES_MAX} input files");

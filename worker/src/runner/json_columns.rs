@@ -1,10 +1,8 @@
 //! Finds the columns of JSON lines before their files are divided.
 
 use std::sync::Arc;
-use std::thread;
 
 use vivat_engine::{ColumnSearch, JsonTable, is_indivisible, json_tables};
-use vivat_mapreduce::CsvHeader;
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::TableFormat;
 
@@ -30,15 +28,9 @@ impl Runner {
         }
         let program = self.programs.get(grant)?;
         let executable = program.executable.as_ref();
-        let mut reading = input.reading.clone();
-        if executable.names_its_columns() {
-            reading.mention(&program.parameters);
-        }
         let search = ColumnSearch {
-            reading: &reading,
-            threads: self.plan_threads(),
-            part_bytes: ColumnSearch::PART_BYTES,
-            names_that_matter: &|header: &CsvHeader| executable.names_that_matter(header),
+            reading: input.reading,
+            threads: self.threads_of_plan().get(),
             stopped: &|| grant.cancel.is_cancelled(),
         };
         let may_unite = may_be_compared(files);
@@ -73,11 +65,5 @@ impl Runner {
             }
         }
         Ok(())
-    }
-
-    /// Returns how many threads a plan may use. Other slots often wait for it.
-    fn plan_threads(&self) -> usize {
-        let cores = thread::available_parallelism().map_or(1, usize::from);
-        cores.min(self.slots as usize).max(1)
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use vivat_engine::Executable;
-use vivat_programs::{ProgramEntry, validate_parameters};
+use vivat_programs::ProgramEntry;
 use vivat_shared::attempt::{InputOrigin, Work};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{JobId, RoundId};
@@ -147,7 +147,8 @@ fn build(
         })?;
     let mut parameters = step.parameters.clone();
     let reading = taken_reading(step, &mut parameters)?;
-    let checked = validate_parameters(entry, &parameters).map_err(|error| error.cause())?;
+    let built = vivat_programs::build(entry, &parameters, step.has_stages());
+    let (checked, executable) = built.map_err(|error| error.cause())?;
     let format = format_of(spec, step);
     if !entry.accepts(format) {
         return Err(FailureCause::InvalidParameter {
@@ -156,7 +157,6 @@ fn build(
             detail: format!("it does not read {format}"),
         });
     }
-    let executable = (entry.build)(&checked).map_err(|error| error.cause())?;
     if executable.as_staged().is_some() != step.has_stages() {
         let detail = match step.has_stages() {
             true => "it needs at least 1",

@@ -107,9 +107,6 @@ impl Runner {
         input: Listed,
     ) -> Result<WholeInput, Fault> {
         let mut files: Vec<_> = input.files.into_iter().map(|it| it.file).collect();
-        if let Some(pattern) = &input.pattern {
-            self.refuse_history(grant, pattern, &files)?;
-        }
         let opener = self.opener(grant);
         let is_table = format_of(&grant.spec, step(grant)?) == InputFormat::Csv;
         let is_table = is_table && input.pattern.is_none();
@@ -162,7 +159,7 @@ impl Runner {
         Ok(Some(kind))
     }
 
-    fn refuse_history(
+    pub(super) fn refuse_history(
         &self,
         grant: &Grant,
         pattern: &InputPattern,

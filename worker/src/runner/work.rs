@@ -30,9 +30,7 @@ use crate::fetched::Fetched;
 use crate::held::Grant;
 use crate::leader::is_stale;
 use crate::sink::{OutputPaths, check_output};
-use crate::source::{
-    Combining, CutOptions, Parts, PlanSums, PlanWriter, RemoteOpener, Sharing, split_bytes_of,
-};
+use crate::source::{Combining, CutOptions, Parts, PlanSums, PlanWriter, RemoteOpener, Sharing};
 
 /// The input of a map.
 pub(super) struct Slice<'t> {
@@ -84,8 +82,7 @@ impl Runner {
         let fingerprint = self.fingerprint(grant, datasets, listed);
         let (replaces, staging_is_new) = self.check_destination(grant)?;
         let table = reading_of(step(grant)?)?.table;
-        let slots = slots.filter(|_| program.executable.takes_rows());
-        let split_bytes = split_bytes_of(&files, table, spec.split_bytes, slots.unwrap_or(0));
+        let split_bytes = table.split_bytes(spec.split_bytes);
         let combining = Combining::of(&files, split_bytes, sharing);
         let (sums, last) = write_plan(self, grant, files, split_bytes, combining, send)?;
         point("plan-done").map_err(self.storage("a plan"))?;

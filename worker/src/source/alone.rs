@@ -38,6 +38,11 @@ pub fn readable(
             },
             error => error.cause(),
         })?;
+        // An empty table, such as a compressed log of a quiet day, has no header for an oracle.
+        let is_empty = is_copied && copy.metadata().is_ok_and(|it| it.len() == 0);
+        if is_empty && format == InputFormat::Csv {
+            continue;
+        }
         let path = if is_copied { copy } else { file.path.into() };
         found.push((path, file.display));
     }

@@ -44,7 +44,7 @@ impl<'r> Parts<'r> {
         opener: &dyn InputOpener,
         reading: &Reading,
     ) -> Result<(), FailureCause> {
-        let is_plain = reading.table == TableFormat::Csv && !reading.as_is;
+        let is_plain = reading.table == TableFormat::Csv && !reading.as_is && !reading.no_header;
         let Some((directory, number)) = part_of(&file.path).filter(|_| is_plain) else {
             return Ok(());
         };

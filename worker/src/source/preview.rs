@@ -16,7 +16,7 @@ use vivat_shared::job::{InputFormat, InputPattern, is_url};
 use super::combining::{Combining, Sharing};
 use super::parts::Parts;
 use super::remote::list_remote;
-use super::splits::{CutOptions, PlanWriter, csv_file, divided, split_bytes_of};
+use super::splits::{CutOptions, PlanWriter, csv_file, divided};
 use super::{list, urls};
 use crate::datasets::PlannedFile;
 use crate::remote::Stores;
@@ -69,26 +69,11 @@ pub async fn preview(
     cutting: Cutting,
     leader: Option<&LeaderClient>,
 ) -> Result<InputPreview, FailureCause> {
-    preview_for_slots(patterns, cutting, 0, leader).await
-}
-
-/// Like [`preview`], for a program that takes rows. `slots` is the number of slots that can run its
-/// maps. With few slots, large Parquet files have fewer splits.
-///
-/// # Errors
-///
-/// Returns the cause with which the job would fail.
-pub async fn preview_for_slots(
-    patterns: &[InputPattern],
-    cutting: Cutting,
-    slots: u32,
-    leader: Option<&LeaderClient>,
-) -> Result<InputPreview, FailureCause> {
     let mut listed = Vec::with_capacity(patterns.len());
     for pattern in patterns {
         listed.push(files_of(pattern, leader).await?);
     }
-    let cut = spawn_blocking(move || cut(listed, cutting, slots)).await;
+    let cut = spawn_blocking(move || cut(listed, cutting)).await;
     cut.unwrap_or_else(|_| Err(panicked()))
 }
 
@@ -138,11 +123,7 @@ async fn files_outside_the_cluster(
 
 /// Divides all files together, because a split may cover files of several patterns: a shell makes
 /// one pattern for each file of a glob.
-fn cut(
-    listed: Vec<Vec<PlannedFile>>,
-    cutting: Cutting,
-    slots: u32,
-) -> Result<InputPreview, FailureCause> {
+fn cut(listed: Vec<Vec<PlannedFile>>, cutting: Cutting) -> Result<InputPreview, FailureCause> {
     let Cutting {
         format,
         table,
@@ -152,7 +133,7 @@ fn cut(
     } = cutting;
     let lengths: Vec<usize> = listed.iter().map(Vec::len).collect();
     let files: Vec<PlannedFile> = listed.into_iter().flatten().collect();
-    let split_bytes = split_bytes_of(&files, table, split_bytes, slots);
+    let split_bytes = table.split_bytes(split_bytes);
     let reading = Reading {
         table,
         ..Reading::default()

@@ -27,32 +27,6 @@ const CHUNK_OVERHEAD_BYTES: usize = 20;
 /// for record ends, so that they can be divided.
 const SPLITS_PER_BLOCK_MAX: u64 = 4;
 
-/// The small splits of a packed format grow as long as each slot still gets this many.
-const GROWN_SPLITS_PER_SLOT: u64 = 4;
-/// They shrink until each slot gets this many. With more, the cost of tasks outweighs the balance.
-const SHRUNK_SPLITS_PER_SLOT: u64 = 2;
-/// They shrink to this part of their usual size at most.
-const SHRINKING_MAX: u64 = 4;
-
-/// Returns the size of the splits of a round. `of_text` is the job's split size. `slots` is the
-/// number of slots that can run the maps, or 0 if that is unknown. Pass 0 unless the program takes
-/// rows: the results of others may depend on the splits, and must not depend on the cluster.
-pub(crate) fn split_bytes_of(
-    files: &[PlannedFile],
-    table: TableFormat,
-    of_text: u64,
-    slots: u32,
-) -> u64 {
-    let usual = table.split_bytes(of_text);
-    if slots == 0 || usual >= of_text {
-        return usual;
-    }
-    let all: u64 = files.iter().map(|planned| planned.file.bytes).sum();
-    let share = |splits| all / (u64::from(slots) * splits);
-    let size = usual.clamp(share(GROWN_SPLITS_PER_SLOT), share(SHRUNK_SPLITS_PER_SLOT));
-    size.clamp(usual.div_ceil(SHRINKING_MAX), of_text)
-}
-
 /// How to divide a job's input.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CutOptions<'t> {

@@ -347,15 +347,6 @@ fn small_files_of_a_large_job_share_splits() {
     }
 }
 
-#[test]
-fn splits_of_parquet_are_two_to_four_for_each_slot_within_bounds() {
-    let files = [file("a", 1_000), file("b", 600)].map(PlannedFile::of);
-    let size = |table, slots| split_bytes_of(&files, table, 100, slots);
-    let of_parquet = [0, 1, 4, 8, 20, 40, 1_000].map(|slots| size(TableFormat::Parquet, slots));
-    assert_eq!(of_parquet, [25, 100, 100, 50, 25, 20, 7]);
-    assert_eq!([0, 8].map(|slots| size(TableFormat::Csv, slots)), [100; 2]);
-}
-
 /// Returns how many files each split covers, if mappers are shared on so many slots.
 fn covered(files: &[InputFile], split_bytes: u64, slots: u32) -> Vec<u32> {
     let planned: Vec<PlannedFile> = files.iter().cloned().map(PlannedFile::of).collect();

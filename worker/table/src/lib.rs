@@ -8,10 +8,13 @@
 //!
 //! - `sql/` reads the text: statements, and the tables that they name. `names` spells names.
 //! - `source/` turns files into tables, with one module for each format.
+//! - `question/` makes a query of `group-by`, `join` and `sort`. Other programs get rows of text,
+//!   which `texts` makes of batches. `convert` gives types to the CSV that they have written.
 //! - `plan` is the plan attempt, and `tuning` its choices. `query` has DataFusion plan the text.
 //! - `stages/` cuts that plan, and `exchange/` carries batches from one stage to the next.
 //! - `task` runs a part of a stage; `sink` encodes the result; `program` makes a step of it all.
 
+mod convert;
 mod exchange;
 mod floats;
 mod integers;
@@ -22,6 +25,7 @@ mod plan;
 mod preview;
 mod program;
 mod query;
+mod question;
 mod sink;
 mod source;
 mod sql;
@@ -29,10 +33,12 @@ mod stages;
 mod task;
 #[cfg(test)]
 mod tests;
+mod texts;
 mod tuning;
 mod waiting;
 
+pub use convert::convert;
 pub use preview::Preview;
-pub use program::{ENTRY, PARTITIONS, PARTS_FORMAT, QUERY, TABLES};
+pub use program::{ENTRY, KEY_ORDER, PARTITIONS, PARTS_FORMAT, QUERY, TABLES, install};
 pub use sink::PARTS_FORMATS;
 pub use sql::{Action, Catalog, Mistake, Query, Statement, in_folder, is_complete, statements};

@@ -45,7 +45,7 @@ impl Stored {
 }
 
 /// What the step's parameters ask of a plan.
-pub(crate) struct Asked {
+pub(crate) struct Wanted {
     /// The inputs, with their names as tables.
     pub(crate) tables: Vec<(String, WholeInput)>,
     pub(crate) partitions: Option<u32>,
@@ -55,7 +55,7 @@ pub(crate) struct Asked {
 /// Plans a query. Also returns the stages, which the tasks of this worker need not plan again.
 pub(crate) fn plan(
     script: &Script,
-    asked: Asked,
+    wanted: Wanted,
     task: &PlanTask<'_>,
     waiting: &Waiting<'_>,
 ) -> Result<(PlanReport, Stages), EngineError> {
@@ -68,14 +68,14 @@ pub(crate) fn plan(
         let settings = script.settings(&table.0).map_err(|it| Mistake::new(&it))?;
         Looked::sample(table, settings, looking)
     };
-    let tables = asked.tables.into_iter().map(sample);
+    let tables = wanted.tables.into_iter().map(sample);
     let mut tables = tables.collect::<Result<Vec<_>, _>>()?;
     let tuning = Tuning::new(Given {
         input_bytes: tables.iter().map(Looked::bytes).sum(),
         split_bytes: task.split_bytes,
         memory_bytes: task.setting.memory_bytes as u64,
         slots: task.slots,
-        partitions: asked.partitions,
+        partitions: wanted.partitions,
         reasons: task.reasons,
     });
     let is_doubted = task.reasons.iter().any(|it| it.starts_with(TYPES));
@@ -90,7 +90,7 @@ pub(crate) fn plan(
             }
         }
         let facts = facts(&tables, tuning)?;
-        let planned = waiting.wait(Stages::plan(script, &facts, asked.parts))?;
+        let planned = waiting.wait(Stages::plan(script, &facts, wanted.parts))?;
         let is_certain = tables.iter().all(Looked::is_complete);
         match planned {
             Ok(stages) if is_certain || !stops_early(stages.whole(), false) => {

@@ -1,5 +1,6 @@
-//! The program `sql`: its entry in the catalogue, and the attempts of its step.
+//! The steps that are queries: the program `sql`, and programs over typed tables.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
@@ -8,16 +9,19 @@ use vivat_engine::{
     CloseReport, CloseTask, EngineError, Executable, MapReport, MapTask, PlanReport, PlanTask,
     ReduceReport, ReduceTask, StageEnd, StageTask, StagedProgram, WholeInput,
 };
+use vivat_programs::question::Question;
 use vivat_programs::{
     Built, Format, ParameterError, ParameterKind, ParameterSpec, Parameters, ProgramEntry, Steps,
+    validate_parameters,
 };
 use vivat_shared::attempt::{PartOutput, counters};
 use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::stage::{PART_SUFFIX, is_suffix};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::plan::{self, Asked, Stored};
-use crate::query::Script;
+use crate::plan::{self, Stored, Wanted};
+use crate::query::{Request, Script};
+use crate::question::Asked;
 use crate::sink::{PARTS_FORMATS, Pieces};
 use crate::sql::{self, Mistake};
 use crate::stages::{Parts, Stages};
@@ -31,7 +35,8 @@ pub const QUERY: &str = "query";
 pub const TABLES: &str = "tables";
 /// The parameter with the format of the result.
 pub const PARTS_FORMAT: &str = "parts-format";
-
+/// The parameter of a program's step that puts groups and joined rows in the order of their keys.
+pub const KEY_ORDER: &str = "key-order";
 /// The parameter with the number of partitions.
 pub const PARTITIONS: &str = "partitions";
 /// The name of the table of all inputs, if they have no names of their own.
@@ -83,6 +88,42 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
     ..ProgramEntry::new("sql", "answers a query; `vivat sql` is shorter", build)
 };
 
+/// Lets the programs of this process read Parquet, and run as queries.
+pub fn install() {
+    vivat_engine::typed::install(crate::source::parquet_rows::open);
+    vivat_programs::question::install(build_question);
+}
+
+/// Makes a query of a step that names a program over tables.
+fn build_question(entry: &ProgramEntry, given: &BTreeMap<String, String>) -> Built {
+    let mut given = given.clone();
+    let (format, key_order) = (given.remove(PARTS_FORMAT), given.remove(KEY_ORDER));
+    let parameters = validate_parameters(entry, &given)?;
+    let refused = |name, detail: &str| parameters.error(name, detail.to_owned());
+    let question = Question::of(&parameters)?;
+    let question = question.ok_or_else(|| refused("reducers", "it needs at least 1"))?;
+    let parts_format = format.unwrap_or_else(|| "csv".to_owned());
+    if !["csv", "jsonl", "parquet"].contains(&parts_format.as_str()) {
+        return Err(refused(PARTS_FORMAT, "it takes csv, jsonl or parquet"));
+    }
+    Ok(Box::new(Sql {
+        parts: if parts_format == "parquet" {
+            Parts::One
+        } else {
+            Parts::Several
+        },
+        request: Request::Program(Arc::new(Asked {
+            question,
+            keeps_structs: parts_format != "csv",
+            is_in_key_order: key_order.is_some(),
+        })),
+        tables: None,
+        parts_format,
+        partitions: None,
+        planned: Mutex::default(),
+    }))
+}
+
 fn with_stages(step: &StepSpec, _: InputFormat) -> StepSpec {
     StepSpec {
         reducers: 0,
@@ -116,14 +157,14 @@ fn build(parameters: &Parameters) -> Built {
         parts,
         partitions: partitions.filter(|count| *count > 0),
         planned: Mutex::default(),
-        query: query.to_owned(),
+        request: Request::Sql(query.to_owned()),
         tables: tables.map_err(|error| refused(TABLES, expected(error)))?,
         parts_format: parameters.text(PARTS_FORMAT).to_owned(),
     }))
 }
 
 struct Sql {
-    query: String,
+    request: Request,
     tables: Option<Vec<String>>,
     parts_format: String,
     parts: Parts,
@@ -135,6 +176,20 @@ struct Sql {
 impl Sql {
     /// Gives each input its name.
     fn named(&self, inputs: Vec<WholeInput>) -> Result<Vec<(String, WholeInput)>, EngineError> {
+        if let Request::Program(asked) = &self.request
+            && let Some(join) = asked.question.join()
+        {
+            let mut sides = ["left", "right"].map(|name| {
+                let (display, files) = (name.to_owned(), Vec::new());
+                (name.to_owned(), WholeInput { display, files })
+            });
+            for file in inputs.into_iter().flat_map(|input| input.files) {
+                let is_left = join.is_left(&file.file.display);
+                let is_left = is_left.map_err(|source| EngineError::Program { source })?;
+                sides[usize::from(!is_left)].1.files.push(file);
+            }
+            return Ok(sides.into());
+        }
         let Some(names) = &self.tables else {
             let all = WholeInput {
                 display: INPUT.to_owned(),
@@ -164,7 +219,7 @@ impl Sql {
                 let Some(Stored { facts, digest }) = Stored::decode(plan) else {
                     return Ok(None);
                 };
-                let script = Script::new(&self.query, waiting.setting)?;
+                let script = Script::new(&self.request, waiting.setting)?;
                 let stages = waiting.wait(Stages::plan(&script, &facts, self.parts))?;
                 match stages.map_err(|error| waiting.error(&error))? {
                     stages if stages.digest() == digest => Arc::new(stages),
@@ -193,18 +248,24 @@ impl Drop for Sql {
 
 impl StagedProgram for Sql {
     fn plan(&self, mut task: PlanTask<'_>) -> Result<PlanReport, EngineError> {
-        let asked = Asked {
+        let wanted = Wanted {
             tables: self.named(std::mem::take(&mut task.inputs))?,
             partitions: self.partitions,
             parts: self.parts,
         };
         let work = |waiting: &Waiting<'_>| {
-            let script = Script::new(&self.query, task.setting)?;
-            let (report, stages) = plan::plan(&script, asked, &task, waiting)?;
+            let script = Script::new(&self.request, task.setting)?;
+            let (report, stages) = plan::plan(&script, wanted, &task, waiting)?;
             *self.lock() = Some((xxh3_64(&report.plan), Arc::new(stages)));
             Ok(report)
         };
-        thread::scope(|scope| joined(Waiting::start(scope, (task.setting, &self.query), work)?))
+        thread::scope(|scope| {
+            joined(Waiting::start(
+                scope,
+                (task.setting, self.request.text()),
+                work,
+            )?)
+        })
     }
 
     fn run(&self, given: StageTask<'_>, output: &mut dyn Write) -> Result<StageEnd, EngineError> {
@@ -224,7 +285,7 @@ impl StagedProgram for Sql {
         };
         let mut part = PartOutput::default();
         let ended = thread::scope(|scope| {
-            let running = Waiting::start(scope, (given.setting, &self.query), work)?;
+            let running = Waiting::start(scope, (given.setting, self.request.text()), work)?;
             let written = pieces.into_iter().try_for_each(|piece| {
                 part.bytes += piece.len() as u64;
                 part.crc32c = crc32c::crc32c_append(part.crc32c, &piece);

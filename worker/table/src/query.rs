@@ -1,4 +1,5 @@
-//! Has DataFusion plan the text of a query. The same [`Facts`] give the same plan on every worker.
+//! Has DataFusion plan the text of a query, or what a program asks. The same [`Facts`] give the
+//! same plan on every worker.
 
 use std::sync::Arc;
 
@@ -20,7 +21,9 @@ use crate::floats::{self, FloatsWin};
 use crate::integers::{CheckedArithmetic, CheckedSums};
 use crate::joins;
 use crate::names::{Spellings, names_files};
-use crate::source::{PlannedTable, Settings, Table};
+use crate::question::Asked;
+use crate::sink::Layout;
+use crate::source::{Extra, PlannedTable, Settings, Table};
 use crate::sql::{self, Mistake, Parsed};
 use crate::tuning::{Thrift, Tuning};
 
@@ -38,17 +41,35 @@ pub(crate) struct Facts {
     pub(crate) tables: Vec<PlannedTable>,
 }
 
+/// What a step asks.
+#[derive(Debug, Clone)]
+pub(crate) enum Request {
+    Sql(String),
+    Program(Arc<Asked>),
+}
+
+impl Request {
+    /// Returns the text that the places of mistakes refer to.
+    pub(crate) fn text(&self) -> &str {
+        match self {
+            Self::Sql(text) => text,
+            Self::Program(_) => "",
+        }
+    }
+}
+
 /// The statements of a step, and how it reads its tables.
 pub(crate) struct Script {
     statements: Vec<Parsed>,
+    /// A program's question takes the place of statements.
+    question: Option<Arc<Asked>>,
     settings: Settings,
 }
 
 /// The last statement of a script.
 pub(crate) struct Logical {
     pub(crate) plan: LogicalPlan,
-    /// The names of its columns.
-    pub(crate) names: Vec<String>,
+    pub(crate) layout: Layout,
     state: SessionState,
 }
 
@@ -61,12 +82,20 @@ impl Logical {
 
 impl Script {
     /// The thread must be a [`sql::deep_thread`].
-    pub(crate) fn new(query: &str, setting: StageSetting<'_>) -> Result<Self, EngineError> {
+    pub(crate) fn new(request: &Request, setting: StageSetting<'_>) -> Result<Self, EngineError> {
         let reading = Reading::take_from(&mut setting.parameters.clone());
         let reading = reading.map_err(|error| Mistake::new(&error.to_string()))?;
-        Ok(Self {
-            statements: sql::script(query)?,
-            settings: Settings::new(setting.format, reading),
+        Ok(match request {
+            Request::Sql(query) => Self {
+                statements: sql::script(query)?,
+                question: None,
+                settings: Settings::new(setting.format, reading),
+            },
+            Request::Program(asked) => Self {
+                statements: Vec::new(),
+                question: Some(asked.clone()),
+                settings: Settings::of_program(reading, asked.question.join().is_some()),
+            },
         })
     }
 
@@ -89,6 +118,16 @@ impl Script {
 
     pub(crate) async fn logical(&self, facts: &Facts) -> Result<Logical> {
         let session = session(facts.tuning)?;
+        if let Some(asked) = &self.question {
+            let tables = self.tables(facts, Extra::Positions)?;
+            let (plan, layout) = asked.plan(&tables, facts.tuning.is_one_task())?;
+            let state = session.state();
+            return Ok(Logical {
+                plan,
+                layout,
+                state,
+            });
+        }
         let mut spellings = self.register(&session, facts)?;
         let mut last = None;
         for parsed in &self.statements {
@@ -111,20 +150,38 @@ impl Script {
                 continue;
             }
             let names = spellings.of_result(&parsed.tree, plan.schema().fields());
-            last = Some(Logical { plan, names, state });
+            let layout = Layout {
+                names,
+                trimmed: None,
+            };
+            last = Some(Logical {
+                plan,
+                layout,
+                state,
+            });
         }
         last.ok_or_else(|| DataFusionError::Plan("there is no query".to_owned()))
     }
 
+    fn tables(&self, facts: &Facts, extra: Extra) -> Result<Vec<Table>> {
+        let table = |planned: &PlannedTable| {
+            let settings = self.settings(&planned.name);
+            let settings = settings.map_err(DataFusionError::Plan)?;
+            Table::new(planned.clone(), settings, extra, facts.tuning)
+        };
+        facts.tables.iter().map(table).collect()
+    }
+
     fn register(&self, session: &SessionContext, facts: &Facts) -> Result<Spellings> {
         let has_filename = names_files(self.statements.iter().map(|parsed| &parsed.tree));
-        let table = |planned: &PlannedTable| {
-            let settings = self
-                .settings(&planned.name)
-                .map_err(DataFusionError::Plan)?;
-            Table::new(planned.clone(), settings, has_filename, facts.tuning)
-        };
-        let tables = facts.tables.iter().map(table).collect::<Result<Vec<_>>>()?;
+        let tables = self.tables(
+            facts,
+            if has_filename {
+                Extra::Filename
+            } else {
+                Extra::None
+            },
+        )?;
         let spellings = Spellings::new(tables.iter().map(Table::columns));
         for table in &tables {
             // An input in quotes keeps its letter case.

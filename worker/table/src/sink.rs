@@ -4,16 +4,18 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
-use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringBuilder};
-use datafusion::arrow::compute::cast;
+use datafusion::arrow::array::{ArrayRef, LargeStringArray, RecordBatch, RecordBatchOptions};
+use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use datafusion::arrow::json::writer::{EncoderOptions, LineDelimited, make_encoder};
+use datafusion::arrow::json::writer::LineDelimited;
 use datafusion::arrow::{csv, json};
 use datafusion::common::Result;
 use flate2::write::GzEncoder;
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::properties::WriterProperties;
+
+use crate::texts::{JsonOfTexts, NUMBERS, TRIMMED, texts, write_rows};
 
 /// The formats of results.
 pub const PARTS_FORMATS: &[&str] = &[
@@ -36,7 +38,7 @@ const PIECE_BYTES: usize = 256 << 10;
 pub(crate) struct Pieces(pub(crate) SyncSender<Vec<u8>>);
 
 impl Pieces {
-    pub(crate) fn buffered(&self) -> Buffered {
+    pub(crate) fn buffered(&self) -> io::BufWriter<Self> {
         io::BufWriter::with_capacity(PIECE_BYTES, self.clone())
     }
 }
@@ -53,7 +55,49 @@ impl Write for Pieces {
     }
 }
 
-type Buffered = io::BufWriter<Pieces>;
+type Buffered = Box<dyn Write + Send>;
+
+/// How the columns of a result are written.
+#[derive(Debug, Clone)]
+pub(crate) struct Layout {
+    /// These replace the planned names.
+    pub(crate) names: Vec<String>,
+    /// `None` for SQL. A program writes its [`texts`], and says for each column whether its
+    /// decimals have as few places as they need, and not as many as their type.
+    pub(crate) trimmed: Option<Vec<bool>>,
+}
+
+impl Layout {
+    fn field(&self, number: usize, planned: &Field, format: &str) -> Field {
+        let is_trimmed = self.trimmed.as_ref().is_some_and(|all| all[number]);
+        let data_type = match (planned.data_type(), format) {
+            // No format has a type for intervals of months and days.
+            (DataType::Interval(_), _) => DataType::Utf8,
+            (nested, "csv") if nested.is_nested() => DataType::LargeUtf8,
+            // Readers take the form that a text had in memory for its type.
+            (DataType::LargeUtf8 | DataType::Utf8View, "parquet") => DataType::Utf8,
+            (DataType::LargeBinary | DataType::BinaryView, "parquet") => DataType::Binary,
+            // These were only a means to compute exactly.
+            (DataType::Decimal128(_, 0) | DataType::Decimal256(_, 0), "parquet") if is_trimmed => {
+                DataType::Int64
+            }
+            (DataType::Decimal256(..), "parquet") if is_trimmed => DataType::Float64,
+            (other, _) => other.clone(),
+        };
+        let field = Field::new(&self.names[number], data_type, true);
+        let mark = |key: &str| {
+            field
+                .clone()
+                .with_metadata([(key.to_owned(), String::new())])
+        };
+        match format {
+            "parquet" => field,
+            _ if is_trimmed => mark(TRIMMED),
+            _ if planned.metadata().contains_key(NUMBERS) => mark(NUMBERS),
+            _ => field,
+        }
+    }
+}
 
 /// Text, compressed or not.
 enum Text {
@@ -90,29 +134,23 @@ enum Encoder {
 pub(crate) struct Sink {
     /// The columns as they are written.
     schema: SchemaRef,
+    is_of_program: bool,
     encoder: Encoder,
 }
 
 impl Sink {
-    /// Begins a result. `format` is one of [`PARTS_FORMATS`], and `names` replace the planned ones.
+    /// Begins a part. `format` is one of [`PARTS_FORMATS`]. `has_header` is for CSV.
     pub(crate) fn new(
         format: &str,
         planned: &Schema,
-        names: &[String],
-        out: &Pieces,
+        layout: &Layout,
+        has_header: bool,
+        out: Buffered,
     ) -> Result<Self> {
         let (format, packing) = format.split_once('.').unwrap_or((format, ""));
-        let fields = planned.fields().iter().zip(names).map(|(field, name)| {
-            let data_type = match field.data_type() {
-                // No format has a type for intervals of months and days.
-                DataType::Interval(_) => DataType::Utf8,
-                nested if nested.is_nested() && format == "csv" => DataType::Utf8,
-                other => other.clone(),
-            };
-            Field::new(name, data_type, true)
-        });
+        let fields = planned.fields().iter().enumerate();
+        let fields = fields.map(|(number, it)| layout.field(number, it, format));
         let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-        let out = out.buffered();
         let text = |out| {
             Ok::<_, io::Error>(match packing {
                 "gz" => Text::Gzip(GzEncoder::new(out, flate2::Compression::default())),
@@ -123,7 +161,12 @@ impl Sink {
         let encoder = match format {
             "csv" => {
                 let mut text = text(out)?;
-                text.write(&as_csv(&RecordBatch::new_empty(schema.clone()), true)?)?;
+                if has_header && !layout.names.is_empty() {
+                    let name = |name| Some(LargeStringArray::from_iter_values([name]));
+                    let (names, mut line) = (layout.names.iter().map(name), Vec::new());
+                    write_rows(&names.collect::<Vec<_>>(), 1, &mut line);
+                    text.write(&line)?;
+                }
                 Encoder::Csv(text)
             }
             "jsonl" => Encoder::JsonLines(text(out)?),
@@ -135,14 +178,22 @@ impl Sink {
                 Encoder::Parquet(Box::new(writer))
             }
         };
-        Ok(Self { schema, encoder })
+        Ok(Self {
+            schema,
+            is_of_program: layout.trimmed.is_some(),
+            encoder,
+        })
     }
 
     pub(crate) fn write(&mut self, batch: &RecordBatch) -> Result<()> {
         let columns = batch.columns().iter().zip(self.schema.fields());
+        let strict = CastOptions {
+            safe: false,
+            ..CastOptions::default()
+        };
         let columns = columns.map(|(column, field)| match field.data_type() {
-            DataType::Utf8 if column.data_type().is_nested() => as_json(column),
-            written => Ok(cast(column, written)?),
+            DataType::LargeUtf8 => Ok(Arc::new(texts(column, false)?) as ArrayRef),
+            written => Ok(cast_with_options(column, written, &strict)?),
         });
         let rows = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
         let columns = columns.collect::<Result<_>>()?;
@@ -154,9 +205,13 @@ impl Sink {
                     writer.flush()?;
                 }
             }
-            Encoder::Csv(text) => text.write(&as_csv(&batch, false)?)?,
+            Encoder::Csv(text) if self.is_of_program => text.write(&as_texts(&batch)?)?,
+            Encoder::Csv(text) => text.write(&as_csv(&batch)?)?,
             Encoder::JsonLines(text) => {
-                let writer = json::WriterBuilder::new().with_explicit_nulls(true);
+                let mut writer = json::WriterBuilder::new().with_explicit_nulls(true);
+                if self.is_of_program {
+                    writer = writer.with_encoder_factory(Arc::new(JsonOfTexts));
+                }
                 let mut writer = writer.build::<_, LineDelimited>(Vec::new());
                 writer.write(&batch)?;
                 writer.finish()?;
@@ -175,27 +230,21 @@ impl Sink {
     }
 }
 
-fn as_csv(batch: &RecordBatch, has_header: bool) -> Result<Vec<u8>> {
-    let writer = csv::WriterBuilder::new().with_header(has_header);
-    let mut writer = writer.build(Vec::new());
+fn as_csv(batch: &RecordBatch) -> Result<Vec<u8>> {
+    let mut writer = csv::WriterBuilder::new()
+        .with_header(false)
+        .build(Vec::new());
     writer.write(batch)?;
     Ok(writer.into_inner())
 }
 
-/// Turns lists and structs into JSON texts.
-fn as_json(column: &ArrayRef) -> Result<ArrayRef> {
-    let field = Arc::new(Field::new("", column.data_type().clone(), true));
-    let options = EncoderOptions::default().with_explicit_nulls(true);
-    let mut encoder = make_encoder(&field, column, &options)?;
-    let (mut texts, mut text) = (StringBuilder::new(), Vec::new());
-    for row in 0..column.len() {
-        if encoder.is_null(row) {
-            texts.append_null();
-            continue;
-        }
-        text.clear();
-        encoder.encode(row, &mut text);
-        texts.append_value(String::from_utf8_lossy(&text));
-    }
-    Ok(Arc::new(texts.finish()))
+fn as_texts(batch: &RecordBatch) -> Result<Vec<u8>> {
+    let columns = batch.columns().iter().zip(batch.schema_ref().fields());
+    let columns = columns.map(|(it, field)| texts(it, field.metadata().contains_key(TRIMMED)));
+    let columns = columns
+        .map(|it| it.map(Some))
+        .collect::<Result<Vec<_>, _>>()?;
+    let mut lines = Vec::new();
+    write_rows(&columns, batch.num_rows(), &mut lines);
+    Ok(lines)
 }

@@ -13,8 +13,9 @@ use vivat_shared::attempt::Counters;
 
 use crate::exchange::Writer;
 use crate::query;
-use crate::sink::{Pieces, Sink};
-use crate::source::Access;
+use crate::question::{Refusal, take_remarks};
+use crate::sink::{Layout, Pieces, Sink};
+use crate::source::{Access, add_counters};
 use crate::stages::{Answer, Local, ONE_TASK, Stages};
 use crate::tuning::{MEMORY, TYPES, Thrift};
 use crate::waiting::Waiting;
@@ -51,9 +52,11 @@ impl Task<'_> {
         };
         let error = match waiting.wait(self.write(access.clone()))? {
             Ok(rows) => {
+                let mut counters = access.notes.counters();
+                add_counters(&mut counters, take_remarks());
                 return Ok(Ended::Done {
                     rows,
-                    counters: access.notes.counters(),
+                    counters,
                     is_result: self.stages.get(self.given.stage).is_some_and(|it| it.1),
                 });
             }
@@ -63,6 +66,9 @@ impl Task<'_> {
         if is_full && self.stages.tuning.thrift < Thrift::MergedJoins {
             let reason = format!("{MEMORY}: a task needed more than a slot has");
             return Ok(Ended::Outdated(reason));
+        }
+        if let Some(refusal) = Refusal::behind(&error, Some(&access.opener)) {
+            return Err(refusal);
         }
         let of_input = access.notes.behind(&error);
         let error = of_input.unwrap_or_else(|| waiting.error(&error));
@@ -100,14 +106,17 @@ impl Task<'_> {
             let rows = each_batch(batches, |batch| writer.write(batch)).await?;
             return writer.finish().map(|()| rows);
         }
-        let Answer::Rows(names) = &self.stages.answer else {
+        let Answer::Rows(layout) = &self.stages.answer else {
             let batches: Vec<RecordBatch> = batches.try_collect().await?;
             let plans = batches.iter();
             let plans = plans.filter_map(|it| it.columns().last()?.as_string_opt::<i32>());
             let lines = plans.flatten().flatten().flat_map(str::lines);
             return self.write_lines(std::iter::once(ONE_TASK).chain(lines));
         };
-        let mut sink = Sink::new(self.parts_format, &plan.schema(), names, &self.out)?;
+        // The parts of a program's result are one table, and those of SQL are files of their own.
+        let has_header = layout.trimmed.is_none() || given.task == 0;
+        let out = Box::new(self.out.buffered());
+        let mut sink = Sink::new(self.parts_format, &plan.schema(), layout, has_header, out)?;
         let rows = each_batch(batches, |batch| sink.write(&batch)).await?;
         sink.finish().map(|()| rows)
     }
@@ -115,8 +124,12 @@ impl Task<'_> {
     fn write_lines<'l>(&self, lines: impl Iterator<Item = &'l str>) -> Result<u64> {
         let lines = StringArray::from_iter_values(lines.collect::<Vec<_>>());
         let lines = RecordBatch::try_from_iter([("plan", Arc::new(lines) as _)])?;
-        let names = ["plan".to_owned()];
-        let mut sink = Sink::new(self.parts_format, &lines.schema(), &names, &self.out)?;
+        let layout = Layout {
+            names: vec!["plan".to_owned()],
+            trimmed: None,
+        };
+        let out = Box::new(self.out.buffered());
+        let mut sink = Sink::new(self.parts_format, &lines.schema(), &layout, true, out)?;
         sink.write(&lines)?;
         sink.finish().map(|()| lines.num_rows() as u64)
     }

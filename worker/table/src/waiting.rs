@@ -10,6 +10,7 @@ use tokio::runtime::{Builder, Runtime};
 use vivat_engine::{EngineError, StageSetting, StorageUse};
 use vivat_mapreduce::ProgramError;
 
+use crate::question::Refusal;
 use crate::sql::{self, Mistake};
 
 /// How often an attempt checks whether it must stop.
@@ -63,6 +64,9 @@ impl<'t> Waiting<'t> {
 
     /// Converts an error that no input has caused.
     pub(crate) fn error(&self, error: &DataFusionError) -> EngineError {
+        if let Some(refusal) = Refusal::behind(error, None) {
+            return refusal;
+        }
         match error.find_root() {
             DataFusionError::IoError(error) => spill_error(
                 self.setting,

@@ -17,6 +17,8 @@ pub struct CsvHeader {
     pub end: u64,
     /// Whether CSV dialect flags such as `--delimiter` could change the names.
     has_flags: bool,
+    /// Whether the names are those of a log without a pattern.
+    is_of_log: bool,
 }
 
 impl CsvHeader {
@@ -62,7 +64,19 @@ impl CsvHeader {
             names,
             end: (mark + slice.next) as u64,
             has_flags: false,
+            is_of_log: false,
         }))
+    }
+
+    /// Returns the header of a table that is not CSV.
+    #[must_use]
+    pub fn with_names(names: Vec<Vec<u8>>) -> Self {
+        Self {
+            names,
+            end: 0,
+            has_flags: false,
+            is_of_log: false,
+        }
     }
 
     /// Lets errors about missing columns suggest CSV dialect flags, if such flags apply. They don't
@@ -71,6 +85,7 @@ impl CsvHeader {
     pub fn read_as(self, reading: &Reading) -> Self {
         Self {
             has_flags: reading.table == TableFormat::Csv && !reading.as_is,
+            is_of_log: reading.table == TableFormat::Log && reading.log_pattern.is_none(),
             ..self
         }
     }
@@ -96,6 +111,7 @@ impl CsvHeader {
     /// Returns the names that match a column only if case is ignored. A further column could still
     /// match such a name exactly. Returns `None` if a name matches no column.
     #[must_use]
+    #[deprecated(note = "a plan finds all columns")]
     pub fn unsettled<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Option<Vec<String>> {
         let others = names.into_iter().filter(|name| !self.has(name));
         let others = others.map(|name| self.column(name).ok().map(|_| name.to_owned()));
@@ -141,6 +157,12 @@ impl CsvHeader {
                 let names = self.names.iter().take(SHOWN_NAMES_MAX);
                 let names: Vec<_> = names.map(|name| String::from_utf8_lossy(name)).collect();
                 let more = match self.names.len() {
+                    _ if self.has_flags && name.starts_with("column") => {
+                        " (if the table has no header, add --no-header)"
+                    }
+                    _ if self.is_of_log => {
+                        " (for other columns, describe the lines with --log-pattern)"
+                    }
                     // A title above a table seldom has more than two fields, so the header is
                     // probably further down.
                     0..=2 if self.has_flags => {

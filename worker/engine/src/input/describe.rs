@@ -5,15 +5,15 @@ use vivat_shared::attempt::{InputFile, InputOrigin, SplitRange};
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{Reading, TableFormat};
 
-use super::kind::ValueKind;
 use super::reader::InputOpener;
-use super::table_plan::json_columns;
+use super::typed::{Opened, begins_like_parquet};
 use super::{
-    Input, InputError, InputOptions, PeekedReader, TABLE_FRONT_BYTES, csv_header, name_of,
-    of_input, parquet, recognize, rows, table, text, unpacked,
+    Input, InputError, InputOptions, PeekedReader, TABLE_FRONT_BYTES, csv_header, dialect, json,
+    name_of, of_input, recognize, rows, text, unpacked,
 };
 use crate::compression::Compression;
 use crate::error::EngineError;
+use crate::scalar::ValueKind;
 
 /// How many different values of a column are kept as examples.
 const EXAMPLES_MAX: usize = 3;
@@ -57,7 +57,7 @@ impl ResultKind {
             }
         }
         // Jobs write tables with commas. Other results may have a tab in each line, after the key.
-        let found = table::delimiter_of(&front, &Reading::default(), false);
+        let found = dialect::delimiter_of(&front, &Reading::default(), false);
         let is_table = recognize::format_of(&front).is_none() && matches!(found, Ok(Some(b',')));
         Ok(if is_table { Self::Table } else { Self::Lines })
     }
@@ -158,7 +158,8 @@ impl ColumnDescription {
             return;
         }
         // Once a column is text it stays text, so its other values need no check.
-        if !is_typed && self.kind != Some(ValueKind::Text) {
+        let is_open = !is_typed && self.kind != Some(ValueKind::Text);
+        if is_open && !str::from_utf8(value).is_ok_and(crate::scalar::is_missing) {
             let kind = ValueKind::of(value);
             self.kind = Some(self.kind.map_or(kind, |before| before.and(kind)));
         }
@@ -188,7 +189,7 @@ pub fn describe(
     let failed = |error| of_input(&file.display, error);
     let raw = opener.open(file).map_err(failed)?;
     let (front, compressions) = unpacked(raw, name_of(file), TABLE_FRONT_BYTES).map_err(failed)?;
-    let is_parquet = parquet::begins_like_parquet(front.front()) && compressions.is_empty();
+    let is_parquet = begins_like_parquet(front.front()) && compressions.is_empty();
     if is_parquet || reading.table == TableFormat::Parquet {
         return of_parquet(file, opener, bytes_max);
     }
@@ -269,7 +270,7 @@ pub fn table_format_of(
     let failed = |error| of_input(&file.display, error);
     let raw = opener.open(file).map_err(failed)?;
     let raw = PeekedReader::new(raw, TABLE_FRONT_BYTES).map_err(failed)?;
-    if parquet::begins_like_parquet(raw.front()) {
+    if begins_like_parquet(raw.front()) {
         return Ok(Some(TableFormat::Parquet));
     }
     let options = InputOptions {
@@ -289,7 +290,8 @@ pub(super) fn find_format(
     reading: &Reading,
     result: Option<ResultKind>,
 ) -> Result<(Option<TableFormat>, Option<u8>), InputError> {
-    let may_be_other = reading.delimiter.is_none() && result != Some(ResultKind::Table);
+    let may_be_other =
+        reading.delimiter.is_none() && !reading.no_header && result != Some(ResultKind::Table);
     if let Some(table) = recognize::format_of(front).filter(|_| may_be_other) {
         return Ok((Some(table), None));
     }
@@ -299,7 +301,7 @@ pub(super) fn find_format(
         None => {
             let endings = [".csv", ".tsv"];
             let is_named = endings.iter().any(|it| name_of(file).ends_with(it));
-            table::delimiter_of(front, reading, is_named).map_err(InputError::Problem)?
+            dialect::delimiter_of(front, reading, is_named).map_err(InputError::Problem)?
         }
     };
     Ok((delimiter.map(|_| TableFormat::Csv), delimiter))
@@ -310,8 +312,9 @@ fn of_parquet(
     opener: &dyn InputOpener,
     bytes_max: u64,
 ) -> Result<Description, EngineError> {
-    let known = opener.open(file).and_then(parquet::describe);
-    let (rows, kinds) = known.map_err(|error| of_input(&file.display, error))?;
+    let opened = opener.open(file).and_then(Opened::new);
+    let opened = opened.map_err(|error| of_input(&file.display, error))?;
+    let (rows, kinds) = (opened.rows_before(u64::MAX), opened.file.columns);
     let mut described = Description {
         format: InputFormat::Csv,
         table: TableFormat::Parquet,
@@ -409,7 +412,7 @@ fn with_first_columns(
     reading: &Reading,
     bytes_max: u64,
 ) -> Result<InputFile, EngineError> {
-    let columns = json_columns(file, opener, reading, bytes_max, &|| false)?;
+    let columns = json::columns_of(file, opener, reading, bytes_max, &|| false)?;
     Ok(InputFile {
         header: rows::header(columns.iter().map(String::as_str)),
         ..file.clone()

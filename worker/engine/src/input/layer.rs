@@ -25,7 +25,7 @@ pub(super) struct Layer {
     unpacks: bool,
     /// Lines that the decoder skipped, if it counts them.
     other_lines: Option<Arc<OtherLines>>,
-    /// Lines that cannot be read, if the job may skip them.
+    /// Lines that were left out because they cannot be read.
     bad_lines: Option<Arc<BadLines>>,
     /// Offset of the next read.
     position: u64,
@@ -121,6 +121,10 @@ impl InputReader for Layer {
         lines.map_or_else(Default::default, |lines| lines.told())
     }
 
+    fn cut_off(&self) -> Option<u64> {
+        self.bad_lines.as_ref()?.cut_off_at()
+    }
+
     fn check(&mut self) -> Result<(), InputError> {
         self.below.lock().reader.check()
     }
@@ -212,11 +216,6 @@ impl Below {
 
     pub fn length(&self) -> Option<u64> {
         self.lock().reader.length()
-    }
-
-    /// Checks that the file is still the one that was planned.
-    pub fn check(&self) -> Result<(), InputError> {
-        self.lock().reader.check()
     }
 
     /// Reads at any offset, for decoders that do not read in order.

@@ -1,24 +1,33 @@
-//! Reads logs as tables. All known formats of web server logs get the same columns. A user's
-//! pattern defines its own.
+//! Reads logs as tables.
+//!
+//! All formats of access logs get the same columns, and so do all forms of syslog. The columns of
+//! logfmt are the keys of the whole file. A user's pattern defines its own.
+//!
+//! The header of a plan has the columns. A second line tells a split what only the beginning of the
+//! file shows: `syslog`, `logfmt`, or the `#Fields` line of the W3C's format.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use memchr::{memchr, memmem};
+use memchr::memchr;
 
-use super::layer::{Below, Layer, Rewrite};
+use super::csv::CSV_HEADER_BYTES_MAX;
+use super::layer::{Below, Layer, PeekedReader, Rewrite, unexpected};
 use super::reader::{InputError, InputReader};
-use super::rows::{Lines, PIECE_BYTES, end_row, header, write_cell};
+use super::rows::{Lines, PIECE_BYTES, end_row, write_cell};
 use crate::error::InputProblem;
 use crate::log::{
-    Columns, Field, JsonLine, LogLine, LogPattern, NOTHING, PatternError, Times, wants_columns,
+    AccessLog, Columns, Field, Line, LogKind, LogPattern, PatternError, TimeColumn, Times, logfmt,
+    syslog,
 };
 
-/// Prefix of the line that names the columns in the W3C's format.
-const NAMES: &[u8] = b"#Fields:";
-const READ_BYTES: usize = 1024 * 1024;
+/// How many bytes are inspected to find the kind of a log.
+const FRONT_BYTES: usize = 32 * 1024;
+const SYSLOG: &[u8] = b"syslog";
+const LOGFMT: &[u8] = b"logfmt";
 
 /// Lines that are not log lines: how many, and where the first one begins.
 #[derive(Debug, Default)]
@@ -41,15 +50,6 @@ impl OtherLines {
     }
 }
 
-/// Returns the header of the table. For a log in the W3C's format, `planned_header` appends a
-/// second line with the log's own columns.
-pub(super) fn log_header(pattern: Option<&str>) -> Result<Vec<u8>, InputProblem> {
-    Ok(match pattern {
-        Some(pattern) => header(parsed(pattern)?.names()),
-        None => header(Field::ALL.iter().map(|field| field.column())),
-    })
-}
-
 /// Checks the pattern of a log's lines.
 ///
 /// # Errors
@@ -60,11 +60,90 @@ pub fn check_log_pattern(pattern: &str) -> Result<(), PatternError> {
 }
 
 fn parsed(pattern: &str) -> Result<LogPattern, InputProblem> {
-    LogPattern::new(pattern).map_err(|error| InputProblem::BadRecord {
-        offset: 0,
-        line: None,
-        detail: format!("the pattern of its lines is invalid: {error}"),
+    LogPattern::new(pattern).map_err(|error| {
+        let detail = format!("the pattern of its lines is invalid: {error}");
+        unexpected(&io::Error::other(detail))
     })
+}
+
+/// Returns the header of a log with a user's pattern.
+pub(super) fn pattern_header(pattern: &str) -> Result<Vec<u8>, InputProblem> {
+    Ok(parsed(pattern)?
+        .names()
+        .collect::<Vec<_>>()
+        .join(",")
+        .into())
+}
+
+/// Returns the header of a log without a pattern, and whether the log may be cut. `open` opens the
+/// text, and is told how many bytes will be read. Logfmt is read to its end, because any line may
+/// add a column. So is the W3C's format if it `will_be_cut`, because its columns may change.
+pub(super) fn planned_header(
+    open: &dyn Fn(u64) -> Result<Box<dyn InputReader>, InputError>,
+    will_be_cut: bool,
+    stopped: &dyn Fn() -> bool,
+) -> Result<(Vec<u8>, bool), InputError> {
+    let front = PeekedReader::new(open(FRONT_BYTES as u64)?, FRONT_BYTES)?;
+    let front = front.front();
+    let access = || Field::ALL.map(Field::column).join(",").into_bytes();
+    let mut may_be_cut = true;
+    let lines = match LogKind::of_most(front.split(|byte| *byte == b'\n')).0 {
+        // An empty log adds no columns to those of other files.
+        _ if front.len() < FRONT_BYTES && front.trim_ascii().is_empty() => Vec::new(),
+        LogKind::Syslog => vec![syslog::COLUMNS.into(), SYSLOG.to_vec()],
+        LogKind::Logfmt => vec![keys_of(open(u64::MAX)?, stopped)?, LOGFMT.to_vec()],
+        LogKind::Access if will_be_cut && front.trim_ascii_start().starts_with(b"#") => {
+            let mut named: Option<Vec<u8>> = None;
+            each_line(open(u64::MAX)?, stopped, |line| {
+                if Columns::named_by(line).is_some() {
+                    may_be_cut = named.get_or_insert_with(|| line.to_vec()) == line;
+                }
+                may_be_cut
+            })?;
+            std::iter::once(access()).chain(named).collect()
+        }
+        LogKind::Access => vec![access()],
+    };
+    Ok((lines.join(&b'\n'), may_be_cut))
+}
+
+/// Returns the keys of logfmt as a header, in the order in which they appear.
+fn keys_of(log: Box<dyn InputReader>, stopped: &dyn Fn() -> bool) -> Result<Vec<u8>, InputError> {
+    let (mut keys, mut bytes) = (HashMap::new(), LOGFMT.len());
+    each_line(log, stopped, |line| {
+        for (key, _) in logfmt::pairs(line).unwrap_or_default() {
+            if !keys.contains_key(key) {
+                keys.insert(key.to_vec(), keys.len());
+                bytes += key.len() + 1;
+            }
+        }
+        bytes <= CSV_HEADER_BYTES_MAX
+    })?;
+    if bytes > CSV_HEADER_BYTES_MAX {
+        let detail = "it has too many different keys for a table: name those that you need with \
+                      --log-pattern";
+        return Err(InputError::Problem(unexpected(&io::Error::other(detail))));
+    }
+    let mut names: Vec<&[u8]> = keys.keys().map(Vec::as_slice).collect();
+    names.sort_by_key(|name| keys[*name]);
+    Ok(names.join(&b','))
+}
+
+/// Passes the lines of a log to `each`, until that returns false.
+fn each_line(
+    log: Box<dyn InputReader>,
+    stopped: &dyn Fn() -> bool,
+    mut each: impl FnMut(&[u8]) -> bool,
+) -> Result<(), InputError> {
+    let below = Below::new(log);
+    let mut lines = Lines::new(below.clone());
+    let failed = |error| below.error(|| unexpected(&error));
+    while lines.advance().map_err(failed)? && each(lines.line().trim_ascii_end()) {
+        if stopped() {
+            return Err(InputError::Stopped);
+        }
+    }
+    Ok(())
 }
 
 /// Where the lines of a split come from.
@@ -72,7 +151,7 @@ fn parsed(pattern: &str) -> Result<LogPattern, InputProblem> {
 pub(super) struct Split<'t> {
     /// Where the first line begins in the file.
     pub start: u64,
-    /// What the plan says about the file: see [`log_header`].
+    /// What the plan says about the file.
     pub header: &'t [u8],
 }
 
@@ -81,68 +160,47 @@ pub(super) struct Split<'t> {
 pub(super) fn as_table(
     lines: Box<dyn InputReader>,
     pattern: Option<&str>,
-    split: Split<'_>,
+    Split { start, header }: Split<'_>,
 ) -> Result<Layer, InputProblem> {
-    let below = Below::new(lines);
-    let mut begins = log_header(pattern)?;
-    begins.push(b'\r');
-    let named = memchr(b'\n', split.header).map(|end| &split.header[end + 1..]);
-    let form = match pattern {
-        Some(pattern) => {
-            let pattern = parsed(pattern)?;
-            let are_times = pattern.names().map(is_time).collect();
-            Form::Pattern { pattern, are_times }
-        }
-        None => Form::Access {
-            columns: named.and_then(Columns::named_by),
-        },
+    let (header, said) = header.split_at(memchr(b'\n', header).unwrap_or(header.len()));
+    let names = header.split(|byte| *byte == b',');
+    let form = match (pattern, said.trim_ascii_start()) {
+        (Some(pattern), _) => Form::Pattern(parsed(pattern)?),
+        (None, SYSLOG) => Form::Syslog,
+        (None, LOGFMT) => Form::Logfmt(names.clone().map(<[u8]>::to_vec).zip(0..).collect()),
+        (None, named) => Form::Access(AccessLog::new(start, named)),
     };
-    let other = Arc::new(OtherLines::default());
+    let columns = names.map(|name| TimeColumn::from_name(&String::from_utf8_lossy(name)));
+    let (below, other) = (Below::new(lines), Arc::new(OtherLines::default()));
     let code = Rows {
         lines: Lines::new(below.clone()),
         form,
-        times: Times::default(),
-        start: split.start,
+        writer: Writer {
+            columns: columns.collect(),
+            times: Times::default(),
+        },
+        start,
         other: Arc::clone(&other),
     };
-    Ok(Layer::rewritten(below, begins, code, problem).with_other_lines(other))
-}
-
-fn problem(error: &io::Error) -> InputProblem {
-    let place = error
-        .get_ref()
-        .and_then(|it| it.downcast_ref::<NoColumns>());
-    InputProblem::BadRecord {
-        offset: place.map_or(0, |it| it.offset),
-        line: None,
-        detail: error.to_string(),
-    }
-}
-
-/// A line in the W3C's format whose `#Fields` line is in another split.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the #Fields line that names the columns of this log is not at the beginning of the file: \
-     read it in one piece, with a --split-size that is larger than the file"
-)]
-struct NoColumns {
-    offset: u64,
+    let begins = match header {
+        [] => Vec::new(),
+        header => [header, b"\r"].concat(),
+    };
+    Ok(Layer::rewritten(below, begins, code, unexpected).with_other_lines(other))
 }
 
 enum Form {
-    /// A web server's log. `columns` are those that the last `#Fields` line named.
-    Access { columns: Option<Columns> },
-    /// Lines as the user described them. `are_times` tells which of the fields are times.
-    Pattern {
-        pattern: LogPattern,
-        are_times: Vec<bool>,
-    },
+    Access(AccessLog),
+    Syslog,
+    /// With the position of each key.
+    Logfmt(HashMap<Vec<u8>, usize>),
+    Pattern(LogPattern),
 }
 
 struct Rows {
     lines: Lines,
     form: Form,
-    times: Times,
+    writer: Writer,
     /// Where the first line begins in the file.
     start: u64,
     other: Arc<OtherLines>,
@@ -154,239 +212,64 @@ impl Rewrite for Rows {
             if !self.lines.advance()? {
                 return Ok(false);
             }
-            self.row(text)?;
+            let line = self.lines.line();
+            let line = line.strip_suffix(b"\n").unwrap_or(line);
+            let line = line.strip_suffix(b"\r").unwrap_or(line);
+            if !line.trim_ascii().is_empty() && !self.form.row(line, &mut self.writer, text)? {
+                self.other.add(self.start + self.lines.offset());
+            }
             text.push(b'\n');
         }
         Ok(true)
     }
 }
 
-impl Rows {
-    /// Writes the current line as a row, or nothing if it does not belong to the log.
-    fn row(&mut self, text: &mut Vec<u8>) -> io::Result<()> {
-        let line = self.lines.line();
-        let line = line.strip_suffix(b"\n").unwrap_or(line);
-        let line = line.strip_suffix(b"\r").unwrap_or(line);
-        let offset = self.start + self.lines.offset();
-        let times = &mut self.times;
-        let columns = match &mut self.form {
-            Form::Access { columns } => columns,
-            Form::Pattern { pattern, are_times } => {
-                match pattern.fields(line) {
-                    Some(fields) => write(fields.zip(are_times.iter().copied()), times, text),
-                    None if line.trim_ascii().is_empty() => {}
-                    None => self.other.add(offset),
+impl Form {
+    /// Writes a line as a row. Returns false if it does not belong to the log.
+    fn row(&mut self, line: &[u8], writer: &mut Writer, text: &mut Vec<u8>) -> io::Result<bool> {
+        let written = match self {
+            Self::Access(log) => match log.read(line).map_err(io::Error::other)? {
+                Line::Request(request) => {
+                    writer.row(Field::ALL.iter().map(|it| request.value(*it)), text);
+                    Some(())
                 }
-                return Ok(());
-            }
-        };
-        if let Some(line) = LogLine::parse(line) {
-            write(cells(|it| line.field(it)), times, text);
-        } else if line.first().is_none_or(|first| *first == b'#') || line.trim_ascii().is_empty() {
-            *columns = Columns::named_by(line).or(columns.take());
-        } else if let Some(line) = JsonLine::parse(line) {
-            write(cells(|it| line.field(it)), times, text);
-        } else if let Some(columns) = columns.as_ref().filter(|it| it.fit(line)) {
-            write(cells(|it| columns.field(it, line)), times, text);
-        } else if self.start > 0 && columns.is_none() && wants_columns(line) {
-            let error = NoColumns { offset };
-            return Err(io::Error::new(io::ErrorKind::InvalidData, error));
-        } else {
-            self.other.add(offset);
-        }
-        Ok(())
-    }
-}
-
-/// Returns whether a column of a user's pattern has times.
-fn is_time(name: &str) -> bool {
-    name.to_ascii_lowercase().contains("time")
-}
-
-/// Returns the fields of a web server's line in the order of the columns, each with whether it is a
-/// time.
-fn cells<C>(field: impl Fn(Field) -> C) -> impl Iterator<Item = (C, bool)> {
-    let cell = move |it| (field(it), it == Field::Time);
-    Field::ALL.into_iter().map(cell)
-}
-
-/// Writes a row. Each field comes with whether it is a time.
-fn write<C: AsRef<[u8]>>(
-    cells: impl Iterator<Item = (C, bool)>,
-    times: &mut Times,
-    text: &mut Vec<u8>,
-) {
-    let start = text.len();
-    for (place, (cell, is_time)) in cells.enumerate() {
-        if place > 0 {
-            text.push(b',');
-        }
-        match cell.as_ref() {
-            NOTHING => {}
-            time if is_time => write_cell(times.convert(time), text),
-            cell if memchr(b'\\', cell).is_some() => write_cell(&unescaped(cell), text),
-            cell => write_cell(cell, text),
-        }
-    }
-    end_row(start, text);
-}
-
-/// Decodes the backslash escapes that servers use for quotes and control characters. If the result
-/// is not UTF-8, as in some attacks, the text stays as the server wrote it.
-fn unescaped(cell: &[u8]) -> Cow<'_, [u8]> {
-    let mut text = Vec::with_capacity(cell.len());
-    let mut rest = cell;
-    while let Some((first, behind)) = rest.split_first() {
-        let (byte, taken) = match (first, behind) {
-            (b'\\', [b'x', high, low, ..]) => match (hex(*high), hex(*low)) {
-                (Some(high), Some(low)) => (high * 16 + low, 4),
-                (_, None) | (None, _) => (b'\\', 1),
+                Line::Remark => Some(()),
+                Line::Other => None,
             },
-            (b'\\', [b'n', ..]) => (b'\n', 2),
-            (b'\\', [b'r', ..]) => (b'\r', 2),
-            (b'\\', [b't', ..]) => (b'\t', 2),
-            (b'\\', [sign @ (b'"' | b'\\'), ..]) => (*sign, 2),
-            (first, _) => (*first, 1),
-        };
-        text.push(byte);
-        rest = &rest[taken..];
-    }
-    match str::from_utf8(&text) {
-        Ok(_) => Cow::Owned(text),
-        Err(_) => Cow::Borrowed(cell),
-    }
-}
-
-fn hex(digit: u8) -> Option<u8> {
-    let digit = char::from(digit).to_digit(16)?;
-    u8::try_from(digit).ok()
-}
-
-/// Returns the header that the plan needs to split a log, or `None` if the log's columns change and
-/// it must be read whole. Only a log in the W3C's format is read to its end.
-pub(super) fn planned_header(
-    mut log: Box<dyn InputReader>,
-    stopped: &dyn Fn() -> bool,
-) -> Result<Option<Vec<u8>>, InputError> {
-    let mut header = log_header(None).map_err(InputError::Problem)?;
-    let length = log.length().unwrap_or(0);
-    let mut buffer = vec![0; READ_BYTES];
-    let (mut at, mut filled) = (0, 0);
-    let mut named: Option<Vec<u8>> = None;
-    while at < length {
-        if stopped() {
-            return Err(InputError::Stopped);
-        }
-        let got = log.read_at(&mut buffer[filled..], at)?;
-        if got == 0 {
-            break;
-        }
-        let text = &buffer[..filled + got];
-        // Logs of other servers do not begin with a comment line.
-        if at == 0 && text.trim_ascii_start().first() != Some(&b'#') {
-            return Ok(Some(header));
-        }
-        at += got as u64;
-        let whole = memchr::memrchr(b'\n', text).map_or(text.len(), |end| end + 1);
-        for found in memmem::find_iter(&text[..whole], NAMES) {
-            let line = &text[found..whole];
-            let line = line[..memchr(b'\n', line).unwrap_or(line.len())].trim_ascii_end();
-            let begins = found == 0 || text[found - 1] == b'\n';
-            match &named {
-                Some(named) if begins && named != line => return Ok(None),
-                None if begins => named = Some(line.to_vec()),
-                Some(_) | None => {}
+            Self::Syslog => syslog::fields(line).map(|fields| writer.row(fields, text)),
+            Self::Pattern(pattern) => pattern.fields(line).map(|fields| writer.row(fields, text)),
+            Self::Logfmt(positions) => {
+                let Some(pairs) = logfmt::pairs(line) else {
+                    return Ok(false);
+                };
+                let mut cells = vec![Cow::default(); positions.len()];
+                for (key, value) in pairs {
+                    let changed = || io::Error::other("it has got a new key since it was planned");
+                    cells[*positions.get(key).ok_or_else(changed)?] = value;
+                }
+                writer.row(cells, text);
+                Some(())
             }
-        }
-        filled = text.len() - whole;
-        buffer.copy_within(whole..whole + filled, 0);
+        };
+        Ok(written.is_some())
     }
-    if let Some(named) = named {
-        header.push(b'\n');
-        header.extend_from_slice(&named);
-    }
-    Ok(Some(header))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Writes rows, and converts their times.
+struct Writer {
+    columns: Vec<TimeColumn>,
+    times: Times,
+}
 
-    fn table(log: &str, pattern: Option<&str>) -> (String, (u64, u64)) {
-        let reader = Box::new(Text(log.as_bytes().to_vec()));
-        let mut layer = as_table(reader, pattern, Split::default()).unwrap();
-        let mut text = vec![0; 4096];
-        let got = layer.read_at(&mut text, 0).unwrap();
-        text.truncate(got);
-        (String::from_utf8(text).unwrap(), layer.other_lines())
-    }
-
-    #[derive(Debug)]
-    struct Text(Vec<u8>);
-
-    impl InputReader for Text {
-        fn length(&self) -> Option<u64> {
-            Some(self.0.len() as u64)
+impl Writer {
+    fn row(&mut self, cells: impl IntoIterator<Item: AsRef<[u8]>>, text: &mut Vec<u8>) {
+        let start = text.len();
+        for (place, (cell, column)) in cells.into_iter().zip(&self.columns).enumerate() {
+            if place > 0 {
+                text.push(b',');
+            }
+            write_cell(self.times.value(*column, cell.as_ref()), text);
         }
-
-        fn check(&mut self) -> Result<(), InputError> {
-            Ok(())
-        }
-
-        fn read_at(&mut self, buffer: &mut [u8], offset: u64) -> Result<usize, InputError> {
-            let rest = &self.0[usize::try_from(offset).unwrap()..];
-            let taken = rest.len().min(buffer.len());
-            buffer[..taken].copy_from_slice(&rest[..taken]);
-            Ok(taken)
-        }
-    }
-
-    const HEADER: &str = "time,host,user,method,url,status,bytes,referrer,agent\r";
-
-    #[test]
-    fn lines_of_all_servers_get_the_same_columns() {
-        let log = concat!(
-            r#"::1 - anna [21/Nov/2026:17:48:21 +0100] "GET /a?b=\"1\" HTTP/1.1" 200 5 "#,
-            r#""-" "X, \\Y""#,
-            "\nstarted\n",
-            "#Fields: date time c-ip cs-method cs-uri-stem cs-uri-query sc-status cs-username\n",
-            "2026-11-21 16:48:21 ::1 GET /a b=\"1\" 200 anna\n",
-            r#"{"ts":1795279701,"request":{"remote_ip":"::1","method":"GET","#,
-            r#""uri":"/a"},"status":200}"#,
-        );
-        let rows = concat!(
-            "2026-11-21T16:48:21+00:00,::1,anna,GET,\"/a?b=\"\"1\"\"\",200,5,,\"X, \\Y\"\n",
-            "\n\n",
-            "2026-11-21T16:48:21+00:00,::1,anna,GET,\"/a?b=\"\"1\"\"\",200,,,\n",
-            "2026-11-21T16:48:21+00:00,::1,,GET,/a,200,,,\n",
-        );
-        let first = log.find("started").unwrap() as u64;
-        assert_eq!(table(log, None), (format!("{HEADER}{rows}"), (1, first)));
-    }
-
-    #[test]
-    fn columns_of_a_pattern_are_its_fields() {
-        let log =
-            "2026-11-21 16:48:21,5 WARN disk full\n  at line 3\n\n2026-11-21 16:48:22,0 - x\n";
-        let rows = "time,level,text\r2026-11-21T16:48:21.5+00:00,WARN,disk full\n\n\n\
-            2026-11-21T16:48:22+00:00,,x\n";
-        // The first space in a time belongs to it.
-        let pattern = r"^(?<time>\S+ \S+) (?<level>\S+) (?<text>.*)";
-        let first = log.find("  at").unwrap() as u64;
-        assert_eq!(table(log, Some(pattern)), (rows.to_owned(), (1, first)));
-    }
-
-    #[test]
-    fn plan_knows_the_columns_of_a_log_unless_they_change() {
-        let planned = |log: &str| {
-            let log = Box::new(Text(log.as_bytes().to_vec()));
-            let header = planned_header(log, &|| false).unwrap();
-            header.map(|header| String::from_utf8(header).unwrap())
-        };
-        let header = HEADER.trim_end();
-        assert_eq!(planned("::1 - - x\n#Fields: a\n").unwrap(), header);
-        let same = "#Version: 1.0\r\n#Fields: a b\r\n1 2\r\n#Fields: a b\r\n";
-        assert_eq!(planned(same).unwrap(), format!("{header}\n#Fields: a b"));
-        assert_eq!(planned("#Fields: a b\n1 2\n#Fields: b a\n"), None);
+        end_row(start, text);
     }
 }

@@ -10,18 +10,15 @@ mod blocks;
 mod csv;
 mod csv_cuts;
 mod describe;
+mod dialect;
 mod file;
 mod json;
-mod json_table;
 mod kept_file;
-mod kind;
 mod layer;
 mod logs;
-mod number;
-mod parquet;
 mod reader;
 mod recognize;
-mod row_choice;
+mod row_groups;
 mod rows;
 mod split_lines;
 mod table;
@@ -29,6 +26,7 @@ mod table_plan;
 #[cfg(test)]
 mod table_tests;
 mod text;
+pub mod typed;
 mod united;
 mod unpack;
 mod whole;
@@ -45,25 +43,24 @@ use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{Reading, TableFormat};
 
 use self::layer::{Layer, PeekedReader};
-use self::parquet::FieldRows;
 use self::split_lines::SplitLines;
+use self::typed::Opened;
 use crate::compression::Compression;
 use crate::error::{EngineError, InputProblem};
 
-pub use self::parquet::begins_like_parquet;
-pub(crate) use self::parquet::forget_footer;
+pub use crate::scalar::ValueKind;
 pub use csv::{CSV_HEADER_BYTES_MAX, csv_header, csv_header_line, header_of_another_file};
 pub use csv_cuts::{csv_cuts, csv_cuts_behind, csv_cuts_in_parallel};
 pub use describe::{
     ColumnDescription, Count, Description, ResultKind, UNKNOWN_ENCODING, describe, table_format_of,
 };
+pub(crate) use dialect::looks_like_record;
 pub use file::LocalFiles;
-pub use json_table::{ColumnSearch, JsonTable, json_tables};
+pub use json::{ColumnSearch, JsonTable, json_tables, object as json_object};
 pub use kept_file::KeptFile;
-pub use kind::ValueKind;
 pub use logs::check_log_pattern;
 pub use reader::{InputError, InputOpener, InputReader};
-pub use row_choice::{Answer, ColumnTest, RowChoice};
+pub use row_groups::RowGroup;
 pub(crate) use table_plan::with_columns;
 pub use table_plan::{TablePlan, csv_line_of, plan_table, table_header};
 pub use text::knows_encoding;
@@ -96,11 +93,6 @@ impl InputOptions<'_> {
     fn is_converted(self) -> bool {
         let is_other = self.reading.table != TableFormat::Csv;
         self.format == InputFormat::Csv && is_other && !self.reading.as_is
-    }
-
-    /// Returns true if the fields of the input are known without parsing, see [`open_rows`].
-    pub(crate) fn has_fields(self) -> bool {
-        self.is_converted() && self.reading.table == TableFormat::Parquet
     }
 }
 
@@ -162,7 +154,7 @@ impl<'t> Input<'t> {
             let mut reader = opener.open(planned)?;
             reader.check()?;
             let layer = match reading.table {
-                TableFormat::Parquet => parquet::as_table(reader, range, reading)?,
+                TableFormat::Parquet => Opened::new(reader)?.into_table(&range, reading)?,
                 TableFormat::Log | TableFormat::JsonLines | TableFormat::Csv => {
                     let lines = SplitLines::new(reader, range)?;
                     let start = lines.start();
@@ -248,6 +240,11 @@ impl<'t> Input<'t> {
         self.reader.bad_records()
     }
 
+    /// Returns where the last record begins, if it was left out because it has no end.
+    pub fn cut_off(&self) -> Option<u64> {
+        self.reader.cut_off()
+    }
+
     /// Checks again that the input is the one that was planned.
     pub fn check(&mut self) -> Result<(), EngineError> {
         self.reader.check().map_err(|error| self.error(error))
@@ -265,22 +262,6 @@ impl<'t> Input<'t> {
     fn problem(&self, problem: InputProblem) -> EngineError {
         self.error(InputError::Problem(problem))
     }
-}
-
-/// Opens one split of a table whose fields are known without parsing. `is_seen` says for each
-/// column whether the program sees it, and `choice` which rows it sees.
-pub(crate) fn open_rows<'v>(
-    planned: &InputFile,
-    opener: &dyn InputOpener,
-    (range, is_seen): (&Range<u64>, &[bool]),
-    choice: RowChoice<'v>,
-) -> Result<FieldRows<'v>, EngineError> {
-    let open = || {
-        let mut reader = opener.open(planned)?;
-        reader.check()?;
-        FieldRows::new(reader, range, is_seen, choice)
-    };
-    open().map_err(|error| of_input(&planned.display, error))
 }
 
 /// Returns true if a file can only be read from its start, in one split, because it is compressed
@@ -364,7 +345,7 @@ fn layers(
 ) -> Result<(Box<dyn InputReader>, usize), InputError> {
     let bytes = front_bytes(options.format);
     if options.is_converted() && options.reading.table == TableFormat::Parquet {
-        let table = parquet::as_table(reader, 0..u64::MAX, options.reading)?;
+        let table = Opened::new(reader)?.into_table(&(0..u64::MAX), options.reading)?;
         return Ok((Box::new(table), 0));
     }
     let (mut text, _) = unpacked(reader, name_of(planned), bytes)?;
@@ -386,9 +367,9 @@ fn layers(
         }
     }
     let is_json = options.reading.table == TableFormat::JsonLines;
-    if is_json && json::begins_array(text.front()) {
+    if is_json && json::is_not_in_lines(text.front()) {
         let may_go_on = matches!(planned.origin, InputOrigin::FileSystem { .. });
-        text = PeekedReader::new(Box::new(json::elements(text, may_go_on)), bytes)?;
+        text = PeekedReader::new(Box::new(json::one_a_line(text, may_go_on)), bytes)?;
     }
     if options.format == InputFormat::Csv {
         return Ok((as_csv(text, planned, options.reading)?, 0));
@@ -427,7 +408,7 @@ fn as_csv(
         return Ok(Box::new(of_lines(Box::new(table), planned, reading, 0)?));
     }
     recognize::refuse_others(table.front(), reading).map_err(InputError::Problem)?;
-    let dialect = table::Dialect::of(table.front(), reading).map_err(InputError::Problem)?;
+    let dialect = dialect::Dialect::of(table.front(), reading).map_err(InputError::Problem)?;
     Ok(match dialect {
         Some(dialect) => Box::new(table::rewritten(Box::new(table), dialect)),
         None => Box::new(table),

@@ -42,6 +42,11 @@ pub trait InputReader: fmt::Debug + Send {
         (0, Vec::new())
     }
 
+    /// Returns where the last record begins, if it was left out because it has no end.
+    fn cut_off(&self) -> Option<u64> {
+        None
+    }
+
     /// Checks that the file is still the one that was planned, at the beginning and at the end of a
     /// task. Does nothing for bytes that cannot change, and for readers that check with every read.
     ///

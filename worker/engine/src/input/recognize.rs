@@ -5,14 +5,14 @@ use vivat_shared::reading::{Reading, TableFormat};
 
 use super::json;
 use crate::error::InputProblem;
-use crate::log::{Columns, LogLine};
+use crate::log::LogKind;
 
 /// How many lines are inspected.
 const LINES_MAX: usize = 20;
 
 /// Returns the format of a text if it is JSON lines or a log.
 pub(super) fn format_of(front: &[u8]) -> Option<TableFormat> {
-    if json::begins_array(front) {
+    if json::begins_json(front) {
         return Some(TableFormat::JsonLines);
     }
     let front = front.strip_prefix(BYTE_ORDER_MARK).unwrap_or(front);
@@ -20,24 +20,24 @@ pub(super) fn format_of(front: &[u8]) -> Option<TableFormat> {
     let whole = memchr::memrchr(b'\n', front).map_or(front, |end| &front[..end]);
     let lines = whole.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     let lines = lines.filter(|line| !line.is_empty()).take(LINES_MAX);
-    if lines.clone().next().is_some_and(json::is_object) {
-        return Some(TableFormat::JsonLines);
-    }
-    let of_log = lines.clone().filter(|line| LogLine::parse(line).is_some());
-    let is_extended = lines.clone().any(|line| Columns::named_by(line).is_some());
-    let is_log = is_extended || of_log.count() * 2 > lines.count();
+    let (_, of_log) = LogKind::of_most(lines.clone());
+    // Other tables may have a column with requests in JSON, but they begin with a header.
+    let is_header = |first: &[u8]| {
+        first.contains(&b'\t') && first[0] != b'#' && LogKind::of_most([first].into_iter()).1 == 0
+    };
+    let is_log = of_log > lines.clone().count() / 2 && !lines.clone().next().is_some_and(is_header);
     is_log.then_some(TableFormat::Log)
 }
 
 /// Returns an error that names the format if a table should be CSV but is not. If the user names
-/// the delimiter, nothing is checked.
+/// the delimiter or says that there is no header, nothing is checked.
 pub(super) fn refuse_others(front: &[u8], reading: &Reading) -> Result<(), InputProblem> {
-    if reading.delimiter.is_some() || reading.as_is {
+    if reading.delimiter.is_some() || reading.no_header || reading.as_is {
         return Ok(());
     }
     let (what, advice) = match format_of(front) {
         Some(TableFormat::JsonLines) => ("a table of JSON objects", "add --format jsonl"),
-        Some(TableFormat::Log) => ("a log of a web server", "add --format log"),
+        Some(TableFormat::Log) => ("a log", "add --format log"),
         Some(TableFormat::Csv | TableFormat::Parquet) | None => return Ok(()),
     };
     Err(InputProblem::Foreign { what, advice })
@@ -62,6 +62,8 @@ mod tests {
                 Some(TableFormat::Log),
             ),
             ("[\r\n  {\"a\":", Some(TableFormat::JsonLines)),
+            ("{\n  \"a\": NaN", Some(TableFormat::JsonLines)),
+            ("[ ]\n", Some(TableFormat::JsonLines)),
             ("[1, 2]\n", None),
             ("[2026-11-21] started\n", None),
             ("a,b\n1,2\n", None),

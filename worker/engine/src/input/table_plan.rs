@@ -9,9 +9,10 @@ use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{Reading, TableFormat};
 
 use super::csv::{CSV_HEADER_BYTES_MAX, READ_BYTES, csv_header, table};
+use super::typed::Opened;
 use super::united::own_and_table;
-use super::{Input, InputError, InputOpener, InputOptions, json, logs, of_input, parquet, rows};
-use crate::error::{EngineError, InputProblem};
+use super::{Input, InputError, InputOpener, InputOptions, json, logs, of_input};
+use crate::error::EngineError;
 
 /// How a table is divided.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,17 +42,13 @@ pub fn plan_table(
     let (header, cuts) = match reading.table {
         TableFormat::Csv => return Ok(None),
         TableFormat::Parquet => {
-            let opened = opener.open(file);
-            let plan = opened.and_then(|it| parquet::plan(it, split_bytes));
-            let (header, cuts) = plan.map_err(failed)?;
-            (header, Some(cuts))
+            let opened = opener.open(file).and_then(Opened::new).map_err(failed)?;
+            (opened.header(), Some(opened.cuts(split_bytes)))
         }
         TableFormat::Log if reading.log_pattern.is_none() => {
-            let log = opener.open(file);
-            let header = log.and_then(|log| logs::planned_header(log, stopped));
-            match header.map_err(failed)? {
-                Some(header) => (header, None),
-                None => return Ok(None),
+            match log_header(file, opener, reading, true, stopped)? {
+                (header, true) => (header, None),
+                (_, false) => return Ok(None),
             }
         }
         TableFormat::JsonLines if !file.header.is_empty() => (file.header.clone(), None),
@@ -81,7 +78,7 @@ pub(crate) fn with_columns(
 }
 
 /// Returns the columns of a table in any format, or `None` if it has no records. Reads rows only
-/// for JSON lines, which have no header.
+/// for JSON lines and logs, which have no header.
 ///
 /// # Errors
 ///
@@ -103,41 +100,40 @@ fn header_of(
 ) -> Result<Vec<u8>, EngineError> {
     let header = match reading.table {
         TableFormat::Csv => Ok(Vec::new()),
-        TableFormat::Parquet => opener.open(file).and_then(parquet::header),
-        TableFormat::Log => {
-            logs::log_header(reading.log_pattern.as_deref()).map_err(InputError::Problem)
-        }
+        TableFormat::Parquet => opener
+            .open(file)
+            .and_then(Opened::new)
+            .map(|it| it.header()),
+        TableFormat::Log => match &reading.log_pattern {
+            Some(pattern) => logs::pattern_header(pattern).map_err(InputError::Problem),
+            None => Ok(log_header(file, opener, reading, false, stopped)?.0),
+        },
         TableFormat::JsonLines => {
-            let columns = json_columns(file, opener, reading, u64::MAX, stopped)?;
-            match columns.as_slice() {
-                [] => Err(InputError::Problem(InputProblem::BadRecord {
-                    offset: 0,
-                    line: None,
-                    detail: "there are no JSON objects with fields in it".to_owned(),
-                })),
-                columns => Ok(rows::header(columns.iter().map(String::as_str))),
-            }
+            let columns = json::columns_of(file, opener, reading, u64::MAX, stopped)?;
+            // A file without records still needs a header: one column without a name.
+            json::header_of(&columns)
         }
     };
     header.map_err(|error| of_input(&file.display, error))
 }
 
-/// Returns the columns of all JSON lines that begin in the first `bytes_max` bytes.
-pub(super) fn json_columns(
+/// Returns the header of a log without a pattern, and whether the log may be cut.
+fn log_header(
     file: &InputFile,
     opener: &dyn InputOpener,
     reading: &Reading,
-    bytes_max: u64,
+    will_be_cut: bool,
     stopped: &dyn Fn() -> bool,
-) -> Result<Vec<String>, EngineError> {
-    let as_text = InputOptions {
-        format: InputFormat::Text,
-        reading,
+) -> Result<(Vec<u8>, bool), EngineError> {
+    let format = InputFormat::Text;
+    let open = |bytes: u64| {
+        let mut reader = opener.open(file)?;
+        reader.check()?;
+        reader.expect(0..bytes.min(file.bytes));
+        Ok(super::layers(reader, file, InputOptions { format, reading })?.0)
     };
-    let lines = Input::open(file, opener, as_text, 0..file.bytes)?;
-    let columns = json::columns(lines.reader, bytes_max, reading.skips_bad, stopped);
-    let shown = columns.map_err(|error| of_input(&file.display, error))?;
-    Ok(shown.columns)
+    logs::planned_header(&open, will_be_cut, stopped)
+        .map_err(|error| of_input(&file.display, error))
 }
 
 /// Returns the line number, from 1, for an `offset` in the CSV that a split is read as. For Parquet
@@ -168,9 +164,9 @@ pub fn csv_line_of(
     let file = with_columns.as_ref().unwrap_or(file);
     let before = match (split.start, reading.table) {
         (0, _) => 0,
-        (start, TableFormat::Parquet) => {
-            parquet::rows_before(opener.open(file).ok()?, start).ok()?
-        }
+        (start, TableFormat::Parquet) => Opened::new(opener.open(file).ok()?)
+            .ok()?
+            .rows_before(start),
         (start, _) => lines_before(file, opener, start)?,
     };
     // Text in a field may have line ends, but each line of the file became one record.

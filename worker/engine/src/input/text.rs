@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader};
 use encoding_rs::{CoderResult, Decoder, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 use super::layer::{Below, Layer, PeekedReader, Rewrite, unexpected};
-use super::parquet::begins_like_parquet;
+use super::typed::begins_like_parquet;
 use crate::error::InputProblem;
 
 /// How many bytes are decoded at a time.

@@ -63,10 +63,9 @@ impl UnitedTables {
     #[must_use]
     pub fn unite(format: TableFormat) -> bool {
         match format {
-            TableFormat::Csv | TableFormat::Parquet => true,
-            // The plan finds one set of columns for all JSON files. Logs always have the same
-            // columns.
-            TableFormat::JsonLines | TableFormat::Log => false,
+            TableFormat::Csv | TableFormat::Log | TableFormat::Parquet => true,
+            // The plan finds one set of columns for all JSON files.
+            TableFormat::JsonLines => false,
         }
     }
 

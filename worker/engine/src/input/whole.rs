@@ -14,7 +14,7 @@ use super::describe::{ResultKind, find_format};
 use super::table_plan::lines_before;
 use super::{
     Input, InputError, InputOpener, InputOptions, PeekedReader, TABLE_FRONT_BYTES,
-    csv_cuts_in_parallel, csv_header, csv_line_of, is_indivisible, of_input, parquet, plan_table,
+    csv_cuts_in_parallel, csv_header, csv_line_of, is_indivisible, of_input, plan_table, typed,
     with_columns,
 };
 use crate::control::CancelFlag;
@@ -66,7 +66,7 @@ impl WholeFile {
     pub fn format(&self, reading: &Reading) -> Result<Option<TableFormat>, EngineError> {
         let raw = self.opener.open(&self.file);
         let raw = raw.and_then(|raw| PeekedReader::new(raw, TABLE_FRONT_BYTES));
-        if parquet::begins_like_parquet(raw.map_err(|error| self.error(error))?.front()) {
+        if typed::begins_like_parquet(raw.map_err(|error| self.error(error))?.front()) {
             return Ok(Some(TableFormat::Parquet));
         }
         let input = Input::open(
@@ -211,7 +211,10 @@ impl FileSplit {
         let mut input = self.open(file, options)?;
         let mut blocks = input.blocks(self.split(), InputFormat::Csv, header.end)?;
         let (mut row, mut repeated) = (CsvRow::default(), 0);
+        let mut is_record =
+            (self.range.start > 0 || self.reading.table != TableFormat::Csv).then_some(false);
         while let Some(block) = blocks.next()? {
+            is_record.get_or_insert_with(|| super::looks_like_record(&header, &block));
             for record in block.records() {
                 let fields = row.read(record, header.names().len());
                 match fields.map_err(|error| self.bad_row(record.offset, error.detail))? {
@@ -225,6 +228,7 @@ impl FileSplit {
             (PassedOver::NoLogLine, input.other_lines().0),
             (PassedOver::ShortRow, row.short_rows()),
             (PassedOver::RepeatedHeader, repeated),
+            (PassedOver::NoHeader, u64::from(is_record == Some(true))),
         ];
         let passed_over = passed_over.into_iter().filter(|(_, count)| *count > 0);
         let counters = passed_over.map(|(why, count)| (why.counter().to_owned(), count));

@@ -35,9 +35,10 @@ impl Columns {
     pub fn field(&self, field: Field, line: &[u8]) -> Vec<u8> {
         let column = |name| self.column(name, line).unwrap_or(NOTHING).to_vec();
         match field {
-            Field::Url => match self.column("cs-uri-query", line) {
-                Some(query) if query != b"-" => [&column("cs-uri-stem")[..], b"?", query].concat(),
-                Some(_) | None => column("cs-uri-stem"),
+            Field::Url => match (self.column("cs-uri-stem", line), column("cs-uri-query")) {
+                (Some(path), query) if query != NOTHING => [path, b"?", &query].concat(),
+                (Some(path), _) => path.to_vec(),
+                (None, _) => column("cs-uri"),
             },
             Field::Host => column("c-ip"),
             Field::Status => column("sc-status"),
@@ -46,20 +47,12 @@ impl Columns {
             Field::Method => column("cs-method"),
             Field::Time => match (self.column("date", line), self.column("time", line)) {
                 (Some(date), Some(time)) => [date, b" ", time].concat(),
-                (None, _) | (_, None) => NOTHING.to_vec(),
+                (date, time) => date.or(time).unwrap_or(NOTHING).to_vec(),
             },
             Field::User => column("cs-username"),
             Field::Bytes => column("sc-bytes"),
             Field::Referrer => column("cs(Referer)"),
         }
-    }
-
-    /// Returns the size of the response in bytes, or 0 if the log does not have it.
-    #[must_use]
-    pub fn bytes(&self, line: &[u8]) -> u64 {
-        let size = self.column("sc-bytes", line);
-        let size = size.and_then(|size| str::from_utf8(size).ok());
-        size.and_then(|size| size.parse().ok()).unwrap_or(0)
     }
 
     fn column<'l>(&self, name: &str, line: &'l [u8]) -> Option<&'l [u8]> {
@@ -87,13 +80,16 @@ fn with_blanks(agent: Vec<u8>) -> Vec<u8> {
     with_blanks
 }
 
-/// Returns whether a line looks like one in this format: it begins with date and time, and has a
-/// path after a method.
-#[must_use]
-pub fn wants_columns(line: &[u8]) -> bool {
+/// Returns whether a line looks like one in this format: it begins with a time, and has a path
+/// after a method.
+pub(super) fn wants_columns(line: &[u8]) -> bool {
     let begins = line.first_chunk::<20>().is_some_and(|begin| {
-        let shape = begin.map(|byte| if byte.is_ascii_digit() { b'0' } else { byte });
-        matches!(&shape, b"0000-00-00 00:00:00 " | b"0000-00-00\t00:00:00\t")
+        let shape = begin.map(|byte| match byte {
+            b'0'..=b'9' => b'0',
+            b'\t' => b' ',
+            other => other,
+        });
+        shape == *b"0000-00-00 00:00:00 " || shape.starts_with(b"00:00:00 ")
     });
     let methods: [&[u8]; 3] = [b"GET", b"POST", b"HEAD"];
     begins
@@ -127,7 +123,6 @@ mod tests {
             let found = columns.field(field, line);
             assert_eq!(String::from_utf8_lossy(&found), expected);
         }
-        assert_eq!(columns.bytes(line), 0);
         assert!(!columns.fit(b"2026-11-21 16:48:21 GET"));
         assert!(!wants_columns(b"2026-11-21 16:48:21 started"));
     }

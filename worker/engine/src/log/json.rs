@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 
 use memchr::memchr;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::line::url_of;
 use super::{Field, NOTHING};
@@ -15,7 +15,9 @@ const ADDRESSES: [&str; 2] = ["/request/uri", "/request_uri"];
 /// Paths with or without a query.
 const PATHS: [&str; 5] = ["/uri", "/url", "/path", "/RequestPath", "/request"];
 const QUERIES: [&str; 3] = ["/args", "/query_string", "/query"];
-const CLIENTS: [&str; 9] = [
+/// Behind a trusted proxy, Caddy has the proxy in `remote_ip`.
+const CLIENTS: [&str; 10] = [
+    "/request/client_ip",
     "/request/remote_ip",
     "/request/remote_addr",
     "/remote_addr",
@@ -77,15 +79,25 @@ const REFERRERS: [&str; 6] = [
 pub struct JsonLine(Value);
 
 impl JsonLine {
-    /// Parses a line, if it describes a request. Text that a log collector put before the object is
-    /// ignored.
+    /// Parses a line, if it describes a request. Caddy's console format has time, level and logger
+    /// before the object, with tabs between them. Other text there is a log collector's.
     #[must_use]
     pub fn parse(line: &[u8]) -> Option<Self> {
-        let text = String::from_utf8_lossy(&line[memchr(b'{', line)?..]);
+        let (before, object) = line.split_at(memchr(b'{', line)?);
+        let text = String::from_utf8_lossy(object);
         let value = serde_json::from_str(&text);
         // Without `escape=json` nginx writes a quote as \x22, which JSON does not have.
         let value = value.or_else(|_| serde_json::from_str(&text.replace("\\x", "\\u00")));
-        let line = Self(value.ok()?);
+        let mut object: Map<String, Value> = value.ok()?;
+        if let [time, _level, logger, ..] = before.split(|it| *it == b'\t').collect::<Vec<_>>()[..]
+        {
+            for (name, text) in [("date", time), ("logger", logger)] {
+                object
+                    .entry(name)
+                    .or_insert(String::from_utf8_lossy(text).into());
+            }
+        }
+        let line = Self(object.into());
         // Caddy logs a request again when it forwards the request and when that fails.
         let is_repeated = line.text(&["/logger"]).is_some_and(|logger| {
             logger.starts_with("http.") && !logger.starts_with("http.log.access")
@@ -95,7 +107,7 @@ impl JsonLine {
         (is_request && is_answered && !is_repeated).then_some(line)
     }
 
-    /// Returns a field in the form of the Common Log Format, or `-` if the line does not have it.
+    /// Returns a field, or `-` if the line does not have it.
     #[must_use]
     pub fn field(&self, field: Field) -> Vec<u8> {
         let text = match field {
@@ -113,16 +125,9 @@ impl JsonLine {
             Field::Referrer => self.text(&REFERRERS),
         };
         match text {
-            Some(text) if !text.is_empty() => escaped(&text),
+            Some(text) if !text.is_empty() => text.into_owned().into_bytes(),
             Some(_) | None => NOTHING.to_vec(),
         }
-    }
-
-    /// Returns the size of the response in bytes, or 0 if the log does not have it.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        let size = self.text(&SIZES);
-        size.and_then(|size| size.parse().ok()).unwrap_or(0)
     }
 
     fn address(&self) -> Option<Cow<'_, str>> {
@@ -170,22 +175,6 @@ fn without_port(client: Cow<'_, str>) -> Cow<'_, str> {
     }
 }
 
-/// Escapes quotes, backslashes and control characters as servers do between quotes.
-fn escaped(text: &str) -> Vec<u8> {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '"' | '\\' => escaped.extend(['\\', character]),
-            '\n' => escaped.push_str("\\n"),
-            '\r' => escaped.push_str("\\r"),
-            '\t' => escaped.push_str("\\t"),
-            '\0'..' ' | '\x7F' => escaped.push_str(&format!("\\x{:02x}", u32::from(character))),
-            _ => escaped.push(character),
-        }
-    }
-    escaped.into_bytes()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -201,7 +190,7 @@ mod tests {
     fn fields(line: &str) -> Option<Vec<String>> {
         let line = JsonLine::parse(line.as_bytes())?;
         let text = |field| String::from_utf8(line.field(field)).expect("it was text");
-        let bytes = line.bytes().to_string();
+        let bytes = text(Field::Bytes);
         Some(COUNTED.into_iter().map(text).chain([bytes]).collect())
     }
 
@@ -211,13 +200,13 @@ mod tests {
             "/a b?x=1&y",
             "2001:db8::7",
             "404",
-            "curl \\\"8\\\"",
+            "curl \"8\"",
             "GET",
             "12",
         ];
         for line in [
-            r#"{"logger":"http.log.access.log0","request":{"remote_ip":"2001:db8::7",
-                "client_ip":"10.0.0.1","method":"GET","host":"x.example","uri":"/a b?x=1&y",
+            r#"{"logger":"http.log.access.log0","request":{"remote_ip":"10.0.0.1",
+                "client_ip":"2001:db8::7","method":"GET","host":"x.example","uri":"/a b?x=1&y",
                 "headers":{"User-Agent":["curl \"8\""]}},"bytes_read":7,"size":12,"status":404}"#,
             r#"{"request":{"remote_addr":"[2001:db8::7]:5123","method":"GET","uri":"/a b?x=1&y",
                 "headers":{"User-Agent":["curl \"8\""]}},"size":12,"status":404}"#,
@@ -237,7 +226,7 @@ mod tests {
     #[test]
     fn what_a_line_lacks_is_a_dash() {
         let broken = r#"{"remote_addr":"::1","request":"\u0016\u0003","status":400}"#;
-        let expected = ["-", "::1", "400", "-", "-", "0"];
+        let expected = ["-", "::1", "400", "-", "-", "-"];
         assert_eq!(fields(broken).unwrap_or_default(), expected);
     }
 

@@ -1,5 +1,7 @@
 //! Parses lines in the Common and the Combined Log Format into slices.
 
+use std::borrow::Cow;
+
 use memchr::{memchr, memchr2, memmem, memrchr};
 
 use super::{Field, NOTHING};
@@ -100,16 +102,6 @@ impl<'l> LogLine<'l> {
         let agent = rest.strip_prefix(b"\" \"")?;
         Some((referrer, &agent[..quote_end(agent)?]))
     }
-
-    /// Returns the size of the response in bytes, or 0 if the log says `-`.
-    #[inline]
-    pub fn bytes(&self) -> u64 {
-        let digits = self.size.iter().filter(|byte| byte.is_ascii_digit());
-        digits.fold(0_u64, |sum, digit| {
-            sum.saturating_mul(10)
-                .saturating_add(u64::from(digit - b'0'))
-        })
-    }
 }
 
 /// Returns the address in a request `METHOD ADDRESS PROTOCOL`, or `-` if there is none. The address
@@ -183,7 +175,7 @@ fn word(text: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// Returns where a quoted text ends. `text` begins after the opening quote.
 #[inline]
-fn quote_end(text: &[u8]) -> Option<usize> {
+pub(super) fn quote_end(text: &[u8]) -> Option<usize> {
     let mut at = 0;
     loop {
         let found = at + memchr2(b'"', b'\\', text.get(at..)?)?;
@@ -192,6 +184,53 @@ fn quote_end(text: &[u8]) -> Option<usize> {
         }
         at = found + 2;
     }
+}
+
+/// Decodes the backslash escapes that servers use for quotes and control characters. If the result
+/// is not UTF-8, as in some attacks, the text stays as the server wrote it.
+#[inline]
+#[must_use]
+pub fn unescaped(logged: &[u8]) -> Cow<'_, [u8]> {
+    if memchr(b'\\', logged).is_none() {
+        return logged.into();
+    }
+    let hex = |digits: &[u8]| u32::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
+    let (mut text, mut rest) = (Vec::with_capacity(logged.len()), logged);
+    while let Some(first) = rest.first() {
+        let (byte, taken) = match rest {
+            [b'\\', b'u', ..]
+                if let Some(letter) = rest.get(2..6).and_then(hex).and_then(char::from_u32) =>
+            {
+                text.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+                rest = &rest[6..];
+                continue;
+            }
+            [b'\\', b'x', ..] if let Some(code) = rest.get(2..4).and_then(hex) => {
+                (code.to_le_bytes()[0], 4)
+            }
+            [b'\\', b'n', ..] => (b'\n', 2),
+            [b'\\', b'r', ..] => (b'\r', 2),
+            [b'\\', b't', ..] => (b'\t', 2),
+            [b'\\', sign @ (b'"' | b'\\'), ..] => (*sign, 2),
+            _ => (*first, 1),
+        };
+        text.push(byte);
+        rest = &rest[taken..];
+    }
+    String::from_utf8(text).map_or(logged.into(), |text| text.into_bytes().into())
+}
+
+/// Escapes control characters as servers do, and puts a backslash before each of these signs.
+#[must_use]
+pub fn escaped(text: &[u8], signs: &[u8]) -> Vec<u8> {
+    let mut escaped = Vec::with_capacity(text.len());
+    for byte in text {
+        match byte.is_ascii_control() || signs.contains(byte) {
+            true => escaped.extend(byte.escape_ascii()),
+            false => escaped.push(*byte),
+        }
+    }
+    escaped
 }
 
 #[cfg(test)]
@@ -224,7 +263,6 @@ mod tests {
         let expected = [r#"/a\"b?x=[1]"#, "10.0.0.7", "200", agent, "GET"];
         assert_eq!(found, expected);
         let line = LogLine::parse(COMBINED).unwrap();
-        assert_eq!(line.bytes(), 512);
         for (field, expected) in [
             (Field::Time, "21/Nov/2026:16:48:21 +0000"),
             (Field::User, "anna b"),

@@ -1,4 +1,4 @@
-//! Access logs of web servers.
+//! Lines of logs: access logs of web servers, syslog, logfmt, and what a user's pattern describes.
 //!
 //! A line in the Common or the Combined Log Format is
 //!
@@ -11,19 +11,62 @@
 //! request has no space, or a line has no user agent, the field is `-`. Lines in JSON and in the
 //! W3C's extended format are read, too, see [`JsonLine`] and [`Columns`].
 
+mod access;
 mod extended;
 mod json;
 mod line;
+pub(crate) mod logfmt;
 mod pattern;
+pub(crate) mod syslog;
 mod time;
 mod typical;
 
-pub use extended::{Columns, wants_columns};
+use vivat_mapreduce::BYTE_ORDER_MARK;
+
+pub use access::{AccessLog, Line, NoColumns, Request};
+pub use extended::Columns;
 pub use json::JsonLine;
-pub use line::LogLine;
+pub use line::{LogLine, escaped, unescaped};
 pub use pattern::{LogPattern, PatternError};
+pub(crate) use time::TimeColumn;
 pub use time::Times;
 pub use typical::typical_url;
+
+/// The logs that are read without a pattern.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LogKind {
+    Access,
+    Syslog,
+    Logfmt,
+}
+
+impl LogKind {
+    /// Returns the kind that most lines have, and how many have it. A request that a web server
+    /// has sent to syslog counts as a line of an access log. A `#Fields` line decides alone.
+    pub fn of_most<'l>(lines: impl Iterator<Item = &'l [u8]>) -> (Self, usize) {
+        let mut counts = [(Self::Logfmt, 0), (Self::Syslog, 0), (Self::Access, 0)];
+        for line in lines {
+            let line = line
+                .strip_prefix(BYTE_ORDER_MARK)
+                .unwrap_or(line)
+                .trim_ascii_end();
+            if Columns::named_by(line).is_some() {
+                return (Self::Access, usize::MAX);
+            } else if LogLine::parse(line).is_some() || JsonLine::parse(line).is_some() {
+                counts[2].1 += 1;
+            } else if syslog::fields(line).is_some_and(|[_, _, program, ..]| !program.is_empty()) {
+                counts[1].1 += 1;
+            } else if logfmt::pairs(line).is_some_and(|pairs| pairs.len() > 1) {
+                counts[0].1 += 1;
+            }
+        }
+        // Of equal counts, this returns the last.
+        counts
+            .into_iter()
+            .max_by_key(|(_, count)| *count)
+            .unwrap_or((Self::Access, 0))
+    }
+}
 
 /// What a line of an access log says about a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,12 +1,28 @@
 //! The times of logs, in one form.
 
-use jiff::Timestamp;
-use jiff::civil::DateTime;
-use jiff::fmt::strtime::BrokenDownTime;
-use jiff::tz::{Offset, TimeZone};
+use crate::scalar::{Moment, shown};
 
-/// How the Common Log Format writes times: `21/Nov/2026:16:48:21 +0000`.
-const COMMON: &str = "%d/%b/%Y:%H:%M:%S %z";
+/// Whether the values of a column are converted as times. Its name decides.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TimeColumn {
+    /// No value is.
+    No,
+    /// Dates with a time of day are, but numbers are not: `response_time` is a duration.
+    Maybe,
+    /// The time of the record. Numbers count from 1970.
+    Yes,
+}
+
+impl TimeColumn {
+    pub fn from_name(name: &str) -> Self {
+        match name.to_ascii_lowercase().trim_start_matches('@') {
+            "time" | "timestamp" | "ts" | "datetime" | "asctime" | "time_local"
+            | "time_iso8601" => Self::Yes,
+            other if other.contains("time") => Self::Maybe,
+            _ => Self::No,
+        }
+    }
+}
 
 /// Converts times to UTC, in a form of RFC 3339 that sorts as text: `2026-11-21T16:48:21+00:00`.
 /// With `Z` at their end, times with a fraction of a second would come before those without.
@@ -15,71 +31,34 @@ const COMMON: &str = "%d/%b/%Y:%H:%M:%S %z";
 #[derive(Debug, Default)]
 pub struct Times {
     last: Vec<u8>,
-    converted: Vec<u8>,
+    converted: Option<String>,
 }
 
 impl Times {
-    /// Returns the converted time, or the text as it is if it is not a time. A time without a zone
-    /// is taken as UTC.
-    pub fn convert(&mut self, text: &[u8]) -> &[u8] {
+    /// Returns the converted time, or the text as it is if it is not a date with a time of day. A
+    /// time without a zone is taken as UTC. One without a year becomes `11-21 16:48:21`, because
+    /// any guess of the year would depend on when and where the file is read.
+    pub fn convert<'t>(&'t mut self, text: &'t [u8]) -> &'t [u8] {
         if self.last != text {
-            self.last = text.to_vec();
-            self.converted = match str::from_utf8(text).ok().and_then(parsed) {
-                Some(time) => time
-                    .display_with_offset(Offset::UTC)
-                    .to_string()
-                    .into_bytes(),
-                None => text.to_vec(),
-            };
+            text.clone_into(&mut self.last);
+            let time = Moment::read(text).filter(|it| it.has_clock());
+            self.converted = time.map(|time| match time.has_year() {
+                true => format!("{}+00:00", time.utc()),
+                false => shown(time.utc()).trim_start_matches("0000-").to_owned(),
+            });
         }
-        &self.converted
+        self.converted.as_ref().map_or(text, String::as_bytes)
     }
-}
 
-fn parsed(text: &str) -> Option<Timestamp> {
-    if let Some(time) = common(text).or_else(|| since_1970(text)) {
-        return Some(time);
+    /// Returns a value of a column, which is converted if it is a time.
+    #[inline]
+    pub(crate) fn value<'t>(&'t mut self, column: TimeColumn, text: &'t [u8]) -> &'t [u8] {
+        match column {
+            TimeColumn::Yes => self.convert(text),
+            TimeColumn::Maybe if text.contains(&b':') => self.convert(text),
+            TimeColumn::Maybe | TimeColumn::No => text,
+        }
     }
-    if !text.starts_with(|letter: char| letter.is_ascii_digit()) {
-        return None;
-    }
-    // Log4j writes a comma before the fraction.
-    let text = text.replace(',', ".");
-    text.parse::<Timestamp>().ok().or_else(|| {
-        // A date alone stays as it is.
-        let time = text.contains(':').then(|| text.parse::<DateTime>().ok());
-        Some(time.flatten()?.to_zoned(TimeZone::UTC).ok()?.timestamp())
-    })
-}
-
-fn common(text: &str) -> Option<Timestamp> {
-    // Checked first, because most texts that come here are not times.
-    let is_common = text.len() == 26 && text.as_bytes()[2] == b'/';
-    let time = is_common.then(|| BrokenDownTime::parse(COMMON, text).ok());
-    time.flatten()?.to_timestamp().ok()
-}
-
-/// Reads the seconds, milliseconds, microseconds or nanoseconds since 1970. A number with fewer
-/// digits is not a time, because no log is from before 1973.
-fn since_1970(text: &str) -> Option<Timestamp> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if !(9..=19).contains(&whole.len()) || !is_number(whole) || !is_number(fraction) {
-        return None;
-    }
-    let unit_ns = match whole.len() {
-        ..12 => 1_000_000_000,
-        12..15 => 1_000_000,
-        15..18 => 1_000,
-        18.. => 1,
-    };
-    let fraction: String = fraction
-        .chars()
-        .chain("000000000".chars())
-        .take(9)
-        .collect();
-    let (whole, fraction): (i128, i128) = (whole.parse().ok()?, fraction.parse().ok()?);
-    Timestamp::from_nanosecond(whole * unit_ns + fraction * unit_ns / 1_000_000_000).ok()
 }
 
 #[cfg(test)]
@@ -99,6 +78,9 @@ mod tests {
             ("1795279701.25", "2026-11-21T16:48:21.25+00:00"),
             ("1795279701250", "2026-11-21T16:48:21.25+00:00"),
             ("1795279701250999", "2026-11-21T16:48:21.250999+00:00"),
+            ("Sun Dec 04 04:47:44 2005", "2005-12-04T04:47:44+00:00"),
+            ("Jan  1 00:00:03", "01-01 00:00:03"),
+            ("2026-11-21", "2026-11-21"),
             ("yesterday", "yesterday"),
             ("200", "200"),
             ("", ""),

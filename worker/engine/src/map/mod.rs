@@ -8,7 +8,6 @@ mod careful;
 mod order;
 mod probes;
 mod report;
-mod rows;
 mod run;
 mod several;
 mod spare;
@@ -27,7 +26,7 @@ use vivat_shared::reading::{Reading, TableFormat};
 
 use crate::error::{EngineError, InputProblem};
 use crate::input::{
-    Input, InputOptions, csv_header, csv_line_of, forget_footer, lacks, own_and_table, with_columns,
+    Input, InputOptions, csv_header, csv_line_of, lacks, own_and_table, with_columns,
 };
 use crate::segment::Finished;
 use crate::task::{MapReport, MapTask};
@@ -80,7 +79,6 @@ impl Gathered {
 /// more tasks to run.
 pub fn free_spare_memory() {
     spare::free();
-    forget_footer();
 }
 
 pub(crate) fn run<P: Program>(
@@ -108,18 +106,11 @@ pub(crate) fn run<P: Program>(
         file: known.file.as_ref().unwrap_or(task.file),
         ..*task
     };
-    let header = known.header.as_ref().filter(|_| known.table.is_none());
-    if const { P::TAKES_ROWS }
-        && let Some(report) = rows::run(program, view, task, (&reading, header))?
-    {
-        return Ok(report);
-    }
     let columns = Columns::new(view, known.header, known.table.as_ref());
     let columns = columns.map_err(|error| in_csv(task, &reading, error))?;
     let known = Known {
         columns: &columns,
         reading: &reading,
-        is_seen: None,
     };
     let mapped = match task.skipped_max {
         0 => once(program, task, known, None),
@@ -200,9 +191,6 @@ struct Known<'k> {
     columns: &'k Columns<'k>,
     /// How the user says the input must be read.
     reading: &'k Reading,
-    /// For each column of the file, whether it is among `columns`. `None` unless the program gets
-    /// its rows already split into fields.
-    is_seen: Option<&'k [bool]>,
 }
 
 /// Maps the split with a new mapper. If `watch` is given, the records that it lists are skipped.
@@ -324,11 +312,6 @@ fn drive<P: Program, G: Gather<P>>(
     gather: &mut G,
     mapped: &mut Mapped,
 ) -> Result<(), EngineError> {
-    if const { P::TAKES_ROWS }
-        && let Some(is_seen) = known.is_seen
-    {
-        return rows::drive(place, task, (known, is_seen), gather, mapped);
-    }
     let failed = |source| EngineError::Program { source };
     let mut input = open(task, known.reading)?;
     let mapper = mapper(place.program, place.context, known.columns, known.reading);
@@ -400,6 +383,10 @@ fn pass<P: Program, G: Gather<P>, M: Mapper<P::Key, P::Value>>(
     }
     let (bad, first_bad) = input.bad_records();
     mapped.skip(task, bad, first_bad);
+    if let Some(offset) = input.cut_off() {
+        place.context.passed_over(PassedOver::CutOff).add(offset);
+        mapped.records += 1;
+    }
     let (other_lines, first) = input.other_lines();
     if other_lines > 0 {
         let tally = place.context.passed_over(PassedOver::NoLogLine);

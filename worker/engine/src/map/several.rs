@@ -166,7 +166,6 @@ fn one<P: Program, G: Gather<P>>(
     let known = Known {
         columns: &columns,
         reading: reads.reading,
-        is_seen: None,
     };
     let counter_set = CounterSet::default();
     let context = context(task, columns.seen(), &counter_set);

@@ -8,6 +8,7 @@ use vivat_mapreduce::ProgramError;
 
 use super::evaluate::{Fields, Row};
 use super::function::Function;
+use super::kind::{NO_TIME, infinity};
 use super::node::Node;
 use super::time::{Moment, of_form, shown, truncated};
 use super::value::Value;
@@ -35,7 +36,7 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
         all: &'r [Node],
         node: &'r Node,
     ) -> Result<Value<'r>> {
-        if function.is_of_formulas() && !node.is_exact() {
+        if function.is_arithmetic() && !node.is_exact() {
             let number = self.double(node)?;
             return Ok(or_missing(
                 Some(number).filter(|it| it.is_finite()),
@@ -48,10 +49,14 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
                 Some(false) | None => all.get(2).map_or(Ok(Value::Missing), |it| self.value(it)),
             },
             Function::Coalesce => {
+                // The last argument tells whether a text is needed, as `NA` then is.
+                let is_word = |text: &[u8]| !text.iter().any(u8::is_ascii_digit);
+                let wants_text = !self.missing.is_named()
+                    && matches!(all.last(), Some(Node::Text(text)) if is_word(text));
                 for argument in all {
                     match self.value(argument)? {
-                        Value::Missing => {}
-                        Value::Field(text) if self.missing.is_missing(text) => {}
+                        Value::Field(text) if wants_text => return Ok(Value::Text(text.into())),
+                        value if value.is_missing(self.missing) => {}
                         value => return Ok(value),
                     }
                 }
@@ -61,8 +66,11 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
                 self.arithmetic(function, all)
             }
             Function::Number => {
-                let number = self.value(&all[0])?.number(self.missing);
-                Ok(or_missing(number.ok().flatten(), Value::Number))
+                let value = self.value(&all[0])?;
+                Ok(match value.number(self.missing) {
+                    Ok(number) => or_missing(number, Value::Number),
+                    Err(()) => or_missing(infinity(&value.text()), Value::Double),
+                })
             }
             Function::Size => {
                 let value = self.value(&all[0])?;
@@ -89,6 +97,7 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
             | Function::Second
             | Function::Date
             | Function::Time => Ok(match self.clock(&all[0], all.get(1))? {
+                Some(clock) if clock.year() == 0 && function.needs_year() => Value::Missing,
                 Some(clock) => of_clock(function, clock),
                 None => Value::Missing,
             }),
@@ -119,47 +128,36 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
         let (value, Node::Text(form)) = (self.value(node)?, form) else {
             return Ok(Value::Missing);
         };
-        let text = match &value {
-            Value::Missing => return Ok(Value::Missing),
-            Value::Field(text) if self.missing.is_missing(text) => return Ok(Value::Missing),
-            value => value.text(),
-        };
+        if value.lacks_number(self.missing) {
+            return Ok(Value::Missing);
+        }
         let refused = || {
             let what = format!("is not written like '{}'", String::from_utf8_lossy(form));
             self.refused(node, &value, &what)
         };
-        of_form(&text, form).map(owned).ok_or_else(refused)
+        let time = of_form(&value.text(), form);
+        time.map(owned).ok_or_else(refused)
     }
 
     fn arithmetic(&self, function: Function, all: &'r [Node]) -> Result<Value<'r>> {
-        let Some(number) = self.exact(&all[0])? else {
+        let Some((number, places)) = self.exact(&all[0])?.zip(self.places(all.get(1))?) else {
             return Ok(Value::Missing);
         };
         Ok(Value::Number(match function {
             Function::Abs => number.size(),
             Function::Floor => number.floor(),
             Function::Ceil => number.negative().floor().negative(),
-            _ => {
-                let places = self.places(all.get(1))?;
-                number.shifted(places).round().shifted(-places)
-            }
+            _ => number.shifted(places).round().shifted(-places),
         }))
     }
 
     fn moment(&self, node: &'r Node) -> Result<Option<Moment>> {
         let value = self.value(node)?;
-        let text = match &value {
-            Value::Missing => return Ok(None),
-            Value::Field(text) if self.missing.is_missing(text) => return Ok(None),
-            value => value.text(),
-        };
-        let moment = Moment::read(&text);
-        let refused = || {
-            let what = "is not a date or time like 2026-11-21, 21.11.2026 or 2026-11-21 16:48; for \
-                        other formats use strptime(COLUMN, '%m/%d/%Y')";
-            self.refused(node, &value, what)
-        };
-        moment.map(Some).ok_or_else(refused)
+        if value.lacks_number(self.missing) {
+            return Ok(None);
+        }
+        let moment = Moment::read(&value.text()).map(Some);
+        moment.ok_or_else(|| self.refused(node, &value, NO_TIME))
     }
 
     fn clock(&self, node: &'r Node, zone: Option<&'r Node>) -> Result<Option<DateTime>> {
@@ -206,14 +204,14 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
                 }
             }
             Function::Substr => {
-                let (start, count) = (self.places(all.get(1))?, all.get(2));
-                let count = count.map(|count| self.places(Some(count))).transpose()?;
-                owned(part_of(&text, start, count))
+                let places = self.places(all.get(1))?.zip(self.places(all.get(2))?);
+                or_missing(places, |(start, count)| {
+                    owned(part_of(&text, start, all.get(2).map(|_| count)))
+                })
             }
-            Function::SplitPart => {
-                let number = self.places(all.get(2))?;
+            Function::SplitPart => or_missing(self.places(all.get(2))?, |number| {
                 owned(piece_of(&text, &second, number))
-            }
+            }),
             _ => match self.value(&all[2])?.into_text() {
                 Some(third) => owned(replaced(&text, &second, &third)),
                 None => Value::Missing,

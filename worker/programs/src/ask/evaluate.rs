@@ -6,21 +6,35 @@
 //! with doubles.
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 
 use vivat_mapreduce::{CsvFields, ProgramError};
 
+use super::compare::{NO_TRUTH, is_as_written, mismatch};
 use super::function::Function;
 use super::node::{Node, Relation, Sign};
 use super::parse::Name;
-use super::time::is_ambiguous;
 use super::value::Value;
 use crate::table::number::Number;
 use crate::table::{Missing, no_number};
 
 /// The fields of a row.
 pub(crate) trait Fields<'r>: Copy {
+    /// Whether all arithmetic is done with doubles, even where it could be exact.
+    const ROUNDS: bool = false;
+
     /// Returns a field by its index.
     fn field(self, index: usize) -> &'r [u8];
+
+    /// Returns the value of a column. The evaluator reads columns only through this, so rows with
+    /// types can hand it numbers, truths and stored texts.
+    #[inline]
+    fn value(self, index: usize) -> Value<'r> {
+        match self.field(index) {
+            field if field.trim_ascii_start().is_empty() => Value::Missing,
+            field => Value::Field(field),
+        }
+    }
 }
 
 impl<'r> Fields<'r> for CsvFields<'r> {
@@ -52,10 +66,7 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
     /// Returns the value of an expression.
     pub(crate) fn value(&self, node: &'r Node) -> Result<Value<'r>> {
         Ok(match node {
-            Node::Column(column) => match self.field(*column) {
-                field if field.trim_ascii().is_empty() => Value::Missing,
-                field => Value::Field(field),
-            },
+            Node::Column(column) => self.column(*column),
             Node::Number(number) => Value::Number(*number),
             Node::Text(text) => Value::Text(Cow::Borrowed(text)),
             Node::Time(text, time) => Value::Time(text, *time),
@@ -81,15 +92,50 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
     }
 
     #[inline]
-    fn field(&self, column: usize) -> &'r [u8] {
-        self.fields.field(self.places[column])
+    fn column(&self, column: usize) -> Value<'r> {
+        self.fields.value(self.places[column])
     }
 
     /// Returns whether a condition holds, or `None` if that depends on a missing value.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call takes longer than the work")]
+    #[inline(always)]
     pub(crate) fn truth(&self, node: &'r Node) -> Result<Option<bool>> {
+        match self.simple_truth(node) {
+            Some(truth) => Ok(Some(truth)),
+            None => self.any_truth(node),
+        }
+    }
+
+    /// The fast path: most conditions compare a field with a short number or a word.
+    #[expect(clippy::inline_always, reason = "a call takes longer than the work")]
+    #[inline(always)]
+    fn simple_truth(&self, node: &'r Node) -> Option<bool> {
+        let Node::Compare(relation, a, b) = node else {
+            return None;
+        };
+        let Node::Column(column) = **a else {
+            return None;
+        };
+        let Value::Field(text) = self.column(column) else {
+            return None;
+        };
+        match &**b {
+            Node::Number(number) if !self.missing.has_numbers() => {
+                Some(relation.holds(Number::short(text)?.compare(*number)))
+            }
+            Node::Text(word)
+                if relation.is_of_equality() && is_as_written(word, text, self.missing, true) =>
+            {
+                // These texts are so short that a call of `memcmp` would take longer.
+                let is_equal = text.len() == word.len() && text.iter().eq(word);
+                Some(is_equal == (*relation == Relation::Equal))
+            }
+            _ => None,
+        }
+    }
+
+    fn any_truth(&self, node: &'r Node) -> Result<Option<bool>> {
         match node {
-            Node::Compare(relation, a, b) => self.compare(*relation, a, b),
             Node::And(a, b) => match self.truth(a)? {
                 Some(false) => Ok(Some(false)),
                 a => Ok(match (a, self.truth(b)?) {
@@ -106,13 +152,21 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
                     (_, _) => None,
                 }),
             },
+            _ => self.other_truth(node),
+        }
+    }
+
+    /// Kept apart, so that `and` and `or` need only a small frame.
+    #[inline(never)]
+    fn other_truth(&self, node: &'r Node) -> Result<Option<bool>> {
+        match node {
+            Node::Compare(relation, a, b) => {
+                let order = self.order((a, &self.value(a)?), b, relation.is_of_equality())?;
+                Ok(order.map(|order| relation.holds(order)))
+            }
             Node::Not(a) => Ok(self.truth(a)?.map(|truth| !truth)),
             Node::In(a, others) => self.is_in(a, others),
-            Node::IsMissing(a) => Ok(Some(match self.value(a)? {
-                Value::Missing => true,
-                Value::Field(text) => self.missing.is_missing(text),
-                _ => false,
-            })),
+            Node::IsMissing(a) => Ok(Some(self.value(a)?.is_missing(self.missing))),
             Node::Matches(a, pattern) => {
                 let text = self.value(a)?.into_text();
                 Ok(text.map(|text| pattern.is_match(&text)))
@@ -125,64 +179,48 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
     fn truth_of(&self, node: &'r Node) -> Result<Option<bool>> {
         let value = self.value(node)?;
         match &value {
-            Value::Missing => Ok(None),
             Value::Truth(truth) => Ok(Some(*truth)),
-            Value::Field(text) if self.missing.is_missing(text) => Ok(None),
-            value => {
-                let text = value.text();
-                match text.trim_ascii() {
-                    text if text.eq_ignore_ascii_case(b"true") => Ok(Some(true)),
-                    text if text.eq_ignore_ascii_case(b"false") => Ok(Some(false)),
-                    b"1" => Ok(Some(true)),
-                    b"0" => Ok(Some(false)),
-                    _ => Err(self.refused(node, value, "is neither true nor false")),
-                }
-            }
+            value => match value.number(self.missing) {
+                Ok(None) => Ok(None),
+                Ok(Some(number)) if number.compare(Number::ONE).is_eq() => Ok(Some(true)),
+                Ok(Some(number)) if number.compare(Number::whole(0)).is_eq() => Ok(Some(false)),
+                Ok(Some(_)) | Err(()) => Err(self.refused(node, value, NO_TRUTH)),
+            },
         }
     }
 
-    #[inline]
-    fn compare(&self, relation: Relation, a: &'r Node, b: &'r Node) -> Result<Option<bool>> {
-        // Most conditions compare a column with a constant.
-        if let (Node::Column(column), Node::Number(number)) = (a, b)
-            && !self.missing.has_numbers()
-            && let Some(found) = Number::short(self.field(*column))
-        {
-            return Ok(Some(relation.holds(found.compare(*number))));
-        }
-        let (left, right) = (self.value(a)?, self.value(b)?);
-        let order = left.compare(&right, self.missing, relation.is_of_equality());
-        match order {
-            Ok(order) => Ok(order.map(|order| relation.holds(order))),
-            Err(()) => Err(self.no_order([(a, &left), (b, &right)])),
-        }
-    }
-
-    /// Returns an error that explains why two values cannot be compared.
-    #[cold]
-    fn no_order(&self, [a, b]: [(&Node, &Value<'_>); 2]) -> ProgramError {
-        for (node, value) in [a, b] {
-            if is_ambiguous(&value.text()) {
-                let what = "may begin with the day or with the month: compare \
-                            strptime(COLUMN, '%m/%d/%Y')";
-                return self.refused(node, value, what);
+    /// Returns the order of a value and an expression, or `None` if one of them is missing.
+    fn order(
+        &self,
+        (a, left): (&'r Node, &Value<'r>),
+        b: &'r Node,
+        is_of_equality: bool,
+    ) -> Result<Option<Ordering>> {
+        let right = self.value(b)?;
+        if let Some((one, other)) = left.as_text().zip(right.as_text()) {
+            let is_written = |node: &Node, text| match node {
+                Node::Text(literal) => is_as_written(literal, text, self.missing, is_of_equality),
+                _ => false,
+            };
+            if is_written(b, one) || is_written(a, other) {
+                return Ok(Some(one.cmp(other)));
             }
         }
-        let (node, value) = match a.1.number(self.missing) {
-            Err(()) => a,
-            Ok(_) => b,
-        };
-        self.no_number(node, value)
+        let order = left.compare(&right, self.missing, is_of_equality);
+        order.map_err(|()| {
+            let (at, what) = mismatch([left, &right], self.missing);
+            self.refused([a, b][at], [left, &right][at], &what)
+        })
     }
 
     fn is_in(&self, node: &'r Node, others: &'r [Node]) -> Result<Option<bool>> {
         let value = self.value(node)?;
         let mut found = Some(false);
         for other in others {
-            match value.compare(&self.value(other)?, self.missing, true) {
-                Ok(Some(order)) if order.is_eq() => return Ok(Some(true)),
-                Ok(None) => found = None,
-                Ok(Some(_)) | Err(()) => {}
+            match self.order((node, &value), other, true)? {
+                Some(Ordering::Equal) => return Ok(Some(true)),
+                Some(_) => {}
+                None => found = None,
             }
         }
         Ok(found)
@@ -203,20 +241,10 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
     pub(super) fn exact(&self, node: &'r Node) -> Result<Option<Number>> {
         match node {
             Node::Negative(a) => Ok(self.exact(a)?.map(Number::negative)),
+            Node::Number(number) => Ok(Some(*number)),
             Node::Sum(sign, a, b) => {
-                let Some((a, b)) = self.exact(a)?.zip(self.exact(b)?) else {
-                    return Ok(None);
-                };
-                Ok(match sign {
-                    Sign::Plus => Some(a.plus(b)),
-                    Sign::Minus => Some(a.plus(b.negative())),
-                    Sign::Times => Some(a.times(b)),
-                    Sign::Divided => b.inverse().map(|inverse| a.times(inverse)),
-                    Sign::Rest => a.rest(b),
-                    Sign::Power => b
-                        .small_power()
-                        .map(|power| (0..power).fold(Number::ONE, |all, _| all.times(a))),
-                })
+                let both = self.exact(a)?.zip(self.exact(b)?);
+                Ok(both.and_then(|(a, b)| sign.apply(a, b)))
             }
             _ => {
                 let value = self.value(node)?;
@@ -244,9 +272,13 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
                     Sign::Power => a.powf(b),
                 })
             }
-            Node::Call(function, arguments) if !node.is_exact() => {
+            Node::Call(function, arguments) if F::ROUNDS || !node.is_exact() => {
                 self.double_call(*function, arguments, node)
             }
+            Node::Column(column) => match self.column(*column) {
+                Value::Double(number) => Ok(number),
+                _ => Ok(self.exact(node)?.map_or(f64::NAN, Number::to_double)),
+            },
             _ => Ok(self.exact(node)?.map_or(f64::NAN, Number::to_double)),
         }
     }
@@ -260,7 +292,7 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
             Function::Ceil => number()?.ceil(),
             Function::Round => {
                 let places = self.places(all.get(1))?;
-                let power = 10_f64.powi(places.into());
+                let power = places.map_or(f64::NAN, |places| 10_f64.powi(places.into()));
                 (number()? * power).round() / power
             }
             _ => match self.call(function, all, node)? {
@@ -273,13 +305,15 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
         })
     }
 
-    /// Evaluates an argument that counts digits or characters. Returns 0 if there is none.
-    pub(super) fn places(&self, node: Option<&'r Node>) -> Result<i16> {
+    /// Evaluates an argument that counts digits or characters. Returns 0 if there is none, and
+    /// `None` if its value is missing.
+    pub(super) fn places(&self, node: Option<&'r Node>) -> Result<Option<i16>> {
         let Some(node) = node else {
-            return Ok(0);
+            return Ok(Some(0));
         };
-        let number = self.exact(node)?.and_then(Number::to_small);
-        number.ok_or_else(|| ProgramError::new("a function takes a small whole number there"))
+        let large = || ProgramError::new("a function takes a small whole number there");
+        let number = self.exact(node)?.map(|it| it.to_small().ok_or_else(large));
+        number.transpose()
     }
 
     #[cold]

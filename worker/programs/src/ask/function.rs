@@ -2,8 +2,10 @@
 
 use vivat_mapreduce::edits;
 
+/// A function of expressions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Function {
+#[expect(missing_docs, reason = "the manual describes the language")]
+pub enum Function {
     Abs,
     Sqrt,
     Floor,
@@ -104,7 +106,7 @@ impl Function {
                 None => {
                     let all: Vec<&str> = FUNCTIONS.iter().map(|row| row.0).collect();
                     format!(
-                        "there is no function `{name}`, there are: {}",
+                        "there is no function `{name}`, there are: {}; `vivat sql` has more",
                         all.join(", ")
                     )
                 }
@@ -121,16 +123,32 @@ impl Function {
         Err(format!("`{name}` takes {wanted} arguments, not {given}"))
     }
 
-    /// Returns true if the numeric formulas that models store support this function.
-    pub(super) fn is_of_formulas(self) -> bool {
+    /// Returns true if the function makes a number of a number.
+    pub(super) fn is_arithmetic(self) -> bool {
         matches!(
             self,
             Self::Abs | Self::Sqrt | Self::Floor | Self::Ceil | Self::Round
         )
     }
 
+    /// Returns true if the result is a small whole number.
+    #[must_use]
+    pub fn counts(self) -> bool {
+        use Function::{Day, Hour, Length, Minute, Month, Quarter, Second, Week, Weekday, Year};
+        [
+            Length, Year, Quarter, Month, Week, Day, Weekday, Hour, Minute, Second,
+        ]
+        .contains(&self)
+    }
+
+    /// Returns true if the result is true or false.
+    #[must_use]
+    pub fn tests(self) -> bool {
+        matches!(self, Self::Contains | Self::StartsWith | Self::EndsWith)
+    }
+
     /// Returns true if the result is a double whenever an argument is one.
     pub(super) fn passes_numbers_on(self) -> bool {
-        self.is_of_formulas() || matches!(self, Self::If | Self::Coalesce)
+        self.is_arithmetic() || matches!(self, Self::If | Self::Coalesce)
     }
 }

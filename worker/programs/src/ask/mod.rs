@@ -8,20 +8,22 @@
 //! second implementation in `oracle/value.rs`.
 //!
 //! The engine passes a program only the rows that match `where`, with the columns of `derive`
-//! (`view.rs`). Where it can, it tests single columns before it reads the others (`parts.rs`). A
-//! program over tables gets these parameters with a line in its `ENTRY` and one in its `build`.
+//! (`view.rs`). A program over tables gets these parameters with a line in its `ENTRY` and one in
+//! its `build`. `compare.rs` has the rules for values of different kinds.
 //! Order and limit run as a separate `sort` step after the program. A program that reads several
 //! files as one table says so in `Program::table_of`.
 
+pub(crate) mod bound;
 mod call;
+mod compare;
 mod evaluate;
-mod filter;
-mod function;
-mod node;
+pub(crate) mod function;
+pub(crate) mod kind;
+pub(crate) mod node;
 pub(crate) mod oracle;
 pub(crate) mod order;
 mod parse;
-mod parts;
+pub(crate) mod sheet;
 mod time;
 mod token;
 mod value;
@@ -29,14 +31,15 @@ pub(crate) mod view;
 
 use vivat_mapreduce::{CsvHeader, ProgramError};
 
+pub(crate) use crate::table::names::parted;
 pub(crate) use evaluate::{Fields, Row};
 use function::Function;
 pub(crate) use node::Node;
-pub(crate) use time::{is_ambiguous, sorted_text, time_key};
+pub(crate) use time::sorted_text;
 pub(crate) use value::Value;
 
 use crate::parameters::{ParameterError, ParameterKind, ParameterSpec, Parameters};
-use crate::table::names::{self, definition, items};
+use crate::table::names::{definition, items};
 use crate::table::{Missing, text};
 use parse::Name;
 use token::{Mistake, Token, tokens};
@@ -98,7 +101,30 @@ impl Expression {
                 text: text.to_owned(),
             }),
             Err(_) if is_name => Ok(Self::of_column(text)),
-            Err(mistake) => Err(mistake.shown(text)),
+            // Some tables have a column for each day.
+            Err(_) if parse::date_length(text) == Some(text.len()) => Ok(Self::of_column(text)),
+            Err(mistake) => Err(parse::for_sql(text).unwrap_or(mistake).shown(text)),
+        }
+    }
+
+    /// Parses an expression that has only numbers, columns, `+ - * / ^` and the functions of one
+    /// number, as regression models store it. These functions need no brackets here, as in `abs x`,
+    /// and every other word is a column.
+    ///
+    /// # Errors
+    ///
+    /// Returns what is wrong, with a mark at the place.
+    pub(crate) fn arithmetic(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        let is_name = !text.is_empty() && !text.contains(|it| "+-*/^(){}\"".contains(it));
+        match parse::arithmetic(text) {
+            Ok((node, names)) => Ok(Self {
+                node,
+                names,
+                text: text.to_owned(),
+            }),
+            Err(_) if is_name => Ok(Self::of_column(text)),
+            Err(mistake) => Err(parse::for_sql(text).unwrap_or(mistake).shown(text)),
         }
     }
 
@@ -170,10 +196,12 @@ impl Expression {
         };
         each_node(&mut self.node, &mut replace);
         self.names = names;
-        self.without_unused_names()
+        self.drop_unused_names();
+        self
     }
 
-    fn without_unused_names(mut self) -> Self {
+    /// Returns the old indexes of the names that stay.
+    fn drop_unused_names(&mut self) -> Vec<usize> {
         let mut kept: Vec<usize> = Vec::new();
         self.node.each_column(&mut |column| {
             let known = kept.iter().position(|kept| kept == column);
@@ -183,7 +211,20 @@ impl Expression {
             });
         });
         self.names = kept.iter().map(|kept| self.names[*kept].clone()).collect();
-        self
+        kept
+    }
+
+    /// Returns the places of the columns that are tested with `is null`.
+    fn null_tests(&self, places: &[usize]) -> Vec<usize> {
+        let mut tested = Vec::new();
+        each_node(&mut self.node.clone(), &mut |node| {
+            if let Node::IsMissing(value) = node
+                && let Node::Column(column) = **value
+            {
+                tested.push(places[column]);
+            }
+        });
+        tested
     }
 
     /// Returns the index of each column in a file.
@@ -197,15 +238,6 @@ impl Expression {
         }
         let places = self.names.iter().map(|name| self.place(name, header));
         places.collect()
-    }
-
-    /// Returns the names of further columns that would change how this is read with `header`.
-    /// Returns `None` while a column is missing.
-    pub(crate) fn names_that_matter(&self, header: &CsvHeader) -> Option<Vec<String>> {
-        let mut names = header.unsettled(self.columns())?;
-        let numbers = self.numbers_like_columns().into_iter();
-        names.extend(numbers.map(|(_, number)| number.to_owned()));
-        Some(names)
     }
 
     /// Returns the numbers that the user may have meant as column names, with their positions. Some
@@ -356,21 +388,6 @@ pub(crate) fn condition(
         .map_err(|what| parameters.error(name, what))
 }
 
-/// Splits a text at a word that is outside quotes and brackets.
-pub(crate) fn parted<'t>(text: &'t str, word: &str) -> (&'t str, Option<&'t str>) {
-    for blank in names::blanks(text) {
-        let rest = text[blank..].trim_start();
-        let behind = rest.get(word.len()..).unwrap_or_default();
-        let is_word = rest
-            .get(..word.len())
-            .is_some_and(|it| it.eq_ignore_ascii_case(word));
-        if is_word && behind.starts_with(|it: char| it.is_whitespace() || it == '(') {
-            return (text[..blank].trim(), Some(behind.trim()));
-        }
-    }
-    (text, None)
-}
-
 /// Parses a list of `NAME = EXPRESSION`. An expression may use the names before it.
 pub(crate) fn derived(list: &str) -> Result<Vec<(String, Expression)>, String> {
     let mut all: Vec<(String, Expression)> = Vec::new();
@@ -382,14 +399,14 @@ pub(crate) fn derived(list: &str) -> Result<Vec<(String, Expression)>, String> {
     Ok(all)
 }
 
-/// Returns the derived columns that a condition may use. Some numeric formulas, such as
-/// `abs x + 1`, are not valid expressions. A condition that uses such a column fails because the
-/// column is not found.
+/// Returns the derived columns that a condition may use. One that cannot be parsed is a column that
+/// will not be found.
 fn known(list: &str) -> Vec<(String, Expression)> {
     let mut all: Vec<(String, Expression)> = Vec::new();
     let definitions = items(list).into_iter();
     for (name, text) in definitions.filter_map(|item| definition(item).ok()) {
-        let expression = Expression::parse(text).unwrap_or_else(|_| Expression::of_column(text));
+        let expression = Expression::parse(text).or_else(|_| Expression::arithmetic(text));
+        let expression = expression.unwrap_or_else(|_| Expression::of_column(text));
         let expression = expression.with(&all);
         all.push((name, expression));
     }

@@ -9,7 +9,8 @@ use crate::table::number::Number;
 
 /// A part of an expression. A column is an index into the expression's list of names.
 #[derive(Debug, Clone)]
-pub(crate) enum Node {
+#[expect(missing_docs, reason = "the manual describes the language")]
+pub enum Node {
     Column(usize),
     Number(Number),
     Text(Vec<u8>),
@@ -37,7 +38,8 @@ pub(crate) enum Node {
 
 /// An arithmetic operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sign {
+#[expect(missing_docs, reason = "the manual describes the language")]
+pub enum Sign {
     Plus,
     Minus,
     Times,
@@ -47,9 +49,25 @@ pub(crate) enum Sign {
     Power,
 }
 
+impl Sign {
+    /// Returns the result if it is a decimal number.
+    #[inline]
+    pub(super) fn apply(self, a: Number, b: Number) -> Option<Number> {
+        match self {
+            Self::Plus => Some(a.plus(b)),
+            Self::Minus => Some(a.plus(b.negative())),
+            Self::Times => Some(a.times(b)),
+            Self::Divided => b.inverse().map(|inverse| a.times(inverse)),
+            Self::Rest => a.rest(b),
+            Self::Power => Some((0..b.small_power()?).fold(Number::ONE, |all, _| all.times(a))),
+        }
+    }
+}
+
 /// A comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Relation {
+#[expect(missing_docs, reason = "the manual describes the language")]
+pub enum Relation {
     Equal,
     Unequal,
     Less,
@@ -77,12 +95,13 @@ impl Relation {
 }
 
 impl Node {
-    /// Returns the parts of a condition that `and` joins, in the order in which they are evaluated.
-    pub(crate) fn conjuncts(&self) -> Vec<&Self> {
-        if let Self::And(a, b) = self {
-            return [a.conjuncts(), b.conjuncts()].concat();
+    /// Returns the parts of a condition that `and` joins.
+    #[must_use]
+    pub fn conjuncts(&self) -> Vec<&Self> {
+        match self {
+            Self::And(a, b) => [a.conjuncts(), b.conjuncts()].concat(),
+            _ => vec![self],
         }
-        vec![self]
     }
 
     /// Returns the children of this node.
@@ -122,13 +141,15 @@ impl Node {
         match self {
             Self::Number(number) => Some(*number),
             Self::Negative(node) => node.constant().map(Number::negative),
+            Self::Sum(sign, a, b) => sign.apply(a.constant()?, b.constant()?),
             _ => None,
         }
     }
 
     /// Returns true if decimal numbers always give a decimal result, so that doubles are not
     /// needed. This must not depend on the values of columns.
-    pub(crate) fn is_exact(&self) -> bool {
+    #[must_use]
+    pub fn is_exact(&self) -> bool {
         match self {
             Self::Negative(a) => a.is_exact(),
             Self::Sum(sign, a, b) => {
@@ -145,20 +166,6 @@ impl Node {
                 false => true,
             },
             _ => true,
-        }
-    }
-
-    /// Returns true if this uses only what numeric formulas support: numbers, columns and
-    /// arithmetic.
-    pub(crate) fn is_formula(&self) -> bool {
-        match self {
-            Self::Column(_) | Self::Number(_) => true,
-            Self::Negative(a) => a.is_formula(),
-            Self::Sum(sign, a, b) => *sign != Sign::Rest && a.is_formula() && b.is_formula(),
-            Self::Call(function, arguments) => {
-                function.is_of_formulas() && arguments.len() == 1 && arguments[0].is_formula()
-            }
-            _ => false,
         }
     }
 }

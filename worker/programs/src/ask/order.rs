@@ -8,7 +8,7 @@ use vivat_mapreduce::{Component, CsvHeader, ProgramError};
 
 use super::evaluate::Fields;
 use super::function::Function;
-use super::time::sorted_text;
+use super::kind::{Kind, infinity};
 use super::token::Mistake;
 use super::{Expression, Node, Value};
 use crate::number_key;
@@ -97,9 +97,9 @@ impl OrderKey {
 /// A key with the places of its columns in a file.
 #[derive(Debug)]
 pub(crate) struct FoundKey {
-    expression: Expression,
-    places: Vec<usize>,
-    is_descending: bool,
+    pub(super) expression: Expression,
+    pub(super) places: Vec<usize>,
+    pub(super) is_descending: bool,
 }
 
 /// The first byte of an encoded value. It is never 0, which would be escaped.
@@ -108,8 +108,44 @@ const TEXT: u8 = 2;
 /// Sorts after all others, even if their bytes are inverted.
 const MISSING: u8 = 0xFF;
 
+/// Appends bytes that sort as the value does in ascending order, and returns its kind. This is the
+/// order of `order-by`, `min` and `max`. `buffer` is scratch space.
+#[inline]
+pub(crate) fn encode_value(
+    value: &Value<'_>,
+    missing: &Missing,
+    buffer: &mut Vec<u8>,
+    out: &mut Vec<u8>,
+) -> Kind {
+    let text = value.text();
+    if value.is_missing(missing) {
+        // `NA` may also be the name of a group, so it differs from an empty field.
+        out.push(MISSING);
+        Vec::<u8>::encode_component(&text, out);
+        return match text.is_empty() {
+            true => Kind::Missing,
+            false => Kind::Word,
+        };
+    }
+    let number: &[u8] = match infinity(&text) {
+        // No finite number begins with these bytes.
+        Some(f64::INFINITY) => &[0xFF, 0xFF],
+        Some(_) => &[0x01, 0x00],
+        None if number_key::encode(&text, false, buffer) => buffer,
+        None => {
+            let (kind, sorted) = Kind::of_text(&text);
+            out.push(TEXT);
+            Vec::<u8>::encode_component(&sorted, out);
+            return kind;
+        }
+    };
+    out.push(NUMBER);
+    Vec::<u8>::encode_component(number, out);
+    Kind::Number
+}
+
 impl FoundKey {
-    /// Appends bytes that sort as the value does.
+    /// Appends bytes that sort as the value does, and returns its kind.
     #[inline]
     pub(crate) fn encode<'r, F: Fields<'r>>(
         &'r self,
@@ -117,42 +153,16 @@ impl FoundKey {
         fields: F,
         buffer: &mut Vec<u8>,
         out: &mut Vec<u8>,
-    ) -> Result<(), ProgramError> {
+    ) -> Result<Kind, ProgramError> {
         let value = self.expression.value(&self.places, missing, fields)?;
-        let text = value.text();
-        let is_missing = match &value {
-            Value::Missing => true,
-            Value::Field(text) => missing.is_missing(text),
-            Value::Truth(_)
-            | Value::Number(_)
-            | Value::Double(_)
-            | Value::Text(_)
-            | Value::Time(..) => false,
-        };
-        if is_missing {
-            // `NA` may also be the name of a group, so it differs from an empty field.
-            out.push(MISSING);
-            Vec::<u8>::encode_component(&text, out);
-            return Ok(());
-        }
         let start = out.len();
-        let is_text = matches!(value, Value::Text(_) | Value::Time(..) | Value::Truth(_));
-        if !is_text && number_key::encode(&text, false, buffer) {
-            out.push(NUMBER);
-            Vec::<u8>::encode_component(buffer, out);
-        } else {
-            out.push(TEXT);
-            match is_text {
-                true => Vec::<u8>::encode_component(&text, out),
-                false => Vec::<u8>::encode_component(&sorted_text(&text), out),
-            }
-        }
-        if self.is_descending {
+        let kind = encode_value(&value, missing, buffer, out);
+        if self.is_descending && !matches!(kind, Kind::Word | Kind::Missing) {
             for byte in &mut out[start..] {
                 *byte = !*byte;
             }
         }
-        Ok(())
+        Ok(kind)
     }
 }
 

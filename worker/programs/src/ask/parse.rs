@@ -6,6 +6,8 @@ use super::function::Function;
 use super::node::{Node, Relation, Sign};
 use super::time::{self, Moment};
 use super::token::{Mistake, Token, tokens};
+use crate::sql_line::advice;
+use crate::table::names::bracket_length;
 use crate::table::number::Number;
 
 /// Priorities of operators. Operators with a higher priority are applied first.
@@ -35,11 +37,86 @@ pub(crate) struct Name {
 }
 
 pub(super) fn parse(text: &str) -> Result<(Node, Vec<Name>), Mistake> {
+    let tokens = tokens(text)?;
+    for (at, token) in &tokens {
+        if let (Token::Number(_), Some(length)) = (token, date_length(&text[*at..])) {
+            let date = &text[*at..][..length];
+            let what = format!("a date needs single quotes: '{date}'; to compute, add blanks");
+            return Err(Mistake::new(*at, what));
+        }
+    }
+    whole(tokens, false)
+}
+
+/// Parses the arithmetic that regression models store.
+pub(super) fn arithmetic(text: &str) -> Result<(Node, Vec<Name>), Mistake> {
+    let mut tokens = tokens(text)?;
+    for (at, token) in &mut tokens {
+        match *token {
+            Token::Word("abs" | "sqrt" | "floor" | "ceil" | "round")
+            | Token::Sign("+" | "-" | "*" | "/" | "^" | "(" | ")")
+            | Token::Quoted(_)
+            | Token::End => {}
+            Token::Number(digits) if !digits.contains(['e', 'E']) => {}
+            Token::Word(word) => *token = Token::Quoted(word.to_owned()),
+            Token::Number(_) | Token::Sign(_) | Token::Text(_) => {
+                let what = "it takes only digits, columns, + - * / ^ and abs sqrt floor ceil round";
+                return Err(Mistake::new(*at, what));
+            }
+        }
+    }
+    whole(tokens, true)
+}
+
+/// Returns the length of the date that a text begins with, if that would be read as arithmetic:
+/// `2026-11-21` or `3/4/2026`.
+pub(super) fn date_length(text: &str) -> Option<usize> {
+    ['-', '/'].into_iter().find_map(|sign| {
+        let end = text.find(|it: char| !it.is_ascii_digit() && it != sign);
+        let date = &text[..end.unwrap_or(text.len())];
+        let parts: Vec<u16> = date.split(sign).map_while(|it| it.parse().ok()).collect();
+        let is_date = matches!(
+            parts[..],
+            [1900..=2999, 1..=12, 1..=31] | [1..=31, 1..=31, 1900..=2999]
+        );
+        is_date.then_some(date.len())
+    })
+}
+
+/// Returns the mistake of an expression that needs other rows than its own, as windows do.
+pub(super) fn for_sql(text: &str) -> Option<Mistake> {
+    const OF_ROWS: &str = "count sum avg mean median min max stddev variance rank dense_rank \
+        row_number percent_rank cume_dist ntile lag lead first_value last_value";
+    let tokens = tokens(text).ok()?;
+    let called = |words: &'static str| {
+        tokens.windows(2).filter_map(move |pair| match pair {
+            [(at, Token::Word(word)), (open, Token::Sign("("))] => {
+                let mut words = words.split(' ');
+                let is_among = words.any(|it| it.eq_ignore_ascii_case(word));
+                is_among.then_some((*at, *open))
+            }
+            _ => None,
+        })
+    };
+    let (at, _) = called(OF_ROWS).next()?;
+    let mut column = text.to_owned();
+    if called("over").next().is_none() {
+        for (_, open) in called(OF_ROWS).rev() {
+            column.insert_str(open + bracket_length(&text[open..])?, " over ()");
+        }
+    }
+    let advice = advice(&format!("select *, {column} from 'FILE'"));
+    let what = format!("this needs other rows, and an expression sees only one. {advice}");
+    Some(Mistake::new(at, what))
+}
+
+fn whole(tokens: Vec<(usize, Token<'_>)>, is_bare: bool) -> Result<(Node, Vec<Name>), Mistake> {
     let mut parser = Parser {
-        tokens: tokens(text)?,
+        tokens,
         next: 0,
         names: Vec::new(),
         depth: 0,
+        is_bare,
     };
     let node = parser.expression(0)?;
     match parser.peek() {
@@ -57,6 +134,8 @@ struct Parser<'t> {
     next: usize,
     names: Vec<Name>,
     depth: usize,
+    /// Whether functions need no brackets.
+    is_bare: bool,
 }
 
 impl<'t> Parser<'t> {
@@ -302,7 +381,10 @@ impl<'t> Parser<'t> {
                 Some(number) => Ok(Node::Number(number)),
                 None => {
                     self.next = at;
-                    let what = format!("`{text}` is not a number; a name like this needs quotes");
+                    let what = format!(
+                        "`{text}` is not a number; a name like this needs quotes, and a date \
+                         single quotes"
+                    );
                     Err(self.mistake(what))
                 }
             },
@@ -311,6 +393,10 @@ impl<'t> Parser<'t> {
                 let function = Function::find(word, arguments.len());
                 let function = function.map_err(|what| Mistake::new(self.tokens[at].0, what))?;
                 self.checked(function, arguments, at)
+            }
+            Token::Word(word) if self.is_bare => {
+                let function = Function::find(word, 1).map_err(|what| self.mistake(what))?;
+                Ok(Node::Call(function, vec![self.expression(SINGLE)?]))
             }
             Token::Word(word) => match word.to_ascii_lowercase().as_str() {
                 "null" => Ok(Node::Missing),

@@ -81,6 +81,9 @@ pub(super) fn tokens(text: &str) -> Result<Vec<(usize, Token<'_>)>, Mistake> {
             }
             first => match SIGNS.iter().find(|sign| rest.starts_with(**sign)) {
                 Some(sign) => (Token::Sign(sign), sign.len()),
+                None if first == ':' => {
+                    return Err(Mistake::new(at, "a time needs single quotes: '16:48'"));
+                }
                 None => {
                     let what = format!("`{first}` has no meaning in an expression");
                     return Err(Mistake::new(at, what));

@@ -6,12 +6,11 @@
 
 use std::sync::Arc;
 
-use vivat_engine::{RowChoice, RowsOfTable, TableView};
-use vivat_mapreduce::{Block, CsvFields, CsvHeader, CsvRow, Framing, ProgramError, RowBuffer};
+use vivat_engine::{RowsOfTable, TableView};
+use vivat_mapreduce::{Block, CounterSet, CsvFields, CsvHeader, CsvRow, Framing, ProgramError};
 
-use super::filter::Filter;
+use super::kind::NullTest;
 use super::order::OrderKey;
-use super::parts;
 use super::{Expression, WHERE, condition, derived, known};
 use crate::parameters::{ParameterError, Parameters};
 use crate::table::sheet::DERIVE;
@@ -102,7 +101,7 @@ impl View {
     }
 
     /// Returns the columns added to a file, each with the index of the column it replaces, if any.
-    fn added_to(&self, header: &CsvHeader) -> Vec<(&Added, Option<usize>)> {
+    pub(crate) fn added_to(&self, header: &CsvHeader) -> Vec<(&Added, Option<usize>)> {
         let added = self.added.iter().filter_map(|added| {
             let same = |name: &Vec<u8>| name == added.name.as_bytes();
             let own = header.names().iter().position(same);
@@ -188,7 +187,7 @@ impl TableView for View {
         }
         for (added, _) in self.added_to(file) {
             if let Some(mistake) = &added.mistake {
-                return Err(ProgramError::new(mistake));
+                return Err(ProgramError::at(0, mistake));
             }
             added.expression.places(file)?;
         }
@@ -201,29 +200,6 @@ impl TableView for View {
             key.found(&seen)?;
         }
         Ok(seen)
-    }
-
-    fn names_that_matter(&self, file: &CsvHeader) -> Option<Vec<String>> {
-        if !self.order.is_empty() || self.listed.is_some() {
-            return None;
-        }
-        let mut names = Vec::new();
-        if let Some(condition) = &self.condition {
-            names.extend(condition.names_that_matter(file)?);
-        }
-        for added in &self.added {
-            if added.is_typed {
-                if !file.has(&added.name) {
-                    names.push(added.name.clone());
-                }
-                // The column is used instead of the expression.
-                if file.column(&added.name).is_ok() {
-                    continue;
-                }
-            }
-            names.extend(added.expression.names_that_matter(file)?);
-        }
-        Some(names)
     }
 
     fn rows<'v>(
@@ -239,28 +215,23 @@ impl TableView for View {
         let added = added.into_iter();
         let added = added.map(|(added, _)| Found::new(&added.expression, file));
         let (names, origins) = self.columns(file);
-        let filter = condition.map(|it| Filter::new(it, &self.missing, file));
+        let condition = condition.map(|it| Found::new(it, file)).transpose()?;
+        let tested = condition.iter().filter(|_| !self.missing.is_named());
+        let tested = tested.flat_map(|it| it.expression.null_tests(&it.places));
         let choice = Choice {
-            filter: filter.transpose()?,
+            null_tests: tested.map(NullTest::new).collect(),
+            condition,
             added: added.collect::<Result<_, _>>()?,
             is_written,
             origins,
             missing: &self.missing,
             line: Vec::with_capacity(names.len() * 8),
-            made: RowBuffer::default(),
         };
         Ok(Some(Box::new(Rows {
             row: CsvRow::default().reading_only(choice.fields()),
             columns: file.names().len(),
             choice,
         })))
-    }
-
-    fn choice(&self, file: &CsvHeader) -> Result<RowChoice<'_>, ProgramError> {
-        match &self.condition {
-            Some(condition) => parts::choice(condition, &self.missing, file),
-            None => Ok(RowChoice::all()),
-        }
     }
 }
 
@@ -273,20 +244,20 @@ struct Rows<'v> {
 
 /// Filters rows, and rewrites them if columns are added or listed.
 struct Choice<'v> {
-    filter: Option<Filter<'v>>,
+    condition: Option<Found<'v>>,
+    null_tests: Vec<NullTest>,
     added: Vec<Found<'v>>,
     is_written: bool,
     origins: Vec<Origin>,
     missing: &'v Missing,
-    /// The row that is written, as CSV or as fields.
+    /// The row that is written.
     line: Vec<u8>,
-    made: RowBuffer,
 }
 
 impl Choice<'_> {
     /// Returns the fields of the file that are read.
     fn fields(&self) -> Vec<usize> {
-        let tested = self.filter.iter().flat_map(|it| &it.places);
+        let tested = self.condition.iter().flat_map(|it| &it.places);
         let added = self.added.iter().flat_map(|it| &it.places);
         let mut fields: Vec<usize> = tested.chain(added).copied().collect();
         if self.is_written {
@@ -299,43 +270,33 @@ impl Choice<'_> {
     }
 
     #[inline]
-    fn takes(&self, fields: CsvFields<'_>) -> Result<bool, ProgramError> {
-        self.filter.as_ref().map_or(Ok(true), |it| it.holds(fields))
-    }
-
-    /// Calls `put` with each field that the program gets.
-    #[inline]
-    fn each_field(
-        &self,
-        fields: CsvFields<'_>,
-        mut put: impl FnMut(&[u8]),
-    ) -> Result<(), ProgramError> {
-        for origin in &self.origins {
-            match origin {
-                Origin::File(column) => put(fields.get(*column)),
-                Origin::Added(added) => {
-                    let Found { expression, places } = &self.added[*added];
-                    let value = expression.value(places, self.missing, fields)?;
-                    put(&value.text());
-                }
-            }
+    fn takes(&mut self, fields: CsvFields<'_>, offset: u64) -> Result<bool, ProgramError> {
+        let Some(Found { expression, places }) = &self.condition else {
+            return Ok(true);
+        };
+        for test in &mut self.null_tests {
+            test.see(fields, self.missing, offset);
         }
-        Ok(())
+        expression.holds(places, self.missing, fields)
     }
 
     /// Writes the row with the columns that the program gets.
     fn write(&mut self, fields: CsvFields<'_>) -> Result<(), ProgramError> {
-        let mut line = std::mem::take(&mut self.line);
+        let line = &mut self.line;
         line.clear();
-        let mut is_first = true;
-        self.each_field(fields, |text| {
-            if !std::mem::take(&mut is_first) {
-                line.push(b',');
+        for origin in &self.origins {
+            match origin {
+                Origin::File(column) => field(fields.get(*column), line),
+                Origin::Added(added) => {
+                    let Found { expression, places } = &self.added[*added];
+                    let value = expression.value(places, self.missing, fields)?;
+                    field(&value.text(), line);
+                }
             }
-            field(text, &mut line);
-        })?;
-        keep_blank(&mut line);
-        self.line = line;
+            line.push(b',');
+        }
+        line.pop();
+        keep_blank(line);
         Ok(())
     }
 }
@@ -360,7 +321,7 @@ impl RowsOfTable for Rows<'_> {
             framing: Framing::Csv,
         };
         let rows = row.each(block, *columns, |record, fields| {
-            let is_taken = choice.takes(fields)?;
+            let is_taken = choice.takes(fields, record.offset)?;
             if choice.is_written {
                 if is_taken {
                     choice.write(fields)?;
@@ -388,26 +349,9 @@ impl RowsOfTable for Rows<'_> {
         Ok(rows)
     }
 
-    fn row<'r>(
-        &'r mut self,
-        row: CsvFields<'r>,
-        is_chosen: bool,
-    ) -> Result<Option<CsvFields<'r>>, ProgramError> {
-        let choice = &mut self.choice;
-        if !is_chosen && !choice.takes(row)? {
-            return Ok(None);
+    fn report(&self, counters: &CounterSet) {
+        for test in &self.choice.null_tests {
+            test.report(counters);
         }
-        if !choice.is_written {
-            return Ok(Some(row));
-        }
-        let mut made = std::mem::take(&mut choice.made);
-        made.clear();
-        choice.each_field(row, |text| made.push(text))?;
-        choice.made = made;
-        Ok(Some(choice.made.fields()))
-    }
-
-    fn keeps_columns(&self) -> bool {
-        !self.choice.is_written
     }
 }

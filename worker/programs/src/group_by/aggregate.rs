@@ -17,7 +17,8 @@ use crate::table::total::{Total, variance};
 
 /// The function that is applied to a column.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Function {
+#[expect(missing_docs, reason = "the manual describes each")]
+pub enum Function {
     Count,
     Sum,
     Mean,
@@ -147,6 +148,11 @@ enum Sums {
 /// Nine bits after the leading one are kept.
 const CUT_BITS: u32 = 52 - 9;
 
+/// Returns whether a quantile keeps all digits of a number.
+pub(super) fn is_kept(number: f64) -> bool {
+    number.to_bits().trailing_zeros() >= CUT_BITS
+}
+
 /// Truncates a number, and returns bits that sort in numeric order.
 fn ordered(number: f64) -> u64 {
     let bits = (number + 0.0).to_bits() >> CUT_BITS << CUT_BITS;
@@ -186,6 +192,18 @@ impl Sums {
         match (self, cell) {
             (_, Cell::Missing) => {}
             (Self::Count(count), _) => *count += 1,
+            (Self::Sum(count, Sum::Decimals(sum)), Cell::Decimal(number, _)) => {
+                *count += 1;
+                sum.add(*number);
+            }
+            (sums, cell) => sums.add_other(cell),
+        }
+    }
+
+    /// Kept apart, so that counts and sums are inlined.
+    #[inline(never)]
+    fn add_other(&mut self, cell: Cell<'_>) {
+        match (self, cell) {
             (Self::First(first), Cell::Text(text)) => {
                 first.get_or_insert_with(|| text.into());
             }
@@ -200,17 +218,13 @@ impl Sums {
             (sums, Cell::Decimal(number, weight)) => sums.add_decimal(*number, *weight),
             (sums, Cell::Double(number, weight)) => sums.add_double(number, weight),
             // Cannot happen: the plan gives each function the kind of cell that it needs.
-            (_, Cell::Present | Cell::Text(_)) => {}
+            (_, Cell::Missing | Cell::Present | Cell::Text(_)) => {}
         }
     }
 
     #[inline]
     fn add_decimal(&mut self, number: Number, weight: Number) {
         match self {
-            Self::Sum(count, Sum::Decimals(sum)) => {
-                *count += 1;
-                sum.add(number);
-            }
             Self::Weighted(Sum::Decimals(sum), Sum::Decimals(weights)) => {
                 sum.add_product(number, weight);
                 weights.add(weight);
@@ -324,20 +338,10 @@ impl Group {
         Self(measures.iter().copied().map(Sums::new).collect())
     }
 
-    /// Builds a group from the totals of several rows. Each aggregate is either a row count, or a
-    /// count of numbers with their sum.
-    pub(super) fn of_sums(aggregates: impl Iterator<Item = (u64, Option<Total>)>) -> Self {
-        let sums = aggregates.map(|(count, sum)| match sum {
-            None => Sums::Count(count),
-            Some(total) => Sums::Sum(count, Sum::Decimals(total)),
-        });
-        Self(sums.collect())
-    }
-
     #[inline]
-    pub(super) fn add(&mut self, cells: &[Cell<'_>]) {
+    pub(super) fn add<'r>(&mut self, cells: impl Iterator<Item = Cell<'r>>) {
         for (sums, cell) in self.0.iter_mut().zip(cells) {
-            sums.add(*cell);
+            sums.add(cell);
         }
     }
 
@@ -446,7 +450,7 @@ impl Value for Group {
         match view {
             GroupView::Row(measures, cells) => {
                 let mut group = Self::new(measures);
-                group.add(cells);
+                group.add(cells.iter().copied());
                 group
             }
             GroupView::Whole(group) => group.clone(),

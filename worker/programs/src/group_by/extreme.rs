@@ -10,11 +10,13 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use vivat_mapreduce::ProgramError;
 
 use super::aggregate::Answer;
-use crate::ask::{is_ambiguous, sorted_text, time_key};
+use crate::ask::kind::{Kind, doubt, infinity, is_code};
+use crate::ask::sorted_text;
 use crate::table::number::{Computed, Number};
-use crate::table::{NO_NUMBER, Values, means_missing, no_number};
+use crate::table::{Values, means_missing, no_number};
 
-/// Returns the number in a field, or `None` if the field has a text.
+/// Returns the kind of a field, and its number. That is `None` if the field is kept as it is
+/// written: a text, a time, a code like `01001`, or an infinity.
 ///
 /// # Errors
 ///
@@ -25,10 +27,12 @@ pub(super) fn number_in(
     values: &Values<'_>,
     text: &[u8],
     column: usize,
-) -> Result<Option<Number>, ProgramError> {
+) -> Result<(Kind, Option<Number>), ProgramError> {
     match Number::short(text) {
-        Some(number) if !values.missing.has_numbers() => Ok(Some(number)),
-        _ => any_number_in(values, text, column),
+        Some(number) if !values.missing.has_numbers() && !is_code(text) => {
+            Ok((Kind::Number, Some(number)))
+        }
+        _ => any_number_in(values, text.trim_ascii(), column),
     }
 }
 
@@ -36,55 +40,32 @@ fn any_number_in(
     values: &Values<'_>,
     text: &[u8],
     column: usize,
-) -> Result<Option<Number>, ProgramError> {
+) -> Result<(Kind, Option<Number>), ProgramError> {
     if values.missing.is_missing(text) {
-        return Ok(Some(Number::MISSING));
+        let is_blank = text.is_empty();
+        let kind = if is_blank { Kind::Missing } else { Kind::Word };
+        return Ok((kind, Some(Number::MISSING)));
     }
-    let text = text.trim_ascii();
+    if written_number(text).is_some() {
+        return Ok((Kind::Number, None));
+    }
     if Number::parse(text).is_some() {
-        return values.decimal(text, column).map(Some);
+        return Ok((Kind::Number, Some(values.decimal(text, column)?)));
     }
-    match refusal(text) {
-        Some(what) => Err(values.refused(text, &values.names[column], &what)),
-        None => Ok(None),
+    let refused = |what: &str| Err(values.refused(text, &values.names[column], what));
+    match Kind::of_text(text).0 {
+        Kind::Doubtful => refused(&doubt(text)),
+        _ if str::from_utf8(text).is_ok_and(means_missing) => refused(&no_number(text)),
+        kind => Ok((kind, None)),
     }
 }
 
-/// Returns the reason if a non-numeric text cannot be ordered.
-fn refusal(text: &[u8]) -> Option<String> {
-    if is_ambiguous(text) {
-        let what = "may begin with the day or with the month: use strptime(COLUMN, '%m/%d/%Y')";
-        return Some(what.to_owned());
+/// Returns the value of a number that is kept as it is written.
+fn written_number(text: &[u8]) -> Option<f64> {
+    match is_code(text) {
+        true => Number::short(text.trim_ascii()).map(Number::to_double),
+        false => infinity(text),
     }
-    let shown = String::from_utf8_lossy(text);
-    if means_missing(&shown) {
-        return Some(no_number(text));
-    }
-    if shown.contains(char::is_alphabetic) || time_key(text).is_some() {
-        return None;
-    }
-    let what = no_number(text);
-    if what != NO_NUMBER {
-        return Some(what);
-    }
-    let sign = sign_between_groups(&shown)?.to_string();
-    let sign = sign.replace('\'', "''");
-    Some(format!(
-        "{NO_NUMBER}; replace(COLUMN, '{sign}', '') joins its digits"
-    ))
-}
-
-/// Returns the thousands separator of a number such as `1 234 567` or `1'234.50`. A leading 0
-/// suggests a phone number, which counts as text.
-fn sign_between_groups(text: &str) -> Option<char> {
-    let text = text.strip_prefix(['+', '-']).unwrap_or(text);
-    let sign = text.chars().find(|it| !it.is_ascii_digit())?;
-    let mut groups = text.split('.').next()?.split(sign);
-    let first = groups.next()?;
-    let is_sign = matches!(sign, ' ' | '\'' | '\u{A0}' | '\u{202F}');
-    let is_first = (1..=3).contains(&first.len()) && !first.starts_with('0');
-    let is_group = |group: &str| group.len() == 3 && group.bytes().all(|it| it.is_ascii_digit());
-    (is_sign && is_first && groups.all(is_group)).then_some(sign)
 }
 
 /// A text with its cached sort key, so that a date is parsed once and not for each row.
@@ -93,6 +74,8 @@ pub(super) struct OrderedText {
     text: Box<[u8]>,
     /// The chronological sort key, if the text is a date or time.
     time: Option<Box<[u8]>>,
+    /// Its [`written_number`].
+    number: Option<f64>,
 }
 
 impl OrderedText {
@@ -100,6 +83,7 @@ impl OrderedText {
     fn new(text: &[u8], sorted: Cow<'_, [u8]>) -> Self {
         Self {
             text: text.into(),
+            number: written_number(text),
             time: match sorted {
                 Cow::Owned(time) => Some(time.into()),
                 Cow::Borrowed(_) => None,
@@ -107,9 +91,23 @@ impl OrderedText {
         }
     }
 
-    /// Returns the sort key. The text's bytes break ties between spellings of the same time.
-    fn key(&self) -> (&[u8], &[u8]) {
-        (self.time.as_deref().unwrap_or(&self.text), &self.text)
+    fn rank(&self) -> Rank<'_> {
+        let sorted = self.time.as_deref().unwrap_or(&self.text);
+        Rank::new(self.number, sorted, &self.text)
+    }
+}
+
+/// The place of a value among values of other kinds. The text's bytes break ties between spellings
+/// of the same time or number.
+#[derive(Debug, PartialEq, PartialOrd)]
+enum Rank<'t> {
+    Number(f64, &'t [u8]),
+    Text(&'t [u8], &'t [u8]),
+}
+
+impl<'t> Rank<'t> {
+    fn new(number: Option<f64>, sorted: &'t [u8], text: &'t [u8]) -> Self {
+        number.map_or(Self::Text(sorted, text), |it| Self::Number(it, text))
     }
 }
 
@@ -152,30 +150,34 @@ impl Extreme {
     /// Takes the other value if its order relative to this one is `wanted`.
     #[inline]
     pub(super) fn take(&mut self, other: Self, wanted: Ordering) {
-        let order = match (&*self, &other) {
-            (_, Self::None) => return,
-            (Self::Double(a), Self::Double(b)) => b.total_cmp(a),
-            (Self::Decimal(a), Self::Decimal(b)) => b.compare(*a),
-            (Self::Text(a), Self::Text(b)) => b.key().cmp(&a.key()),
-            (Self::Text(_), Self::Double(_) | Self::Decimal(_)) => Ordering::Less,
-            (Self::Double(_) | Self::Decimal(_), Self::Text(_)) => Ordering::Greater,
-            (Self::None | Self::Double(_) | Self::Decimal(_), _) => wanted,
+        let is_taken = match (&*self, &other) {
+            (_, Self::None) => false,
+            (Self::None, _) => true,
+            (Self::Double(a), Self::Double(b)) => b.total_cmp(a) == wanted,
+            (Self::Decimal(a), Self::Decimal(b)) => b.compare(*a) == wanted,
+            (a, b) => b.rank().partial_cmp(&a.rank()) == Some(wanted),
         };
-        if order == wanted {
+        if is_taken {
             *self = other;
         }
     }
 
     /// Like [`Self::take`], for a text. Copies the text only if it is taken.
     pub(super) fn take_text(&mut self, text: &[u8], wanted: Ordering) {
-        let sorted = sorted_text(text);
-        let order = match &*self {
-            Self::None => wanted,
-            Self::Double(_) | Self::Decimal(_) => Ordering::Greater,
-            Self::Text(known) => (&*sorted, text).cmp(&known.key()),
-        };
-        if order == wanted {
+        let (_, sorted) = Kind::of_text(text);
+        let rank = Rank::new(written_number(text), &sorted, text);
+        let known = self.rank();
+        if known.is_none_or(|known| rank.partial_cmp(&known) == Some(wanted)) {
             *self = Self::Text(OrderedText::new(text, sorted));
+        }
+    }
+
+    fn rank(&self) -> Option<Rank<'_>> {
+        match self {
+            Self::None => None,
+            Self::Double(number) => Some(Rank::Number(*number, &[])),
+            Self::Decimal(number) => Some(Rank::Number(number.to_double(), &[])),
+            Self::Text(text) => Some(text.rank()),
         }
     }
 
@@ -210,6 +212,9 @@ mod tests {
             ("21 Nov 2026", "2-Dec-2026"),
             ("2026-11-21T16:48:21+01:00", "2026-11-21 16:00:00"),
             ("8:05", "10:00"),
+            ("-inf", "007"),
+            ("09", "010"),
+            ("inf", "Bonn"),
             ("Bonn", "Rome"),
             ("Rome", "bonn"),
         ] {
@@ -218,8 +223,7 @@ mod tests {
                 OrderedText::new(text, sorted_text(text))
             };
             let (before, after) = (ordered(before), ordered(after));
-            assert_eq!(before.key().cmp(&after.key()), Ordering::Less);
-            assert_eq!(after.key().cmp(&before.key()), Ordering::Greater);
+            assert!(before.rank() < after.rank());
         }
     }
 
@@ -237,32 +241,5 @@ mod tests {
         assert_eq!(read, least);
         read.take_text(b"31.12.2025", Ordering::Less);
         assert!(matches!(read.answer(), Answer::Text(b"31.12.2025")));
-    }
-
-    #[test]
-    fn text_that_would_be_in_the_wrong_place_is_refused_with_a_remedy() {
-        for (text, remedy) in [
-            ("1.234,50", "--decimal comma"),
-            ("5%", "replace(COLUMN, '%', '')"),
-            ("n/a", "-p missing='n/a'"),
-            ("3/4/2026", "strptime"),
-            ("1 234 567", "replace(COLUMN, ' ', '')"),
-            ("-12\u{A0}345", "replace(COLUMN, '\u{A0}', '')"),
-            ("1'234.50", "replace(COLUMN, '''', '')"),
-        ] {
-            let what = refusal(text.as_bytes()).unwrap_or_default();
-            assert!(what.contains(remedy), "{text}: {what}");
-        }
-        for text in [
-            "two",
-            "/a?x=1",
-            "192.168.0.1",
-            "2026-11-21 16:48",
-            "8:05",
-            "030 123 456",
-            "12 34",
-        ] {
-            assert_eq!(refusal(text.as_bytes()), None, "{text}");
-        }
     }
 }

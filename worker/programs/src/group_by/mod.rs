@@ -1,45 +1,46 @@
 //! Groups the records of CSV files by columns, and computes aggregates for each group.
 //!
-//! A value is missing if its field is empty, blank, or one of the texts of `missing`. Missing
-//! values are not counted anywhere. A derived value is missing if its formula uses a missing value
+//! Missing values are not counted anywhere. A derived value is missing if it uses a missing value
 //! or divides by zero.
 //!
-//! Sums are exact ([`exact`]), and quantiles are based on counts. So the result is the same to the
-//! last bit, regardless of splits and retries, and groups can be merged early.
+//! Sums are exact, and quantiles are based on counts. So the result is the same to the last bit,
+//! regardless of splits and retries, and groups can be merged early.
 
 mod aggregate;
+mod cache;
 mod chosen;
-mod coded;
-mod early;
 mod extreme;
 mod oracle;
 mod plan;
 mod questions;
+mod rows;
+mod typed;
 mod write;
 
 use vivat_engine::{Executable, Runner};
 use vivat_mapreduce::{
-    Block, CodedRows, Combiner, CsvFields, CsvHeader, CsvRow, Emit, EncodedKey, MapContext, Mapper,
-    Output, Program, ProgramError, Record, ReduceContext, Reducer, Value, Values as GroupValues,
+    Block, Combiner, CsvRow, Emit, EncodedKey, MapContext, Mapper, Output, Program, ProgramError,
+    Record, ReduceContext, Reducer, Value, Values as GroupValues,
 };
 use vivat_shared::job::{InputFormat, StepSpec};
 
+use crate::ask::sheet::codes_of;
 use crate::ask::{HAVING, LIMIT, LIMIT_BY, ORDER_BY, WHERE};
 use crate::column_codes::with_codes;
 use crate::entry::{Format, ProgramEntry, Steps};
 use crate::parameters::{ParameterError, ParameterKind, ParameterSpec, Parameters};
 use crate::sort;
 use crate::table::codes::{self, Coded, Codes};
-use crate::table::number::Number;
-use crate::table::sheet::{DERIVE, Numbers, ORDINAL, codes_of};
-use crate::table::{MISSING, MULTILINE, Values, key_of, text, texts_of};
+use crate::table::sheet::{DERIVE, ORDINAL};
+use crate::table::{MISSING, MULTILINE, text, texts_of};
 use aggregate::{Cell, Group, GroupView};
 use chosen::{Chosen, Rules};
-use coded::CodedGroups;
-use early::EarlyGroups;
-use extreme::number_in;
-use plan::{CellPlan, FilePlan, Headers, Plan};
+use plan::{Headers, Plan};
 use questions::Asked;
+
+pub use aggregate::Function as AggregateFunction;
+use rows::Rows;
+pub use typed::{Aggregate, Groups};
 
 pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
     parameters: &[
@@ -150,15 +151,10 @@ impl Program for GroupBy {
     const DETERMINISTIC: bool = true;
     const COMBINER: Combiner = Combiner::Merge;
     const NAMES_ITS_COLUMNS: bool = true;
-    const TAKES_ROWS: bool = true;
 
     /// All files are one table.
     fn table_of(&self, _: &str) -> Option<u32> {
         Some(0)
-    }
-
-    fn names_that_matter(&self, header: &CsvHeader) -> Option<Vec<String>> {
-        header.unsettled(self.plan.needed().iter().map(String::as_str))
     }
 
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<ReadRows<'t>, ProgramError> {
@@ -170,19 +166,9 @@ impl Program for GroupBy {
         Ok(ReadRows {
             reader: CsvRow::of(context).reading_only(file.columns()),
             columns: header.names().len(),
-            coded: CodedGroups::of(&self.plan, &file),
-            rows: Rows {
-                plan: &self.plan,
-                names: header.names(),
-                codes,
-                early: EarlyGroups::of(&self.plan, &file),
-                file,
-                key: Vec::new(),
-                doubles: Numbers::default(),
-                decimals: Numbers::default(),
-                extremes: Vec::new(),
-                cells: Vec::new(),
-            },
+            is_one_key: file.keys.len() != self.plan.keys.names.len(),
+            plan: &self.plan,
+            rows: Rows::new(&self.plan, file, codes, header.names(), context.counters),
             parts: self.plan.table_parts(context.partitions),
         })
     }
@@ -224,7 +210,7 @@ impl Program for GroupBy {
     #[inline]
     fn merge(&self, accumulator: &mut Group, value: GroupView<'_>) {
         match value {
-            GroupView::Row(_, cells) => accumulator.add(cells),
+            GroupView::Row(_, cells) => accumulator.add(cells.iter().copied()),
             GroupView::Whole(_) | GroupView::Encoded(_) => accumulator.merge(Group::own(value)),
         }
     }
@@ -247,104 +233,12 @@ fn part_of_notice(key: &[u8]) -> u32 {
 struct ReadRows<'t> {
     reader: CsvRow,
     columns: usize,
-    /// The groups of rows that come as codes, if the plan allows that.
-    coded: Option<CodedGroups>,
+    plan: &'t Plan,
+    /// Whether the list of keys is the name of one column.
+    is_one_key: bool,
     rows: Rows<'t>,
     /// Number of partitions that contain groups.
     parts: u32,
-}
-
-/// Converts rows to groups.
-struct Rows<'t> {
-    plan: &'t Plan,
-    file: FilePlan,
-    /// The groups whose rows are added up here, if the plan allows that.
-    early: Option<EarlyGroups>,
-    /// The codes of the ordinal columns.
-    codes: Vec<Codes>,
-    names: &'t [Vec<u8>],
-    // Buffers that are reused for every record.
-    key: Vec<u8>,
-    doubles: Numbers<f64>,
-    decimals: Numbers<Number>,
-    /// The values for `min` and `max`: numbers, or `None` for texts.
-    extremes: Vec<Option<Number>>,
-    cells: Vec<Cell<'static>>,
-}
-
-/// Empties the vector and returns it for the cells of another record, to reuse its memory.
-fn emptied<'to>(mut cells: Vec<Cell<'_>>) -> Vec<Cell<'to>> {
-    cells.clear();
-    cells.into_iter().map(|_| Cell::Missing).collect()
-}
-
-impl Rows<'_> {
-    #[inline]
-    fn emit<E: Emit<Vec<u8>, Group>>(
-        &mut self,
-        offset: u64,
-        fields: CsvFields<'_>,
-        emit: &mut E,
-    ) -> Result<(), ProgramError> {
-        if let Some(early) = &mut self.early
-            && early.take(fields)
-        {
-            return Ok(());
-        }
-        let values = Values {
-            missing: &self.plan.sheet.missing,
-            names: self.names,
-            offset,
-        };
-        let (sheet, file) = (&self.plan.sheet, &self.file);
-        let codes = &self.codes;
-        self.decimals
-            .read(sheet, &file.decimals, codes, &values, fields)?;
-        self.doubles
-            .read(sheet, &file.doubles, codes, &values, fields)?;
-        self.extremes.clear();
-        for column in &file.extremes {
-            let number = number_in(&values, fields.get(*column), *column)?;
-            self.extremes.push(number);
-        }
-        let mut cells = emptied(std::mem::take(&mut self.cells));
-        for cell in &self.file.cells {
-            cells.push(match *cell {
-                CellPlan::Always => Cell::Present,
-                CellPlan::Text(column) => match fields.get(column) {
-                    text if values.missing.is_missing(text) => Cell::Missing,
-                    text => Cell::Text(text),
-                },
-                CellPlan::Extreme(index) => match &self.extremes[index] {
-                    Some(number) if number.is_missing() => Cell::Missing,
-                    Some(number) => Cell::Decimal(number, &Number::ONE),
-                    None => Cell::Text(fields.get(file.extremes[index])),
-                },
-                CellPlan::Double(number, weight) => {
-                    let number = *self.doubles.of(number);
-                    let weight = weight.map_or(1.0, |it| *self.doubles.of(it));
-                    match number.is_nan() || weight.is_nan() {
-                        true => Cell::Missing,
-                        false => Cell::Double(number, weight),
-                    }
-                }
-                CellPlan::Decimal(number, weight) => {
-                    let number = self.decimals.of(number);
-                    let weight = weight.map_or(&Number::ONE, |it| self.decimals.of(it));
-                    match number.is_missing() || weight.is_missing() {
-                        true => Cell::Missing,
-                        false => Cell::Decimal(number, weight),
-                    }
-                }
-            });
-        }
-        let listed = self.plan.keys.names.len();
-        let keys = self.file.keys.iter().map(|column| fields.get(*column));
-        key_of(listed, keys, &mut self.key);
-        emit.emit(&self.key, GroupView::Row(&self.plan.measures, &cells));
-        self.cells = emptied(cells);
-        Ok(())
-    }
 }
 
 impl Mapper<Vec<u8>, Group> for ReadRows<'_> {
@@ -367,33 +261,10 @@ impl Mapper<Vec<u8>, Group> for ReadRows<'_> {
         })
     }
 
-    fn map_row<E: Emit<Vec<u8>, Group>>(
-        &mut self,
-        row: CsvFields<'_>,
-        emit: &mut E,
-    ) -> Result<(), ProgramError> {
-        self.rows.emit(0, row, emit)
-    }
-
-    fn map_coded<E: Emit<Vec<u8>, Group>>(&mut self, rows: &CodedRows<'_>, emit: &mut E) -> bool {
-        let values = Values {
-            missing: &self.rows.plan.sheet.missing,
-            names: self.rows.names,
-            offset: 0,
-        };
-        let coded = self.coded.as_mut();
-        coded.is_some_and(|coded| coded.take(rows, &values, emit))
-    }
-
     fn finish<E: Emit<Vec<u8>, Group>>(self, emit: &mut E) -> Result<(), ProgramError> {
-        let plan = self.rows.plan;
-        if let Some(mut coded) = self.coded {
-            coded.flush(emit);
-        }
-        if let Some(early) = self.rows.early {
-            early.finish(emit);
-        }
-        if self.rows.file.keys.len() == plan.keys.names.len() {
+        let plan = self.plan;
+        self.rows.finish(emit);
+        if !self.is_one_key {
             return Ok(());
         }
         let nothing = vec![Cell::Missing; plan.measures.len()];

@@ -1,6 +1,7 @@
 //! The oracle for group-by. It keeps the values of a group in lists, and computes with fractions,
 //! or with integers of any length for sums of doubles.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
@@ -13,13 +14,12 @@ use crate::ask::{self, Expression};
 use crate::column_codes::distinct;
 use crate::entry::OracleInput;
 use crate::oracles::big::Big;
-use crate::oracles::formula::{ExactValue, worth};
+use crate::oracles::exact_value::ExactValue;
 use crate::oracles::fraction::Fraction;
 use crate::oracles::{part_of, row_of, shown, united};
 use crate::parameters::Parameters;
 use crate::table::Missing;
 use crate::table::codes::CodeBook;
-use crate::table::names::{items, name, split_equation};
 use crate::table::rows::Table;
 
 /// The values of a record that are not missing.
@@ -64,8 +64,6 @@ fn groups(
         plan: &plan,
         books: &books,
     };
-    let derived = items(parameters.text("derive")).into_iter();
-    let derived: Vec<(&str, &str)> = derived.filter_map(split_equation).collect();
     let mut keys = plan.keys.names.clone();
     let mut groups: BTreeMap<Vec<String>, Vec<Record>> = BTreeMap::new();
     for input in inputs {
@@ -80,16 +78,19 @@ fn groups(
         for row in &table.rows {
             let key = places.iter().map(|place| text(&row.fields[*place]));
             let texts = table.names.iter().zip(&row.fields);
-            let texts = texts.filter(|(_, field)| !plan.sheet.missing.is_missing(field));
+            let texts = texts.filter(|(name, field)| match plan.keeps_words(&text(name)) {
+                true => !field.trim_ascii().is_empty(),
+                false => !plan.sheet.missing.is_missing(field),
+            });
             let mut record = Record {
                 texts: texts
                     .map(|(name, field)| (text(name), text(field)))
                     .collect(),
                 derived: BTreeMap::new(),
             };
-            for (typed, formula) in &derived {
-                let value = worth(formula, &|column| context.number(&record, column));
-                record.derived.insert(name(typed), value);
+            for (name, expression) in &plan.sheet.derived {
+                let value = ask::oracle::arithmetic(expression, &|it| context.number(&record, it));
+                record.derived.insert(name.clone(), value);
             }
             groups.entry(key.collect()).or_default().push(record);
         }
@@ -187,6 +188,8 @@ impl Context<'_> {
         let book = ordinals.next().map(|(_, book)| book);
         match book.and_then(|book| book.iter().position(|it| it == text.as_bytes())) {
             Some(place) => ExactValue::read(&place.to_string()),
+            None if text.eq_ignore_ascii_case("true") => ExactValue::read("1"),
+            None if text.eq_ignore_ascii_case("false") => ExactValue::read("0"),
             None => ExactValue::read(text),
         }
     }
@@ -264,7 +267,7 @@ fn answer(context: &Context<'_>, aggregate: &Aggregate, records: &[Record]) -> A
         .iter()
         .all(|record| !record.derived.contains_key(column));
     if context.plan.sheet.is_plain(column)
-        && let Some(text) = extreme_text(aggregate.function, &texts)
+        && let Some(text) = extreme_text(aggregate.function, &texts, &context.plan.sheet.missing)
     {
         return Answer::Text(text);
     }
@@ -296,19 +299,26 @@ fn answer(context: &Context<'_>, aggregate: &Aggregate, records: &[Record]) -> A
     }
 }
 
-/// Returns the smallest or largest value if that is a text. Texts come after all numbers.
-fn extreme_text(function: Function, texts: &[String]) -> Option<String> {
-    fn is_number(text: &str) -> bool {
-        text.trim().parse::<f64>().is_ok_and(f64::is_finite)
-    }
-    let others = texts.iter().filter(|text| !is_number(text));
-    let others = others.map(|text| (ask::oracle::time_text(text), text));
-    let found = match function {
-        Function::Min if texts.iter().all(|text| !is_number(text)) => others.min(),
-        Function::Max => others.max(),
-        _ => None,
+/// Returns the smallest or largest value if it is written as in the input: a text, an infinity, or
+/// a code that begins with 0. Texts come after all numbers.
+fn extreme_text(function: Function, texts: &[String], missing: &Missing) -> Option<String> {
+    let is_kept = |text: &str| {
+        let is_code = text.len() > 1 && text.starts_with('0') && !text.starts_with("0.");
+        is_code || !text.parse().is_ok_and(f64::is_finite)
     };
-    found.map(|(_, text)| text.clone())
+    let texts = texts.iter().filter(|it| !missing.is_missing(it.as_bytes()));
+    let texts = texts.map(|text| {
+        let number = text.trim().parse::<f64>().ok().filter(|it| !it.is_nan());
+        let kept = is_kept(text.trim()).then(|| (ask::oracle::time_text(text), text));
+        (number.is_none(), number, kept)
+    });
+    let order = |a: &_, b: &_| PartialOrd::partial_cmp(a, b).unwrap_or(Ordering::Equal);
+    let (_, _, kept) = match function {
+        Function::Min => texts.min_by(order)?,
+        Function::Max => texts.max_by(order)?,
+        _ => return None,
+    };
+    kept.map(|(_, text)| text.clone())
 }
 
 #[expect(clippy::cast_precision_loss, reason = "tests are small")]

@@ -4,10 +4,11 @@
 use vivat_mapreduce::{CsvHeader, ProgramError};
 
 use super::aggregate::{Function, Measure};
+use crate::ask::sheet::{Columns, Sheet, Source, UNUSED};
 use crate::parameters::{ParameterError, Parameters};
 use crate::table::codes::Coded;
 use crate::table::names::{self, Listed, items};
-use crate::table::sheet::{Columns, ORDINAL, Sheet, Source, UNUSED};
+use crate::table::sheet::ORDINAL;
 
 /// A column of the output.
 #[derive(Debug, Clone)]
@@ -83,24 +84,37 @@ impl Plan {
 
     /// Returns the columns that the group-by reads.
     pub(super) fn needed(&self) -> Vec<String> {
-        let formulas = self.sheet.derived.iter();
-        let used = formulas.flat_map(|(_, formula)| formula.columns()).cloned();
+        let derived = self.sheet.derived.iter();
+        let used = derived.flat_map(|(_, it)| it.columns()).map(str::to_owned);
         let aggregates = self.aggregates.iter();
         let aggregated = aggregates
             .flat_map(|it| it.column.iter().chain(&it.weight))
             .cloned();
         let named = self.keys.names.iter().cloned().chain(aggregated);
         let named = named.filter(|name| !self.sheet.is_derived(name));
-        // A formula may have the name of a column that it uses.
+        // A derived column may have the name of a column that it uses.
         let used = used.filter(|name| {
             let mut before = self
                 .sheet
                 .derived
                 .iter()
-                .take_while(|(_, formula)| !formula.columns().contains(name));
+                .take_while(|(_, derived)| derived.columns().all(|it| it != name));
             !before.any(|(derived, _)| derived == name)
         });
         named.chain(used).collect()
+    }
+
+    /// Returns whether `NA` in a column is a text. It is missing if the user says so, or if the job
+    /// computes with the column, so that a count fits the mean beside it.
+    pub(super) fn keeps_words(&self, column: &str) -> bool {
+        let computes = |it: &&Aggregate| {
+            !matches!(it.function, Function::Count | Function::Min | Function::Max)
+        };
+        let numbers = self.aggregates.iter().filter(computes);
+        let numbers = numbers.flat_map(Aggregate::numbers).map(String::as_str);
+        let inputs = self.sheet.derived.iter().flat_map(|(_, it)| it.columns());
+        let is_number = numbers.chain(inputs).any(|it| it == column);
+        !self.sheet.missing.is_named() && !is_number && self.sheet.is_plain(column)
     }
 
     /// Returns how many of the partitions contain groups.
@@ -127,7 +141,10 @@ impl Plan {
                     | Function::First
                     | Function::DistinctCount
                     | Function::DistinctList,
-                ) if !self.sheet.is_derived(column) => CellPlan::Text(header.column(column)?),
+                ) if !self.sheet.is_derived(column) => CellPlan::Text {
+                    column: header.column(column)?,
+                    keeps_words: self.keeps_words(column),
+                },
                 (Some(column), Function::Min | Function::Max) if self.sheet.is_plain(column) => {
                     plan.extreme(header.column(column)?)
                 }
@@ -155,7 +172,11 @@ impl Plan {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum CellPlan {
     Always,
-    Text(usize),
+    Text {
+        column: usize,
+        /// Whether words like `NA` are texts, and not missing.
+        keeps_words: bool,
+    },
     /// Index of one of [`FilePlan::extremes`].
     Extreme(usize),
     /// The number and its weight.
@@ -178,7 +199,7 @@ impl FilePlan {
     /// Returns the columns whose fields are read.
     pub(super) fn columns(&self) -> impl Iterator<Item = usize> {
         let texts = self.cells.iter().filter_map(|cell| match cell {
-            CellPlan::Text(column) => Some(*column),
+            CellPlan::Text { column, .. } => Some(*column),
             CellPlan::Always
             | CellPlan::Extreme(_)
             | CellPlan::Double(..)
@@ -196,33 +217,6 @@ impl FilePlan {
             self.extremes.push(column);
             self.extremes.len() - 1
         }))
-    }
-}
-
-/// The aggregates of a plan that only counts rows and adds up columns of the file.
-#[derive(Debug)]
-pub(super) struct Summed {
-    /// The columns to add up.
-    pub(super) columns: Vec<usize>,
-    /// For each aggregate, which of `columns` it needs. `None` counts the rows.
-    pub(super) aggregates: Vec<Option<usize>>,
-}
-
-impl Summed {
-    /// Returns `None` if the plan needs more.
-    pub(super) fn of(plan: &Plan, file: &FilePlan) -> Option<Self> {
-        let cells = plan.measures.iter().zip(&file.cells);
-        let aggregates = cells.map(|(measure, cell)| match (measure.function, *cell) {
-            (Function::Count, CellPlan::Always) => Some(None),
-            (Function::Sum | Function::Mean, CellPlan::Decimal(Source::Column(index), None)) => {
-                Some(Some(index))
-            }
-            (_, _) => None,
-        });
-        Some(Self {
-            columns: file.decimals.plain()?,
-            aggregates: aggregates.collect::<Option<_>>()?,
-        })
     }
 }
 
@@ -299,6 +293,24 @@ fn check(keys: &[String], aggregates: &[Aggregate], sheet: &Sheet) -> Result<(),
 
 const FUNCTIONS: &str = "count, sum, mean, weighted-mean, min, max, variance, stddev, first, \
     distinct-count, distinct-list, quantile";
+
+/// Returns what a group-by lacks for an aggregate, if SQL may have it.
+pub(super) fn lacking(call: &str) -> Option<String> {
+    let open = call.find('(')?;
+    let (function, rest) = (call[..open].trim(), &call[open..]);
+    let inner = rest[1..].trim_start().to_ascii_lowercase();
+    Some(if names::bracket_length(rest)? < rest.len() {
+        format!("`{call}` is more than one aggregate of a column")
+    } else if inner.trim_end_matches([')', ' ']) == "*" {
+        format!("`{call}` names no column: write `count`")
+    } else if function == "count" && inner.starts_with("distinct ") {
+        format!("`{call}` is written distinct-count(COLUMN)")
+    } else if FUNCTIONS.split(", ").all(|known| known != function) {
+        format!("there is no aggregate `{function}`; functions are {FUNCTIONS}")
+    } else {
+        return None;
+    })
+}
 
 fn aggregate(text: &str) -> Result<Aggregate, String> {
     let shape =

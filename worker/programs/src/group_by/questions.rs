@@ -5,12 +5,12 @@
 
 use vivat_mapreduce::CsvHeader;
 
-use super::plan::Plan;
+use super::plan::{Plan, lacking};
 use crate::ask::order;
 use crate::ask::view::{Added, View, missing_of};
-use crate::ask::{Expression, HAVING, LIMIT, LIMIT_BY, ORDER_BY, WHERE, condition, parted};
+use crate::ask::{Expression, HAVING, LIMIT, LIMIT_BY, Node, ORDER_BY, WHERE, condition, parted};
 use crate::parameters::{ParameterError, Parameters};
-use crate::table::formula::Formula;
+use crate::sql_line;
 use crate::table::names::{self, definition, items, name, quoted, split_equation};
 use crate::table::sheet::DERIVE;
 use crate::table::write::fields;
@@ -24,6 +24,8 @@ pub(super) struct Asked {
     /// The plan that `parameters` describes.
     pub(super) plan: Plan,
     pub(super) view: View,
+    /// All derived columns, in terms of the file's own.
+    pub(super) derived: Vec<(String, Expression)>,
     /// The condition for groups.
     pub(super) having: Option<Expression>,
     /// The sort order of the groups, in terms of the output's columns.
@@ -53,28 +55,43 @@ impl Columns {
         expression.with(&self.known)
     }
 
-    /// Reads the derived columns. Returns those that are numeric formulas, which the group-by
-    /// computes itself.
+    /// Reads the derived columns. Returns those that are plain arithmetic, which the group-by
+    /// computes itself, without writing them as text.
     fn derive(&mut self, list: &str) -> Result<String, String> {
-        let mut formulas = Vec::new();
+        let mut own = Vec::new();
         for item in items(list) {
             let (column, text) = definition(item)?;
-            let expression = Expression::parse(text);
-            let is_formula = expression.as_ref().map_or(true, |it| it.node.is_formula());
-            let is_formula = is_formula && Formula::parse(text).is_ok();
-            let expression = match expression {
-                // Formulas allow `abs x` and apostrophes in names. Such a column is for aggregates.
-                Err(_) if is_formula => Expression::of_column(&column),
-                Err(what) => return Err(format!("`{item}` is not an expression: {what}")),
-                Ok(expression) => expression.with(&self.known),
-            };
+            let parsed = Expression::parse(text);
+            // Arithmetic takes what it cannot read, like `a > 1`, for the name of a column.
+            let is_more = parsed.as_ref().is_ok_and(|it| it.column().is_none());
+            let arithmetic = Expression::arithmetic(text).ok();
+            let arithmetic = arithmetic.filter(|it| !is_more || it.column().is_none());
+            let is_own = arithmetic.is_some();
+            let expression = parsed.or_else(|what| {
+                arithmetic.ok_or_else(|| format!("`{item}` is not an expression: {what}"))
+            });
+            let expression = expression?.with(&self.known);
             self.known.push((column.clone(), expression.clone()));
-            match is_formula {
-                true => formulas.push(item),
+            match is_own {
+                true => own.push(item),
                 false => self.added.push(Added::named((column, expression))),
             }
         }
-        Ok(formulas.join(", "))
+        Ok(own.join(", "))
+    }
+
+    /// Adds a key. A number is refused, because people mean a column by it, as in SQL.
+    fn key(&mut self, typed: &str) {
+        self.add(typed);
+        let added = self.added.last_mut();
+        if let Some(added) = added.filter(|it| it.is_typed && it.name == typed)
+            && matches!(added.expression.node, Node::Number(_))
+        {
+            added.mistake = Some(format!(
+                "`{typed}` is the same in all rows: group by names of columns, or write \
+                 key=\"'all'\" for one group"
+            ));
+        }
     }
 
     /// Adds a column to the view if `typed` is an expression, or a derived column needed as text.
@@ -150,24 +167,25 @@ impl Columns {
 impl Asked {
     pub(super) fn of(parameters: &Parameters) -> Result<Self, ParameterError> {
         let refuse = |name: &'static str| move |what| parameters.error(name, what);
+        refuse_sql(parameters)?;
         let mut columns = Columns::default();
-        let formulas = columns.derive(parameters.text(DERIVE.name));
-        let formulas = formulas.map_err(refuse(DERIVE.name))?;
+        let own = columns.derive(parameters.text(DERIVE.name));
+        let own = own.map_err(refuse(DERIVE.name))?;
         let condition = condition(parameters, WHERE.name)?;
         let condition = condition.map(|condition| columns.resolved(condition));
         for key in items(parameters.text("key")) {
-            columns.add(key);
+            columns.key(key);
         }
         let aggregates = items(parameters.text("aggregate"));
         let aggregates = aggregates.iter().map(|item| columns.aggregate(item));
         let aggregates: Result<Vec<String>, String> = aggregates.collect();
         let aggregates = aggregates.map_err(refuse("aggregate"))?;
-        // The plan refuses unused formulas, so drop them if only the view uses them.
+        // The plan refuses unused derived columns, so drop them if only the view uses them.
         let is_used_by_view = columns.is_known_used && !columns.is_known_aggregated;
-        let formulas = if is_used_by_view { "" } else { &formulas };
+        let own = if is_used_by_view { "" } else { &own };
         let plain = parameters
             .with("aggregate", &aggregates.join(", "))
-            .with(DERIVE.name, formulas);
+            .with(DERIVE.name, own);
         let plan = Plan::of(&plain)?;
         let mut asked = Self {
             view: View {
@@ -178,6 +196,7 @@ impl Asked {
                 missing: missing_of(parameters),
                 order: Vec::new(),
             },
+            derived: columns.known,
             parameters: plain,
             plan,
             having: None,
@@ -231,6 +250,20 @@ impl Asked {
         }
         Ok(())
     }
+}
+
+/// Refuses aggregates that only SQL has, with the query that computes them.
+fn refuse_sql(parameters: &Parameters) -> Result<(), ParameterError> {
+    let [key, aggregates, condition] =
+        ["key", "aggregate", WHERE.name].map(|it| parameters.text(it));
+    for item in items(aggregates) {
+        let (call, _) = parted(item, "where");
+        if let Some(what) = lacking(split_equation(call).map_or(call, |(_, call)| call)) {
+            let advice = sql_line::grouped(key, aggregates, condition);
+            return Err(parameters.error("aggregate", format!("{what}. {advice}")));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the reason if the result cannot be ordered.

@@ -11,8 +11,8 @@
 use std::borrow::Cow;
 
 use vivat_mapreduce::{
-    Component, CsvRow, Emit, EncodedKey, MapContext, Mapper, Output, Program, ProgramError, Record,
-    ReduceContext, Reducer, Values, partition_of,
+    Component, CsvRow, Emit, EncodedKey, MapContext, Mapper, Output, PassedOver, Program,
+    ProgramError, Record, ReduceContext, Reducer, Tally, Values, partition_of,
 };
 
 use super::{Held, RIGHT, Sides};
@@ -102,6 +102,7 @@ impl Program for JoinCsv {
             keys,
             others,
             row: CsvRow::of(context),
+            empty_keys: context.passed_over(PassedOver::EmptyKey),
             key: Vec::new(),
             line: Vec::new(),
         })
@@ -113,6 +114,7 @@ impl Program for JoinCsv {
     ) -> Result<PairRecords<'t>, ProgramError> {
         Ok(PairRecords {
             join: self,
+            context,
             keys: self.columns[1].names.clone(),
             header: context.partition == 0,
             names: [None, None],
@@ -152,6 +154,7 @@ pub(super) struct ReadRecords<'t> {
     keys: Vec<usize>,
     others: Vec<usize>,
     row: CsvRow,
+    empty_keys: Tally,
     key: Vec<u8>,
     line: Vec<u8>,
 }
@@ -164,6 +167,9 @@ impl Mapper<CsvKey, (Vec<u8>, Vec<u8>)> for ReadRecords<'_> {
     ) -> Result<(), ProgramError> {
         let row = self.row.read(record, self.columns)?;
         let keys = self.keys.iter().map(|column| row.get(*column));
+        if keys.clone().any(<[u8]>::is_empty) {
+            self.empty_keys.add(record.offset);
+        }
         key_of(self.listed, keys, &mut self.key);
         self.line.clear();
         fields(
@@ -192,6 +198,7 @@ impl Mapper<CsvKey, (Vec<u8>, Vec<u8>)> for ReadRecords<'_> {
 
 pub(super) struct PairRecords<'t> {
     join: &'t JoinCsv,
+    context: &'t ReduceContext<'t>,
     /// Names of the key's columns.
     keys: Vec<String>,
     /// Whether the header still has to be written.
@@ -305,11 +312,11 @@ impl Reducer<CsvKey, (Vec<u8>, Vec<u8>)> for PairRecords<'_> {
                 self.held.hold(line)?;
                 continue;
             }
-            let held = std::mem::take(&mut self.held);
+            let mut held = std::mem::take(&mut self.held);
             for right in held.lines() {
                 self.print(&shown, [line, right], out);
             }
-            if held.ends.is_empty() && self.join.keep_left {
+            if held.lacks_partner() && self.join.keep_left {
                 let missing = self.missing.take().unwrap_or_default();
                 self.print(&shown, [line, &missing], out);
                 self.missing = Some(missing);
@@ -323,6 +330,6 @@ impl Reducer<CsvKey, (Vec<u8>, Vec<u8>)> for PairRecords<'_> {
         if self.header {
             self.begin(out);
         }
-        Ok(())
+        self.held.report(self.context)
     }
 }

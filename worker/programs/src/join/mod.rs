@@ -22,8 +22,8 @@ use std::borrow::Cow;
 use glob::Pattern;
 use vivat_engine::{Executable, Runner};
 use vivat_mapreduce::{
-    Emit, EncodedKey, MapContext, Mapper, Output, Program, ProgramError, Record, ReduceContext,
-    Reducer, Values,
+    CsvHeader, Emit, EncodedKey, MapContext, Mapper, Output, PassedOver, Program, ProgramError,
+    Record, ReduceContext, Reducer, Tally, Values,
 };
 use vivat_shared::job::{InputFormat, StepSpec};
 
@@ -31,6 +31,8 @@ use crate::ask::{LIMIT, LIMIT_BY, ORDER_BY, WHERE};
 use crate::entry::{Format, ProgramEntry, Steps};
 use crate::parameters::{ParameterError, ParameterKind, ParameterSpec, Parameters};
 use crate::sort::{self, key::TIES};
+use crate::sql_line;
+use crate::table::names::Listed;
 use crate::table::sheet::DERIVE;
 use crate::table::{MULTILINE, text};
 use crate::tuple::first_partition;
@@ -225,7 +227,52 @@ fn idle(parameters: &Parameters, is_table: bool) -> Option<(&'static str, &'stat
     idle.map(|(name, _, detail)| (name, detail))
 }
 
+/// How two tables are joined, for running the join as a query.
+#[derive(Debug, Clone)]
+pub struct Keys {
+    sides: Sides,
+    /// The key's columns on the right, and on the left.
+    columns: [Listed; 2],
+    /// Left rows without a partner stay.
+    pub keeps_left: bool,
+}
+
+impl Keys {
+    /// Returns `None` for a join of lines.
+    pub(crate) fn of(parameters: &Parameters) -> Result<Option<Self>, ParameterError> {
+        let sides = Sides::of(parameters)?;
+        Ok(columns::of(parameters)?.map(|columns| Self {
+            sides,
+            columns,
+            keeps_left: parameters.text("type") == "left",
+        }))
+    }
+
+    /// Returns true if a file is on the left.
+    ///
+    /// # Errors
+    ///
+    /// Its name matches both sides, or neither.
+    pub fn is_left(&self, display: &str) -> Result<bool, ProgramError> {
+        Ok(self.sides.side(display)? == LEFT)
+    }
+
+    /// Returns the name and the position of each column of a side's key.
+    ///
+    /// # Errors
+    ///
+    /// A column does not exist.
+    pub fn keys(
+        &self,
+        header: &CsvHeader,
+        is_left: bool,
+    ) -> Result<Vec<(String, usize)>, ProgramError> {
+        self.columns[usize::from(is_left)].named(header)
+    }
+}
+
 /// Decides which side a file is on.
+#[derive(Debug, Clone)]
 struct Sides {
     left: Pattern,
     right: Pattern,
@@ -239,6 +286,15 @@ impl Sides {
                 parameters.error(name, detail)
             })
         };
+        let left = parameters.text("left");
+        if left == parameters.text("right") {
+            let advice = sql_line::joined(&parameters.to_map(), parameters.text("type"));
+            let detail = format!(
+                "it equals `left`, and a file is on one side only. To join a table with itself, \
+                 give its file a second name, like ./{left}. {advice}"
+            );
+            return Err(parameters.error("right", detail));
+        }
         Ok(Self {
             left: pattern("left")?,
             right: pattern("right")?,
@@ -250,12 +306,19 @@ impl Sides {
             (true, false) => Ok(LEFT),
             (false, true) => Ok(RIGHT),
             (left, _) => {
-                let which = if left { "both" } else { "none" };
-                Err(ProgramError::new(format!(
-                    "{display} must match one of the parameters left={} and right={}, \
+                let which = match left {
+                    true => "both; `vivat sql` joins a table with itself",
+                    false => "none",
+                };
+                // With an offset, this is an error of the input. A retry would not help.
+                Err(ProgramError::at(
+                    0,
+                    format!(
+                        "{display} must match one of the parameters left={} and right={}, \
                      but matches {which}",
-                    self.left, self.right,
-                )))
+                        self.left, self.right,
+                    ),
+                ))
             }
         }
     }
@@ -303,11 +366,13 @@ impl Program for Join {
             field: self.fields[side as usize],
             separator: self.separator,
             others: Vec::new(),
+            empty_keys: context.passed_over(PassedOver::EmptyKey),
         })
     }
 
-    fn reducer<'t>(&'t self, _: &'t ReduceContext<'t>) -> Result<Pair<'t>, ProgramError> {
+    fn reducer<'t>(&'t self, context: &'t ReduceContext<'t>) -> Result<Pair<'t>, ProgramError> {
         Ok(Pair {
+            context,
             join: self,
             held: Held::default(),
         })
@@ -323,6 +388,7 @@ struct CutLines {
     field: usize,
     separator: u8,
     others: Vec<u8>,
+    empty_keys: Tally,
 }
 
 impl Mapper<SideKey, Vec<u8>> for CutLines {
@@ -340,6 +406,9 @@ impl Mapper<SideKey, Vec<u8>> for CutLines {
         }
         let end = memchr::memchr(self.separator, &line[start..]);
         let end = end.map_or(line.len(), |found| start + found);
+        if start == end {
+            self.empty_keys.add(record.offset);
+        }
         let key = (&line[start..end], self.side);
         let before = &line[..start.saturating_sub(1)];
         let behind = line.get(end + 1..).unwrap_or_default();
@@ -371,6 +440,8 @@ struct Held {
     lines: Vec<u8>,
     /// Where each line ends in `lines`.
     ends: Vec<usize>,
+    /// The number of lines of each side that have found no partner so far.
+    unmatched: [u64; 2],
 }
 
 impl Held {
@@ -381,7 +452,26 @@ impl Held {
             self.key.extend_from_slice(key);
             self.lines.clear();
             self.ends.clear();
+        } else {
+            self.unmatched[RIGHT as usize] -= self.ends.len() as u64;
         }
+    }
+
+    /// Returns true, and counts the line, if the current left line has no partner.
+    fn lacks_partner(&mut self) -> bool {
+        self.unmatched[LEFT as usize] += u64::from(self.ends.is_empty());
+        self.ends.is_empty()
+    }
+
+    /// Tells the user how many lines found no partner.
+    fn report(&self, context: &ReduceContext<'_>) -> Result<(), ProgramError> {
+        let reasons = [PassedOver::UnmatchedRight, PassedOver::UnmatchedLeft];
+        for (reason, count) in reasons.into_iter().zip(self.unmatched) {
+            if count > 0 {
+                context.counter(reason.counter())?.add(count);
+            }
+        }
+        Ok(())
     }
 
     fn hold(&mut self, line: &[u8]) -> Result<(), ProgramError> {
@@ -394,6 +484,7 @@ impl Held {
         }
         self.lines.extend_from_slice(line);
         self.ends.push(self.lines.len());
+        self.unmatched[RIGHT as usize] += 1;
         Ok(())
     }
 
@@ -406,6 +497,7 @@ impl Held {
 }
 
 struct Pair<'t> {
+    context: &'t ReduceContext<'t>,
     join: &'t Join,
     held: Held,
 }
@@ -438,10 +530,14 @@ impl Reducer<SideKey, Vec<u8>> for Pair<'_> {
             for right in self.held.lines() {
                 self.print(line, right, out);
             }
-            if self.held.ends.is_empty() && self.join.keep_left {
+            if self.held.lacks_partner() && self.join.keep_left {
                 self.print(line, &self.join.missing, out);
             }
         }
         Ok(())
+    }
+
+    fn finish(self, _: &mut Output<'_>) -> Result<(), ProgramError> {
+        self.held.report(self.context)
     }
 }

@@ -74,10 +74,6 @@ impl TableView for ViewForOrder {
         Ok(seen)
     }
 
-    fn names_that_matter(&self, file: &CsvHeader) -> Option<Vec<String>> {
-        self.view.names_that_matter(file)
-    }
-
     fn rows<'v>(
         &'v self,
         file: &'v CsvHeader,

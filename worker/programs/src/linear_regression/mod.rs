@@ -23,6 +23,7 @@ use vivat_mapreduce::{
 };
 use vivat_shared::job::{InputFormat, StepSpec};
 
+use crate::ask::sheet::{Columns, Numbers, Sheet, Source, UNUSED, codes_of};
 use crate::ask::view::View;
 use crate::ask::{self, LIMIT, ORDER_BY, WHERE};
 use crate::column_codes::with_codes;
@@ -30,8 +31,8 @@ use crate::entry::{Format, ProgramEntry, Steps};
 use crate::ordered::{Written, ordered};
 use crate::parameters::{ParameterError, ParameterKind, ParameterSpec, Parameters};
 use crate::table::codes::{Coded, Codes};
-use crate::table::names::{self, items, names};
-use crate::table::sheet::{Columns, DERIVE, Numbers, ORDINAL, Sheet, Source, UNUSED, codes_of};
+use crate::table::names::{self, names};
+use crate::table::sheet::{DERIVE, ORDINAL};
 use crate::table::{MISSING, MULTILINE, Values, exact, text};
 use gram::Gram;
 use solve::Options;
@@ -100,8 +101,6 @@ struct Plan {
     features: Vec<String>,
     categories: Vec<Coded>,
     sheet: Sheet,
-    /// Names and expressions of the derived columns, as they were typed.
-    expressions: Vec<(String, String)>,
     options: Options,
 }
 
@@ -136,14 +135,8 @@ impl Plan {
         if let Some(name) = sheet.unused(&names) {
             return Err(refuse(name)(UNUSED.to_owned()));
         }
-        let expressions = items(parameters.text(DERIVE.name)).into_iter();
-        let expressions = expressions.filter_map(|item| {
-            let (name, expression) = names::split_equation(item)?;
-            Some((names::name(name), expression.to_owned()))
-        });
         Ok(Self {
             sheet,
-            expressions: expressions.collect(),
             options: Options {
                 ridge,
                 intercept: parameters.is_true("intercept"),
@@ -281,7 +274,7 @@ impl Program for LinearRegression {
             codes: text_codes.ordinals,
             left_out: context.counter(LEFT_OUT)?,
             row: CsvRow::of(context),
-            read: Numbers::default(),
+            read: Numbers::new(false),
             values: vec![0.0; place + 1],
             gram: Gram::new(place + 1),
         })

@@ -14,8 +14,8 @@ use vivat_mapreduce::ProgramError;
 
 use super::solve::Fit;
 use super::{Plan, TextCodes};
+use crate::ask::Expression;
 use crate::table::codes::Codes;
-use crate::table::formula::Formula;
 use crate::table::write::{fields, shown};
 
 const HEADER: &[u8] = b"kind,column,text,value\n";
@@ -37,7 +37,7 @@ pub(super) struct Model {
     pub(super) numbers: Vec<(String, f64)>,
     pub(super) categories: Vec<Category>,
     pub(super) ordinals: Vec<(String, Codes)>,
-    pub(super) derived: Vec<(String, Formula)>,
+    pub(super) derived: Vec<(String, Expression)>,
 }
 
 /// Writes a fit. `texts` has the codes for the plan.
@@ -69,8 +69,8 @@ pub(super) fn write(plan: &Plan, texts: &TextCodes, fit: &Fit) -> Vec<u8> {
             row("code", &ordinal.column, words, Some(f64::from(place)));
         }
     }
-    for (name, expression) in &plan.expressions {
-        row("derived", name, expression.as_bytes(), None);
+    for (name, expression) in &plan.sheet.derived {
+        row("derived", name, expression.text.as_bytes(), None);
     }
     for (name, value) in metrics(fit) {
         row("metric", name, b"", value);
@@ -163,8 +163,8 @@ impl Model {
                 },
                 b"derived" => {
                     let expression = String::from_utf8_lossy(&text);
-                    let formula = Formula::parse(&expression)?;
-                    model.derived.push((column, formula));
+                    let expression = Expression::arithmetic(&expression)?;
+                    model.derived.push((column, expression));
                 }
                 other => return Err(format!("`{}` is unknown", other.escape_ascii())),
             }

@@ -8,13 +8,15 @@ use std::path::Path;
 use num_bigint::{BigInt, Sign};
 
 use super::Plan;
+use crate::ask::{self, Expression};
 use crate::column_codes::distinct;
 use crate::entry::OracleInput;
-use crate::oracles::{formula, row_of};
+use crate::oracles::exact_value::ExactValue;
+use crate::oracles::row_of;
 use crate::parameters::Parameters;
 use crate::table::Missing;
 use crate::table::codes::{CodeBook, Coded};
-use crate::table::names::{self, items};
+use crate::table::names;
 use crate::table::rows::{Row, Table};
 
 /// Numbers are stored in units of 2^-1074, so every double is a whole number.
@@ -77,10 +79,14 @@ fn records(input: &OracleInput) -> io::Result<Vec<Record>> {
     Ok(table.rows.iter().map(record).collect())
 }
 
+/// Computes a derived column with doubles. Missing values are `NaN`.
+fn derived(expression: &Expression, column: &dyn Fn(&str) -> f64) -> f64 {
+    ask::oracle::arithmetic(expression, &|name| ExactValue::rounded(column(name))).double
+}
+
 /// What the parameters ask for, and the texts of all categories and ordinal columns.
 struct Task {
     plan: Plan,
-    derived: Vec<(String, String)>,
     books: BTreeMap<String, Vec<String>>,
 }
 
@@ -94,15 +100,7 @@ impl Task {
                 texts(coded, inputs, &plan.sheet.missing)?,
             );
         }
-        let derived = items(parameters.text("derive")).into_iter();
-        let derived = derived.filter_map(names::split_equation);
-        Ok(Self {
-            derived: derived
-                .map(|(name, text)| (names::name(name), text.to_owned()))
-                .collect(),
-            books,
-            plan,
-        })
+        Ok(Self { plan, books })
     }
 
     /// Returns 1, the features and the target, or `None` if a value is missing.
@@ -121,9 +119,9 @@ impl Task {
             };
             numbers.insert(name.clone(), number);
         }
-        for (name, text) in &self.derived {
+        for (name, expression) in &self.plan.sheet.derived {
             let column = |name: &str| numbers.get(name).copied().unwrap_or(f64::NAN);
-            let value = formula::value(text, &column);
+            let value = derived(expression, &column);
             numbers.remove(name);
             if value.is_finite() {
                 numbers.insert(name.clone(), value);
@@ -298,8 +296,8 @@ fn write(
             row(["code", &ordinal.column, text, &place.to_string()])?;
         }
     }
-    for (name, text) in &task.derived {
-        row(["derived", name, text.trim(), ""])?;
+    for (name, expression) in &task.plan.sheet.derived {
+        row(["derived", name, &expression.text, ""])?;
     }
     for (name, value) in metrics {
         row(["metric", name, "", &value.map(shown).unwrap_or_default()])?;
@@ -376,7 +374,7 @@ fn predicted(model: &[Vec<String>], record: &Record, missing: &Missing) -> Resul
     }
     for row in of_kind(model, "derived") {
         let column = |name: &str| numbers.get(name).copied().unwrap_or(f64::NAN);
-        let value = formula::value(&row[1], &column);
+        let value = derived(&Expression::arithmetic(&row[1])?, &column);
         numbers.insert(&row[0], value);
     }
     let mut sum = number(&of_kind(model, "intercept")[0][2]);

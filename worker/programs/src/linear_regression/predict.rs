@@ -12,6 +12,7 @@ use vivat_shared::job::{InputFormat, StepSpec};
 
 use super::model::Model;
 use super::oracle;
+use crate::ask::sheet::{Columns, Numbers, Sheet, Source};
 use crate::ask::view::View;
 use crate::ask::{self, LIMIT, ORDER_BY, WHERE};
 use crate::entry::{Format, ProgramEntry, Steps};
@@ -19,7 +20,7 @@ use crate::ordered::{Written, ordered};
 use crate::parameters::{ParameterError, ParameterKind, ParameterSpec, Parameters};
 use crate::table::codes::{Coded, Codes};
 use crate::table::names::names;
-use crate::table::sheet::{Columns, DERIVE, Numbers, Sheet, Source};
+use crate::table::sheet::DERIVE;
 use crate::table::write::{fields, keep_blank, shown};
 use crate::table::{MISSING, MULTILINE, Missing, Values, origin_of, text};
 
@@ -145,7 +146,7 @@ impl Program for LinearPredict {
             keep: keep.collect::<Result<_, _>>()?,
             terms: Terms::new(&model, &self.missing, header)?,
             row: CsvRow::of(context),
-            read: Numbers::default(),
+            read: Numbers::new(self.unseen_is_missing),
             line: Vec::new(),
             not_predicted: context.counter(NOT_PREDICTED)?,
         })
@@ -243,13 +244,7 @@ impl Mapper<(u32, u64), Vec<u8>> for Predict<'_> {
         };
         let lenient = self.program.unseen_is_missing;
         let (sheet, columns, codes) = (&terms.sheet, &terms.columns, &terms.codes);
-        let read = match lenient {
-            true => self
-                .read
-                .read_seen(sheet, columns, codes, &values, fields_of),
-            false => self.read.read(sheet, columns, codes, &values, fields_of),
-        };
-        read?;
+        self.read.read(sheet, columns, codes, &values, fields_of)?;
         let mut sum = terms.intercept;
         for (source, coefficient) in &terms.numbers {
             sum += coefficient * self.read.of(*source);

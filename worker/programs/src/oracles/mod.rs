@@ -1,7 +1,7 @@
 //! What several oracles share. Programs do not use this module, and it does not use the engine.
 
 pub(crate) mod big;
-pub(crate) mod formula;
+pub(crate) mod exact_value;
 pub(crate) mod fraction;
 mod one_table;
 

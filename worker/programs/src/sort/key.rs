@@ -3,8 +3,9 @@
 //! Plain keys are their own encoding. For `reverse`, the bytes are escaped and inverted, so that a
 //! key sorts before its own prefixes. For numbers see [`number_key`].
 
-use vivat_mapreduce::{Component, CsvRow, Framing, MapContext, ProgramError, Record};
+use vivat_mapreduce::{Component, CounterSet, CsvRow, Framing, MapContext, ProgramError, Record};
 
+use crate::ask::kind::Kinds;
 use crate::ask::order::{self, FoundKey, OrderKey};
 use crate::ask::view::missing_of;
 use crate::ask::{LIMIT_BY, ORDER_BY};
@@ -294,7 +295,7 @@ struct CsvKey {
 #[derive(Debug)]
 enum CsvPart {
     Column(usize),
-    Order(Vec<FoundKey>),
+    Order(Vec<(FoundKey, Kinds)>),
 }
 
 impl<'t> Keys<'t> {
@@ -307,6 +308,7 @@ impl<'t> Keys<'t> {
         let csv = match (rule.csv_column.as_str(), context.header) {
             (_, Some(header)) if !rule.order.is_empty() => {
                 let found = rule.order.iter().map(|key| key.found(header));
+                let found = found.map(|key| key.map(|key| (key, Kinds::default())));
                 Some(CsvKey {
                     row: CsvRow::of(context),
                     columns: header.names().len(),
@@ -348,6 +350,16 @@ impl<'t> Keys<'t> {
         }
     }
 
+    /// Tells the user about the values that may not be where they belong in the order.
+    pub(super) fn report(&self, counters: &CounterSet) {
+        if let Some(CsvPart::Order(keys)) = self.csv.as_ref().map(|csv| &csv.part) {
+            // The keys of `limit-by` only tell groups apart.
+            for (_, kinds) in &keys[self.rule.groups..] {
+                kinds.report(counters, self.rule.missing.is_named());
+            }
+        }
+    }
+
     /// Returns the encoded key of a record.
     ///
     /// # Errors
@@ -362,13 +374,14 @@ impl<'t> Keys<'t> {
             None => self.rule.part(record.bytes),
             Some(csv) => {
                 let fields = csv.row.read(record, csv.columns)?;
-                match &csv.part {
+                match &mut csv.part {
                     CsvPart::Column(column) => fields.get(*column),
                     CsvPart::Order(keys) => {
                         self.buffer.clear();
-                        for key in keys {
-                            let missing = &self.rule.missing;
-                            key.encode(missing, fields, &mut self.part, &mut self.buffer)?;
+                        for (key, kinds) in keys {
+                            let (missing, out) = (&self.rule.missing, &mut self.buffer);
+                            let kind = key.encode(missing, fields, &mut self.part, out)?;
+                            kinds.see(kind, record.offset);
                         }
                         if self.rule.by_record {
                             self.buffer.extend_from_slice(record.bytes);

@@ -24,8 +24,9 @@ use std::collections::BTreeMap;
 
 use vivat_engine::{Executable, Runner};
 use vivat_mapreduce::{
-    Block, Combiner, Counter, CsvHeader, Emit, EmitValue, EncodedKey, MapContext, Mapper, Output,
-    PassedOver, Program, ProgramError, Ranges, Record, ReduceContext, Reducer, Tally, Values,
+    Block, Combiner, Counter, CounterSet, CsvHeader, Emit, EmitValue, EncodedKey, MapContext,
+    Mapper, Output, PassedOver, Program, ProgramError, Ranges, Record, ReduceContext, Reducer,
+    Tally, Values,
 };
 use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::reading::TABLE_OF_STEP;
@@ -310,6 +311,7 @@ impl<const UNIQUE: bool> Program for Sort<UNIQUE> {
         Ok(Split {
             keys: Keys::new(&self.rule, context)?,
             header: header.map(|header| header_of(header, context.display)),
+            counters: context.counters,
             not_numbers: context.counter(NOT_NUMBERS)?,
             passed_over: context.passed_over(PassedOver::NoNumber),
             // `Best` keeps duplicates, so with `unique` it could leave too few records.
@@ -378,6 +380,7 @@ struct Split<'t> {
     keys: Keys<'t>,
     /// The header of a file that begins in this split, until it is sent before the first record.
     header: Option<Vec<u8>>,
+    counters: &'t CounterSet,
     not_numbers: Counter,
     passed_over: Tally,
     /// The first records so far, if there is a limit.
@@ -464,6 +467,7 @@ impl Mapper<Vec<u8>, Vec<u8>> for Split<'_> {
 
     fn finish<E: Emit<Vec<u8>, Vec<u8>>>(mut self, emit: &mut E) -> Result<(), ProgramError> {
         self.send_header(emit);
+        self.keys.report(self.counters);
         if let Some(best) = &mut self.best {
             best.take(|key, record| emit.emit(key, record));
         }

@@ -1,9 +1,8 @@
 //! What programs over tables share: they read numbers and categories from CSV records, compute
-//! exact sums and formulas, use code books, and write CSV.
+//! exact sums, use code books, and write CSV.
 
 pub(crate) mod codes;
 pub(crate) mod exact;
-pub(crate) mod formula;
 pub(crate) mod names;
 pub(crate) mod number;
 pub(crate) mod rows;
@@ -20,8 +19,7 @@ use crate::parameters::{ParameterKind, ParameterSpec};
 use codes::Codes;
 use number::Number;
 
-/// The texts that mean a missing value unless the user names others, with commas between them.
-pub const USUALLY_MISSING: &str = "NA,NaN,null";
+pub(crate) use vivat_engine::scalar::USUALLY_MISSING;
 
 /// The texts that mean a missing value. A blank field always does.
 pub(crate) const MISSING: ParameterSpec = text(
@@ -57,6 +55,7 @@ pub(crate) struct Missing {
     texts: Vec<Vec<u8>>,
     /// Whether one of them, like `999`, looks like a number.
     has_numbers: bool,
+    is_named: bool,
 }
 
 impl Missing {
@@ -66,6 +65,7 @@ impl Missing {
         let texts: Vec<_> = texts.collect();
         Self {
             has_numbers: texts.iter().any(|text| Number::parse(text).is_some()),
+            is_named: list != USUALLY_MISSING,
             texts,
         }
     }
@@ -82,6 +82,13 @@ impl Missing {
     #[inline]
     pub(crate) fn has_numbers(&self) -> bool {
         self.has_numbers
+    }
+
+    /// Returns whether the user has named the texts. Those are missing everywhere, and the usual
+    /// ones only where a number or a date is needed.
+    #[inline]
+    pub(crate) fn is_named(&self) -> bool {
+        self.is_named
     }
 
     /// Returns whether the value of a field is missing.
@@ -137,7 +144,7 @@ impl Values<'_> {
             return Ok(Number::MISSING);
         }
         let (text, name) = (text.trim_ascii(), &self.names[column]);
-        let number = Number::parse(text);
+        let number = Number::parse(text).or_else(|| truth_of(text));
         let number = number.ok_or_else(|| self.refused(text, name, &no_number(text)))?;
         self.in_range(number.to_double(), name)?;
         Ok(number)
@@ -148,16 +155,10 @@ impl Values<'_> {
             return Ok(f64::NAN);
         }
         let text = text.trim_ascii();
-        let begins_so = |first: &u8| matches!(first, b'0'..=b'9' | b'+' | b'-' | b'.');
-        let number: Option<f64> = Some(text)
-            .filter(|text| {
-                text.iter()
-                    .find(|byte| !matches!(byte, b'+' | b'-'))
-                    .is_some_and(begins_so)
-            })
-            .and_then(|text| str::from_utf8(text).ok())
-            .and_then(|text| text.parse().ok());
-        match number {
+        let number = str::from_utf8(text)
+            .ok()
+            .and_then(vivat_engine::scalar::double);
+        match number.or_else(|| truth_of(text).map(Number::to_double)) {
             Some(number) => self.in_range(number, &self.names[column]),
             None => Err(self.refused(text, &self.names[column], &no_number(text))),
         }
@@ -202,6 +203,12 @@ impl Values<'_> {
     }
 }
 
+/// Reads `true` as 1 and `false` as 0, in any case of letters.
+pub(crate) fn truth_of(text: &[u8]) -> Option<Number> {
+    let is_true = text.eq_ignore_ascii_case(b"true");
+    (is_true || text.eq_ignore_ascii_case(b"false")).then(|| Number::whole(is_true.into()))
+}
+
 /// Returns whether people often write this text for a missing value.
 pub(crate) fn means_missing(text: &str) -> bool {
     const USUAL: [&str; 8] = ["n/a", "#n/a", "n.a.", "none", "nil", "-", "--", "?"];
@@ -209,26 +216,42 @@ pub(crate) fn means_missing(text: &str) -> bool {
     text.len() <= BYTES_MAX && USUAL.contains(&text.to_lowercase().as_str())
 }
 
-/// The message for a text that is not a number, if there is no remedy to suggest.
-pub(crate) const NO_NUMBER: &str = "is not a number";
+/// Adds to a message what to type, if the text probably means a missing value.
+#[cold]
+pub(crate) fn with_missing_remedy(what: &str, text: &[u8]) -> String {
+    let text = String::from_utf8_lossy(text.trim_ascii());
+    let is_usual = |word: &str| word.eq_ignore_ascii_case(&text);
+    match means_missing(&text) || USUALLY_MISSING.split(',').any(is_usual) {
+        true => format!("{what}; if it means a missing value, add -p missing='{text}'"),
+        false => what.to_owned(),
+    }
+}
 
 /// Says that a text is not a number, and what to do about the usual reasons.
 #[cold]
-pub(crate) fn no_number(text: &[u8]) -> String {
-    let text = String::from_utf8_lossy(text);
+pub(crate) fn no_number(field: &[u8]) -> String {
+    const NO_NUMBER: &str = "is not a number";
+    let text = String::from_utf8_lossy(field);
     let text = text.trim();
+    if text.parse().is_ok_and(f64::is_infinite) {
+        return "is too large to compute with: leave such rows out with `where`".to_owned();
+    }
+    if !text.contains(|it: char| it.is_ascii_digit()) {
+        return with_missing_remedy(NO_NUMBER, field);
+    }
     let is_of_number = |it: char| it.is_ascii_digit() || " .,'+-\u{A0}\u{202F}".contains(it);
-    let has_digits = text.contains(|it: char| it.is_ascii_digit());
-    let sign = text.chars().find(|it| !is_of_number(*it));
-    let comma = text.rsplit_once(',').filter(|_| has_digits);
-    let remedy = match (sign, comma) {
-        _ if means_missing(text) => {
-            format!("; if it means a missing value, add -p missing='{text}'")
+    let unit = text.split(is_of_number).find(|it| !it.is_empty());
+    let between = text.chars().find(|it| " '\u{A0}\u{202F}".contains(*it));
+    let is_time = text.contains(':') || text.matches(['-', '/']).count() == 2;
+    let is_unit = |unit: &str| {
+        text.starts_with(unit) || text.ends_with(unit) || !unit.contains(char::is_alphanumeric)
+    };
+    let remedy = match (unit, text.rsplit_once(','), between) {
+        _ if is_time => "; for a date or a time, epoch(COLUMN) gives its seconds".to_owned(),
+        (Some(unit), ..) if is_unit(unit) => {
+            format!("; replace(COLUMN, '{unit}', '') leaves out the `{unit}`")
         }
-        (Some(sign), _) if has_digits && !sign.is_alphanumeric() => {
-            format!("; replace(COLUMN, '{sign}', '') leaves out the `{sign}`")
-        }
-        (None, Some((before, behind))) => {
+        (None, Some((before, behind)), _) => {
             let is_group = behind.len() == 3 || behind.contains('.');
             match (is_group, before.contains('.'), before.contains(',')) {
                 (false, _, _) | (_, true, _) => "; add --decimal comma".to_owned(),
@@ -239,7 +262,11 @@ pub(crate) fn no_number(text: &[u8]) -> String {
                     .to_owned(),
             }
         }
-        _ => String::new(),
+        (None, None, Some(sign)) => {
+            let sign = sign.to_string().replace('\'', "''");
+            format!("; replace(COLUMN, '{sign}', '') joins its digits")
+        }
+        (..) => String::new(),
     };
     format!("{NO_NUMBER}{remedy}")
 }
@@ -247,13 +274,9 @@ pub(crate) fn no_number(text: &[u8]) -> String {
 /// The fast path: parses a short unsigned integer, the most common kind of number.
 #[inline]
 fn small(text: &[u8]) -> Option<f64> {
-    if text.is_empty() || text.len() > 8 || !text.iter().all(u8::is_ascii_digit) {
-        return None;
-    }
-    let digits = text.iter().map(|digit| u32::from(digit - b'0'));
-    Some(f64::from(
-        digits.fold(0, |number, digit| number * 10 + digit),
-    ))
+    number::whole(text)
+        .filter(|_| !text.is_empty())
+        .map(f64::from)
 }
 
 /// Writes the key for some columns. A single column is its own key; several are encoded as a tuple.
@@ -312,13 +335,14 @@ mod tests {
             ("2,500", "; add --decimal comma, or --decimal point if"),
             ("$1,234.50", "; replace(COLUMN, '$', '') leaves out"),
             ("5%", "; replace(COLUMN, '%', '') leaves out"),
+            ("2026-11-21 16:48", "; for a date or a time, epoch(COLUMN)"),
             ("N/A", "; if it means a missing value, add -p missing='N/A'"),
         ] {
             let said = no_number(text.as_bytes());
             let said = said.strip_prefix("is not a number").unwrap_or_default();
             assert!(said.starts_with(remedy), "{text}: {said}");
         }
-        for text in ["two", "inf", "0x10", "12 kg", "2026-11-21"] {
+        for text in ["two", "0x10"] {
             assert_eq!(no_number(text.as_bytes()), "is not a number", "{text}");
         }
     }

@@ -24,7 +24,7 @@ pub(crate) fn enclosed_length(text: &str) -> Option<usize> {
 }
 
 /// Like [`enclosed_length`], but returns `None` if the name continues after the closing quote.
-pub(crate) fn quoted_length(text: &str) -> Option<usize> {
+fn quoted_length(text: &str) -> Option<usize> {
     let length = enclosed_length(text)?;
     if text.starts_with('{') {
         return Some(length);
@@ -84,6 +84,12 @@ fn outside(text: &str) -> Vec<(usize, char)> {
     found
 }
 
+/// Returns the length of the brackets at the start of a text, or `None` if they are never closed.
+pub(crate) fn bracket_length(text: &str) -> Option<usize> {
+    let behind = outside(&format!("{text} ")).first().copied();
+    behind.map(|(at, _)| at)
+}
+
 /// Splits a text at some characters, but not inside quotes, braces or brackets.
 pub(crate) fn split<'t>(text: &'t str, signs: &[char]) -> Vec<&'t str> {
     let mut start = 0;
@@ -98,12 +104,20 @@ pub(crate) fn split<'t>(text: &'t str, signs: &[char]) -> Vec<&'t str> {
     parts
 }
 
-/// Returns the offsets of whitespace outside quotes, braces and brackets.
-pub(crate) fn blanks(text: &str) -> impl Iterator<Item = usize> {
-    let blanks = outside(text)
-        .into_iter()
-        .filter(|(_, sign)| sign.is_whitespace());
-    blanks.map(|(at, _)| at)
+/// Splits a text at a word that is outside quotes and brackets.
+pub(crate) fn parted<'t>(text: &'t str, word: &str) -> (&'t str, Option<&'t str>) {
+    let blanks = outside(text).into_iter().filter(|it| it.1.is_whitespace());
+    for blank in blanks.map(|(at, _)| at) {
+        let rest = text[blank..].trim_start();
+        let behind = rest.get(word.len()..).unwrap_or_default();
+        let is_word = rest
+            .get(..word.len())
+            .is_some_and(|it| it.eq_ignore_ascii_case(word));
+        if is_word && behind.starts_with(|it: char| it.is_whitespace() || it == '(') {
+            return (text[..blank].trim(), Some(behind.trim()));
+        }
+    }
+    (text, None)
 }
 
 /// Splits a text at the first `=` that is not part of a comparison such as `==` or `<=`.
@@ -203,6 +217,12 @@ impl Listed {
             Ok(column) => Ok(vec![column]),
             Err(_) => Err(error),
         })
+    }
+
+    /// Returns the same indices, each with its name as it was typed.
+    pub(crate) fn named(&self, header: &CsvHeader) -> Result<Vec<(String, usize)>, ProgramError> {
+        let columns = self.columns(header)?;
+        Ok(self.found(columns.len()).into_iter().zip(columns).collect())
     }
 
     /// Returns the names of the columns, given how many [`Self::columns`] found.

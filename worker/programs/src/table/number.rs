@@ -2,18 +2,16 @@
 //! double. They have up to 38 digits, as in databases; longer ones are rounded.
 
 use std::cmp::Ordering;
-use std::ops::{Add, Mul};
 
 use num_bigint::BigInt;
 use serde::{Deserialize, Serialize};
+pub(crate) use vivat_engine::scalar::whole;
+use vivat_engine::scalar::{Numeral, short};
 
 use super::write::shown;
 
 /// Maximum number of digits of a number.
 const DIGITS_MAX: u32 = 38;
-/// Longest texts whose digits always fit an `i64` and an `i128`, respectively.
-const SHORT_BYTES_MAX: usize = 18;
-const LONG_BYTES_MAX: usize = 38;
 /// Doubles hold whole numbers up to this one exactly, and powers of ten up to 10^22.
 const DOUBLES_MAX: u128 = 1 << 53;
 const DOUBLE_POWERS: [f64; 23] = [
@@ -32,7 +30,7 @@ const POWERS: [i128; 39] = {
 
 /// A decimal number: `digits` times ten to the power of `exponent`.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Number {
+pub struct Number {
     pub(super) digits: i128,
     pub(super) exponent: i16,
 }
@@ -69,47 +67,38 @@ impl Number {
     }
 
     /// Parses digits with an optional decimal point, as most numbers are written.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call takes longer than the work")]
+    #[inline(always)]
     pub(crate) fn short(text: &[u8]) -> Option<Self> {
-        let unsigned = text.strip_prefix(b"-").unwrap_or(text);
-        let (digits, places) = if text.len() <= SHORT_BYTES_MAX {
-            let (digits, places) = read::<i64>(unsigned)?;
-            (i128::from(digits), places)
-        } else if text.len() <= LONG_BYTES_MAX {
-            read::<i128>(unsigned)?
-        } else {
-            return None;
+        let Some((digits, places)) = short(text) else {
+            return Self::long(text);
         };
         Some(Self {
-            digits: if unsigned.len() < text.len() {
-                -digits
-            } else {
-                digits
-            },
-            exponent: -places,
+            digits: digits.into(),
+            exponent: -i16::from(places),
+        })
+    }
+
+    /// Like [`Self::short`], for more digits than an `i64` holds.
+    #[inline(never)]
+    fn long(text: &[u8]) -> Option<Self> {
+        let is_plain = |it: &Numeral<'_>| it.exponent.is_none() && text[0] != b'+';
+        let number = Numeral::parse(text).filter(is_plain)?;
+        let fits = text.len() <= DIGITS_MAX as usize;
+        Some(Self {
+            digits: number.units().filter(|_| fits)?,
+            exponent: -i16::try_from(number.part.len()).ok()?,
         })
     }
 
     /// Parses digits with an optional decimal point, sign and exponent.
     pub(crate) fn parse(text: &[u8]) -> Option<Self> {
-        let text = str::from_utf8(text).ok()?;
-        let (text, power) = match text.split_once(['e', 'E']) {
-            Some((text, power)) => (text, power.parse::<i32>().ok()?),
-            None => (text, 0),
-        };
-        let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-        let (whole, part) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-        let digits = [whole, part].concat();
-        if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-            return None;
-        }
-        let places = i32::try_from(part.len()).ok()?;
-        let size = Self::rounded(digits.parse().ok()?, power.saturating_sub(places));
-        Some(if text.starts_with('-') {
-            size.negative()
-        } else {
-            size
-        })
+        let number = Numeral::parse(text)?;
+        let power = i32::try_from(number.exponent.unwrap_or(0)).ok()?;
+        let places = i32::try_from(number.part.len()).ok()?;
+        let size = BigInt::parse_bytes(&[number.whole, number.part].concat(), 10)?;
+        let digits = if number.is_negative { -size } else { size };
+        Some(Self::rounded(digits, power.saturating_sub(places)))
     }
 
     /// Returns the nearest number with 38 digits.
@@ -345,26 +334,6 @@ impl Number {
     }
 }
 
-/// Parses the digits of a number without a sign. Also returns how many of them follow the decimal
-/// point.
-#[inline]
-fn read<T>(text: &[u8]) -> Option<(T, i16)>
-where
-    T: Copy + From<i8> + Add<Output = T> + Mul<Output = T>,
-{
-    let (mut digits, mut point) = (T::from(0), None);
-    for (index, byte) in text.iter().enumerate() {
-        match byte {
-            b'0'..=b'9' => digits = digits * T::from(10) + T::from((byte - b'0').cast_signed()),
-            b'.' if point.is_none() => point = Some(index),
-            _ => return None,
-        }
-    }
-    let places = point.map_or(0, |point| text.len() - point - 1);
-    let has_digits = text.len() > usize::from(point.is_some());
-    has_digits.then(|| (digits, i16::try_from(places).unwrap_or(0)))
-}
-
 pub(super) fn big_power(power: i32) -> BigInt {
     BigInt::from(10).pow(u32::try_from(power).unwrap_or(0))
 }
@@ -396,19 +365,6 @@ impl Computed {
             Self::Nearest(number) => number,
         }
     }
-}
-
-/// Parses up to nine digits. The sum of 2^32 such numbers fits an `i64`. No digits count as 0.
-#[inline]
-pub(crate) fn whole(text: &[u8]) -> Option<u32> {
-    const DIGITS_MAX: usize = 9;
-    if text.len() > DIGITS_MAX {
-        return None;
-    }
-    text.iter().try_fold(0, |number, byte| {
-        let is_digit = byte.is_ascii_digit();
-        is_digit.then(|| number * 10 + u32::from(byte - b'0'))
-    })
 }
 
 #[cfg(test)]

@@ -8,21 +8,21 @@ use super::{KEY, QUERY};
 use crate::ask::{Expression, WHERE, condition};
 use crate::parameters::{ParameterError, Parameters};
 use crate::table::Missing;
-use vivat_engine::log::Field;
+use vivat_engine::log::{Field, Request, Times, escaped};
 
-/// The names that expressions use, and their fields.
-pub(super) const NAMES: [(&str, Field); 7] = [
-    ("url", Field::Url),
-    ("host", Field::Host),
-    ("status", Field::Status),
-    ("user-agent", Field::UserAgent),
-    ("method", Field::Method),
-    ("bytes", Field::Bytes),
-    ("time", Field::Time),
-];
+/// The names that expressions use, and their fields: the columns of a log as a table, and the
+/// released name of one of them.
+pub(super) fn names() -> impl Iterator<Item = (&'static str, Field)> {
+    let columns = Field::ALL.map(|field| (field.column(), field));
+    columns
+        .into_iter()
+        .chain([("user-agent", Field::UserAgent)])
+}
+
+const NAMES: usize = Field::ALL.len() + 1;
 
 /// The fields of a line. Those that no expression uses are empty.
-type Fields<'l> = [Cow<'l, [u8]>; NAMES.len()];
+type Fields<'l> = [Cow<'l, [u8]>; NAMES];
 
 /// What is asked of each line.
 #[derive(Debug)]
@@ -30,16 +30,19 @@ pub(super) struct Asked {
     pub(super) condition: Option<(Expression, Vec<usize>)>,
     /// What is counted in place of a field.
     pub(super) key: Option<(Expression, Vec<usize>)>,
-    is_used: [bool; NAMES.len()],
+    /// The fields that they use, at the places of their names.
+    used: [Option<Field>; NAMES],
     pub(super) missing: Missing,
 }
 
 impl Asked {
     /// Reads the parameters, or returns `None` if they have no expression.
     pub(super) fn of(parameters: &Parameters) -> Result<Option<Self>, ParameterError> {
-        let names = NAMES.map(|(name, _)| name).join(",");
-        let header = CsvHeader::parse(names.as_bytes(), true).ok().flatten();
-        let mut is_used = [false; NAMES.len()];
+        let (names, fields): (Vec<_>, Vec<_>) = names().unzip();
+        let header = CsvHeader::parse(names.join(",").as_bytes(), true)
+            .ok()
+            .flatten();
+        let mut used = [None; NAMES];
         let mut found = |name: &str| -> Result<_, ParameterError> {
             let (Some(expression), Some(header)) = (condition(parameters, name)?, &header) else {
                 return Ok(None);
@@ -47,7 +50,7 @@ impl Asked {
             let places = expression.places(header);
             let places = places.map_err(|error| parameters.error(name, error.detail))?;
             for place in &places {
-                is_used[*place] = true;
+                used[*place] = Some(fields[*place]);
             }
             Ok(Some((expression, places)))
         };
@@ -61,18 +64,17 @@ impl Asked {
         Ok(is_asked.then(|| Self {
             condition,
             key,
-            is_used,
+            used,
             missing: Missing::of("-"),
         }))
     }
 
     /// Returns the fields of a line that the expressions use.
-    pub(super) fn fields<'l>(&self, of: impl Fn(Field) -> Cow<'l, [u8]>) -> Fields<'l> {
-        std::array::from_fn(|place| {
-            let field = self.is_used[place].then(|| of(NAMES[place].1));
-            // Logs write a dash for a missing value.
-            let field = field.filter(|field| **field != b"-"[..]);
-            field.unwrap_or_default()
+    pub(super) fn fields<'l>(&self, request: &'l Request<'_>, times: &mut Times) -> Fields<'l> {
+        self.used.map(|field| match field {
+            Some(Field::Time) => times.convert(&request.value(Field::Time)).to_vec().into(),
+            Some(field) => request.value(field),
+            None => Cow::default(),
         })
     }
 
@@ -97,6 +99,8 @@ impl Asked {
         key.clear();
         match &*value.text() {
             b"" => key.push(b'-'),
+            // A key must stay on its line.
+            text if text.iter().any(u8::is_ascii_control) => *key = escaped(text, b""),
             text => key.extend_from_slice(text),
         }
         Ok(true)

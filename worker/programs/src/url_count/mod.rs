@@ -7,9 +7,7 @@
 mod asked;
 mod oracle;
 
-use std::borrow::Cow;
-
-use vivat_engine::log::{Columns, Field, JsonLine, LogLine, typical_url, wants_columns};
+use vivat_engine::log::{AccessLog, Field, Line, LogLine, Request, Times, typical_url};
 use vivat_engine::{Executable, Runner};
 use vivat_mapreduce::{
     Block, Combiner, Counter, Emit, MapContext, Mapper, Output, PassedOver, Program, ProgramError,
@@ -28,7 +26,16 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
     parameters: &[
         ParameterSpec {
             name: "field",
-            kind: ParameterKind::Choice(&["url", "host", "status", "user-agent", "method"]),
+            kind: ParameterKind::Choice(&[
+                "url",
+                "host",
+                "status",
+                "user-agent",
+                "method",
+                "agent",
+                "user",
+                "referrer",
+            ]),
             default: Some("url"),
             help: "the field to count",
         },
@@ -57,8 +64,8 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
 pub(super) const KEY: ParameterSpec = text(
     "key",
     Some(""),
-    "an expression to count in place of a field, such as hour(time); names are url, host, status, \
-     {user-agent}, method, bytes and time",
+    "an expression to count in place of a field, such as hour(time); names are time, host, user, \
+     method, url, status, bytes, referrer and agent",
 );
 pub(super) const QUERY: ParameterSpec = ParameterSpec {
     name: "query",
@@ -71,14 +78,9 @@ pub(super) const QUERY: ParameterSpec = ParameterSpec {
 const NOT_LOG_LINES: &str = "url-count.not-log-lines";
 
 fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError> {
+    let named = asked::names().find(|(name, _)| *name == parameters.text("field"));
     Ok(Box::new(Runner::new(UrlCount {
-        field: match parameters.text("field") {
-            "host" => Field::Host,
-            "status" => Field::Status,
-            "user-agent" => Field::UserAgent,
-            "method" => Field::Method,
-            _ => Field::Url,
-        },
+        field: named.map_or(Field::Url, |(_, field)| field),
         bytes: parameters.is_true("bytes"),
         cuts_query: !parameters.is_true(QUERY.name),
         asked: Asked::of(parameters)?,
@@ -139,10 +141,12 @@ impl Program for UrlCount {
 
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<ReadLines<'t>, ProgramError> {
         Ok(ReadLines {
-            program: self,
-            key: Vec::new(),
-            columns: None,
-            is_behind_others: context.split_offset > 0,
+            requests: Requests {
+                program: self,
+                key: Vec::new(),
+                times: Times::default(),
+            },
+            log: AccessLog::new(context.split_offset, b""),
             not_log_lines: context.counter(NOT_LOG_LINES)?,
             passed_over: context.passed_over(PassedOver::NoLogLine),
         })
@@ -166,28 +170,36 @@ fn add(sums: &mut Sums, more: Sums) {
 }
 
 struct ReadLines<'t> {
-    program: &'t UrlCount,
-    key: Vec<u8>,
-    /// The columns that the last `#Fields` line named.
-    columns: Option<Columns>,
-    /// Whether the beginning of the file is in another split.
-    is_behind_others: bool,
+    requests: Requests<'t>,
+    log: AccessLog,
     not_log_lines: Counter,
     passed_over: Tally,
 }
 
-impl ReadLines<'_> {
-    /// Counts a line whose fields `of` returns.
+/// Counts requests.
+struct Requests<'t> {
+    program: &'t UrlCount,
+    key: Vec<u8>,
+    times: Times,
+}
+
+impl Requests<'_> {
     #[inline]
-    fn count<'l, E: Emit<Vec<u8>, Sums>>(
+    fn count<E: Emit<Vec<u8>, Sums>>(
         &mut self,
-        bytes: u64,
-        of: impl Fn(Field) -> Cow<'l, [u8]>,
+        request: &Request<'_>,
         emit: &mut E,
     ) -> Result<(), ProgramError> {
-        let sums = (1, if self.program.bytes { bytes } else { 0 });
+        let sums = (
+            1,
+            if self.program.bytes {
+                request.bytes()
+            } else {
+                0
+            },
+        );
         if let Some(asked) = &self.program.asked {
-            let fields = asked.fields(&of);
+            let fields = asked.fields(request, &mut self.times);
             if !asked.takes(&fields)? {
                 return Ok(());
             }
@@ -196,46 +208,10 @@ impl ReadLines<'_> {
                 return Ok(());
             }
         }
-        let key = of(self.program.field);
+        let key = request.logged(self.program.field);
         let end = self.program.counted_bytes(&key);
         // Unlike `emit`, this lets the hash table batch its lookups.
         emit.emit_slice(&key, 0..end, sums);
-        Ok(())
-    }
-
-    /// Counts a line in a less common format, or reports it as skipped if no format fits.
-    #[cold]
-    fn other<E: Emit<Vec<u8>, Sums>>(
-        &mut self,
-        record: Record<'_>,
-        emit: &mut E,
-    ) -> Result<(), ProgramError> {
-        let line = record.bytes;
-        if line.first().is_none_or(|first| *first == b'#') || line.trim_ascii().is_empty() {
-            self.columns = Columns::named_by(line).or(self.columns.take());
-            return Ok(());
-        }
-        if let Some(line) = JsonLine::parse(line) {
-            let of = |field| Cow::Owned(line.field(field));
-            return self.count(line.bytes(), of, emit);
-        }
-        if let Some(columns) = self.columns.take() {
-            let counted = columns.fit(line).then(|| {
-                let of = |field| Cow::Owned(columns.field(field, line));
-                self.count(columns.bytes(line), of, emit)
-            });
-            self.columns = Some(columns);
-            if let Some(counted) = counted {
-                return counted;
-            }
-        }
-        if self.is_behind_others && wants_columns(line) {
-            let detail = "only the beginning of the file says what the columns of this log are: \
-                read it in one piece, with a --split-size that is larger than the file";
-            return Err(ProgramError::at(record.offset, detail));
-        }
-        self.not_log_lines.add(1);
-        self.passed_over.add(record.offset);
         Ok(())
     }
 }
@@ -247,13 +223,20 @@ impl Mapper<Vec<u8>, Sums> for ReadLines<'_> {
         record: Record<'_>,
         emit: &mut E,
     ) -> Result<(), ProgramError> {
-        match LogLine::parse(record.bytes) {
-            Some(line) => {
-                let bytes = if self.program.bytes { line.bytes() } else { 0 };
-                self.count(bytes, |field| Cow::Borrowed(line.field(field)), emit)
-            }
-            None => self.other(record, emit),
+        // Most lines have this format, and parsing it here lets the compiler skip unused fields.
+        if let Some(line) = LogLine::parse(record.bytes) {
+            return self.requests.count(&Request::Common(line), emit);
         }
+        let line = self.log.read(record.bytes);
+        match line.map_err(|error| ProgramError::at(record.offset, error.to_string()))? {
+            Line::Request(request) => self.requests.count(&request, emit)?,
+            Line::Remark => {}
+            Line::Other => {
+                self.not_log_lines.add(1);
+                self.passed_over.add(record.offset);
+            }
+        }
+        Ok(())
     }
 
     fn map_block<E: Emit<Vec<u8>, Sums>>(
@@ -261,7 +244,8 @@ impl Mapper<Vec<u8>, Sums> for ReadLines<'_> {
         block: &Block<'_>,
         emit: &mut E,
     ) -> Result<u64, ProgramError> {
-        let reads_urls_alone = self.program.reads_urls_alone();
+        let program = self.requests.program;
+        let reads_urls_alone = program.reads_urls_alone();
         let mut records = 0;
         for record in block.records() {
             records += 1;
@@ -269,7 +253,7 @@ impl Mapper<Vec<u8>, Sums> for ReadLines<'_> {
             let text = block.bytes.get(start..).filter(|_| reads_urls_alone);
             let url = text.and_then(|text| Some((text, typical_url(text, record.bytes.len())?)));
             if let Some((text, url)) = url {
-                let end = url.start + self.program.counted_bytes(&text[url.clone()]);
+                let end = url.start + program.counted_bytes(&text[url.clone()]);
                 emit.emit_slice(text, url.start..end, (1, 0));
                 continue;
             }

@@ -6,24 +6,25 @@ use std::net::SocketAddr;
 
 use regex::bytes::Regex;
 use serde_json::Value;
+use vivat_engine::log::{Times, escaped, unescaped};
 
-use super::asked::{Asked, NAMES};
+use super::asked::{Asked, names};
 use crate::ask;
 use crate::entry::OracleInput;
 use crate::oracles::{lines, part_of};
 use crate::parameters::Parameters;
 
 const LINE: &str = concat!(
-    r#"(?s-u)^([^ ]+) [^ ]+ (?:[^\[]+) \[([^\]]*)\] "((?:[^"\\]|\\.)*)" ([0-9]{3}) (-|[0-9]+)"#,
-    r#"(?: |$)(?:"(?:[^"\\]|\\.)*" "((?:[^"\\]|\\.)*)")?"#
+    r#"(?s-u)^([^ ]+) [^ ]+ ([^\[]+) \[([^\]]*)\] "((?:[^"\\]|\\.)*)" ([0-9]{3}) (-|[0-9]+)"#,
+    r#"(?: |$)(?:"((?:[^"\\]|\\.)*)" "((?:[^"\\]|\\.)*)")?"#
 );
 /// Captures the first address of a comma-separated list that ends the text.
 const CLIENT: &str = r"(?s-u)([^ ]+?)(?:, [^ ]+)*$";
 const REQUEST: &str = r"(?s-u)^([^ ]+) (.*)$";
 const PROTOCOL: &str = r"(?s-u) [A-Za-z]+/[0-9]+(?:\.[0-9]+)*$";
 
-/// A parsed line. Its keys are the values of the parameter `field`, plus `bytes`.
-type Line = HashMap<&'static str, Vec<u8>>;
+/// A parsed line: the fields by the names of their columns, and whether they have escapes.
+type Line = (HashMap<&'static str, Vec<u8>>, bool);
 
 struct Shapes {
     line: Regex,
@@ -63,35 +64,31 @@ impl Shapes {
         let found = from_client.as_ref().and_then(|it| self.line.captures(it));
         let found = found.or_else(|| self.line.captures(line))?;
         let group = |number| found.get(number).map_or(&b""[..], |text| text.as_bytes());
-        let (method, address) = self.request(group(3));
-        Some(HashMap::from([
-            ("url", address),
-            ("host", group(1).to_vec()),
-            ("status", group(4).to_vec()),
-            ("user-agent", group(6).to_vec()),
-            ("method", method),
-            ("bytes", group(5).to_vec()),
-            ("time", group(2).to_vec()),
-        ]))
+        let (method, address) = self.request(group(4));
+        let names = [
+            "host", "user", "time", "request", "status", "bytes", "referrer", "agent",
+        ];
+        let fields = (1..)
+            .zip(names)
+            .map(|(number, name)| (name, group(number).to_vec()));
+        Some((
+            fields
+                .chain([("url", address), ("method", method)])
+                .collect(),
+            true,
+        ))
     }
 
     /// Parses a line in JSON.
     fn json(&self, line: &[u8]) -> Option<Line> {
         let begin = line.iter().position(|byte| *byte == b'{')?;
+        let before = String::from_utf8_lossy(&line[..begin]);
+        let console: Vec<&str> = before.split('\t').collect();
         let line = String::from_utf8_lossy(&line[begin..]);
-        let with_json_escapes = line.replace("\\x", "\\u00");
-        let line: Value = serde_json::from_str(&line)
-            .or_else(|_| serde_json::from_str(&with_json_escapes))
-            .ok()?;
-        let text = |places: &str| {
-            let found = places.split(' ').filter_map(|place| line.pointer(place));
-            let mut texts = found.filter_map(|value| match value {
-                Value::String(text) => Some(text.clone()),
-                Value::Number(number) => Some(number.to_string()),
-                _ => None,
-            });
-            texts.find(|text| !text.is_empty()).unwrap_or_default()
-        };
+        let parsed = serde_json::from_str(&line);
+        let parsed = parsed.or_else(|_| serde_json::from_str(&line.replace("\\x", "\\u00")));
+        let line: Value = parsed.ok()?;
+        let text = |places: &str| text_at(&line, places);
         let request = line["request"].as_str().filter(|it| !is_address(it));
         let (method, requested) = self.request(request.unwrap_or_default().as_bytes());
         let path = text("/uri /url /path /RequestPath /request");
@@ -105,8 +102,8 @@ impl Shapes {
             address = format!("{path}?{}", query.trim_start_matches('?'));
         }
         let client = text(
-            "/request/remote_ip /request/remote_addr /remote_addr /remote_ip /client_ip /clientip \
-             /ClientHost /client /ip",
+            "/request/client_ip /request/remote_ip /request/remote_addr /remote_addr /remote_ip \
+             /client_ip /clientip /ClientHost /client /ip",
         );
         let with_port = client.parse().map(|it: SocketAddr| it.ip().to_string());
         let status = text("/status /status_code /response /DownstreamStatus");
@@ -115,47 +112,58 @@ impl Shapes {
             "/request/headers/User-Agent/0 /request/headers/User-Agent /http_user_agent \
              /user_agent /request_User-Agent /userAgent /agent",
         );
-        let logger = line["logger"].as_str().unwrap_or_default();
+        let logger = line["logger"]
+            .as_str()
+            .or(console.get(2).copied())
+            .unwrap_or_default();
         let is_other = logger.starts_with("http.") && !logger.starts_with("http.log.access");
         let is_request = !address.is_empty() || request.is_some();
         let is_answered = !status.is_empty() || !named.is_empty();
-        let method = match named.is_empty() {
-            true => String::from_utf8_lossy(&method).into_owned(),
-            false => named,
-        };
-        let time =
-            text("/time /time_iso8601 /@timestamp /timestamp /ts /StartUTC /time_local /msec");
+        let method = String::from_utf8_lossy(&method).into_owned();
+        let method = if named.is_empty() { method } else { named };
+        let mut time = text(
+            "/ts /time_iso8601 /time_local /time /timestamp /@timestamp /StartUTC /msec /date",
+        );
+        if time.is_empty() && console.len() > 2 {
+            time = console[0].to_owned();
+        }
         let size = text("/size /body_bytes_sent /bytes_sent /bytes /DownstreamContentSize");
-        (is_request && is_answered && !is_other).then(|| {
-            HashMap::from([
-                ("url", escaped(&address)),
-                ("host", escaped(&with_port.unwrap_or(client))),
-                ("status", escaped(&status)),
-                ("user-agent", escaped(&agent)),
-                ("method", escaped(&method)),
-                ("bytes", size.into_bytes()),
-                ("time", escaped(&time)),
-            ])
-        })
+        let referrer = text(
+            "/request/headers/Referer/0 /request/headers/Referer /http_referer /request_Referer \
+             /referer /referrer",
+        );
+        let user = text("/user_id /remote_user /ClientUsername /user");
+        let fields = [
+            time,
+            with_port.unwrap_or(client),
+            user,
+            method,
+            address,
+            status,
+            size,
+            referrer,
+            agent,
+        ];
+        let fields = names()
+            .zip(fields)
+            .map(|((name, _), it)| (name, escaped(it.as_bytes(), b"\"\\")));
+        (is_request && is_answered && !is_other).then(|| (fields.collect(), true))
     }
+}
+
+/// Returns the first text or number that one of these JSON pointers finds.
+fn text_at(line: &Value, places: &str) -> String {
+    let found = places.split(' ').filter_map(|place| line.pointer(place));
+    let mut texts = found.filter_map(|value| match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) => Some(number.to_string()),
+        _ => None,
+    });
+    texts.find(|text| !text.is_empty()).unwrap_or_default()
 }
 
 fn is_address(request: &str) -> bool {
     request.starts_with('/') || (request.contains("://") && !request.contains(' '))
-}
-
-/// Escapes the text like a quoted field of the other log formats.
-fn escaped(text: &str) -> Vec<u8> {
-    let escaped = text.chars().map(|it| match it {
-        '"' => "\\\"".to_owned(),
-        '\\' => "\\\\".to_owned(),
-        '\n' => "\\n".to_owned(),
-        '\r' => "\\r".to_owned(),
-        '\t' => "\\t".to_owned(),
-        it if it.is_ascii_control() => format!("\\x{:02x}", u32::from(it)),
-        it => it.to_string(),
-    });
-    escaped.collect::<String>().into_bytes()
 }
 
 /// Parses a line in the W3C's format. `names` are the names of its columns.
@@ -177,39 +185,43 @@ fn extended(line: &[u8], names: &[Vec<u8>]) -> Option<Line> {
             .replace('+', " ")
             .replace('\0', "+");
     }
-    Some(HashMap::from([
-        (
-            "url",
-            match &query[..] {
-                b"" | b"-" => path,
-                query => [&path[..], b"?", query].concat(),
-            },
-        ),
+    let url = match &query[..] {
+        _ if path.is_empty() => column("cs-uri"),
+        b"" | b"-" => path,
+        query => [&path[..], b"?", query].concat(),
+    };
+    let time = [column("date"), column("time")].join(&b' ');
+    let fields = HashMap::from([
+        ("url", url),
         ("host", column("c-ip")),
+        ("user", column("cs-username")),
         ("status", column("sc-status")),
-        ("user-agent", agent.into_bytes()),
+        ("agent", agent.into_bytes()),
         ("method", column("cs-method")),
         ("bytes", column("sc-bytes")),
-        ("time", [column("date"), column("time")].join(&b' ')),
-    ]))
+        ("referrer", column("cs(Referer)")),
+        ("time", time.trim_ascii().to_vec()),
+    ]);
+    Some((fields, false))
 }
 
 /// Returns the key to count a line under, or `None` if the condition excludes the line.
 fn asked_key(
     parameters: &Parameters,
     asked: Option<&Asked>,
-    line: &Line,
+    (line, has_escapes): &Line,
 ) -> io::Result<Option<Vec<u8>>> {
-    let names = NAMES.map(|(name, _)| name);
+    let logged = |name: &str| &line[name.trim_start_matches("user-")];
     if let Some(asked) = asked {
-        let fields = names.map(|name| match &line[name][..] {
+        let value = |name: &str| match &logged(name)[..] {
             b"-" => Vec::new(),
+            time if name == "time" => Times::default().convert(time).to_vec(),
+            field if *has_escapes => unescaped(field).into_owned(),
             field => field.to_vec(),
-        });
-        let names = names.map(|name| name.as_bytes().to_vec());
+        };
         let row = || ask::oracle::NamedRow {
-            names: names.to_vec(),
-            fields: fields.to_vec(),
+            names: names().map(|(name, _)| name.into()).collect(),
+            fields: names().map(|(name, _)| value(name)).collect(),
         };
         if let Some((condition, _)) = &asked.condition
             && !ask::oracle::holds(condition, row(), &asked.missing)?
@@ -217,10 +229,11 @@ fn asked_key(
             return Ok(None);
         }
         if let Some((key, _)) = &asked.key {
-            return ask::oracle::text_of(key, row(), &asked.missing).map(Some);
+            let key = ask::oracle::text_of(key, row(), &asked.missing)?;
+            return Ok(Some(escaped(&key, b"")));
         }
     }
-    let mut key = line[parameters.text("field")].clone();
+    let mut key = logged(parameters.text("field")).clone();
     if parameters.text("query") == "false" && parameters.text("field") == "url" {
         let end = key.iter().position(|byte| b"?#".contains(byte));
         key.truncate(end.unwrap_or(key.len()));
@@ -252,7 +265,7 @@ pub(super) fn oracle(
                     continue;
                 };
                 let key = if key.is_empty() { b"-".to_vec() } else { key };
-                let bytes = String::from_utf8_lossy(&found["bytes"]).parse::<u128>();
+                let bytes = String::from_utf8_lossy(&found.0["bytes"]).parse::<u128>();
                 let sum = sums.entry(key).or_default();
                 sum.0 += 1;
                 sum.1 += bytes.unwrap_or(0);

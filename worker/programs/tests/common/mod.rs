@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use tempfile::TempDir;
 use vivat_engine::local::{self, LocalOptions};
-use vivat_engine::{EngineError, SegmentCompression, TableOutput, write_table};
+use vivat_engine::{EngineError, SegmentCompression};
 use vivat_programs::{OracleInput, Parameters, expand, find, validate_parameters};
 use vivat_shared::attempt::Counters;
 use vivat_shared::job::{InputFormat, StepSpec};
@@ -61,17 +61,22 @@ impl Inputs {
         }
     }
 
-    /// Writes the same tables in another format, for [`Self::try_steps`]. Oracles cannot read them.
-    pub fn written_as(mut self, format: TableOutput) -> Self {
+    /// Writes the same tables as JSON lines, for [`Self::try_steps`]. Oracles cannot read them.
+    pub fn in_json(mut self) -> Self {
         for input in &self.inputs {
-            let mut written = Vec::new();
-            write_table(std::slice::from_ref(&input.path), format, &mut written).unwrap();
-            std::fs::write(&input.path, written).unwrap();
+            let mut table = csv::Reader::from_path(&input.path).unwrap();
+            let names = table.headers().unwrap().clone();
+            let lines = table.records().map(|row| {
+                let row = row.unwrap();
+                let fields = names.iter().zip(&row);
+                let fields: Vec<_> = fields
+                    .map(|(name, text)| format!("{name:?}:{text:?}"))
+                    .collect();
+                format!("{{{}}}\n", fields.join(","))
+            });
+            std::fs::write(&input.path, lines.collect::<String>()).unwrap();
         }
-        self.table = match format {
-            TableOutput::JsonLines => TableFormat::JsonLines,
-            TableOutput::Parquet => TableFormat::Parquet,
-        };
+        self.table = TableFormat::JsonLines;
         self
     }
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use datafusion::arrow::array::{
     ArrayRef, Date32Builder, Decimal128Builder, Int64Builder, StringBuilder,
 };
-use datafusion::arrow::compute::kernels::cast_utils::Parser;
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
-use datafusion::arrow::datatypes::{DataType, Date32Type};
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::arrow::error::ArrowError;
+use vivat_engine::scalar::{Moment, Numeral, is_missing, short, time_of_day};
 
-use super::values::{Values, is_missing};
+use super::values::Values;
 
 /// The digits that always fit 64 bits.
 const SHORT_DIGITS: usize = 18;
@@ -21,6 +21,8 @@ enum Builder {
     /// With the number of places.
     Decimals(Decimal128Builder, usize),
     Dates(Date32Builder),
+    /// Timestamps or times of day, with the nanoseconds of their unit.
+    Times(Int64Builder, i128),
     Texts(StringBuilder),
     /// Texts that Arrow converts when the batch is complete.
     Others(StringBuilder),
@@ -44,6 +46,15 @@ impl Column {
                 Builder::Decimals(builder, places.unsigned_abs().into())
             }
             DataType::Date32 => Builder::Dates(Date32Builder::new()),
+            DataType::Timestamp(unit, _) | DataType::Time64(unit) => {
+                let unit_ns = match unit {
+                    TimeUnit::Second => 1_000_000_000,
+                    TimeUnit::Millisecond => 1_000_000,
+                    TimeUnit::Microsecond => 1_000,
+                    TimeUnit::Nanosecond => 1,
+                };
+                Builder::Times(Int64Builder::new(), unit_ns)
+            }
             DataType::Utf8 => Builder::Texts(StringBuilder::new()),
             _ => Builder::Others(StringBuilder::new()),
         };
@@ -95,7 +106,14 @@ impl Column {
             Builder::Decimals(builder, places) => {
                 builder.append_option(value().and_then(|it| decimal(it, *places)));
             }
-            Builder::Dates(builder) => builder.append_option(value().and_then(Date32Type::parse)),
+            Builder::Dates(builder) => {
+                builder.append_option(value().and_then(|it| plain_date(it.as_bytes())));
+            }
+            Builder::Times(builder, unit_ns) => builder.append_option(value().and_then(|text| {
+                let moment = Moment::iso(text.as_bytes()).map(Moment::elapsed);
+                let time = moment.or_else(|| time_of_day(text.as_bytes()))?;
+                (time.as_nanos() / *unit_ns).try_into().ok()
+            })),
             Builder::Texts(builder) => builder.append_option(text),
             Builder::Others(builder) => builder.append_option(value()),
         }
@@ -107,18 +125,17 @@ impl Column {
         if found != *planned {
             return Err(misfit(&format!("a column of {planned} needs {found}")));
         }
+        let strict = CastOptions {
+            safe: false,
+            ..CastOptions::default()
+        };
         Ok(match &mut self.builder {
             Builder::Integers(builder) => Arc::new(builder.finish()),
             Builder::Decimals(builder, _) => Arc::new(builder.finish()),
             Builder::Dates(builder) => Arc::new(builder.finish()),
             Builder::Texts(builder) => Arc::new(builder.finish()),
-            Builder::Others(builder) => {
-                let strict = CastOptions {
-                    safe: false,
-                    ..CastOptions::default()
-                };
-                cast_with_options(&builder.finish(), planned, &strict)?
-            }
+            Builder::Times(builder, _) => cast_with_options(&builder.finish(), planned, &strict)?,
+            Builder::Others(builder) => cast_with_options(&builder.finish(), planned, &strict)?,
         })
     }
 }
@@ -130,45 +147,77 @@ pub(super) fn misfit(detail: &str) -> ArrowError {
 
 /// Reads the usual form of a number with at most this many places, in units of the last place.
 fn short_number(field: &[u8], places: usize) -> Option<i64> {
+    let (units, own_places) = short(field)?;
+    let lacking = places.checked_sub(own_places.into())?;
     let digits = field.strip_prefix(b"-").unwrap_or(field);
-    if digits.len() > SHORT_DIGITS {
-        return None;
-    }
-    let (mut number, mut whole) = (0_i64, digits.len());
-    for (at, byte) in digits.iter().enumerate() {
-        match byte {
-            b'0'..=b'9' => number = number * 10 + i64::from(byte - b'0'),
-            b'.' if whole == digits.len() && at + 1 < whole => whole = at,
-            _ => return None,
-        }
-    }
-    let is_code = whole > 1 && digits[0] == b'0';
-    if whole == 0 || is_code || whole + places > SHORT_DIGITS {
-        return None;
-    }
-    let lacking = places.checked_sub(digits.len().saturating_sub(whole + 1))?;
-    let number = (0..lacking).fold(number, |number, _| number * 10);
-    Some(if digits.len() < field.len() {
-        -number
-    } else {
-        number
-    })
+    let is_unusual = matches!(digits, [b'0', b'0'..=b'9', ..] | [.., b'.']);
+    let fits = digits.len() + lacking <= SHORT_DIGITS;
+    (fits && !is_unusual).then(|| (0..lacking).fold(units, |units, _| units * 10))
 }
 
 /// Reads any form of a decimal number, in units of the last place.
 fn decimal(text: &str, places: usize) -> Option<i128> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    format!("{whole}{fraction:0<places$}").parse().ok()
+    let number = Numeral::parse(text.as_bytes())?;
+    let lacking = places.checked_sub(number.part.len())?;
+    (0..lacking).try_fold(number.units()?, |units, _| units.checked_mul(10))
 }
 
+/// Reads a date without a time of day, as days since 1970.
 fn plain_date(field: &[u8]) -> Option<i32> {
-    let is_plain = matches!(field, [b'0'..=b'9', _, _, _, b'-', _, _, b'-', _, _]);
-    Date32Type::parse(str::from_utf8(field).ok().filter(|_| is_plain)?)
+    let date = Moment::iso(field).filter(|it| !it.has_clock())?;
+    (date.elapsed().as_hours() / 24).try_into().ok()
 }
 
 #[cfg(test)]
 mod tests {
+    use datafusion::arrow::util::display::array_value_to_string;
+
     use super::*;
+
+    /// Returns the type of a column, and its last value.
+    fn read(texts: &[&str]) -> (DataType, String) {
+        let mut values = Values::default();
+        texts.iter().for_each(|text| values.add(text));
+        let mut column = Column::new(values.data_type());
+        assert!(texts.iter().all(|text| column.add_field(text.as_bytes())));
+        let array = column.finish().expect("the values have their type");
+        let last = array_value_to_string(&array, texts.len() - 1).expect("it can be shown");
+        (array.data_type().clone(), last)
+    }
+
+    #[test]
+    fn dates_and_times_get_the_type_that_holds_them_all() {
+        let micro =
+            |zone: Option<&str>| DataType::Timestamp(TimeUnit::Microsecond, zone.map(Into::into));
+        let nano = "2026-11-21 16:48:21.1234567";
+        for (texts, data_type, last) in [
+            (&["1969-12-31"][..], DataType::Date32, "1969-12-31"),
+            (
+                &["2026-11-21 16:48", "9999-12-31"],
+                micro(None),
+                "9999-12-31T00:00:00",
+            ),
+            (
+                &["2026-11-21T16:48:21,5+01:00"],
+                micro(Some("+00:00")),
+                "2026-11-21T15:48:21.500Z",
+            ),
+            (
+                &["16:48"],
+                DataType::Time64(TimeUnit::Microsecond),
+                "16:48:00",
+            ),
+            (
+                &[nano],
+                DataType::Timestamp(TimeUnit::Nanosecond, None),
+                "2026-11-21T16:48:21.123456700",
+            ),
+            (&["9999-12-31", nano], DataType::Utf8, nano),
+            (&["Dec 1 2024"], DataType::Utf8, "Dec 1 2024"),
+        ] {
+            assert_eq!(read(texts), (data_type, last.to_owned()));
+        }
+    }
 
     #[test]
     fn short_ways_take_only_values_that_the_inference_gives_the_same_type() {

@@ -7,6 +7,7 @@ use datafusion::arrow::datatypes::Field;
 use vivat_engine::{EngineError, FileSplit, Rows};
 use vivat_mapreduce::CsvFields;
 use vivat_shared::attempt::Counters;
+use vivat_shared::passed_over::PassedOver;
 
 use super::column::Column;
 use super::look::{Columns, Seen};
@@ -91,14 +92,26 @@ impl Rows for Looker<'_, '_> {
 }
 
 pub(super) fn read(split: &FileSplit, batches: &mut Batches<'_>) -> Result<Counters, EngineError> {
+    read_as(split, batches, false)
+}
+
+/// With `is_lossy`, bytes that are not UTF-8 are replaced and counted.
+pub(super) fn read_as(
+    split: &FileSplit,
+    batches: &mut Batches<'_>,
+    is_lossy: bool,
+) -> Result<Counters, EngineError> {
     let fields = batches.schema.fields().iter();
     let columns = fields.map(|it| (Column::new(it.data_type().clone()), None));
     let mut reader = Reader {
         columns: columns.collect(),
         split,
         batches,
+        replaced: is_lossy.then_some(0),
     };
-    let passed_over = split.rows(&mut reader)?;
+    let mut passed_over = split.rows(&mut reader)?;
+    let replaced = reader.replaced.filter(|count| *count > 0);
+    passed_over.extend(replaced.map(|count| (PassedOver::NoUtf8.counter().to_owned(), count)));
     reader.send().map(|()| passed_over)
 }
 
@@ -107,6 +120,8 @@ struct Reader<'r, 'b> {
     columns: Vec<(Column, Option<usize>)>,
     split: &'r FileSplit,
     batches: &'r mut Batches<'b>,
+    /// How many fields were not UTF-8, if that is allowed.
+    replaced: Option<u64>,
 }
 
 impl Reader<'_, '_> {
@@ -131,13 +146,17 @@ impl Rows for Reader<'_, '_> {
         for (number, (column, position)) in self.columns.iter_mut().enumerate() {
             let field = position.map_or(&[][..], |position| fields.get(position));
             if !column.add_field(field) {
-                let name = self.batches.schema.field(number).name();
-                let detail = format!("column `{name}` {NO_UTF_8}");
-                return Err(self.split.bad_row(offset, detail));
+                let Some(replaced) = &mut self.replaced else {
+                    let name = self.batches.schema.field(number).name();
+                    let detail = format!("column `{name}` {NO_UTF_8}");
+                    return Err(self.split.bad_row(offset, detail));
+                };
+                *replaced += 1;
+                column.add_field(String::from_utf8_lossy(field).as_bytes());
             }
             bytes += field.len();
         }
-        match self.batches.count(bytes) {
+        match self.batches.count(offset, bytes) {
             true => self.send(),
             false => Ok(()),
         }

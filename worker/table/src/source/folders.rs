@@ -2,24 +2,36 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringArray};
+use datafusion::arrow::array::{
+    ArrayRef, RecordBatch, RecordBatchOptions, StringArray, UInt32Array,
+};
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::arrow::error::ArrowError;
 use percent_encoding::percent_decode_str;
 
-use super::PlannedFile;
 use super::column::Column;
 use super::values::Values;
+use super::{FILE, PlannedFile};
 use crate::names::FILENAME;
 
 /// What Hive and Spark write for a missing value.
 const MISSING: &str = "__HIVE_DEFAULT_PARTITION__";
 
+/// The columns that a table has only if a query needs them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Extra {
+    None,
+    /// The name of each row's file.
+    Filename,
+    /// [`FILE`] and [`ROW`](super::ROW).
+    Positions,
+}
+
 /// Returns the columns, with a row for each file. A column of the files themselves wins.
 pub(super) fn columns(
     files: &[PlannedFile],
     own: &Schema,
-    has_filename: bool,
+    extra: Extra,
 ) -> Result<RecordBatch, ArrowError> {
     let paths = || files.iter().map(|it| it.file.display.as_str());
     let mut columns: Vec<(&str, ArrayRef)> = Vec::new();
@@ -33,8 +45,12 @@ pub(super) fn columns(
             columns.push((name, column(name, paths())?));
         }
     }
-    if has_filename && is_new(FILENAME, &columns) {
+    if extra == Extra::Filename && is_new(FILENAME, &columns) {
         columns.push((FILENAME, Arc::new(StringArray::from_iter_values(paths()))));
+    }
+    if extra == Extra::Positions {
+        let numbers = (0..).take(files.len());
+        columns.push((FILE, Arc::new(UInt32Array::from_iter_values(numbers))));
     }
     let fields = columns.iter();
     let fields = fields.map(|(name, array)| Field::new(*name, array.data_type().clone(), true));

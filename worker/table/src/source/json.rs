@@ -1,9 +1,7 @@
-//! JSON lines, and arrays of objects. Nested objects stay structs, and arrays stay lists. A field
-//! whose values are of different kinds is text, with objects and arrays as JSON.
+//! JSON objects, in lines or in an array. Nested objects stay structs, and arrays stay lists. A
+//! field whose values are of different kinds is text, with objects and arrays as JSON.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
-use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -11,22 +9,20 @@ use datafusion::arrow::array::{ArrayRef, ListArray, NullBufferBuilder, StructArr
 use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use datafusion::arrow::error::ArrowError;
-use serde::de::{Deserializer as _, MapAccess, Visitor};
-use serde_json::value::RawValue;
+use vivat_engine::json_object::{self, DEPTH_MAX, NoObject, elements, members, text as text_of};
 use vivat_engine::{EngineError, FileSplit};
-use vivat_mapreduce::Record;
 use vivat_shared::attempt::Counters;
+use vivat_shared::passed_over::PassedOver;
 use vivat_shared::shown::shown;
 
+use super::HAS_JSON;
 use super::column::{Column, misfit};
 use super::look::{Columns, Seen};
-use super::text::{Batches, NO_UTF_8};
+use super::text::Batches;
 use super::values::Values;
 
 /// An object with more fields has ids as keys. If it is nested, it stays JSON.
 const FIELDS_MAX: usize = 2_000;
-/// What is nested more deeply stays JSON.
-const DEPTH_MAX: usize = 16;
 
 /// What the values of a field have been so far.
 #[derive(Debug, Default)]
@@ -56,26 +52,23 @@ impl Object {
         &mut self.fields[position].1
     }
 
-    fn add(&mut self, json: &str, depth: usize) -> Result<(), serde_json::Error> {
+    fn add(&mut self, json: &str, depth: usize) -> Result<(), NoObject> {
         members(json, |key, value| self.field(key).add(value, depth + 1))
     }
 }
 
 impl Columns for Object {
     fn read(&mut self, split: &FileSplit, seen: &mut Seen<'_>) -> Result<Counters, EngineError> {
-        split.lines(&mut |record, number| {
-            let bad = |detail| split.bad_line(record.offset, number, detail);
-            let Some(json) = json_of(record).map_err(bad)? else {
-                return Ok(());
-            };
-            self.add(json, 0).map_err(|it| bad(no_object(&it)))?;
-            if self.fields.len() > FIELDS_MAX {
-                let detail = format!("there are more than {FIELDS_MAX} columns: are the keys ids?");
-                return Err(bad(detail));
+        each_object(split, |json, offset| {
+            self.add(json, 0)?;
+            if let Some((key, _)) = self.fields.get(FIELDS_MAX) {
+                let key = shown(key);
+                let detail = format!("there are too many columns, such as `{key}`: are they ids?");
+                let is_cut = false;
+                return Err(NoObject { detail, is_cut });
             }
-            seen.record(record.offset)
-        })?;
-        Ok(Counters::new())
+            Ok(seen.record(offset))
+        })
     }
 
     fn merge(&mut self, later: Self) {
@@ -86,7 +79,13 @@ impl Columns for Object {
 
     fn fields(&self) -> Vec<Field> {
         let fields = self.fields.iter();
-        let fields = fields.map(|(name, shape)| Field::new(name, shape.data_type(), true));
+        let fields = fields.map(|(name, shape)| {
+            let field = Field::new(name, shape.data_type(), true);
+            match shape {
+                Shape::Mixed => field.with_metadata([(HAS_JSON.to_owned(), String::new())]),
+                Shape::Null | Shape::Plain(_) | Shape::Object(_) | Shape::List(_) => field,
+            }
+        });
         fields.collect()
     }
 
@@ -163,32 +162,47 @@ impl Shape {
 
 pub(super) fn read(split: &FileSplit, batches: &mut Batches<'_>) -> Result<Counters, EngineError> {
     let mut objects = Objects::new(batches.schema.fields(), batches.known.fields());
-    split.lines(&mut |record, number| {
-        let bad = |detail| split.bad_line(record.offset, number, detail);
-        let Some(json) = json_of(record).map_err(bad)? else {
-            return Ok(());
-        };
-        objects.add(Some(json)).map_err(|it| bad(no_object(&it)))?;
-        match batches.count(json.len()) {
+    let passed_over = each_object(split, |json, offset| {
+        objects.add(Some(json))?;
+        Ok(match batches.count(offset, json.len()) {
             true => batches.send(objects.finish()),
             false => Ok(()),
-        }
+        })
     })?;
-    batches.send(objects.finish())?;
-    Ok(Counters::new())
+    batches.send(objects.finish()).map(|()| passed_over)
 }
 
-/// Returns the text of a line, or `None` if it is blank or an empty array.
-fn json_of(record: Record<'_>) -> Result<Option<&str>, String> {
-    let json = str::from_utf8(record.bytes).map_err(|_| format!("it {NO_UTF_8}"))?;
-    Ok(Some(json.trim_ascii()).filter(|json| !matches!(*json, "" | "[]")))
-}
-
-fn no_object(error: &serde_json::Error) -> String {
-    let text = error.to_string();
-    let problem = text.split(" at line ").next().unwrap_or_default();
-    let column = error.column();
-    format!("it is not a JSON object: {problem} at column {column}")
+/// Passes each record to `each`, with its offset. The last one of a file may be incomplete, because
+/// it is still being written: that is counted.
+fn each_object(
+    split: &FileSplit,
+    mut each: impl FnMut(&str, u64) -> Result<Result<(), EngineError>, NoObject>,
+) -> Result<Counters, EngineError> {
+    let mut cut: Option<(u64, u64, u64, String)> = None;
+    split.lines(&mut |record, number| {
+        if let Some((offset, _, number, detail)) = cut.take() {
+            return Err(split.bad_line(offset, number, detail));
+        }
+        let offset = record.offset;
+        let read = json_object::of_line(record.bytes)
+            .and_then(|json| json.map_or(Ok(Ok(())), |json| each(&json, offset)));
+        read.unwrap_or_else(|NoObject { detail, is_cut }| match is_cut {
+            true => {
+                cut = Some((offset, offset + record.bytes.len() as u64, number, detail));
+                Ok(())
+            }
+            false => Err(split.bad_line(offset, number, detail)),
+        })
+    })?;
+    let bytes = split.whole.file.bytes;
+    match cut {
+        None => Ok(Counters::new()),
+        // In a compressed file, offsets go beyond its size.
+        Some((_, end, ..)) if end >= bytes => {
+            Ok([(PassedOver::CutOff.counter().to_owned(), 1)].into())
+        }
+        Some((offset, _, number, detail)) => Err(split.bad_line(offset, number, detail)),
+    }
 }
 
 /// Collects some fields of objects.
@@ -223,7 +237,7 @@ impl Objects {
         }
     }
 
-    fn add(&mut self, json: Option<&str>) -> Result<(), serde_json::Error> {
+    fn add(&mut self, json: Option<&str>) -> Result<(), NoObject> {
         let (mut next, text) = (0, json.unwrap_or("{}"));
         let read = members(text, |key, value| {
             // Most objects have their keys in the same order.
@@ -241,10 +255,11 @@ impl Objects {
                 self.places[builder] = Some(start..start + value.len());
             }
         });
+        read.inspect_err(|_| self.places.fill(None))?;
         for (builder, place) in self.builders.iter_mut().zip(&mut self.places) {
             builder.add(place.take().map(|place| &text[place]));
         }
-        read
+        Ok(())
     }
 
     fn finish(&mut self) -> Result<Vec<ArrayRef>, ArrowError> {
@@ -314,48 +329,5 @@ impl Builder {
             }
             Self::Mixed => Err(misfit("a field has values of several kinds")),
         }
-    }
-}
-
-/// Returns the text of a string, and any other value as it is.
-fn text_of(json: &str) -> Cow<'_, str> {
-    let inner = json.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
-    match inner {
-        // Half a surrogate pair has no text, and keeps its escape.
-        Some(inner) if inner.contains('\\') => {
-            serde_json::from_str(json).map_or(inner.into(), Cow::Owned)
-        }
-        Some(inner) => inner.into(),
-        None => json.into(),
-    }
-}
-
-/// Returns the elements of an array whose record has been parsed before.
-fn elements(json: &str) -> impl Iterator<Item = &str> {
-    let elements: Vec<&RawValue> = serde_json::from_str(json).unwrap_or_default();
-    elements.into_iter().map(RawValue::get)
-}
-
-/// Passes the keys of an object to `each`, in order, with the JSON of their values.
-fn members<'j>(json: &'j str, each: impl FnMut(&str, &'j str)) -> Result<(), serde_json::Error> {
-    let mut reader = serde_json::Deserializer::from_str(json);
-    reader.deserialize_map(InOrder(each))?;
-    reader.end()
-}
-
-struct InOrder<F>(F);
-
-impl<'j, F: FnMut(&str, &'j str)> Visitor<'j> for InOrder<F> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<M: MapAccess<'j>>(mut self, mut map: M) -> Result<(), M::Error> {
-        while let Some((key, value)) = map.next_entry::<&RawValue, &RawValue>()? {
-            self.0(&text_of(key.get()), value.get());
-        }
-        Ok(())
     }
 }

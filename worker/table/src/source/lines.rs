@@ -24,7 +24,7 @@ pub(super) fn read(split: &FileSplit, batches: &mut Batches<'_>) -> Result<Count
             let foreign = |_| split.bad_line(record.offset, number, format!("it {NO_UTF_8}"));
             column.add_text(Some(str::from_utf8(record.bytes).map_err(foreign)?));
         }
-        match batches.count(record.bytes.len()) {
+        match batches.count(record.offset, record.bytes.len()) {
             true => batches.send(column.iter_mut().map(Column::finish).collect()),
             false => Ok(()),
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::common::Statistics;
 use datafusion::common::stats::Precision;
 use tokio::runtime::Runtime;
@@ -41,6 +41,8 @@ pub(super) struct Found {
     pub(super) is_complete: bool,
     /// Some column has had no value that tells its type.
     pub(super) is_undecided: bool,
+    /// See [`PlannedTable::is_of_spark`].
+    pub(super) is_of_spark: bool,
 }
 
 impl Found {
@@ -57,6 +59,7 @@ impl Found {
             counters: Counters::new(),
             is_complete: true,
             is_undecided: false,
+            is_of_spark: false,
         }
     }
 }
@@ -81,7 +84,16 @@ pub(super) struct Seen<'t> {
     offset: u64,
 }
 
-impl Seen<'_> {
+impl<'t> Seen<'t> {
+    pub(super) fn new(cancel: &'t CancelFlag, records_max: u64) -> Self {
+        Self {
+            cancel,
+            records_max,
+            records: 0,
+            offset: 0,
+        }
+    }
+
     /// Counts a record. Fails if the sample is complete, or the task must stop.
     pub(super) fn record(&mut self, offset: u64) -> Result<(), EngineError> {
         (self.records, self.offset) = (self.records + 1, offset);
@@ -188,6 +200,7 @@ impl Looked {
             files: self.planned_files().collect(),
             sizes: sizes.map_err(|error| no_table(&self.name, error.to_string()))?,
             is_complete: self.is_complete(),
+            is_of_spark: self.found.is_of_spark,
         })
     }
 
@@ -225,12 +238,7 @@ impl Looked {
         });
         let read = |split: &FileSplit| {
             let mut columns = C::default();
-            let mut seen = Seen {
-                cancel: looking.cancel,
-                records_max,
-                records: 0,
-                offset: 0,
-            };
+            let mut seen = Seen::new(looking.cancel, records_max);
             match columns.read(split, &mut seen) {
                 Err(EngineError::Cancelled) if !looking.cancel.is_cancelled() => {
                     let record_bytes = (seen.offset / seen.records).max(1);
@@ -256,7 +264,9 @@ impl Looked {
                 });
             }
         }
-        let mut found = Found::new(all.fields(), rows, &self.files);
+        let (fields, keeps_texts) = (all.fields().into_iter(), self.settings.is_of_program);
+        let fields = fields.map(|it| if keeps_texts { without_times(it) } else { it });
+        let mut found = Found::new(fields.collect(), rows, &self.files);
         (found.is_complete, found.is_undecided) = (sums.is_some(), all.is_undecided());
         found.counters = sums.unwrap_or_default();
         found
@@ -264,6 +274,18 @@ impl Looked {
             .insert(counters::MAP_INPUT_RECORDS.to_owned(), rows);
         Ok(found)
     }
+}
+
+/// Makes texts of dates and times, so that they keep their form and their offset.
+pub(super) fn without_times(field: Field) -> Field {
+    let inner = |field: &Field| without_times(field.clone());
+    let data_type = match field.data_type() {
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(|it| inner(it)).collect()),
+        DataType::List(item) => DataType::List(inner(item).into()),
+        time if time.is_temporal() => DataType::Utf8,
+        other => other.clone(),
+    };
+    field.with_data_type(data_type)
 }
 
 /// Returns what `each` makes of the splits, in their order, or the first of its errors.

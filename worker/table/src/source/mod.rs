@@ -4,11 +4,14 @@
 mod column;
 mod csv;
 mod folders;
+mod footer;
 mod json;
 mod lines;
 mod look;
 mod notes;
+mod own;
 mod parquet;
+pub(crate) mod parquet_rows;
 mod scan;
 mod settings;
 mod sizes;
@@ -24,12 +27,23 @@ use vivat_engine::{EngineError, InputOpener, InputProblem, ResultKind, WholeFile
 use vivat_shared::attempt::{Counters, InputFile};
 use vivat_shared::reading::TableFormat;
 
+pub(crate) use self::folders::Extra;
 pub(crate) use self::look::{Looked, Looking};
 pub(crate) use self::notes::Notes;
+pub(crate) use self::own::OwnTable;
 pub(crate) use self::scan::{Access, Scan, Table};
 pub(crate) use self::settings::Settings;
 use self::sizes::Sizes;
 pub(crate) use self::thread::on_thread;
+
+/// The hidden columns that give the order of a table's rows: the number of the file, and a number
+/// that rises within it.
+pub(crate) const FILE: &str = "vivat:file";
+pub(crate) const ROW: &str = "vivat:row";
+/// In the metadata of a text column: some of its values are JSON objects or arrays.
+pub(crate) const HAS_JSON: &str = "vivat:json";
+/// In the metadata of a column: other files of the table spell its name in this way.
+pub(crate) const SAME_AS: &str = "vivat:same-as";
 
 /// What a plan has found out about an input. It travels to every task.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -42,6 +56,8 @@ pub(crate) struct PlannedTable {
     /// Every record was seen, or the files state their types. Otherwise the types come from a
     /// sample, and scans check them.
     pub(crate) is_complete: bool,
+    /// Spark has written a Parquet file of it, whose 96-bit times need microseconds.
+    is_of_spark: bool,
 }
 
 impl PlannedTable {
@@ -88,7 +104,7 @@ pub(crate) fn add_counters(sums: &mut Counters, counters: Counters) {
     }
 }
 
-fn no_table(display: &str, detail: String) -> EngineError {
+pub(crate) fn no_table(display: &str, detail: String) -> EngineError {
     EngineError::BadInput {
         display: display.to_owned(),
         problem: InputProblem::NoTable { detail },

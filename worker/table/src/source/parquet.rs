@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
-use datafusion::common::{DataFusionError, Result, Statistics};
+use datafusion::common::{DataFusionError, Result, Statistics, config, parquet_config};
 use datafusion::datasource::file_format::parquet::transform_schema_to_view;
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::parquet::metadata::DFParquetMetadata;
@@ -19,15 +19,15 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use parquet::arrow::async_reader::AsyncFileReader;
-use parquet::arrow::parquet_to_arrow_schema;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use vivat_engine::{EngineError, WholeFile};
 use vivat_shared::attempt::counters;
 
+use super::footer::{is_of_spark, schema_of, with_all_rows};
 use super::look::{Found, Looking};
 use super::scan::Opened;
-use super::{Notes, no_table, on_thread};
+use super::{Notes, SAME_AS, no_table, on_thread};
 
 /// Most footers fit, so that one request is enough.
 const FOOTER_BYTES: usize = 64 << 10;
@@ -42,7 +42,7 @@ pub(super) fn look(
     // Each column has the first file in which it occurs.
     let mut columns: Vec<(Field, &str)> = Vec::new();
     let (mut footers, mut cuts, mut rows) = (Vec::new(), Vec::new(), 0_u64);
-    let notes = Arc::<Notes>::default();
+    let (notes, mut has_spark) = (Arc::<Notes>::default(), false);
     for file in files {
         if looking.cancel.is_cancelled() {
             return Err(EngineError::Cancelled);
@@ -54,8 +54,9 @@ pub(super) fn look(
             known.unwrap_or_else(|| no_table(display, error.to_string()))
         })?;
         for field in schema.fields() {
-            unite(&mut columns, field, display)?;
+            unite(&mut columns, field, (display, &schema))?;
         }
+        has_spark |= is_of_spark(&footer);
         rows = rows.saturating_add(footer.file_metadata().num_rows().try_into().unwrap_or(0));
         cuts.push(cuts_of(&footer, file.file.bytes));
         footers.extend((files.len() <= FOOTERS_MAX).then_some(footer));
@@ -70,6 +71,7 @@ pub(super) fn look(
     let columns = schema.fields().iter().map(|field| Field::clone(field));
     let mut found = Found::new(columns.collect(), rows, files);
     found.statistics = merged.unwrap_or(found.statistics);
+    found.is_of_spark = has_spark;
     found.counters = [(counters::MAP_INPUT_RECORDS.to_owned(), rows)].into();
     Ok((found, cuts))
 }
@@ -96,8 +98,7 @@ fn footer(
         notes: notes.clone(),
     };
     let footer = looking.runtime.block_on(reader.get_metadata(None))?;
-    let of_file = footer.file_metadata();
-    let schema = parquet_to_arrow_schema(of_file.schema_descr(), of_file.key_value_metadata())?;
+    let schema = schema_of(&footer)?;
     Ok((footer, schema))
 }
 
@@ -105,11 +106,17 @@ fn footer(
 fn unite<'f>(
     columns: &mut Vec<(Field, &'f str)>,
     field: &Field,
-    display: &'f str,
+    (display, of_file): (&'f str, &Schema),
 ) -> Result<(), EngineError> {
     let (name, found) = (field.name(), field.data_type());
     let Some((known, first)) = columns.iter_mut().find(|it| it.0.name() == name) else {
-        columns.push((Field::new(name, found.clone(), true), display));
+        let others = columns.iter().map(|it| it.0.name());
+        let mut others = others.filter(|other| of_file.index_of(other).is_err());
+        let same = others.find(|other| other.to_lowercase() == name.to_lowercase());
+        let mut metadata = field.metadata().clone();
+        metadata.extend(same.map(|other| (SAME_AS.to_owned(), other.clone())));
+        let field = Field::new(name, found.clone(), true).with_metadata(metadata);
+        columns.push((field, display));
         return Ok(());
     };
     let before = known.data_type().clone();
@@ -130,8 +137,11 @@ fn unite<'f>(
 }
 
 /// Returns the scan of a table.
-pub(super) fn source(schema: TableSchema) -> Arc<dyn FileSource> {
-    Arc::new(ParquetSource::new(schema).with_parquet_file_reader_factory(Arc::new(Readers)))
+pub(super) fn source(schema: TableSchema, is_of_spark: bool) -> Arc<dyn FileSource> {
+    let mut options = config::TableParquetOptions::default();
+    options.global.coerce_int96 = is_of_spark.then_some(parquet_config::DFTimeUnit::Microsecond);
+    let source = ParquetSource::new(schema).with_table_parquet_options(options);
+    Arc::new(source.with_parquet_file_reader_factory(Arc::new(Readers)))
 }
 
 #[derive(Debug)]
@@ -188,7 +198,7 @@ impl AsyncFileReader for Reader {
             let reader = ParquetMetaDataReader::new().with_arrow_reader_options(options);
             let reader = reader.with_prefetch_hint(Some(FOOTER_BYTES));
             let bytes = self.file.file.bytes;
-            Ok(Arc::new(reader.load_and_finish(self, bytes).await?))
+            Ok(with_all_rows(reader.load_and_finish(self, bytes).await?))
         };
         read.boxed()
     }

@@ -7,12 +7,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use ::parquet::arrow::RowNumber;
 use async_trait::async_trait;
 use datafusion::arrow::array::{AsArray, RecordBatch};
-use datafusion::arrow::datatypes::{Fields, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{
-    Column, DFSchema, Result, ScalarValue, Statistics, internal_datafusion_err,
+    Column, ColumnStatistics, DFSchema, Result, ScalarValue, Statistics, internal_datafusion_err,
 };
 use datafusion::datasource::listing::{FileRange, PartitionedFile};
 use datafusion::datasource::physical_plan::{
@@ -24,10 +25,13 @@ use datafusion::datasource::{TableType, ViewTable, provider_as_source};
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableProviderFilterPushDown};
 use datafusion::physical_plan::ExecutionPlan;
-use vivat_engine::{FileSplit, InputOpener};
+use vivat_engine::{EngineError, FileSplit, InputOpener};
 use vivat_shared::reading::TableFormat;
 
-use super::{Notes, PlannedTable, Settings, csv, folders, json, lines, parquet, text, whole};
+use super::{
+    Extra, Notes, PlannedTable, ROW, Settings, csv, folders, json, lines, no_table, parquet, text,
+    whole,
+};
 use crate::names::Spellings;
 use crate::tuning::Tuning;
 
@@ -44,24 +48,37 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// `has_filename` gives it a column with the names of its files.
     pub(crate) fn new(
         planned: PlannedTable,
         settings: Settings,
-        has_filename: bool,
+        extra: Extra,
         tuning: Tuning,
     ) -> Result<Self> {
         let (own, mut statistics) = planned.sizes.open()?;
-        let of_paths = folders::columns(&planned.files, &own, has_filename)?;
-        let unknown = Statistics::unknown_column(&of_paths.schema());
-        statistics.column_statistics.extend(unknown);
-        let schema = TableSchema::builder(own);
+        let of_paths = folders::columns(&planned.files, &own, extra)?;
+        let row = Field::new(ROW, DataType::Int64, false);
+        let schema = match (extra, planned.format) {
+            (Extra::None | Extra::Filename, _) => TableSchema::builder(own),
+            (Extra::Positions, Some(TableFormat::Parquet)) => {
+                let row = row.with_extension_type(RowNumber);
+                TableSchema::builder(own).with_virtual_columns(vec![row])
+            }
+            (Extra::Positions, _) => {
+                let fields = own.fields().iter().cloned().chain([row.into()]);
+                TableSchema::builder(Arc::new(Schema::new(fields.collect::<Fields>())))
+            }
+        };
         let schema = schema.with_table_partition_cols(of_paths.schema().fields().clone());
+        let (schema, columns) = (schema.build(), &mut statistics.column_statistics);
+        columns.resize(
+            schema.table_schema().fields().len(),
+            ColumnStatistics::new_unknown(),
+        );
         Ok(Self {
             planned: Arc::new(planned),
             settings: Arc::new(settings),
             of_paths,
-            schema: schema.build(),
+            schema,
             statistics,
             tuning,
         })
@@ -73,6 +90,40 @@ impl Table {
 
     pub(crate) fn columns(&self) -> &Fields {
         self.schema.table_schema().fields()
+    }
+
+    /// Returns the names of its files.
+    pub(crate) fn files(&self) -> impl Iterator<Item = &str> {
+        self.planned.files.iter().map(|it| it.file.display.as_str())
+    }
+
+    /// Returns true if its files state their types.
+    pub(crate) fn has_stated_types(&self) -> bool {
+        self.planned.format == Some(TableFormat::Parquet)
+    }
+
+    /// Returns the error for a row, by its hidden columns. It reads a text again to find the line.
+    pub(crate) fn bad_row(
+        &self,
+        (file, row): (usize, u64),
+        detail: String,
+        opener: &Arc<dyn InputOpener + Send>,
+    ) -> EngineError {
+        let planned = &self.planned.files[file];
+        if self.has_stated_types() {
+            return no_table(&planned.file.display, format!("row {}: {detail}", row + 1));
+        }
+        let split = FileSplit {
+            whole: whole(&planned.file, opener),
+            range: 0..planned.file.bytes,
+            reading: self.settings.reading(planned.result(), self.planned.format),
+        };
+        let found = split.lines(&mut |record, number| match record.offset >= row {
+            true => Err(split.bad_line(row, number, detail.clone())),
+            false => Ok(()),
+        });
+        let unplaced = || no_table(&planned.file.display, detail.clone());
+        found.err().unwrap_or_else(unplaced)
     }
 
     /// Returns the table for DataFusion, with its columns in the query's spelling.
@@ -113,7 +164,9 @@ impl Table {
 
     fn source(&self) -> Arc<dyn FileSource> {
         let read = match self.planned.format {
-            Some(TableFormat::Parquet) => return parquet::source(self.schema.clone()),
+            Some(TableFormat::Parquet) => {
+                return parquet::source(self.schema.clone(), self.planned.is_of_spark);
+            }
             Some(TableFormat::Csv | TableFormat::Log) => csv::read,
             Some(TableFormat::JsonLines) => json::read,
             None => lines::read,

@@ -10,13 +10,14 @@ use vivat_shared::reading::{PREFIX, Reading, TableFormat};
 use super::no_table;
 
 /// The flags that `read` takes beside `format`.
-const FLAGS: [&str; 8] = [
+const FLAGS: [&str; 9] = [
     "comment-lines",
     "decimal",
     "delimiter",
     "encoding",
     "escape",
     "log-pattern",
+    "no-header",
     "quote",
     "skip-lines",
 ];
@@ -29,6 +30,8 @@ enum Named {
     Nothing,
     Lines,
     Table(TableFormat),
+    /// The files tell, unless they look like plain lines.
+    AnyTable(TableFormat),
 }
 
 /// The settings of one table.
@@ -36,6 +39,8 @@ enum Named {
 pub(crate) struct Settings {
     format: Named,
     reading: Reading,
+    /// A program reads it, for which dates and times in a text stay texts.
+    pub(super) is_of_program: bool,
 }
 
 impl Settings {
@@ -52,7 +57,24 @@ impl Settings {
             table: TableFormat::Csv,
             ..reading
         };
-        Self { format, reading }
+        Self {
+            format,
+            reading,
+            is_of_program: false,
+        }
+    }
+
+    /// Returns the settings of a program. The tables of a join may have different formats.
+    pub(crate) fn of_program(reading: Reading, is_join: bool) -> Self {
+        let format = match is_join {
+            true => Named::AnyTable(reading.table),
+            false => Named::Table(reading.table),
+        };
+        Self {
+            format,
+            is_of_program: true,
+            ..Self::new(InputFormat::Csv, reading)
+        }
     }
 
     /// Returns these settings with the flags of a table, or what is wrong with one of them.
@@ -84,7 +106,11 @@ impl Settings {
         if let Some(pattern) = &reading.log_pattern {
             check_log_pattern(pattern).map_err(|error| format!("log_pattern: {error}"))?;
         }
-        Ok(Self { format, reading })
+        Ok(Self {
+            format,
+            reading,
+            ..*self
+        })
     }
 
     /// Returns the format that all files have; `None` for plain lines.
@@ -111,16 +137,11 @@ impl Settings {
     }
 
     fn format_of_one(&self, file: &WholeFile) -> Result<Option<TableFormat>, EngineError> {
-        let Reading {
-            delimiter,
-            quote,
-            skip_lines,
-            ..
-        } = self.reading;
-        let says_csv = delimiter.is_some() || quote.is_some() || skip_lines > 0;
+        let says_csv = self.reading.says_csv();
         Ok(match self.format {
             Named::Lines => None,
             Named::Table(format) => Some(format),
+            Named::AnyTable(format) => Some(file.format(&self.reading)?.unwrap_or(format)),
             Named::Nothing => match file.format(&self.reading)? {
                 None | Some(TableFormat::Csv) if self.reading.log_pattern.is_some() => {
                     Some(TableFormat::Log)
@@ -128,7 +149,7 @@ impl Settings {
                 // A damaged first page must not turn Parquet into lines of text.
                 None if has_marks_of_parquet(file) => Some(TableFormat::Parquet),
                 None if says_csv => Some(TableFormat::Csv),
-                // The first record may be too long to be recognized.
+                // The first record may be damaged.
                 None if has_suffix(file, &["json", "jsonl", "ndjson"]) => {
                     Some(TableFormat::JsonLines)
                 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::array::{ArrayRef, Int64Builder, RecordBatch, RecordBatchOptions};
+use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result};
@@ -19,13 +19,12 @@ use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
 use datafusion::physical_plan::{PhysicalExpr, apply_expression_roots};
 use futures_util::{FutureExt, StreamExt};
 use object_store::ObjectStore;
-use tokio::sync::mpsc::Sender;
 use vivat_engine::{EngineError, FileSplit};
 use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::reading::TableFormat;
 
 use super::scan::Opened;
-use super::{no_table, on_thread};
+use super::{ROW, no_table, on_thread};
 
 /// A batch ends with this many rows unless the query wants fewer, or with this many bytes.
 const BATCH_ROWS: usize = 8_192;
@@ -43,8 +42,11 @@ pub(super) struct Batches<'b> {
     pub(super) schema: SchemaRef,
     /// All columns of the files.
     pub(super) known: SchemaRef,
+    /// The same as `schema`, with [`ROW`] at its end if the query needs that.
+    sent_schema: SchemaRef,
+    offsets: Option<Int64Builder>,
     display: &'b str,
-    sender: &'b Sender<Result<RecordBatch>>,
+    take: &'b mut dyn FnMut(RecordBatch) -> Result<(), EngineError>,
     rows_max: usize,
     rows: usize,
     bytes: usize,
@@ -52,9 +54,34 @@ pub(super) struct Batches<'b> {
     sent: u64,
 }
 
-impl Batches<'_> {
-    /// Counts a record. Returns true if the batch is full.
-    pub(super) fn count(&mut self, bytes: usize) -> bool {
+impl<'b> Batches<'b> {
+    pub(super) fn new(
+        needed: SchemaRef,
+        known: SchemaRef,
+        split: &'b FileSplit,
+        take: &'b mut dyn FnMut(RecordBatch) -> Result<(), EngineError>,
+    ) -> Self {
+        let own = needed.fields().iter().filter(|it| it.name() != ROW);
+        let schema = Arc::new(Schema::new(own.cloned().collect::<Vec<_>>()));
+        Self {
+            offsets: (schema.fields().len() < needed.fields().len()).then(Int64Builder::new),
+            schema,
+            known,
+            sent_schema: needed,
+            display: &split.whole.file.display,
+            take,
+            rows_max: BATCH_ROWS,
+            rows: 0,
+            bytes: 0,
+            sent: 0,
+        }
+    }
+
+    /// Counts a record that begins at an offset. Returns true if the batch is full.
+    pub(super) fn count(&mut self, offset: u64, bytes: usize) -> bool {
+        if let Some(offsets) = &mut self.offsets {
+            offsets.append_value(offset.cast_signed());
+        }
         self.rows += 1;
         self.bytes += bytes;
         self.rows >= self.rows_max || self.bytes >= BATCH_BYTES
@@ -68,11 +95,13 @@ impl Batches<'_> {
         let rows = RecordBatchOptions::new().with_row_count(Some(self.rows));
         self.sent += self.rows as u64;
         (self.rows, self.bytes) = (0, 0);
-        let schema = self.schema.clone();
-        let batch = columns.and_then(|it| RecordBatch::try_new_with_options(schema, it, &rows));
+        let offsets = self.offsets.as_mut().map(|it| Arc::new(it.finish()) as _);
+        let batch = columns.and_then(|mut columns| {
+            columns.extend(offsets);
+            RecordBatch::try_new_with_options(self.sent_schema.clone(), columns, &rows)
+        });
         let batch = batch.map_err(|error| self.unexpected(&error))?;
-        let sent = self.sender.blocking_send(Ok(batch));
-        sent.map_err(|_| EngineError::Cancelled)
+        (self.take)(batch)
     }
 
     /// Returns the error for values that do not have the planned types. If these came from a
@@ -125,16 +154,13 @@ impl FileOpener for TextSource {
             let sender = stream.tx();
             let read = move || {
                 let Opened { split, notes, .. } = &opened;
-                let mut batches = Batches {
-                    schema,
-                    known: source.schema.file_schema().clone(),
-                    display: &split.whole.file.display,
-                    sender: &sender,
-                    rows_max: source.rows_max,
-                    rows: 0,
-                    bytes: 0,
-                    sent: 0,
+                let known = source.schema.file_schema().clone();
+                let mut send = |batch| {
+                    let sent = sender.blocking_send(Ok(batch));
+                    sent.map_err(|_| EngineError::Cancelled)
                 };
+                let mut batches = Batches::new(schema, known, split, &mut send);
+                batches.rows_max = source.rows_max;
                 match (source.read)(split, &mut batches) {
                     Ok(mut sums) if opened.is_counted => {
                         sums.insert(counters::MAP_INPUT_RECORDS.to_owned(), batches.sent);

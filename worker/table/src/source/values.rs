@@ -1,12 +1,7 @@
 //! Finds the type of a column of text from its values.
 
-use std::sync::LazyLock;
-
-use datafusion::arrow::array::timezone::Tz;
-use datafusion::arrow::compute::kernels::cast_utils::{Parser, string_to_datetime};
-use datafusion::arrow::datatypes::{DataType, Date32Type, Time64NanosecondType, TimeUnit};
-use vivat_engine::ValueKind;
-use vivat_programs::USUALLY_MISSING;
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use vivat_engine::scalar::{Moment, Numeral, ValueKind, is_missing, time_of_day};
 
 /// Numbers with more places are measurements, not prices. As decimals, their products would soon
 /// have too many digits.
@@ -15,10 +10,7 @@ const PLACES_MAX: usize = 6;
 const DIGITS: [u8; 2] = [18, 38];
 /// Places of seconds that microseconds hold.
 const MICRO_PLACES: usize = 6;
-/// The length of `2026-11-21T16:48`.
-const MINUTES_END: usize = 16;
 const UTC: &str = "+00:00";
-static ZONE: LazyLock<Option<Tz>> = LazyLock::new(|| UTC.parse().ok());
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
@@ -54,6 +46,8 @@ pub(super) struct Values {
     /// The most digits before the point, and after it.
     whole: usize,
     places: usize,
+    /// A time is too far from 1970 to be counted in nanoseconds.
+    is_far: bool,
 }
 
 impl Values {
@@ -83,6 +77,7 @@ impl Values {
             kind,
             whole,
             places,
+            is_far: false,
         }
     }
 
@@ -91,6 +86,7 @@ impl Values {
         other.kind.into_iter().for_each(|kind| self.widen(kind));
         self.whole = self.whole.max(other.whole);
         self.places = self.places.max(other.places);
+        self.is_far |= other.is_far;
     }
 
     /// Returns true if the column is text only for lack of values that tell another type.
@@ -124,27 +120,36 @@ impl Values {
 
     /// Returns the kind of a value, and notes its digits.
     fn measure(&mut self, text: &str) -> Kind {
-        let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-        let places = fraction.bytes().take_while(u8::is_ascii_digit).count();
-        self.places = self.places.max(places);
-        self.whole = self.whole.max(whole.trim_start_matches('-').len());
-        let is_moment = || ZONE.is_some_and(|zone| string_to_datetime(&zone, text).is_ok());
-        match ValueKind::of(text.as_bytes()) {
+        let bytes = text.as_bytes();
+        if let Some(moment) = Moment::iso(bytes) {
+            self.measure_time(moment.elapsed().as_nanos());
+            return match (moment.has_clock(), moment.has_offset()) {
+                (false, _) => Kind::Date,
+                (true, false) => Kind::Timestamp,
+                (true, true) => Kind::ZonedTimestamp,
+            };
+        }
+        if let Some(number) = Numeral::parse(bytes) {
+            self.whole = self.whole.max(number.whole.len());
+            self.places = self.places.max(number.part.len());
+        }
+        match ValueKind::of(bytes) {
             ValueKind::Boolean => Kind::Boolean,
             ValueKind::Integer if text.parse::<i64>().is_ok() => Kind::Integer,
             ValueKind::Integer | ValueKind::Decimal => Kind::Decimal,
             ValueKind::Float => Kind::Float,
-            ValueKind::Text if text == "-inf" => Kind::Float,
-            ValueKind::Date if Date32Type::parse(text).is_some() => Kind::Date,
-            ValueKind::Time if Time64NanosecondType::parse(text).is_some() => Kind::TimeOfDay,
-            ValueKind::Time if is_moment() => {
-                let rest = text.get(MINUTES_END..).unwrap_or_default();
-                match rest.contains(['Z', '+', '-']) {
-                    true => Kind::ZonedTimestamp,
-                    false => Kind::Timestamp,
-                }
+            ValueKind::Time if let Some(time) = time_of_day(bytes) => {
+                self.measure_time(time.as_nanos());
+                Kind::TimeOfDay
             }
             ValueKind::Date | ValueKind::Time | ValueKind::Text | ValueKind::Json => Kind::Text,
+        }
+    }
+
+    fn measure_time(&mut self, time_ns: i128) {
+        self.is_far |= i64::try_from(time_ns).is_err();
+        if time_ns % 1_000 != 0 {
+            self.places = MICRO_PLACES + 1;
         }
     }
 
@@ -167,6 +172,10 @@ impl Values {
             },
             Kind::Float => DataType::Float64,
             Kind::Date => DataType::Date32,
+            // No unit holds both the year and the last digits.
+            Kind::Timestamp | Kind::ZonedTimestamp if self.is_far && self.places > MICRO_PLACES => {
+                DataType::Utf8
+            }
             Kind::Timestamp => DataType::Timestamp(unit, None),
             Kind::ZonedTimestamp => DataType::Timestamp(unit, Some(UTC.into())),
             Kind::TimeOfDay => DataType::Time64(unit),
@@ -174,9 +183,4 @@ impl Values {
             Kind::Text => DataType::Utf8,
         }
     }
-}
-
-pub(super) fn is_missing(text: &str) -> bool {
-    let may_be_word = text.starts_with(|it: char| it.is_ascii_alphabetic());
-    text.is_empty() || may_be_word && USUALLY_MISSING.split(',').any(|word| word == text)
 }

@@ -156,6 +156,7 @@ fn literal(argument: &FunctionArgExpr) -> Option<String> {
     };
     match &value.value {
         Value::SingleQuotedString(text) | Value::Number(text, _) => Some(text.clone()),
+        Value::Boolean(truth) => Some(truth.to_string()),
         _ => None,
     }
 }

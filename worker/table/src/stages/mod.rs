@@ -24,6 +24,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use self::cut::Cutter;
 pub(crate) use self::local::Local;
 use crate::query::{Facts, Logical, Script};
+use crate::sink::Layout;
 use crate::tuning::Tuning;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -95,8 +96,8 @@ pub(crate) struct Stage {
 /// What the result of a statement is.
 #[derive(Debug)]
 pub(crate) enum Answer {
-    /// The rows of the last stage, under these names.
-    Rows(Vec<String>),
+    /// The rows of the last stage.
+    Rows(Layout),
     /// These lines, for `explain`.
     Lines(String),
     /// The lines in the rows of the only stage, for `explain analyze`.
@@ -154,7 +155,7 @@ impl Stages {
         let (plan, answer) = match &logical.plan {
             LogicalPlan::Explain(explain) => (&*explain.plan, Answer::Lines(String::new())),
             plan @ LogicalPlan::Analyze(_) => (plan, Answer::Analysis),
-            plan => (plan, Answer::Rows(logical.names.clone())),
+            plan => (plan, Answer::Rows(logical.layout.clone())),
         };
         let whole = logical.physical(plan).await?;
         Ok(Self {

@@ -1,8 +1,10 @@
 //! Runs queries over files in a temporary directory, stage by stage as a cluster would.
 
+mod programs;
 mod queries;
 mod random;
 mod stages;
+mod text_rows;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,8 +15,8 @@ use std::sync::Arc;
 
 use tempfile::TempDir;
 use vivat_engine::{
-    CancelFlag, EngineError, LocalFiles, PlanReport, PlanTask, SegmentCompression, StageEnd,
-    StageSetting, StageTask, StagedProgram, WholeFile, WholeInput,
+    CancelFlag, EngineError, Executable, LocalFiles, PlanReport, PlanTask, SegmentCompression,
+    StageEnd, StageSetting, StageTask, StagedProgram, WholeFile, WholeInput,
 };
 use vivat_programs::validate_parameters;
 use vivat_shared::attempt::{Counters, InputFile};
@@ -111,18 +113,29 @@ impl Files {
         ];
         let given = given.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let parameters = validate_parameters(&ENTRY, &given.into()).unwrap();
-        // One worker plans, and another must make the same of what it has stored.
-        let [planner, runner] = [(); 2].map(|()| (ENTRY.build)(&parameters).unwrap());
+        let programs = [(); 2].map(|()| (ENTRY.build)(&parameters).unwrap());
+        let step = (InputFormat::WholeFile, &parameters.to_map());
+        self.run_step(programs, step, &query.inputs, split_bytes)
+    }
+
+    /// One worker plans, and another must make the same of what it has stored.
+    fn run_step(
+        &self,
+        [planner, runner]: [Box<dyn Executable>; 2],
+        (format, parameters): (InputFormat, &BTreeMap<String, String>),
+        inputs: &[String],
+        split_bytes: u64,
+    ) -> Result<Vec<u8>, EngineError> {
         let setting = StageSetting {
-            format: InputFormat::WholeFile,
-            parameters: &parameters.to_map(),
+            format,
+            parameters,
             scratch: self.dir.path(),
             memory_bytes: self.memory_bytes,
             cancel: &self.cancel,
         };
         self.ran.take();
         loop {
-            let inputs = query.inputs.iter().map(|display| WholeInput {
+            let inputs = inputs.iter().map(|display| WholeInput {
                 files: self.list(display),
                 display: display.clone(),
             });
@@ -158,6 +171,7 @@ impl Files {
                 .flat_map(|it| &written[&it.stage])
                 .map(|it| it.bytes);
             let (tasks, mut parts) = (spec.tasks(bytes.sum()), Vec::new());
+            last.clear();
             for task in 0..tasks {
                 let read = spec
                     .inputs
@@ -173,14 +187,15 @@ impl Files {
                     opener: Arc::new(LocalFiles),
                     compression: SegmentCompression::ALL[task as usize % 3],
                 };
-                last.clear();
-                match program.run(given, &mut last)? {
+                let mut part = Vec::new();
+                match program.run(given, &mut part)? {
                     StageEnd::Done(report) => add_counters(&mut ran.counters, report.counters),
                     StageEnd::Outdated(reason) => return Ok(Err(reason)),
                 }
-                if !last.is_empty() {
+                last.extend_from_slice(&part);
+                if !part.is_empty() {
                     let name = format!("stages/{stage}-{task}");
-                    self.put(&name, &last);
+                    self.put(&name, &part);
                     parts.push(self.list(&name).remove(0).file);
                 }
             }

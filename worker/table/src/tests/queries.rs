@@ -141,10 +141,11 @@ fn json_keeps_objects_and_lists_and_mixed_fields_become_text() {
         "filename|o.jsonl",
     );
     files.put("cut.jsonl", "{\"a\":1}\n{\"a\":2}\n{\"a\":");
-    files.refuses(
-        "select a from 'cut.jsonl'",
-        "cut.jsonl: line 3: it is not a JSON object",
-    );
+    files.gives("select a from 'cut.jsonl'", "a|1|2");
+    assert_eq!(files.ran.borrow().counters["map.passed.cut-off"], 1);
+    files.put("bad.jsonl", "{\"a\":1}\n{\"a\":\n{\"a\":2}");
+    let told = "bad.jsonl: line 2: it is not a JSON object";
+    files.refuses("select a from 'bad.jsonl'", told);
 }
 
 #[test]

@@ -1,192 +1,270 @@
-//! Finds the columns of JSON fields.
-//!
-//! The keys of all objects form a tree. Most objects of a file have the same keys in the same
-//! order, so each key remembers its successor. One comparison then usually finds the next key.
+//! Finds the columns of JSON for programs that read rows of text. Only the records show them, so
+//! all records are read. Several files may be one table.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::panic::resume_unwind;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 
-use memchr::memchr2;
+use vivat_shared::attempt::{InputFile, InputOrigin};
+use vivat_shared::job::InputFormat;
+use vivat_shared::limits::CSV_HEADER_BYTES_MAX;
+use vivat_shared::reading::Reading;
 
-/// The columns of a table of JSON objects.
-#[derive(Debug)]
-pub(super) struct Columns {
-    /// The keys. The first one stands for the object itself.
-    keys: Vec<Key>,
-    /// The columns by name.
-    places: HashMap<String, usize>,
-    /// Their names, in order.
+use super::{BadLine, is_cut_off, object, problem};
+use crate::error::{EngineError, InputProblem};
+use crate::input::layer::Below;
+use crate::input::rows::{self, Lines};
+use crate::input::split_lines::SplitLines;
+use crate::input::{
+    Input, InputError, InputOpener, InputOptions, InputReader, is_indivisible, of_input,
+};
+
+/// Number of lines read between checks for cancellation.
+const LINES_AT_ONCE: u64 = 4 * 1024;
+/// A smaller part of a file does not pay for a thread.
+const PART_BYTES_MIN: u64 = 4 << 20;
+
+/// The names of columns, in the order of their first appearance.
+#[derive(Debug, Default)]
+pub(super) struct Names {
     names: Vec<String>,
-    /// True if a column is added for each new key.
-    is_growing: bool,
+    positions: HashMap<String, usize>,
+    /// Most objects have their keys in the same order, so this column is tried first.
+    next: usize,
 }
 
-#[derive(Debug)]
-struct Key {
-    name: Vec<u8>,
-    /// The name in quotes, as most records have it. Empty if it needs escapes.
-    quoted: Vec<u8>,
-    /// The column for its values, except objects. Unknown until the first such value is seen.
-    column: Column,
-    /// The start of its column name: the name of its parent and a dot. Empty at the top level.
-    prefix: String,
-    fields: HashMap<Vec<u8>, usize>,
-    /// The keys that followed it last time: its first nested key, and its next sibling.
-    first: usize,
-    after: usize,
-}
+impl Names {
+    pub(super) fn find(&mut self, name: &str) -> Option<usize> {
+        let found = match self.names.get(self.next) {
+            Some(expected) if expected == name => self.next,
+            Some(_) | None => *self.positions.get(name)?,
+        };
+        self.next = (found + 1) % self.names.len();
+        Some(found)
+    }
 
-#[derive(Debug, Clone, Copy)]
-enum Column {
-    Unknown,
-    None,
-    At(usize),
-}
-
-/// The key that stands for the object itself.
-pub(super) const ROOT: usize = 0;
-
-impl Columns {
-    /// Returns an empty list, to which columns are added when a record has them.
-    pub fn of_all_records() -> Self {
-        Self {
-            is_growing: true,
-            ..Self::named(Vec::new(), |_| true)
+    fn add(&mut self, name: String) {
+        if !self.positions.contains_key(&name) {
+            self.positions.insert(name.clone(), self.names.len());
+            self.names.push(name);
         }
     }
+}
 
-    /// Returns a list of these columns. Other fields are left out, and so are columns that are not
-    /// needed.
-    pub fn named(names: Vec<String>, is_needed: impl Fn(&str) -> bool) -> Self {
-        let places = names.iter().cloned().zip(0..);
-        let places = places.filter(|(name, _)| is_needed(name));
-        Self {
-            keys: vec![Key::new(Vec::new(), Vec::new(), String::new())],
-            places: places.collect(),
-            names,
-            is_growing: false,
+impl FromIterator<String> for Names {
+    fn from_iter<I: IntoIterator<Item = String>>(all: I) -> Self {
+        let mut names = Self::default();
+        all.into_iter().for_each(|name| names.add(name));
+        names
+    }
+}
+
+/// Returns the CSV header with these columns.
+pub(in crate::input) fn header_of(columns: &[String]) -> Result<Vec<u8>, InputError> {
+    let header = rows::header(columns.iter().map(String::as_str));
+    let Some(last) = columns
+        .last()
+        .filter(|_| header.len() > CSV_HEADER_BYTES_MAX)
+    else {
+        return Ok(header);
+    };
+    let detail = format!("there are too many columns, such as `{last}`: are the keys ids?");
+    Err(InputError::Problem(InputProblem::NoTable { detail }))
+}
+
+/// Returns the columns of the records that begin in the first `bytes_max` bytes of a file.
+pub(in crate::input) fn columns_of(
+    file: &InputFile,
+    opener: &dyn InputOpener,
+    reading: &Reading,
+    bytes_max: u64,
+    stopped: &dyn Fn() -> bool,
+) -> Result<Vec<String>, EngineError> {
+    let format = InputFormat::Text;
+    let lines = Input::open(
+        file,
+        opener,
+        InputOptions { format, reading },
+        0..file.bytes,
+    )?;
+    let found = read(lines.reader, bytes_max, reading.skips_bad, stopped);
+    found.map_err(|error| of_input(&file.display, error))
+}
+
+fn read(
+    lines: Box<dyn InputReader>,
+    bytes_max: u64,
+    skips_bad: bool,
+    stopped: &dyn Fn() -> bool,
+) -> Result<Vec<String>, InputError> {
+    let below = Below::new(lines);
+    let failed = |error: io::Error| below.error(|| problem(&error));
+    let (mut lines, mut names) = (Lines::new(below.clone()), Names::default());
+    let (mut path, mut new) = (String::new(), Vec::new());
+    // So many names cannot fit a header.
+    while names.names.len() <= CSV_HEADER_BYTES_MAX
+        && lines.advance().map_err(failed)?
+        && lines.offset() < bytes_max
+    {
+        if lines.number().is_multiple_of(LINES_AT_ONCE) && stopped() {
+            return Err(InputError::Stopped);
         }
-    }
-
-    /// Returns the number of columns.
-    pub fn count(&self) -> usize {
-        self.names.len()
-    }
-
-    /// Keeps only the first `count` columns. The others came from a record that is skipped.
-    pub fn truncate(&mut self, count: usize) {
-        self.names.truncate(count);
-        self.places.retain(|_, place| *place < count);
-        for key in &mut self.keys {
-            if matches!(key.column, Column::At(place) if place >= count) {
-                key.column = Column::Unknown;
+        let mut note = |name: &str, _: &str, _| {
+            new.extend(names.find(name).is_none().then(|| name.to_owned()));
+        };
+        let read = object::of_line(lines.line()).and_then(|json| match json {
+            Some(json) => object::leaves(&json, &mut path, &mut note),
+            None => Ok(()),
+        });
+        match read {
+            Ok(()) => new.drain(..).for_each(|name| names.add(name)),
+            Err(problem) if skips_bad || is_cut_off(&lines, &problem) => new.clear(),
+            Err(problem) => {
+                return Err(failed(io::Error::other(BadLine {
+                    line: Some(lines.number()),
+                    offset: lines.offset(),
+                    problem,
+                })));
             }
         }
     }
+    Ok(names.names)
+}
 
-    /// Returns the names in order.
-    pub fn into_names(self) -> Vec<String> {
-        self.names
+/// How the columns of JSON are searched.
+#[derive(Clone, Copy)]
+pub struct ColumnSearch<'t> {
+    /// How the input is read.
+    pub reading: &'t Reading,
+    /// How many threads may read a local file.
+    pub threads: usize,
+    /// Returns true if the search must end early.
+    pub stopped: &'t dyn Fn() -> bool,
+}
+
+/// Groups the files' indexes by table. A file for which `table_of` returns `None` is a table of its
+/// own.
+#[must_use]
+pub fn json_tables<'f>(
+    displays: impl Iterator<Item = &'f str>,
+    table_of: impl Fn(&str) -> Option<u32>,
+) -> Vec<Vec<usize>> {
+    let mut tables: BTreeMap<(Option<u32>, usize), Vec<usize>> = BTreeMap::new();
+    for (number, display) in displays.enumerate() {
+        let table = table_of(display);
+        let own = if table.is_none() { number } else { 0 };
+        tables.entry((table, own)).or_default().push(number);
     }
+    tables.into_values().collect()
+}
 
-    /// Predicts the next key from earlier records. If `text` begins with that key, returns it and
-    /// its length including quotes. See [`Self::key`] for `parent` and `before`.
-    #[inline]
-    pub fn expected(
-        &self,
-        parent: usize,
-        before: Option<usize>,
-        text: &[u8],
-    ) -> Option<(usize, usize)> {
-        let guess = self.guess(parent, before);
-        let quoted = self.keys[guess].quoted.as_slice();
-        let is_next = !quoted.is_empty() && text.starts_with(quoted);
-        is_next.then_some((guess, quoted.len()))
-    }
+/// The columns of a table of JSON, in the order in which its files show them.
+#[derive(Debug, Default)]
+pub struct JsonTable(Names);
 
-    #[inline]
-    fn guess(&self, parent: usize, before: Option<usize>) -> usize {
-        match before {
-            Some(before) => self.keys[before].after,
-            None => self.keys[parent].first,
-        }
-    }
-
-    /// Returns the key with this name in the object of `parent`. `before` is the key before it, or
-    /// `None` if it is the first.
-    pub fn key(&mut self, parent: usize, before: Option<usize>, name: &[u8]) -> usize {
-        let guess = self.guess(parent, before);
-        if guess != ROOT && self.keys[guess].name == name {
-            return guess;
-        }
-        let found = match self.keys[parent].fields.get(name) {
-            Some(found) => *found,
-            None => self.add(parent, name),
+impl JsonTable {
+    /// Adds the columns of the next file. Bad lines are left for the maps to report. A file may be
+    /// added again after an error.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read.
+    pub fn add(
+        &mut self,
+        file: &InputFile,
+        opener: &dyn InputOpener,
+        search: ColumnSearch<'_>,
+    ) -> Result<(), EngineError> {
+        let reading = &Reading {
+            skips_bad: true,
+            ..search.reading.clone()
         };
-        match before {
-            Some(before) => self.keys[before].after = found,
-            None => self.keys[parent].first = found,
-        }
-        found
-    }
-
-    fn add(&mut self, parent: usize, name: &[u8]) -> usize {
-        let prefix = match parent {
-            ROOT => String::new(),
-            _ => format!("{}.", self.name_of(parent)),
+        let (format, threads) = (InputFormat::Csv, search.threads as u64);
+        let parts = threads.min(file.bytes / PART_BYTES_MIN);
+        // Only the thread of the attempt may wait for other machines.
+        let is_divided = matches!(file.origin, InputOrigin::FileSystem { .. })
+            && parts > 1
+            && !is_indivisible(file, opener, InputOptions { format, reading })?;
+        let found = match is_divided {
+            true => in_parts(file, opener, parts, search.stopped)
+                .map_err(|error| of_input(&file.display, error))?,
+            false => columns_of(file, opener, reading, u64::MAX, search.stopped)?,
         };
-        let quoted = match memchr2(b'"', b'\\', name) {
-            Some(_) => Vec::new(),
-            None => [b"\"".as_slice(), name, b"\""].concat(),
-        };
-        self.keys.push(Key::new(name.to_vec(), quoted, prefix));
-        let added = self.keys.len() - 1;
-        self.keys[parent].fields.insert(name.to_vec(), added);
-        added
+        found.into_iter().for_each(|name| self.0.add(name));
+        Ok(())
     }
 
-    fn name_of(&self, key: usize) -> String {
-        let key = &self.keys[key];
-        format!("{}{}", key.prefix, String::from_utf8_lossy(&key.name))
-    }
-
-    /// Returns the column of a key's values, if the table has it.
-    pub fn column(&mut self, key: usize) -> Option<usize> {
-        match self.keys[key].column {
-            Column::At(column) => Some(column),
-            Column::None => None,
-            Column::Unknown => {
-                let name = self.name_of(key);
-                let name = as_in_header(&name);
-                let mut column = self.places.get(name).copied();
-                if column.is_none() && self.is_growing {
-                    column = Some(self.names.len());
-                    self.places.insert(name.to_owned(), self.names.len());
-                    self.names.push(name.to_owned());
-                }
-                self.keys[key].column = column.map_or(Column::None, Column::At);
-                column
-            }
-        }
+    /// Returns the header that the plan gives to all files of the table. Returns `None` if there
+    /// are no columns, or too many for a plan: each file is then planned separately.
+    #[must_use]
+    pub fn header(&self) -> Option<Vec<u8>> {
+        header_of(&self.0.names)
+            .ok()
+            .filter(|_| !self.0.names.is_empty())
     }
 }
 
-/// Removes surrounding spaces and a byte order mark from a name, as reading a CSV header does. Such
-/// marks come from tables that were converted to JSON.
-fn as_in_header(name: &str) -> &str {
-    let name = name.trim_start_matches(|it: char| it == '\u{FEFF}' || it.is_ascii_whitespace());
-    name.trim_ascii_end()
+/// Reads each part of a file on a thread of its own.
+fn in_parts(
+    file: &InputFile,
+    opener: &dyn InputOpener,
+    parts: u64,
+    stopped: &dyn Fn() -> bool,
+) -> Result<Vec<String>, InputError> {
+    let (step, has_failed) = (file.bytes.div_ceil(parts), AtomicBool::new(false));
+    let part = |number: u64, stopped: &dyn Fn() -> bool| {
+        let lines = SplitLines::new(opener.open(file)?, number * step..(number + 1) * step)?;
+        read(Box::new(lines), u64::MAX, true, stopped)
+    };
+    thread::scope(|scope| {
+        let (part, has_failed) = (&part, &has_failed);
+        let start = |number| {
+            let work = move || part(number, &|| has_failed.load(Ordering::Relaxed));
+            thread::Builder::new().spawn_scoped(scope, work)
+        };
+        let others: Vec<_> = (1..parts).map(start).collect();
+        let mut all =
+            part(0, stopped).inspect_err(|_| has_failed.store(true, Ordering::Relaxed))?;
+        for (number, other) in (1..).zip(others) {
+            all.extend(match other {
+                Ok(other) => other.join().unwrap_or_else(|panic| resume_unwind(panic))?,
+                // The system allows no more threads.
+                Err(_) => part(number, stopped)?,
+            });
+        }
+        Ok(all)
+    })
 }
 
-impl Key {
-    fn new(name: Vec<u8>, quoted: Vec<u8>, prefix: String) -> Self {
-        Self {
-            name,
-            quoted,
-            column: Column::Unknown,
-            prefix,
-            fields: HashMap::new(),
-            first: ROOT,
-            after: ROOT,
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::input::LocalFiles;
+
+    #[test]
+    fn columns_have_the_same_order_in_any_number_of_parts() {
+        let lines = "{\"x\":1}\n{\"x\":2,\"user\":{\"city\":\"Oslo\"}}\n\n{\"b\":3,\"x\":4}\r\n\
+            {\"user\":{\"id\":1},\"d\":[1]}\n{\"no\":1,}\n{\"e\":5}\n{\"f\":1,";
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.jsonl");
+        std::fs::write(&path, lines).unwrap();
+        let file = LocalFiles::describe(&path, "a.jsonl").unwrap();
+        for parts in 1..40 {
+            let found = in_parts(&file, &LocalFiles, parts, &|| false).unwrap();
+            let names = Names::from_iter(found).names;
+            assert_eq!(names, ["x", "user.city", "b", "user.id", "d", "e"]);
         }
+    }
+
+    #[test]
+    fn files_belong_to_the_table_of_the_program_or_are_one_each() {
+        let displays = ["a", "b", "c", "d"];
+        let tables = json_tables(displays.into_iter(), |display| match display {
+            "b" | "d" => Some(0),
+            _ => None,
+        });
+        assert_eq!(tables, [vec![0], vec![2], vec![1, 3]]);
     }
 }

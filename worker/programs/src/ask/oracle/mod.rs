@@ -3,6 +3,7 @@
 //!
 //! This shares the parser with the programs, but no computation.
 
+mod compare;
 mod value;
 
 use std::cmp::Ordering;
@@ -12,8 +13,9 @@ use std::io::{self, Write};
 use self::value::{Answer, Scope};
 use super::order::{self, Manner, OrderKey};
 use super::view::View;
-use super::{Expression, LIMIT, LIMIT_BY, ORDER_BY};
+use super::{Expression, LIMIT, LIMIT_BY, Node, ORDER_BY};
 use crate::entry::OracleInput;
+use crate::oracles::exact_value::ExactValue;
 use crate::oracles::row_of;
 use crate::parameters::Parameters;
 use crate::table::Missing;
@@ -54,6 +56,23 @@ pub(crate) fn chosen(
 /// Returns a text that sorts by time if this is a time, else the text itself.
 pub(crate) fn time_text(text: &str) -> String {
     value::utc_text(text).unwrap_or_else(|| text.to_owned())
+}
+
+/// Computes an expression of [`Expression::arithmetic`]. Missing values are `NaN`.
+pub(crate) fn arithmetic(
+    expression: &Expression,
+    column: &dyn Fn(&str) -> ExactValue,
+) -> ExactValue {
+    fn of(node: &mut Node, columns: &[ExactValue]) -> ExactValue {
+        if let Node::Column(index) = node {
+            return columns[*index].clone();
+        }
+        let parts = node.parts_mut().into_iter().map(|part| of(part, columns));
+        let parts: Vec<ExactValue> = parts.collect();
+        value::computed(node, &parts)
+    }
+    let columns: Vec<ExactValue> = expression.columns().map(column).collect();
+    of(&mut expression.node.clone(), &columns)
 }
 
 /// One row of a result, and the names of its columns.
@@ -168,7 +187,7 @@ fn compare(a: &Answer, b: &Answer, is_descending: bool, missing: &Missing) -> Or
         (Some(a), Some(b)) => a.compare(&b),
         (Some(_), None) => Ordering::Less,
         (None, Some(_)) => Ordering::Greater,
-        (None, None) => a.sorted_text().cmp(&b.sorted_text()),
+        (None, None) => time_text(&a.text()).cmp(&time_text(&b.text())),
     };
     if is_descending {
         order.reverse()

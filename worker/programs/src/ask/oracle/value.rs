@@ -9,9 +9,10 @@ use jiff::tz::{Offset, TimeZone};
 
 use super::super::function::Function;
 use super::super::node::{Node, Sign};
-use super::super::time::Unit;
+use super::super::time::{Moment, Unit, time_key};
 use super::Expression;
-use crate::oracles::formula::{ExactValue, worth};
+use super::compare::compare;
+use crate::oracles::exact_value::ExactValue;
 use crate::oracles::fraction::Fraction;
 use crate::oracles::shown;
 use crate::table::Missing;
@@ -59,29 +60,20 @@ impl Answer {
             Self::Truth(truth) => Some(ExactValue::read(if *truth { "1" } else { "0" })),
             Self::Number(number) => Some(number.clone()),
             Self::Text(text) | Self::Field(text) => {
-                let read = ExactValue::read(text.trim());
-                read.exact.is_some().then_some(read)
+                let text = text.trim().to_lowercase();
+                let read = ExactValue::read(match text.as_str() {
+                    "true" => "1",
+                    "false" => "0",
+                    text => text,
+                });
+                (!read.double.is_nan()).then_some(read)
             }
         }
     }
 
-    /// Returns the number that results are sorted by. Texts in an expression stay texts.
-    pub(super) fn sorted_number(&self) -> Option<Fraction> {
-        match self {
-            Self::Missing | Self::Text(_) | Self::Truth(_) => None,
-            Self::Number(_) => Fraction::read(&self.text()),
-            Self::Field(text) => Fraction::read(text.trim()),
-        }
-    }
-
-    /// Returns the text that results are sorted by. Times are written in a form that sorts by time.
-    pub(super) fn sorted_text(&self) -> String {
-        let text = self.text();
-        let time = match self {
-            Self::Field(_) => utc_text(&text),
-            _ => None,
-        };
-        time.unwrap_or(text)
+    /// Returns the number that results are sorted by.
+    pub(super) fn sorted_number(&self) -> Option<ExactValue> {
+        Some(ExactValue::read(self.text().trim())).filter(|it| !it.double.is_nan())
     }
 
     pub(super) fn size(&self) -> io::Result<Self> {
@@ -108,6 +100,10 @@ pub(super) struct Scope<'t> {
     table: &'t Table,
     row: &'t Row,
     missing: &'t Missing,
+}
+
+fn has_digits(text: &[u8]) -> bool {
+    text.iter().any(u8::is_ascii_digit)
 }
 
 fn wrong<T>(what: &str) -> io::Result<T> {
@@ -159,30 +155,25 @@ impl<'t> Scope<'t> {
             Node::Truth(truth) => Answer::Truth(*truth),
             Node::Missing | Node::Zone(_) | Node::Unit(_) => Answer::Missing,
             Node::Not(a) => truth(of(a)?.truth()?.map(|a| !a)),
-            Node::And(a, b) => match (of(a)?.truth()?, of(b)?.truth()?) {
-                (Some(false), _) | (_, Some(false)) => Answer::Truth(false),
-                (Some(true), Some(true)) => Answer::Truth(true),
-                _ => Answer::Missing,
-            },
-            Node::Or(a, b) => match (of(a)?.truth()?, of(b)?.truth()?) {
-                (Some(true), _) | (_, Some(true)) => Answer::Truth(true),
-                (Some(false), Some(false)) => Answer::Truth(false),
-                _ => Answer::Missing,
-            },
+            Node::And(a, b) | Node::Or(a, b) => {
+                // This value of one side decides. The second side is then not computed.
+                let decides = matches!(node, Node::Or(..));
+                truth(match of(a)?.truth()? {
+                    Some(a) if a == decides => Some(a),
+                    a => of(b)?.truth()?.filter(|b| *b == decides || a.is_some()),
+                })
+            }
             Node::Negative(_) | Node::Sum(..) => self.arithmetic(node, names)?,
             Node::Joined(a, b) => match (of(a)?, of(b)?) {
                 (Answer::Missing, _) | (_, Answer::Missing) => Answer::Missing,
                 (a, b) => Answer::Text(a.text() + &b.text()),
             },
             Node::Compare(relation, a, b) => {
-                let order = self.compare(&of(a)?, &of(b)?, relation.is_of_equality())?;
+                let order = self.compare([a, b], names, relation.is_of_equality())?;
                 truth(order.map(|order| relation.holds(order)))
             }
             Node::In(a, others) => {
-                let value = of(a)?;
-                let found = others
-                    .iter()
-                    .map(|other| self.compare(&value, &of(other)?, true));
+                let found = others.iter().map(|b| self.compare([a, b], names, true));
                 let found = found.collect::<io::Result<Vec<_>>>()?;
                 match found.contains(&Some(Ordering::Equal)) {
                     true => Answer::Truth(true),
@@ -195,95 +186,41 @@ impl<'t> Scope<'t> {
                 Answer::Missing => Answer::Missing,
                 value => Answer::Truth(pattern.is_match(value.text().as_bytes())),
             },
+            Node::Call(function, _) if function.is_arithmetic() => self.arithmetic(node, names)?,
             Node::Call(function, all) => self.call(*function, all, names)?,
         })
     }
 
-    fn compare(&self, a: &Answer, b: &Answer, is_equality: bool) -> io::Result<Option<Ordering>> {
-        use Answer::{Field, Missing, Number, Text};
-        Ok(match (a, b) {
-            (Missing, _) | (_, Missing) => None,
-            (Field(_) | Text(_), Field(_) | Text(_)) => self.compare_texts(a, b, is_equality)?,
-            (Number(_), other) | (other, Number(_)) if self.is_missing(other) => None,
-            (a, b) => match (a.number(), b.number()) {
-                (Some(a), Some(b)) => match (a.exact, b.exact) {
-                    (Some(a), Some(b)) => Some(a.compare(&b)),
-                    _ => a.double.partial_cmp(&b.double),
-                },
-                _ if is_equality => match a.text().eq_ignore_ascii_case(&b.text()) {
-                    true => Some(Ordering::Equal),
-                    false => Some(Ordering::Less),
-                },
-                _ => return wrong("a text is not a number"),
-            },
-        })
-    }
-
-    fn compare_texts(
+    fn compare(
         &self,
-        a: &Answer,
-        b: &Answer,
+        nodes: [&Node; 2],
+        names: &[&str],
         is_equality: bool,
     ) -> io::Result<Option<Ordering>> {
-        let (one, other) = (a.text(), b.text());
-        let are_fields = matches!((a, b), (Answer::Field(_), Answer::Field(_)));
-        let number = |text: &str| Fraction::read(text.trim()).filter(|_| are_fields);
-        let numbers = (number(&one), number(&other));
-        let times = (written(&one), written(&other));
-        if ((numbers.0.is_some() || times.0.is_some()) && self.is_missing(b))
-            || ((numbers.1.is_some() || times.1.is_some()) && self.is_missing(a))
-        {
-            return Ok(None);
-        }
-        if let (Some(a), Some(b)) = numbers {
-            return Ok(Some(a.compare(&b)));
-        }
-        let is_unclear = |text: &str| begun(&["%m/%d/%Y", "%d/%m/%Y"], text.trim()).is_some();
-        match times {
-            (Some(a), Some(b)) => Ok(Some(time_order(a, b))),
-            (Some(_), None) if !is_equality && is_unclear(&other) => wrong("the month is unclear"),
-            (None, Some(_)) if !is_equality && is_unclear(&one) => wrong("the month is unclear"),
-            _ => Ok(Some(one.cmp(&other))),
-        }
+        let sides = [self.of(nodes[0], names)?, self.of(nodes[1], names)?];
+        let is_literal = nodes.map(|node| matches!(node, Node::Text(_)));
+        compare(&sides, is_literal, self.missing, is_equality)
     }
 
     fn number(&self, node: &Node, names: &[&str]) -> io::Result<Option<ExactValue>> {
         let value = self.of(node, names)?;
         match value.number() {
-            _ if self.is_missing(&value) => Ok(None),
+            _ if self.missing.is_missing(value.text().as_bytes()) => Ok(None),
             None => wrong("a text is not a number"),
             number => Ok(number),
         }
     }
 
     fn arithmetic(&self, node: &Node, names: &[&str]) -> io::Result<Answer> {
-        let value = match node {
-            Node::Sum(sign, a, b) => {
-                let Some((a, b)) = self.number(a, names)?.zip(self.number(b, names)?) else {
-                    return Ok(Answer::Missing);
-                };
-                match sign {
-                    Sign::Plus => a.add(&b),
-                    Sign::Minus => a.add(&b.negative()),
-                    Sign::Times => a.multiply(&b),
-                    Sign::Divided => a.divide(&b),
-                    Sign::Power => a.raise(&b),
-                    Sign::Rest => match a.rest(&b) {
-                        Some(rest) => rest,
-                        None => return Ok(Answer::Missing),
-                    },
-                }
-            }
-            Node::Negative(a) => match self.number(a, names)? {
-                Some(a) => a.negative(),
+        let mut parts = Vec::new();
+        for part in node.clone().parts_mut() {
+            match self.number(part, names)? {
+                Some(number) => parts.push(number),
                 None => return Ok(Answer::Missing),
-            },
-            _ => return wrong("this is not arithmetic"),
-        };
-        Ok(match value.double.is_finite() {
-            true => Answer::Number(value),
-            false => Answer::Missing,
-        })
+            }
+        }
+        let value = Some(computed(node, &parts)).filter(|it| it.double.is_finite());
+        Ok(value.map_or(Answer::Missing, Answer::Number))
     }
 
     fn call(&self, function: Function, all: &[Node], names: &[&str]) -> io::Result<Answer> {
@@ -295,8 +232,13 @@ impl<'t> Scope<'t> {
                 _ => Ok(Answer::Missing),
             },
             Function::Coalesce => {
+                let wants_text = !self.missing.is_named()
+                    && matches!(all.last(), Some(Node::Text(it)) if !has_digits(it));
                 for place in 0..all.len() {
                     let value = of(place)?;
+                    if wants_text && let Answer::Field(text) = value {
+                        return Ok(Answer::Text(text));
+                    }
                     if !self.is_missing(&value) {
                         return Ok(value);
                     }
@@ -328,9 +270,12 @@ impl<'t> Scope<'t> {
                 if self.is_missing(&value) {
                     return Ok(Answer::Missing);
                 }
-                let Some(time) = written(&value.text()) else {
+                let Some(time) = argument(&value.text()) else {
                     return wrong("this is not a time");
                 };
+                if time.0.year() == 0 && (function.needs_year() || zone(1).is_some()) {
+                    return Ok(Answer::Missing);
+                }
                 let clock = clock_in(time, zone(1));
                 let digits = clock.to_string();
                 let part = |range: std::ops::Range<usize>| {
@@ -350,7 +295,7 @@ impl<'t> Scope<'t> {
                 })
             }
             Function::Truncate => {
-                let Some(time) = written(&of(1)?.text()) else {
+                let Some(time) = argument(&of(1)?.text()) else {
                     return Ok(Answer::Missing);
                 };
                 let clock = clock_in(time, zone(2)).to_string().replace('T', " ");
@@ -387,34 +332,34 @@ impl<'t> Scope<'t> {
             Function::Path => {
                 Answer::Text(text.split(['?', '#']).next().unwrap_or_default().to_owned())
             }
-            Function::Abs | Function::Floor | Function::Ceil | Function::Round | Function::Sqrt
-                if all.len() == 1 =>
-            {
-                let word = match function {
-                    Function::Abs => "abs",
-                    Function::Floor => "floor",
-                    Function::Ceil => "ceil",
-                    Function::Round => "round",
-                    _ => "sqrt",
-                };
-                match self.number(&all[0], names)? {
-                    Some(number) => {
-                        let value = worth(&format!("{word}(x)"), &|_| number.clone());
-                        Answer::Number(value)
-                    }
-                    None => Answer::Missing,
-                }
-            }
-            Function::Round => {
-                let power = format!("1{}", "0".repeat(texts[1].parse().unwrap_or(0)));
-                let formula = format!("round(x * {power}) / {power}");
-                match self.number(&all[0], names)? {
-                    Some(number) => Answer::Number(worth(&formula, &|_| number.clone())),
-                    None => Answer::Missing,
-                }
-            }
             _ => return unsupported(),
         })
+    }
+}
+
+/// Computes an operator or a function of numbers from the values of its parts.
+pub(super) fn computed(node: &Node, parts: &[ExactValue]) -> ExactValue {
+    let none = || ExactValue::rounded(f64::NAN);
+    let a = parts.first().cloned().unwrap_or_else(none);
+    match (node, parts.get(1)) {
+        (Node::Number(number), _) => ExactValue::constant(&number.text()),
+        (Node::Negative(_), _) => a.negative(),
+        (Node::Sum(Sign::Plus, ..), Some(b)) => a.add(b),
+        (Node::Sum(Sign::Minus, ..), Some(b)) => a.add(&b.clone().negative()),
+        (Node::Sum(Sign::Times, ..), Some(b)) => a.multiply(b),
+        (Node::Sum(Sign::Divided, ..), Some(b)) => a.divide(b),
+        (Node::Sum(Sign::Power, ..), Some(b)) => a.raise(b),
+        (Node::Sum(Sign::Rest, ..), Some(b)) => a.rest(b).unwrap_or_else(none),
+        (Node::Call(Function::Abs, _), _) => a.abs(),
+        (Node::Call(Function::Sqrt, _), _) => ExactValue::rounded(a.double.sqrt()),
+        (Node::Call(Function::Floor, _), _) => a.floor(),
+        (Node::Call(Function::Ceil, _), _) => a.negative().floor().negative(),
+        (Node::Call(Function::Round, _), None) => a.round(),
+        (Node::Call(Function::Round, _), Some(places)) => {
+            let power = ExactValue::constant(&format!("1e{}", places.double));
+            a.multiply(&power).round().divide(&power)
+        }
+        _ => none(),
     }
 }
 
@@ -424,10 +369,26 @@ fn unsupported<T>() -> io::Result<T> {
 }
 
 /// A date and time, and its offset from UTC in seconds.
-type Written = (DateTime, Option<i32>);
+pub(super) type Written = (DateTime, Option<i32>);
 
 /// Parses a date, an optional time of day, and an optional offset from UTC.
 fn written(text: &str) -> Option<Written> {
+    // Formats cannot describe the many ways to write names and AM or PM.
+    of_formats(text).or_else(|| of_moment(Moment::written(text.as_bytes())?))
+}
+
+fn of_moment(moment: Moment) -> Option<Written> {
+    let clock = moment.clock(None)?;
+    let ahead = clock.duration_since(moment.utc()).as_secs().try_into().ok();
+    Some((clock, ahead.filter(|_| moment.has_offset())))
+}
+
+/// Parses the argument of a function, which may also be a number.
+pub(super) fn argument(text: &str) -> Option<Written> {
+    written(text).or_else(|| of_moment(Moment::read(text.as_bytes())?))
+}
+
+fn of_formats(text: &str) -> Option<Written> {
     const DATES: [&str; 6] = [
         "%Y-%m-%d", "%Y/%m/%d", "%d.%m.%Y", "%d/%b/%Y", "%d-%b-%Y", "%d %b %Y",
     ];
@@ -478,21 +439,5 @@ pub(super) fn utc_text(text: &str) -> Option<String> {
         let clock = clock.checked_sub(ahead).ok()?;
         return Some(clock.to_string().replace('T', " "));
     }
-    let (clock, rest) = begun(&["%H:%M:%S%.f", "%H:%M"], text.trim())?;
-    let clock = clock.to_time().ok().filter(|_| rest.is_empty())?;
-    Some(clock.to_string())
-}
-
-fn time_order((a, ahead): Written, (b, of_other): Written) -> Ordering {
-    match ahead.zip(of_other) {
-        Some((ahead, other)) => {
-            let utc = |clock: DateTime, ahead: i32| {
-                clock
-                    .checked_sub(jiff::Span::new().seconds(ahead))
-                    .unwrap_or(clock)
-            };
-            utc(a, ahead).cmp(&utc(b, other))
-        }
-        None => a.cmp(&b),
-    }
+    time_key(text.as_bytes())
 }

@@ -1,0 +1,152 @@
+//! Reads files with typed columns, such as Parquet, as rows of text.
+//!
+//! The engine decodes no such format. The binary [installs](install) the function that does.
+
+use std::io::{self, Read};
+use std::ops::Range;
+use std::sync::OnceLock;
+
+use vivat_shared::reading::Reading;
+
+use super::layer::{Below, Layer, PeekedReader, Rewrite, unexpected};
+use super::reader::{InputError, InputReader};
+use super::row_groups::{self, RowGroup};
+use super::rows::header;
+use crate::error::InputProblem;
+use crate::scalar::ValueKind;
+
+/// How every Parquet file begins.
+const MAGIC: &[u8] = b"PAR1";
+
+/// Reads what a file says about its columns and rows.
+pub type OpenTyped = fn(StoredBytes) -> io::Result<TypedFile>;
+
+/// Appends the next rows as lines of CSV. Returns false after the last one.
+pub type TextRows = Box<dyn FnMut(&mut Vec<u8>) -> io::Result<bool> + Send>;
+
+/// Takes the rows to read of each group, and for each column whether it is needed. The others stay
+/// empty.
+pub type ReadRows = Box<dyn FnOnce(&[Range<u64>], &[bool]) -> io::Result<TextRows>>;
+
+static OPEN: OnceLock<OpenTyped> = OnceLock::new();
+
+/// Sets the decoder of this process. The first call counts.
+pub fn install(open: OpenTyped) {
+    OPEN.get_or_init(|| open);
+}
+
+/// An open file.
+pub struct TypedFile {
+    /// The names and types of its columns. A nested field is called `outer.inner`.
+    pub columns: Vec<(String, ValueKind)>,
+    /// Its row groups.
+    pub groups: Vec<RowGroup>,
+    /// Begins to read.
+    pub read: ReadRows,
+}
+
+/// The bytes of an input, from an offset on.
+#[derive(Debug, Clone)]
+pub struct StoredBytes {
+    below: Below,
+    offset: u64,
+}
+
+impl StoredBytes {
+    /// Returns the size of the whole file.
+    #[must_use]
+    pub fn file_bytes(&self) -> u64 {
+        self.below.length().unwrap_or(0)
+    }
+
+    /// Returns a reader that begins at this offset of the file.
+    #[must_use]
+    pub fn at(&self, offset: u64) -> Self {
+        let below = self.below.clone();
+        Self { below, offset }
+    }
+}
+
+impl Read for StoredBytes {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.offset >= self.file_bytes() {
+            return Ok(0);
+        }
+        let got = self.below.read_at(buffer, self.offset)?;
+        self.offset += got as u64;
+        Ok(got)
+    }
+}
+
+/// Returns true if a file begins like Parquet. The magic bytes alone do not tell, because a text
+/// may begin with them. In Parquet, a binary header or length follows.
+#[must_use]
+pub fn begins_like_parquet(front: &[u8]) -> bool {
+    let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    let rest = front.strip_prefix(MAGIC).unwrap_or_default();
+    rest.iter().take(size_of::<u32>()).any(is_binary)
+}
+
+pub(super) struct Opened {
+    below: Below,
+    pub(super) file: TypedFile,
+}
+
+impl Opened {
+    pub(super) fn new(reader: Box<dyn InputReader>) -> Result<Self, InputError> {
+        let foreign = |what, advice| InputError::Problem(InputProblem::Foreign { what, advice });
+        let reader = PeekedReader::new(reader, MAGIC.len())?;
+        if reader.front() != MAGIC || reader.length().is_none() {
+            let advice = "leave out --format parquet, or say what it is, like --format jsonl";
+            return Err(foreign("not a Parquet file", advice));
+        }
+        let lacking = || foreign("a Parquet file", "this binary has no decoder for it");
+        let open = OPEN.get().ok_or_else(lacking)?;
+        let below = Below::new(Box::new(reader));
+        let file = open(StoredBytes {
+            below: below.clone(),
+            offset: 0,
+        });
+        let file = file.map_err(|error| below.error(|| unexpected(&error)))?;
+        Ok(Self { below, file })
+    }
+
+    /// Returns the CSV header.
+    pub(super) fn header(&self) -> Vec<u8> {
+        header(self.file.columns.iter().map(|(name, _)| name.as_str()))
+    }
+
+    /// Returns where the file is cut into splits of about this size.
+    pub(super) fn cuts(&self, split_bytes: u64) -> Vec<u64> {
+        row_groups::cuts(self.file.groups.clone(), split_bytes)
+    }
+
+    /// Returns the number of rows that belong to the splits before this offset.
+    pub(super) fn rows_before(&self, offset: u64) -> u64 {
+        let groups = self.file.groups.iter();
+        groups.fold(0, |sum, it| sum.saturating_add(it.rows_before(offset)))
+    }
+
+    /// Converts the rows that belong to `split` to CSV. The header ends with `\r` instead of a line
+    /// end, so that the first row is line 1.
+    pub(super) fn into_table(
+        self,
+        split: &Range<u64>,
+        reading: &Reading,
+    ) -> Result<Layer, InputError> {
+        let mut begins = self.header();
+        begins.push(b'\r');
+        let Self { below, file } = self;
+        let rows: Vec<_> = file.groups.iter().map(|it| it.rows_in(split)).collect();
+        let needed: Vec<_> = file.columns.iter().map(|it| reading.needs(&it.0)).collect();
+        let rows = (file.read)(&rows, &needed);
+        let rows = rows.map_err(|error| below.error(|| unexpected(&error)))?;
+        Ok(Layer::rewritten(below, begins, rows, unexpected))
+    }
+}
+
+impl Rewrite for TextRows {
+    fn next(&mut self, text: &mut Vec<u8>) -> io::Result<bool> {
+        self(text)
+    }
+}

@@ -1,0 +1,25 @@
+//! Reads numbers, dates and times from text.
+//!
+//! Programs, logs, `describe` and SQL all use these parsers, so they agree on what a text means.
+//! The parsers know nothing of columns or missing values.
+
+mod grouped;
+mod kind;
+mod number;
+mod time;
+
+pub(crate) use grouped::with_point;
+pub use kind::ValueKind;
+pub use number::{Numeral, double, is_not_finite, short, whole};
+pub use time::{Moment, is_ambiguous, shown, sorted_text, time_key, time_of_day};
+
+/// The texts that mean a missing value unless the user names others, with commas between them.
+pub const USUALLY_MISSING: &str = "NA,NaN,null";
+
+/// Returns true if a text tells nothing about the type of its column.
+#[inline]
+#[must_use]
+pub fn is_missing(text: &str) -> bool {
+    let may_be_word = text.starts_with(|it: char| it.is_ascii_alphabetic());
+    text.is_empty() || may_be_word && USUALLY_MISSING.split(',').any(|word| word == text)
+}

@@ -1,0 +1,57 @@
+//! Reads the CSV that a job has written as batches, on the calling thread.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use vivat_engine::{CancelFlag, EngineError, FileSplit};
+use vivat_shared::attempt::Counters;
+
+use super::look::{Columns, Seen, without_times};
+use super::text::Batches;
+use super::{add_counters, csv};
+use crate::texts::NUMBERS;
+
+/// The parts of a result, and the types of their columns.
+pub(crate) struct OwnTable {
+    splits: Vec<FileSplit>,
+    schema: SchemaRef,
+}
+
+impl OwnTable {
+    /// Reads all values. With `keeps_texts`, only integers and booleans are converted.
+    pub(crate) fn new(splits: Vec<FileSplit>, keeps_texts: bool) -> Result<Self, EngineError> {
+        let (mut header, cancel) = (csv::Header::default(), CancelFlag::default());
+        for split in &splits {
+            header.read(split, &mut Seen::new(&cancel, u64::MAX))?;
+        }
+        let fields = header.fields().into_iter();
+        let fields = fields.map(|it| match it.data_type() {
+            _ if !keeps_texts => it,
+            number if number.is_decimal() || number.is_floating() => it
+                .with_data_type(DataType::Utf8)
+                .with_metadata([(NUMBERS.to_owned(), String::new())]),
+            _ => without_times(it),
+        });
+        let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+        Ok(Self { splits, schema })
+    }
+
+    pub(crate) fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    /// Passes all rows to `take`. The job has run, so bytes that are not UTF-8 are replaced and
+    /// counted instead of refused.
+    pub(crate) fn read(
+        &self,
+        take: &mut dyn FnMut(RecordBatch) -> Result<(), EngineError>,
+    ) -> Result<Counters, EngineError> {
+        let mut sums = Counters::new();
+        for split in &self.splits {
+            let mut batches = Batches::new(self.schema.clone(), self.schema.clone(), split, take);
+            add_counters(&mut sums, csv::read_as(split, &mut batches, true)?);
+        }
+        Ok(sums)
+    }
+}
