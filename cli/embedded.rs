@@ -23,6 +23,8 @@ use vivat_master::raft::RaftLimits;
 use vivat_shared::commands::CommandRules;
 use vivat_shared::identity::{Access, Identity, Role};
 use vivat_shared::ids::Seat;
+use vivat_shared::job::StepSpec;
+use vivat_shared::resources::Resources;
 use vivat_worker::{SegmentCompression, Worker, WorkerConfig, WorkerHandle};
 
 use crate::failure::{Failure, chain};
@@ -61,7 +63,7 @@ impl Embedded {
     /// # Errors
     ///
     /// If a port or a temporary directory is not available.
-    pub async fn start(is_for_queries: bool) -> Result<Self, Failure> {
+    pub async fn start(steps: &[StepSpec]) -> Result<Self, Failure> {
         let directory = tempfile::Builder::new()
             .prefix("vivat-run-")
             .tempdir()
@@ -73,12 +75,7 @@ impl Embedded {
         let endpoints = vec![master.addresses().client.clone()];
         tracing::debug!("master of the embedded cluster started");
         // The master is elected meanwhile.
-        let worker = start_worker(
-            directory.path(),
-            endpoints.clone(),
-            &members,
-            is_for_queries,
-        )?;
+        let worker = start_worker(directory.path(), endpoints.clone(), &members, steps)?;
         let options = ClientOptions {
             transport: members.transport(Role::Client(Access::Admin))?,
             ..ClientOptions::default()
@@ -211,13 +208,13 @@ fn start_worker(
     directory: &Path,
     endpoints: Vec<String>,
     members: &Members,
-    is_for_queries: bool,
+    steps: &[StepSpec],
 ) -> Result<WorkerHandle, Failure> {
     let slots = slots();
     let mut config = WorkerConfig::new(directory.join("worker"), endpoints);
     config.temporary = Some(directory.to_owned());
     let mut memory_bytes = MEMORY_BYTES;
-    if is_for_queries {
+    if steps.iter().all(crate::query::runs_as_query) {
         memory_bytes = QUERY_MEMORY_BYTES;
         // What passes between stages crosses no network, and is deleted soon.
         config.segment_compression = SegmentCompression::None;
@@ -225,12 +222,39 @@ fn start_worker(
     config.slots = slots;
     config.slot_memory_bytes = (memory_bytes / slots).max(SLOT_MEMORY_BYTES_MIN) as usize;
     config.commands = commands(directory);
+    set_resources(&mut config, steps)?;
     // Blocks are too short-lived to need scrubbing.
     config.scrub_bytes_per_second = 0;
     // When the worker is stopped, the job has ended or was abandoned.
     config.shutdown_grace = Duration::ZERO;
     config.ground.transport = members.transport(Role::Worker)?;
     Worker::start(config).map_err(|error| no_start(&error))
+}
+
+/// Gives the worker the resources that the environment names. No other worker will come, so it must
+/// have all that the steps need.
+fn set_resources(config: &mut WorkerConfig, steps: &[StepSpec]) -> Result<(), Failure> {
+    let [resources, devices] =
+        ["VIVAT_RESOURCES", "VIVAT_DEVICES"].map(|name| std::env::var(name).unwrap_or_default());
+    let wrong = |problem| Failure::usage(format!("VIVAT_RESOURCES or VIVAT_DEVICES: {problem}"));
+    let devices: Result<_, _> = devices.split_terminator(',').map(str::parse).collect();
+    crate::sandbox::set_resources(
+        config,
+        resources.parse().map_err(wrong)?,
+        devices.map_err(wrong)?,
+    )?;
+    let all = config.all_resources();
+    match steps
+        .iter()
+        .map(Resources::from_step)
+        .find(|needs| !all.covers(needs))
+    {
+        Some(needs) => Err(Failure::usage(format!(
+            "a task needs {needs}, and this machine has {all}"
+        ))
+        .hint("ask for less, or say what else it has: VIVAT_RESOURCES=gpu=1")),
+        None => Ok(()),
+    }
 }
 
 /// Returns the rules for commands. Jobs come from the user who started the cluster, so they may

@@ -30,6 +30,8 @@ pub mod exit {
     pub const NOT_ALLOWED: u8 = 6;
     /// The job was cancelled.
     pub const CANCELLED: u8 = 7;
+    /// The job is done, but has left out inputs that failed.
+    pub const INPUTS_FAILED: u8 = 8;
     /// A master's or worker's own core failed; its supervisor starts it again.
     pub const FATAL: u8 = 70;
     /// `--timeout` passed.

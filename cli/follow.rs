@@ -6,6 +6,8 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use vivat_client::{ClientError, JobChange, LeaderClient};
+use vivat_shared::cause::FailureCause;
+use vivat_shared::commands::EACH_PROGRAM;
 use vivat_shared::ids::JobId;
 use vivat_shared::view::{JobState, JobView};
 
@@ -90,6 +92,9 @@ pub fn check_success(job: &JobView) -> Result<(), Failure> {
         JobState::Failed => {
             let failure = Failure::job(job.job_id, job.failure.as_ref(), &job.reason);
             Err(match &job.failure {
+                Some(cause) if let Some(hint) = hint_of_each(job, &cause.cause) => {
+                    failure.hint(hint)
+                }
                 Some(cause) if query::mistake(&cause.cause).is_none() => {
                     failure.hint(unrecognised::hint(job, cause))
                 }
@@ -149,4 +154,14 @@ impl Drop for Changes {
     fn drop(&mut self) {
         self.task.abort();
     }
+}
+
+/// Returns what to do about an input of `each`, for which no --format helps.
+fn hint_of_each(job: &JobView, cause: &FailureCause) -> Option<&'static str> {
+    let is_input =
+        job.programs == [EACH_PROGRAM] && matches!(cause, FailureCause::InvalidInput { .. });
+    is_input.then_some(match job.reduce.completed < job.reduce.total {
+        true => "--keep-going leaves failed inputs out, and --reuse keeps what is done",
+        false => "results need distinct names: use {name}, and name the folder above the inputs",
+    })
 }

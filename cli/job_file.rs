@@ -40,6 +40,11 @@ pub struct JobFile {
 }
 
 impl JobFile {
+    /// Returns true if the file sets this key.
+    pub fn has_key(&self, name: &str) -> bool {
+        self.keys.iter().any(|key| key == name)
+    }
+
     /// Returns the file of a job that runs one program and sets nothing.
     pub fn of_program(program: &str) -> Self {
         let step = StepFile {

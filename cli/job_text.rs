@@ -10,6 +10,7 @@ use vivat_shared::job::{
 use vivat_shared::notify::Notify;
 use vivat_shared::reading::PREFIX;
 use vivat_shared::submission::{Submission, SubmittedStep};
+use vivat_shared::task_settings::{KEEP_GOING, NEEDS, REUSE};
 
 use crate::args::reading::ReadingArgs;
 use crate::job_file::keys_of;
@@ -117,7 +118,7 @@ fn settings(spec: &JobSpec) -> Vec<(&'static str, Value)> {
         OutputLocation::Dataset { name } => name.as_ref().map(|name| format!("vivat://{name}")),
         OutputLocation::Objects { url } => Some(url.clone()),
     };
-    let last = spec.steps.iter().rfind(|step| !step.has_stages());
+    let last = spec.steps.iter().rfind(|step| has_reducers(step));
     let reducers = last.map_or(REDUCERS_DEFAULT, |it| it.reducers);
     let notify = spec.notify.as_ref().map(|notify| match notify {
         Notify::Webhook { url } => url.clone(),
@@ -126,7 +127,14 @@ fn settings(spec: &JobSpec) -> Vec<(&'static str, Value)> {
         }
     });
     let timeout = spec.timeout_ms.map(|ms| format!("{ms}ms"));
+    let first = |name: &str| spec.steps.first()?.parameters.get(name).cloned();
     let others = [
+        (
+            "keep-going",
+            first(KEEP_GOING).map(|_| Value::Boolean(true)),
+        ),
+        ("reuse", first(REUSE).map(|_| Value::Boolean(true))),
+        ("needs", first(NEEDS).map(Value::String)),
         ("output", output.map(Value::String)),
         ("size-hint", spec.size_hint_bytes.map(number)),
         (
@@ -206,6 +214,11 @@ fn steps(spec: &JobSpec, typed: &Submission) -> Vec<Table> {
     steps.map(table).collect()
 }
 
+/// Returns false if a step has no reducers whatever the user says.
+fn has_reducers(step: &StepSpec) -> bool {
+    !crate::query::runs_as_query(step) && !crate::task_flags::is_each(step)
+}
+
 fn step_name(place: usize) -> String {
     format!("step-{}", place + 1)
 }
@@ -220,7 +233,7 @@ fn add_flow(table: &mut Table, step: &StepSpec, place: usize) {
         };
         table.insert("input".to_owned(), Value::String(input));
     }
-    if !step.has_stages() {
+    if has_reducers(step) {
         let reducers = Value::Integer(step.reducers.into());
         table.insert("reducers".to_owned(), reducers);
     }

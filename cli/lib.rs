@@ -69,6 +69,7 @@ mod curve;
 mod descriptors;
 mod embedded;
 mod environment;
+mod failed_inputs;
 mod failure;
 mod file_value;
 mod follow;
@@ -108,6 +109,7 @@ mod system;
 #[path = "portable.rs"]
 mod system;
 mod table;
+mod task_flags;
 mod timeline;
 mod ui;
 mod unrecognised;
@@ -166,12 +168,10 @@ impl Vivat {
             return exec::supervise();
         }
         // A binary that had a program of this name before Vivat did keeps its own.
-        if self
-            .programs
-            .iter()
-            .all(|own| own.name != vivat_table::ENTRY.name)
-        {
-            self.programs.push(vivat_table::ENTRY);
+        for entry in [vivat_table::ENTRY, exec::EACH_ENTRY] {
+            if self.programs.iter().all(|own| own.name != entry.name) {
+                self.programs.push(entry);
+            }
         }
         vivat_table::install();
         if let Err(error) = vivat_programs::register(&self.programs) {

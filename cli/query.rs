@@ -6,6 +6,7 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{InputFormat, StepInput, StepSpec};
 use vivat_shared::reading::TABLE_OF_STEP;
 use vivat_shared::shown::shown;
+use vivat_shared::task_settings::is_map_only;
 use vivat_table::{ENTRY, KEY_ORDER, PARTS_FORMAT, QUERY};
 
 /// Returns true if a step is a query. A binary's own program may have that name instead.
@@ -19,10 +20,15 @@ pub fn reads_input(steps: &[StepSpec]) -> bool {
     readers.all(is_query)
 }
 
-/// Returns true if the steps that read the job's input run as queries.
+/// Returns true if the steps that read the job's input run as queries, or take whole files.
 pub fn has_no_maps(steps: &[StepSpec]) -> bool {
     let mut readers = steps.iter().filter(|step| step.input == StepInput::Job);
-    readers.all(StepSpec::has_stages)
+    readers.all(|step| runs_as_query(step) || crate::task_flags::is_each(step))
+}
+
+/// Returns true if the plan of a query decides on the stages of a step.
+pub fn runs_as_query(step: &StepSpec) -> bool {
+    step.has_stages() && !is_map_only(step)
 }
 
 /// Returns the step that runs a program over typed tables as a query, if it can.

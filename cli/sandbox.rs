@@ -9,6 +9,7 @@ use vivat_shared::commands::{
     CommandRules, MISSING_SEPARATOR, PROGRAMS_LABEL, PROGRAMS_SEPARATOR, SANDBOX_LABEL,
     SANDBOX_MISSING_LABEL, SandboxMode,
 };
+use vivat_shared::resources::{CORES, Device, Resources};
 use vivat_worker::WorkerConfig;
 
 use crate::args::commands::CommandArgs;
@@ -39,6 +40,32 @@ pub async fn set(config: &mut WorkerConfig, args: CommandArgs) -> Result<(), Fai
     }
     config.programs = args.programs;
     config.commands = rules;
+    set_resources(config, args.resources.unwrap_or_default(), args.devices)
+}
+
+/// Gives a worker its resources.
+///
+/// # Errors
+///
+/// Exit 2 for settings that would have no effect.
+pub fn set_resources(
+    config: &mut WorkerConfig,
+    resources: Resources,
+    devices: Vec<Device>,
+) -> Result<(), Failure> {
+    if resources.get(CORES) > 0 {
+        return Err(
+            Failure::usage("--resources: a worker has a core for each slot").hint("use --slots"),
+        );
+    }
+    let is_known = |name: &str| resources.numbered().any(|known| known.0 == name);
+    if let Some(Device { resource, .. }) = devices.iter().find(|it| !is_known(&it.resource)) {
+        return Err(
+            Failure::usage(format!("--devices: the worker has no `{resource}`"))
+                .hint(format!("add --resources {resource}=1")),
+        );
+    }
+    (config.resources, config.devices) = (resources, devices);
     Ok(())
 }
 

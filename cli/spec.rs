@@ -28,6 +28,7 @@ use crate::programs;
 use crate::quantity::{ByteSize, TimeSpan};
 use crate::query;
 use crate::reading::{check_reading, check_values, is_typed, reading_of, table_format};
+use crate::task_flags;
 
 type SideFiles = Vec<(String, Place)>;
 
@@ -64,7 +65,12 @@ pub struct Draft {
 impl Draft {
     /// Returns true if an output that exists may be replaced.
     pub fn overwrites(&self) -> bool {
-        self.settings.overwrite
+        self.settings.overwrite || self.reuses()
+    }
+
+    /// Returns true if results that are up to date are kept.
+    pub fn reuses(&self) -> bool {
+        self.settings.reuse
     }
 
     /// Returns true if the job notifies somebody of its end.
@@ -96,6 +102,10 @@ impl Draft {
         let steps = steps(&file.step, &params, &settings, given);
         let steps = steps.map_err(|failure| inputs::with_input(failure, &typed_inputs))?;
         settings.name.get_or_insert_with(|| name_of(&steps));
+        // A command that takes longer for some files is no straggler, and should run only once.
+        let is_asked = given.explicit("speculation") || file.has_key("speculation");
+        settings.speculation &=
+            is_asked || !settings.keep_going && !steps.iter().any(task_flags::is_each);
         let typed_inputs = typed_inputs?;
         let submission = inputs::submission(&steps, &typed_inputs);
         let mut inputs = inputs::places(&typed_inputs, directory)?;
@@ -105,16 +115,7 @@ impl Draft {
         let FormatArg {
             input: format,
             table,
-        } = match settings.format {
-            Some(format) => accepted(&steps, format)?,
-            None => match usual_format(&steps)? {
-                InputFormat::Csv => FormatArg {
-                    input: InputFormat::Csv,
-                    table: table_format(&inputs, &settings.reading),
-                },
-                other => other.into(),
-            },
-        };
+        } = input_format(&steps, &settings, &inputs)?;
         let mut reading = settings.reading.reading(table);
         check_flags(&steps, &settings, &reading, format)?;
         let expanded = [false, true].map(|is_typed| expand(&steps, format, is_typed));
@@ -123,6 +124,7 @@ impl Draft {
         let [of_text, of_types] = expanded.map(|expanded| {
             let (mut expanded, mut side_files) = (expanded?, side_files.clone());
             path_params::bring(&mut expanded, &mut side_files, directory)?;
+            task_flags::apply(&mut expanded, &settings, format)?;
             Ok::<_, Failure>((expanded, side_files))
         });
         let (mut of_text, mut of_types) = (of_text?, of_types?);
@@ -218,7 +220,7 @@ impl Draft {
             split_bytes: settings.split_size.0,
             steps: self.steps.clone(),
             output,
-            overwrite: settings.overwrite,
+            overwrite: self.overwrites(),
             priority: settings.priority,
             policy: settings.policy,
             attempts_max: settings.attempts_max,
@@ -295,7 +297,8 @@ pub fn sharing(step: &StepSpec, format: InputFormat, slots: u32) -> Sharing {
     })
 }
 
-fn made(step: &StepSpec) -> Result<(Parameters, Box<dyn Executable>), Failure> {
+/// Checks the parameters of a step, and builds its program.
+pub fn made(step: &StepSpec) -> Result<(Parameters, Box<dyn Executable>), Failure> {
     let entry = programs::find(&step.program)?;
     let refused = |error: ParameterError| Failure::from(&error.cause());
     let mut parameters = step.parameters.clone();
@@ -344,6 +347,7 @@ fn steps(
                 closes: step.rounds.is_some(),
                 ..StepSpec::once(&step.program, own_reducers.unwrap_or(settings.reducers))
             };
+            task_flags::check_reducers(&step)?;
             let format = settings.format.map_or(InputFormat::Text, |it| it.input);
             let (_, executable) = made(&vivat_programs::with_format(&step, format))?;
             if step.closes && !executable.closes() {
@@ -474,6 +478,23 @@ fn notify(typed: &str) -> Result<Notify, Failure> {
     Ok(Notify::Command { argv })
 }
 
+fn input_format(
+    steps: &[StepSpec],
+    settings: &JobArgs,
+    inputs: &[Place],
+) -> Result<FormatArg, Failure> {
+    Ok(match settings.format {
+        Some(format) => accepted(steps, format)?,
+        None => match usual_format(steps)? {
+            InputFormat::Csv => FormatArg {
+                input: InputFormat::Csv,
+                table: table_format(inputs, &settings.reading),
+            },
+            other => other.into(),
+        },
+    })
+}
+
 fn accepted(steps: &[StepSpec], asked: FormatArg) -> Result<FormatArg, Failure> {
     let (entry, format) = (first(steps)?, asked.input);
     if entry.accepts(format) {
@@ -492,7 +513,7 @@ fn accepted(steps: &[StepSpec], asked: FormatArg) -> Result<FormatArg, Failure> 
 fn usual_format(steps: &[StepSpec]) -> Result<InputFormat, Failure> {
     let entry = first(steps)?;
     // A query finds the format of each file itself.
-    if query::reads_input(steps) {
+    if query::reads_input(steps) || steps.first().is_some_and(task_flags::is_each) {
         return Ok(InputFormat::WholeFile);
     }
     if steps

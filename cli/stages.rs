@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use vivat_shared::attempt::counters::INPUTS_REUSED;
 use vivat_shared::shown::thousands;
 use vivat_shared::stage::{PROGRAMS, metrics};
 use vivat_shared::view::{JobView, RoundView};
@@ -19,7 +20,9 @@ fn count(round: &RoundView, name: &str) -> Option<u64> {
 /// Returns true if a step of the job may have stages.
 pub fn has_stages(job: &JobView, step: u16) -> bool {
     let program = job.programs.get(usize::from(step));
+    // The plan of every step without a shuffle sets this counter.
     program.is_some_and(|program| PROGRAMS.contains(&program.as_str()))
+        || job.counters.contains_key(INPUTS_REUSED)
 }
 
 /// Returns the finished rounds that are not stages.

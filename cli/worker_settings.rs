@@ -6,13 +6,14 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 use vivat_client::NodeView;
 use vivat_shared::commands::{
-    COMMAND_PROGRAM, PROGRAMS_LABEL, PROGRAMS_SEPARATOR, may_run, needs_network, refuses_commands,
-    refuses_network,
+    PROGRAMS_LABEL, PROGRAMS_SEPARATOR, may_run, needs_network, refuses_commands, refuses_network,
+    runs_commands,
 };
 use vivat_shared::features::Features;
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::job::StepSpec;
 use vivat_shared::networks::NETWORKS_LABEL;
+use vivat_shared::resources::RESOURCES_LABEL;
 use vivat_shared::settings::{
     BANDWIDTH_LABEL, COMMAND_MEMORY_LABEL, COMMAND_NETWORK_LABEL, COMMAND_READS_LABEL, HOURS_LABEL,
     MEMORY_LABEL, OFF, ON,
@@ -63,7 +64,7 @@ pub fn opens(node: &NodeView, files: &[PathBuf]) -> bool {
 /// network if they ask for one.
 pub fn runs(node: &NodeView, step: &StepSpec) -> bool {
     let labels = &node.worker.labels;
-    let is_refused = (step.program == COMMAND_PROGRAM && refuses_commands(labels))
+    let is_refused = (runs_commands(step) && refuses_commands(labels))
         || (needs_network(step) && refuses_network(labels));
     let is_known = Features::from_labels(labels).knows_settings(step);
     is_known && may_run(labels, &step.program) && !is_refused
@@ -132,6 +133,7 @@ pub fn json(node: &NodeView) -> Value {
         "hours": settings.text(HOURS_LABEL),
         "memory_bytes": settings.number(MEMORY_LABEL),
         "bandwidth_bytes": settings.number(BANDWIDTH_LABEL),
+        "resources": settings.text(RESOURCES_LABEL),
         "command_network": settings.text(COMMAND_NETWORK_LABEL).map(|text| text == ON),
         "command_memory_bytes": settings.number(COMMAND_MEMORY_LABEL),
         "command_reads": settings.paths(COMMAND_READS_LABEL),
@@ -184,6 +186,11 @@ fn commands(settings: &Settings<'_>) -> String {
     }));
     let memory = settings.number(COMMAND_MEMORY_LABEL);
     parts.extend(memory.map(|bytes| format!("{} of memory each", ByteSize(bytes))));
+    parts.extend(
+        settings
+            .text(RESOURCES_LABEL)
+            .map(|all| format!("may ask for {all}")),
+    );
     let reads = settings.paths(COMMAND_READS_LABEL);
     parts.extend(reads.map(|paths| format!("may read {}", paths.join(", "))));
     parts.join(", ")

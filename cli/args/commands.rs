@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgAction, Args};
 use vivat_shared::commands::{CommandRules, SandboxMode};
+use vivat_shared::resources::{Device, Resources};
 
 use super::settings::switch;
 use crate::quantity::ByteSize;
@@ -35,6 +36,12 @@ pub struct CommandArgs {
     /// memory, divided by the slots]
     #[arg(long, value_name = "BYTES")]
     pub command_memory: Option<ByteSize>,
+    /// What tasks may ask for with --needs, beside a core for each slot: gpu=2
+    #[arg(long, value_name = "NAME=AMOUNT,...")]
+    pub resources: Option<Resources>,
+    /// Devices that commands with a resource may open; {} is the unit: gpu=/dev/nvidia{}
+    #[arg(long, value_name = "NAME=PATH,...", value_delimiter = ',')]
+    pub devices: Vec<Device>,
 }
 
 impl CommandArgs {

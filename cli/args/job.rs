@@ -197,6 +197,9 @@ pub enum JobCommand {
     /// A job's counters, summed over its attempts
     #[command(after_help = "Example:\n  vivat job counters job-17")]
     Counters(JobRef),
+    /// The inputs that --keep-going has left out, with their causes
+    #[command(after_help = "Example:\n  vivat job failures job-17")]
+    Failures(JobRef),
     /// One file with everything about a job, for example for a ticket
     Report(ReportArgs),
     /// The result: its parts, in order
@@ -285,6 +288,9 @@ pub struct ReportArgs {
 /// `vivat job plan`
 #[derive(Debug, Args)]
 pub struct PlanArgs {
+    /// As for `vivat each`, whose command follows `--`
+    #[arg(long, value_name = "NAME")]
+    pub stdout: Option<String>,
     /// Program and inputs, or a job file.
     #[command(flatten)]
     pub what: WhatArgs,

@@ -8,6 +8,7 @@ pub mod cluster;
 pub mod commands;
 pub mod data;
 pub mod describe;
+pub mod each;
 pub mod job;
 pub mod mrjob;
 pub mod process;
@@ -194,6 +195,8 @@ pub enum Command {
     Submit(job::SubmitArgs),
     /// Answer a query in SQL over files, datasets and object stores
     Sql(Box<sql::SqlArgs>),
+    /// Run a command for each file
+    Each(Box<each::EachArgs>),
     /// Tell what is in files: format, columns with types, number of rows
     Describe(describe::DescribeArgs),
     /// Run an mrjob script, unchanged, and print its result

@@ -6,6 +6,7 @@
 use clap::{ArgAction, Args};
 use serde::Deserialize;
 use vivat_shared::job::Policy;
+use vivat_shared::resources::Resources;
 
 use super::reading::{FormatArg, ReadingArgs, formats};
 use crate::file_value::{scalar, text};
@@ -38,13 +39,13 @@ pub struct JobArgs {
     #[arg(long = "side-file", value_name = "[NAME=]PATH")]
     #[serde(skip)]
     pub side_files: Vec<SideFileArg>,
-    /// Number of partitions, and so of the result's parts
+    /// Number of partitions, and so of the result's parts; 0: no shuffle, and a part for each task
     #[arg(
         long,
         value_name = "N",
         default_value_t = vivat_shared::job::REDUCERS_DEFAULT,
         value_parser = clap::value_parser!(u32)
-            .range(1..=i64::from(vivat_shared::limits::REDUCERS_MAX))
+            .range(0..=i64::from(vivat_shared::limits::REDUCERS_MAX))
     )]
     pub reducers: u32,
     /// A name for people
@@ -120,6 +121,37 @@ pub struct JobArgs {
         value_name = "BOOL"
     )]
     pub overwrite: bool,
+    /// Leave out inputs on which a command fails, and exit with 8
+    #[arg(
+        long,
+        action = ArgAction::Set,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        default_value = "false",
+        hide_default_value = true,
+        hide_possible_values = true,
+        value_name = "BOOL"
+    )]
+    #[serde(alias = "keep_going")]
+    pub keep_going: bool,
+    /// Replace the output of `each`, but run only inputs that are new, changed or failed
+    #[arg(
+        long,
+        action = ArgAction::Set,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        default_value = "false",
+        hide_default_value = true,
+        hide_possible_values = true,
+        value_name = "BOOL"
+    )]
+    pub reuse: bool,
+    /// What each task needs: cores=2,memory=3GiB,gpu=1
+    #[arg(long, value_name = "NAME=AMOUNT,...")]
+    #[serde(deserialize_with = "text::<Resources, _, _>")]
+    pub needs: Option<Resources>,
     /// Submit only once: the same key always returns the same job
     #[arg(long, value_name = "KEY")]
     pub key: Option<String>,

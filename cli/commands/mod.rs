@@ -16,6 +16,7 @@ mod confirm;
 mod data;
 mod describe;
 mod dev;
+mod each;
 mod r#gen;
 mod health;
 mod job;
@@ -62,6 +63,7 @@ pub async fn dispatch(app: &App, command: Command, given: &FlagSources<'_>) -> R
         Command::Run(args) => run::run(app, args, given).await,
         Command::Submit(args) => submit::submit(app, args, given).await,
         Command::Sql(args) => sql::sql(app, &args, given).await,
+        Command::Each(args) => each::each(app, *args, given).await,
         Command::Describe(args) => describe::describe(app, args).await,
         Command::Mrjob(args) => mrjob::mrjob(app, *args, given).await,
         Command::Job { command } => job::job(app, command, given).await,

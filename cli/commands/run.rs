@@ -7,7 +7,7 @@ use std::time::Duration;
 use vivat_client::{LeaderClient, host};
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::JobId;
-use vivat_shared::job::{OutputLocation, StepSpec};
+use vivat_shared::task_settings::is_map_only;
 use vivat_shared::view::JobView;
 
 use crate::app::App;
@@ -21,6 +21,7 @@ use crate::commands::submit::{
 use crate::commands::ui::{Beside, beside};
 use crate::commands::{data, output, table_file, upload};
 use crate::embedded::Embedded;
+use crate::failed_inputs;
 use crate::failure::{Failure, exit};
 use crate::follow::{Ended, check_success, follow};
 use crate::paths::{self, Place, PlaceKind};
@@ -38,6 +39,11 @@ pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<()
     let mut draft = Draft::new(args.what, &args.job, given, &paths::here()?)?;
     if args.sequential {
         draft.use_text_programs();
+        if draft.steps.iter().any(is_map_only) {
+            return Err(
+                Failure::usage("--sequential runs no step without a shuffle").hint("leave it out"),
+            );
+        }
         return sequential::run(app, &draft);
     }
     fit_to_cluster(app, &mut draft).await?;
@@ -45,11 +51,15 @@ pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<()
     if let Some(advice) = draft.advice() {
         app.note(&advice);
     }
-    run_watched(app, draft, args.job.timeout, &check_success, args.ui).await?;
-    match written {
-        Some(written) => written.write(app).await,
-        None => Ok(()),
+    let ran = run_watched(app, draft, args.job.timeout, &check_success, args.ui).await;
+    let has_result = ran
+        .as_ref()
+        .err()
+        .is_none_or(|it| it.exit == exit::INPUTS_FAILED);
+    if let Some(written) = written.filter(|_| has_result) {
+        written.write(app).await?;
     }
+    ran
 }
 
 /// Runs a drafted job. `ended` reports its end, and returns a failure if it did not succeed.
@@ -115,7 +125,7 @@ async fn run_watched(
         return result;
     }
     let embedded = tokio::select! {
-        started = Embedded::start(draft.steps.iter().all(StepSpec::has_stages)) => started?,
+        started = Embedded::start(&draft.steps) => started?,
         () = interrupt.wait() => return Err(interrupted("the start")),
     };
     let run = Run {
@@ -218,7 +228,7 @@ impl Run<'_> {
             let form = form::job_of(self.client, &job).await;
             self.app.json(&form)?;
         }
-        (self.ended)(&job)?;
+        self.check_end(draft, &job).await?;
         leave_names(self.client, draft).await;
         self.app.note(&summary(&job));
         match (&draft.output, fetched) {
@@ -237,7 +247,25 @@ impl Run<'_> {
                 self.client.remove_dataset(name).await?;
             }
         }
-        Ok(())
+        self.check_inputs(draft, &job).await
+    }
+
+    /// Returns a failure if the job has no result. Its failed inputs may be the reason.
+    async fn check_end(&self, draft: &Draft, job: &JobView) -> Result<(), Failure> {
+        match ((self.ended)(job), failed_inputs::counts(job)) {
+            (Err(_), [.., 1..=u64::MAX]) => self.check_inputs(draft, job).await,
+            (ended, _) => ended,
+        }
+    }
+
+    async fn check_inputs(&self, draft: &Draft, job: &JobView) -> Result<(), Failure> {
+        if self.embedded.is_none() {
+            return failed_inputs::check(self.client, job).await;
+        }
+        let stays = draft.output.is_some() && !draft.is_interim;
+        let others =
+            stays.then(|| format!("{}/_manifest.json lists them with their logs", job.output));
+        failed_inputs::check_with(self.client, job, others).await
     }
 
     async fn run_into(
@@ -257,31 +285,23 @@ impl Run<'_> {
             let form = form::job_of(self.client, &job).await;
             self.app.json(&form)?;
         }
-        (self.ended)(&job)?;
+        self.check_end(draft, &job).await?;
         // The summary goes first: what follows may be long, or end at a closed pipe.
         self.app.note(&summary(&job));
         if draft.output.is_some() {
             self.tell_place(draft, &job.output);
-            return Ok(());
+        } else if shows_rounds(draft) {
+            self.show_rounds(&job)?;
+        } else if let Some(path) = spec.output.path().filter(|_| !self.app.print.is_json()) {
+            // If the key was used before, this is an earlier job, with its own output.
+            let place = if submitted.created {
+                path
+            } else {
+                &job.output_path
+            };
+            print_result(PathBuf::from(place), interrupt).await?;
         }
-        if self.app.print.is_json() {
-            return Ok(());
-        }
-        if shows_rounds(draft) {
-            return self.show_rounds(&job);
-        }
-        // If the key was used before, this is an earlier job, with its own output.
-        let path = match &spec.output {
-            OutputLocation::Directory { path, .. } => path,
-            // Only a result without a named output is printed, and that is always a directory.
-            OutputLocation::Dataset { .. } | OutputLocation::Objects { .. } => return Ok(()),
-        };
-        let place = if submitted.created {
-            path
-        } else {
-            &job.output_path
-        };
-        print_result(PathBuf::from(place), interrupt).await
+        self.check_inputs(draft, &job).await
     }
 
     /// Prints where the result is, unless that place is temporary.

@@ -44,7 +44,10 @@ impl Written {
         let Some(format) = format else {
             return Ok(None);
         };
-        let query = draft.steps.last_mut().filter(|step| step.has_stages());
+        let query = draft
+            .steps
+            .last_mut()
+            .filter(|step| crate::query::runs_as_query(step));
         let is_written = query.is_some();
         if let Some((query, name)) = query.zip(format.to_possible_value()) {
             let name = name.get_name().to_owned();

@@ -3,6 +3,11 @@
 use std::path::Path;
 
 use vivat_client::{LeaderClient, Submitted, host};
+use vivat_shared::dataset::SCHEME;
+use vivat_shared::ids::DatasetId;
+use vivat_shared::resources::Resources;
+use vivat_shared::task_settings::EARLIER;
+use vivat_shared::view::JobState;
 
 use crate::app::App;
 use crate::args::FlagSources;
@@ -11,7 +16,6 @@ use crate::args::job::SubmitArgs;
 use crate::commands::job::{summary, wait_for};
 use crate::commands::upload::{self, Brought, Uploads};
 use crate::failure::Failure;
-use crate::follow::check_success;
 use crate::form;
 use crate::input_names::{self, Names};
 use crate::paths::{self, Place};
@@ -34,18 +38,41 @@ pub async fn submit(app: &App, args: SubmitArgs, given: &FlagSources<'_>) -> Res
     submit_as(app, draft, args.wait, args.job.timeout).await
 }
 
-/// Lets programs over typed tables read rows of text if the cluster is too old for queries.
+/// Lets programs over typed tables read rows of text if the cluster is too old for queries. Finds the
+/// dataset to reuse, and says if no worker has what the job needs.
 ///
 /// # Errors
 ///
 /// If there is no leader.
 pub async fn fit_to_cluster(app: &App, draft: &mut Draft) -> Result<(), Failure> {
-    if app.cluster.is_none() || !draft.has_typed_programs() {
+    let has_needs = draft
+        .steps
+        .iter()
+        .any(|it| !Resources::from_step(it).is_empty());
+    if app.cluster.is_none() || !(draft.has_typed_programs() || draft.reuses() || has_needs) {
         return Ok(());
     }
     let client = app.client()?;
+    if draft.reuses() && replaced_dataset(&client, draft).await?.is_some() {
+        // As an input, the earlier result can be read by the job, and stays until it ends.
+        draft.inputs.extend(draft.output.clone());
+        draft.steps[0]
+            .parameters
+            .insert(EARLIER.to_owned(), true.to_string());
+    }
     let (cluster, nodes) = tokio::try_join!(client.cluster_status(), client.list_workers())?;
     let live = nodes.iter().filter(|node| node.worker.state.is_connected());
+    let is_unmet = |needs: &Resources| {
+        !needs.is_empty()
+            && !live
+                .clone()
+                .any(|node| Resources::from_labels(&node.worker.labels).covers(needs))
+    };
+    if let Some(needs) = draft.steps.iter().map(Resources::from_step).find(is_unmet) {
+        app.note(&format!(
+            "no worker has {needs}: the job waits for one (`vivat worker --resources`)"
+        ));
+    }
     let mut live = live
         .map(|node| Features::from_labels(&node.worker.labels))
         .peekable();
@@ -55,6 +82,28 @@ pub async fn fit_to_cluster(app: &App, draft: &mut Draft) -> Result<(), Failure>
         draft.use_text_programs();
     }
     Ok(())
+}
+
+/// Returns the dataset that has the name of the job's output.
+///
+/// # Errors
+///
+/// If there is no leader.
+pub async fn replaced_dataset(
+    client: &LeaderClient,
+    draft: &Draft,
+) -> Result<Option<DatasetId>, Failure> {
+    let Some(name) = draft
+        .output
+        .as_ref()
+        .and_then(|it| it.path.strip_prefix(SCHEME))
+    else {
+        return Ok(None);
+    };
+    let mut all = client.list_datasets().await?.into_iter();
+    Ok(all
+        .find(|view| view.name == name && view.sealed)
+        .map(|view| view.id))
 }
 
 /// Submits a drafted job and prints its id. If it `waits`, it does so for at most `timeout`.
@@ -96,13 +145,16 @@ pub async fn submit_as(
     if app.print.is_json() {
         app.json(&form::job_of(&client, &job).await)?;
     }
-    check_success(&job)?;
+    let ended = crate::failed_inputs::check(&client, &job).await;
+    if job.state != JobState::Succeeded {
+        return ended;
+    }
     leave_names(&client, &draft).await;
     app.note(&summary(&job));
-    match fetched {
-        Some(place) => upload::fetch(app, &client, &job.output, &place).await,
-        None => Ok(()),
+    if let Some(place) = fetched {
+        upload::fetch(app, &client, &job.output, &place).await?;
     }
+    ended
 }
 
 /// Copies local files to the cluster if `is_far`, and submits the job. Also returns the output's
@@ -123,6 +175,13 @@ pub async fn bring_and_submit(
     let output = draft.output.clone();
     let (output, fetched) = match output {
         Some(place) if is_far && !place.everyone => {
+            if draft.reuses() {
+                return Err(Failure::usage(format!(
+                    "--reuse: no worker can read `{}`",
+                    place.display
+                ))
+                .hint("use --output vivat://NAME, and fetch it with `vivat data get`"));
+            }
             check_fetched(&place, waits)?;
             (OutputLocation::Dataset { name: None }, Some(place))
         }

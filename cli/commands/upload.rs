@@ -99,7 +99,14 @@ impl Uploads {
                 draft.inputs.extend_from_slice(places);
                 continue;
             }
-            for load in loads(places, are_tables || draft.format == InputFormat::Csv).await? {
+            let is_each = draft.steps.first().is_some_and(crate::task_flags::is_each);
+            for load in loads(
+                places,
+                are_tables || draft.format == InputFormat::Csv,
+                is_each,
+            )
+            .await?
+            {
                 let place = self.put(app, key, load, format).await?;
                 draft.inputs.push(place);
             }
@@ -208,22 +215,33 @@ impl Load {
     }
 }
 
-/// Lists the files at the places, grouped into few datasets.
-async fn loads(places: &[Place], are_tables: bool) -> Result<Vec<Load>, Failure> {
+/// Lists the files at the places, grouped into few datasets. For `each`, a file's name in its
+/// dataset is the one below which its results go.
+async fn loads(places: &[Place], are_tables: bool, is_each: bool) -> Result<Vec<Load>, Failure> {
     let host = host::identity();
     let patterns = places.iter().map(|place| place.clone().input(&host));
     let patterns: Vec<_> = patterns.collect();
     let listing = tokio::task::spawn_blocking(move || {
+        if is_each {
+            let mut named = Vec::new();
+            for pattern in patterns.chunks(1) {
+                for file in vivat_worker::list_inputs(pattern)? {
+                    let name = vivat_worker::relative_name(&pattern[0].display, &file.display);
+                    named.push((file.display.len() - name.len(), file));
+                }
+            }
+            return Ok(grouped_at(named));
+        }
         let files = vivat_worker::list_inputs(&patterns)?;
         // The workers will not see the folders beside these files.
         for table in patterns.iter().filter(|_| are_tables) {
             vivat_worker::refuse_history(table, &files, &|it| Path::new(it).is_dir())?;
         }
-        Ok::<_, FailureCause>(files)
+        Ok::<_, FailureCause>(grouped(files))
     });
     let listed = listing.await;
     let listed = listed.map_err(|_| Failure::failed("listing the input panicked"))?;
-    Ok(grouped(listed.map_err(|cause| Failure::from(&cause))?))
+    listed.map_err(|cause| Failure::from(&cause))
 }
 
 /// Groups consecutive files with the same prefix. A repeated name starts a new group.
@@ -232,10 +250,20 @@ fn grouped(listed: Vec<InputFile>) -> Vec<Load> {
         let path = PathBuf::from(&file.path);
         return vec![Load::one(path, &file.display, Some(file.bytes))];
     }
+    grouped_at(
+        listed
+            .into_iter()
+            .map(|it| (in_dataset(&it.display).0.len(), it))
+            .collect(),
+    )
+}
+
+/// Like [`grouped`], for files that come with the lengths of their prefixes.
+fn grouped_at(listed: Vec<(usize, InputFile)>) -> Vec<Load> {
     let mut loads: Vec<Load> = Vec::new();
     let mut names = BTreeSet::new();
-    for file in listed {
-        let (beginning, name) = in_dataset(&file.display);
+    for (at, file) in listed {
+        let (beginning, name) = file.display.split_at(at);
         let goes_on = loads.last().is_some_and(|load| load.display == beginning);
         if !goes_on || names.contains(name) {
             names.clear();

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use vivat_client::Explanation;
 use vivat_shared::activity::JobSummary;
 use vivat_shared::attempt::counters::settled;
+use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::{AttemptId, JobId, WorkerId};
 use vivat_shared::job::JobSpec;
 use vivat_shared::logs::LogEntry;
@@ -20,6 +21,7 @@ use super::frame::{heads, lines, state, table, text};
 use super::result::{self, Beginning};
 use super::site::Site;
 use super::{Page, drawing};
+use crate::failed_inputs;
 use crate::failure::Failure;
 use crate::quantity::ByteSize;
 use crate::stages;
@@ -43,6 +45,7 @@ pub struct Facts {
     /// Names of workers.
     names: WorkerNames,
     result: Option<Beginning>,
+    failed: Vec<FailedInput>,
     drawing: String,
     /// False for a report file, which has no other pages to link to.
     pub is_served: bool,
@@ -69,6 +72,11 @@ impl Facts {
         let summary = summary?;
         let names = worker_names::of(&nodes);
         let drawing = drawing::of(site, &job, &summary, &nodes, &names).await?;
+        // A page that is drawn every second must not read all logs. Without them, it has the count.
+        let failed = match job.state.is_final() {
+            true => failed_inputs::list(client, &job).await.unwrap_or_default(),
+            false => Vec::new(),
+        };
         let succeeded = job.state == JobState::Succeeded;
         let result = match succeeded {
             true => result::of(client, &job).await,
@@ -76,6 +84,7 @@ impl Facts {
         };
         Ok(Self {
             logs: logs?,
+            failed,
             job,
             spec,
             explanation: explanation?,
@@ -117,6 +126,7 @@ fn json(facts: &Facts) -> Value {
     json["partition_bytes"] = json!(summary.partition_bytes);
     let why = facts.explanation.as_ref().map(|it| it.lines.as_slice());
     let workers = worker_names::mentioned(why.unwrap_or_default().iter().map(String::as_str));
+    json["failed_inputs"] = json!(facts.failed);
     json["why"] = json!(why);
     json["why_workers"] = json!(worker_names::list(&workers, &facts.names));
     json
@@ -130,6 +140,7 @@ pub fn body(facts: &Facts) -> Markup {
         (progress(facts))
         @if let Some(why) = &facts.explanation { (waiting(why, &facts.names)) }
         (failure(facts))
+        (left_out(facts))
         (submitted(facts))
         h2 { "Timeline" }
         (covered(facts))
@@ -451,4 +462,20 @@ fn counters(job: &JobView) -> Markup {
 /// Formats the sum of a counter, which may be negative.
 fn counter(sum: i128) -> String {
     u64::try_from(sum).map_or_else(|_| sum.to_string(), thousands)
+}
+
+fn left_out(facts: &Facts) -> Markup {
+    let [.., count] = failed_inputs::counts(&facts.job);
+    html! {
+        @if count > 0 {
+            h2 { "Failed inputs: " (count) }
+            @for failed in &facts.failed {
+                details {
+                    summary { (text(&failed.input)) ": " (text(&failed.cause)) }
+                    (lines("End of the log", &shown_lines(&failed.log)))
+                }
+            }
+            p { code { "vivat job failures " (facts.job.job_id) } " lists them." }
+        }
+    }
 }

@@ -64,6 +64,15 @@ pub const PROGRAMS_SEPARATOR: &str = ",";
 /// The program that runs the commands of users.
 pub const COMMAND_PROGRAM: &str = "exec";
 
+/// The program that runs a command for each file.
+pub const EACH_PROGRAM: &str = "each";
+
+/// Returns true if a step runs the commands of users.
+#[must_use]
+pub fn runs_commands(step: &StepSpec) -> bool {
+    step.program == COMMAND_PROGRAM || step.program == EACH_PROGRAM && step.has_stages()
+}
+
 /// Returns true if a worker with these labels runs the program.
 #[must_use]
 pub fn may_run(labels: &BTreeMap<String, String>, program: &str) -> bool {
@@ -77,7 +86,7 @@ pub fn may_run(labels: &BTreeMap<String, String>, program: &str) -> bool {
 #[must_use]
 pub fn needs_network(step: &StepSpec) -> bool {
     let asks = step.parameters.get("network");
-    step.program == COMMAND_PROGRAM && asks.is_some_and(|value| value == "true")
+    runs_commands(step) && asks.is_some_and(|value| value == "true")
 }
 
 /// Returns true if a worker with these labels gives commands no network.

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use crate::job::StepSpec;
 use crate::reading::{PREFIX, Reading};
 use crate::stage;
+use crate::task_settings;
 use crate::view::RELEASE_LABEL;
 
 /// The label with the features and the settings of steps that came after release 0.2.0.
@@ -67,6 +68,7 @@ impl Feature {
 pub fn announce(labels: &mut BTreeMap<String, String>) {
     let all = Feature::ALL.map(Feature::word).into_iter();
     let all = all.chain(stage::PROGRAMS).chain(Reading::names());
+    let all = all.chain(task_settings::NAMES);
     let later: Vec<&str> = all.filter(|word| !SINCE_0_2_0.contains(word)).collect();
     let release = env!("CARGO_PKG_VERSION");
     labels.insert(RELEASE_LABEL.to_owned(), release.to_owned());
@@ -96,8 +98,12 @@ impl<'l> Features<'l> {
     pub fn knows_settings(self, step: &StepSpec) -> bool {
         let names = step.parameters.keys();
         let mut settings = names.filter_map(|name| name.strip_prefix(PREFIX));
+        let lacks = |name: &&str| task_settings::has(step, name) && !self.has_word(name);
         settings.all(|setting| self.has_word(setting))
-            && (!step.has_stages() || self.has_word(&step.program))
+            && !task_settings::NAMES.iter().any(lacks)
+            && (!step.has_stages()
+                || task_settings::is_map_only(step)
+                || self.has_word(&step.program))
     }
 
     fn has_word(self, word: &str) -> bool {

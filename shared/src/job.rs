@@ -522,7 +522,9 @@ fn check_step(step: &StepSpec) -> Result<(), SpecError> {
             format!("a name of 1 to {} bytes", limits::NAME_BYTES_MAX),
         );
     }
-    let may_have_stages = crate::stage::PROGRAMS.contains(&step.program.as_str()) && !step.closes;
+    let may_have_stages = (crate::stage::PROGRAMS.contains(&step.program.as_str())
+        || crate::task_settings::is_map_only(step))
+        && !step.closes;
     if step.has_stages() && !may_have_stages || step.reducers > limits::REDUCERS_MAX {
         return fail("reducers", format!("1 to {}", limits::REDUCERS_MAX));
     }

@@ -119,11 +119,13 @@ pub enum WaitReason {
     InputAway,
     /// The workers that could run it take no work at this time of the day.
     OutsideHours,
+    /// No worker has what its tasks need.
+    NoResources,
 }
 
 impl WaitReason {
     /// All reasons.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::NoWorkers,
         Self::NoWorkerSeesPaths,
         Self::AllDraining,
@@ -131,6 +133,7 @@ impl WaitReason {
         Self::WorkersExcluded,
         Self::InputAway,
         Self::OutsideHours,
+        Self::NoResources,
     ];
 
     /// Returns the reason with this word; `None` if only a later release knows it.
@@ -161,6 +164,9 @@ impl WaitReason {
             Self::InputAway => {
                 "restart the workers that have the input: `vivat node list` shows the lost ones"
             }
+            Self::NoResources => {
+                "start a worker with enough --slots and --resources, or lower --needs"
+            }
             Self::OutsideHours => {
                 "`vivat node show WORKER` shows the hours of a worker; or start one that works now"
             }
@@ -178,6 +184,7 @@ impl WaitReason {
             Self::WorkersExcluded => "WAITING_FOR_OTHER_WORKERS",
             Self::InputAway => "WAITING_FOR_INPUT",
             Self::OutsideHours => "WAITING_FOR_WORKING_HOURS",
+            Self::NoResources => "WAITING_FOR_RESOURCES",
         }
     }
 }

@@ -11,8 +11,9 @@ use vivat_programs::ProgramEntry;
 use vivat_shared::commands::CommandRules;
 use vivat_shared::files::OpenFiles;
 use vivat_shared::networks::Networks;
+use vivat_shared::resources::{CORES, Device, MEMORY, Resources};
 
-use crate::rules::Rules;
+use crate::rules::{Rules, command_memory_bytes};
 
 use crate::hours::Hours;
 
@@ -79,6 +80,10 @@ pub struct WorkerConfig {
     /// What the commands of jobs may do. Commands never have access to the worker's own directory.
     /// If no memory limit is set, each gets a share of the machine's memory.
     pub commands: CommandRules,
+    /// What tasks may ask for. Cores are its slots, and memory has a default.
+    pub resources: Resources,
+    /// The devices of those resources.
+    pub devices: Vec<Device>,
     /// Files that jobs may read and write by path. The worker's own directory is never among them.
     pub files: OpenFiles,
     /// Networks that URLs of jobs may lead to. Addresses where cloud machines get their credentials
@@ -115,6 +120,21 @@ impl WorkerConfig {
         (all_fetched, self.slot_memory_bytes - fetched)
     }
 
+    /// Returns all of its resources.
+    #[must_use]
+    pub fn all_resources(&self) -> Resources {
+        let mut all = self.resources.clone();
+        all.set(CORES, self.slots.into());
+        if all.get(MEMORY) == 0 {
+            let each = self
+                .commands
+                .memory_bytes
+                .unwrap_or_else(|| command_memory_bytes(self.slots));
+            all.set(MEMORY, each.saturating_mul(self.slots.into()) >> 20 << 20);
+        }
+        all
+    }
+
     /// Returns which programs the worker runs and what commands may do.
     pub(crate) fn rules(&self) -> Rules {
         let programs = self.programs.clone();
@@ -148,6 +168,8 @@ impl WorkerConfig {
             catalogue: vivat_programs::catalogue(),
             programs: Vec::new(),
             commands: CommandRules::default(),
+            resources: Resources::default(),
+            devices: Vec::new(),
             files: OpenFiles::all(),
             networks: Networks::default(),
             fail_after: None,

@@ -21,6 +21,7 @@ mod listen;
 mod load;
 mod metrics;
 mod remote;
+mod results;
 mod rules;
 mod runner;
 mod session;
@@ -44,6 +45,7 @@ pub use config::{
 pub use dir::DirError;
 pub use hours::{Hours, ParseHoursError};
 pub use remote::display_url;
+pub use results::{Reason, preview_reuse, relative_name};
 pub use rules::command_memory_bytes;
 pub use sink::is_marker;
 pub use sink::objects::{ObjectResult, ReadError};

@@ -12,12 +12,13 @@ use vivat_ground::{Ground, Threads, Transport};
 use vivat_shared::features;
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
 use vivat_shared::limits::SLOTS_MAX;
+use vivat_shared::resources::RESOURCES_LABEL;
 use vivat_store::{ScrubDriver, Store};
 
 use crate::blocks::{BlockRuntime, BlockServer, Blocks};
 use crate::config::WorkerConfig;
 use crate::dir::{DirError, WorkerDir};
-use crate::held::Held;
+use crate::held::{Held, Pool};
 use crate::listen::{listen, serve};
 use crate::load::Load;
 use crate::metrics::{self, Facts};
@@ -79,7 +80,7 @@ impl Worker {
         reason = "it connects the parts in the order in which they start"
     )]
     pub fn start(mut config: WorkerConfig) -> Result<WorkerHandle, StartError> {
-        let limits = limits(&mut config)?;
+        let (limits, attempts) = (limits(&mut config)?, attempts(&mut config));
         let (runtime, rules) = (Handle::current(), Arc::new(config.rules()));
         let dir = open_dir(&config)?;
         let (blocks, scrub) = open_blocks(&config, &dir, &runtime)?;
@@ -87,7 +88,7 @@ impl Worker {
         let (fetch, engine) = config.memory_bytes();
         let (cells, crashed) = dir.running().map_err(StartError::Dir)?;
         let (incoming, address) = listen(config.listen, config.advertise_host, transport)?;
-        let attempts = Arc::new(SharedAttempts::new(config.slots));
+
         let leader = leader(config.cluster, transport);
         let shuffle = Arc::new(Shuffle::new(
             attempts.clone(),
@@ -405,4 +406,14 @@ async fn run(
         }
         () = stop.cancelled() => {}
     }
+}
+
+/// Makes the set of attempts with the worker's resources, and announces those.
+fn attempts(config: &mut WorkerConfig) -> Arc<SharedAttempts> {
+    let (attempts, all) = (SharedAttempts::new(config.slots), config.all_resources());
+    config
+        .labels
+        .insert(RESOURCES_LABEL.to_owned(), all.to_string());
+    attempts.change(|held| held.pool = Pool::new(all, config.devices.clone()));
+    Arc::new(attempts)
 }

@@ -1,9 +1,11 @@
 //! `vivat job ...`
 
 mod curve;
+mod failures;
 mod logs;
 mod output;
 mod plan;
+mod plan_reuse;
 mod report;
 mod retry;
 mod show;
@@ -56,6 +58,7 @@ pub async fn job(app: &App, command: JobCommand, given: &FlagSources<'_>) -> Res
         }
         JobCommand::Curve { job, svg } => curve::curve(app, &client.get_job(job.job).await?, svg),
         JobCommand::Logs(args) => logs::logs(app, &client, args).await,
+        JobCommand::Failures(job) => failures::failures(app, &client, job.job).await,
         JobCommand::Counters(job) => counters(app, &client, job.job).await,
         JobCommand::Output(args) => output::output(app, &client, args).await,
     }

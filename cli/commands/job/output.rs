@@ -7,6 +7,7 @@ use vivat_shared::dataset::SCHEME;
 use vivat_shared::job::{JobSpec, is_url};
 use vivat_shared::shown::shown;
 use vivat_shared::stage::part_suffix;
+use vivat_shared::task_settings::writes_files;
 use vivat_shared::view::JobView;
 
 use crate::app::App;
@@ -41,6 +42,13 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
 
 /// Refuses parts that would not be one file if they were joined.
 fn check_parts(view: &JobView, spec: Option<&JobSpec>) -> Result<(), Failure> {
+    if spec.is_some_and(writes_files) {
+        return Err(Failure::usage(format!(
+            "the result is separate files in {}",
+            shown(&view.output)
+        ))
+        .hint("read them there; `vivat data get` fetches a dataset"));
+    }
     let (suffix, parts) = (spec.map_or("", part_suffix), view.reduce.total);
     if suffix.is_empty() || suffix.starts_with(".jsonl") || parts <= 1 {
         return Ok(());

@@ -9,10 +9,13 @@ use vivat_client::{ClientError, LeaderClient, NodeView, host};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::job::{JobSpec, OutputLocation, StepInput, StepSpec};
+use vivat_shared::resources::Resources;
 use vivat_shared::shown::shown;
+use vivat_shared::task_settings::{self, REUSE, is_map_only};
 use vivat_shared::view::WorkerState;
 use vivat_worker::{Cutting, InputPreview, Preview, Sharing, Standing, UrlFile, preview, standing};
 
+use super::plan_reuse::Reuse;
 use crate::app::App;
 use crate::args::job::PlanArgs;
 use crate::args::{FlagSources, Print};
@@ -31,7 +34,8 @@ use crate::worker_settings::{opens, runs};
 const INPUTS_TOLD_MAX: usize = 64;
 
 /// Prints the plan.
-pub async fn plan(app: &App, args: PlanArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
+pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
+    crate::commands::each::take_command(&mut args)?;
     let draft = Draft::new(args.what, &args.job, given, &paths::here()?)?;
     let client = match &app.cluster {
         Some(_) => Some(app.client()?),
@@ -57,6 +61,7 @@ pub async fn plan(app: &App, args: PlanArgs, given: &FlagSources<'_>) -> Result<
         None => Fate::Unnamed,
     };
     let found = Plan {
+        reuse: Reuse::find(&draft, &spec, client.as_ref(), workers.is_far).await?,
         spec,
         inputs,
         workers,
@@ -129,6 +134,7 @@ impl Workers {
             WorkerState::Stopped => Some("stopped"),
             WorkerState::Draining => Some("draining"),
             WorkerState::Live => {
+                let has = Resources::from_labels(&node.worker.labels);
                 let reads_here = !self.files.is_empty() && !self.is_far;
                 if reads_here && node.host != host::identity() {
                     Some("it does not see the paths of this machine")
@@ -136,6 +142,12 @@ impl Workers {
                     Some("it does not open the job's files (--files)")
                 } else if !self.steps.iter().any(|step| runs(node, step)) {
                     Some("its settings forbid the job's programs")
+                } else if !self
+                    .steps
+                    .iter()
+                    .any(|step| has.covers(&Resources::from_step(step)))
+                {
+                    Some("it lacks what the tasks need (--resources)")
                 } else {
                     None
                 }
@@ -258,6 +270,7 @@ struct Plan {
     workers: Workers,
     /// `run` would start a cluster of its own.
     embedded: bool,
+    reuse: Option<Reuse>,
     fate: Fate,
 }
 
@@ -329,6 +342,7 @@ impl Plan {
             "output": self.named_output(),
             "output_fate": self.fate.word(),
             "replaced": replaced,
+            "reuse": self.reuse.as_ref().map(Reuse::form),
         })
     }
 
@@ -367,7 +381,9 @@ impl Plan {
                 None => format!("what step {number} writes"),
             };
             let mut text = format!("{}: {reads}", step.program);
-            if step.has_stages() {
+            if is_map_only(step) {
+                text = format!("{}: no shuffle", step.program);
+            } else if step.has_stages() {
                 text = format!(
                     "{}: a query, whose plan decides on the stages",
                     step.program
@@ -379,6 +395,17 @@ impl Plan {
                 let _infallible = write!(text, ", at most {} rounds", step.rounds_max);
             }
             lines.push((if number == 0 { "steps" } else { "" }, text));
+        }
+        if spec
+            .steps
+            .iter()
+            .any(|step| task_settings::has(step, REUSE))
+        {
+            let unknown = || "only the workers can compare these files".to_owned();
+            lines.push((
+                "reuse",
+                self.reuse.as_ref().map_or_else(unknown, Reuse::text),
+            ));
         }
         lines.push(("workers", self.workers_text()));
         for node in &self.workers.nodes {

@@ -7,7 +7,6 @@ use super::{summary, wait_for};
 use crate::app::App;
 use crate::args::job::RetryArgs;
 use crate::failure::Failure;
-use crate::follow::check_success;
 use crate::form;
 use crate::quantity::TimeSpan;
 
@@ -34,7 +33,7 @@ pub async fn retry(app: &App, client: &LeaderClient, args: RetryArgs) -> Result<
     if let Some(start) = form::retry_start(&view) {
         app.note(&format!("{job} {start}"));
     }
-    check_success(&view)?;
+    crate::failed_inputs::check(client, &view).await?;
     app.note(&summary(&view));
     Ok(())
 }

@@ -374,6 +374,24 @@ pub fn summary(job: &JobView) -> String {
     // The counts of tasks are those of the last step, which may not have read the input.
     let sum = |name| job.counters.get(name).copied().unwrap_or_default();
     let work = match job.step {
+        0 if job.counters.contains_key(counters::INPUTS_REUSED) => {
+            let [succeeded, reused, failed] = crate::failed_inputs::counts(job);
+            let without = sum(counters::INPUTS_WITHOUT_RESULT);
+            let more = [
+                (reused, "reused"),
+                (failed, "failed"),
+                (without, "left no result in {out} or --stdout"),
+            ];
+            let more = more
+                .iter()
+                .filter(|it| it.0 > 0)
+                .map(|(count, what)| format!(", {count} {what}"));
+            format!(
+                "{} done{}",
+                counted(succeeded, "input"),
+                more.collect::<String>()
+            )
+        }
         // A query has no maps, and reads its input itself.
         0 if stages::has_stages(job, 0) && job.map.total == 0 => {
             let rows = counted(sum(counters::REDUCE_OUTPUT_RECORDS), "row");

@@ -11,7 +11,7 @@ use crate::app::App;
 use crate::args::Print;
 use crate::args::job::JobWait;
 use crate::failure::{Failure, exit};
-use crate::follow::{Ended, check_success, follow};
+use crate::follow::{Ended, follow};
 use crate::form;
 use crate::passed_over;
 use crate::progress::Progress;
@@ -104,7 +104,7 @@ async fn finish(
     if app.print.is_json() && !told {
         app.json(&form::job_of(client, job).await)?;
     }
-    check_success(job)?;
+    crate::failed_inputs::check(client, job).await?;
     match app.print {
         Print::Json | Print::Ndjson => Ok(()),
         Print::Name => app.data(&format!("{}\n", job.job_id)),

@@ -180,6 +180,7 @@ impl DataService for Services {
                 };
                 check_reader(state, &caller, known, asked)?;
                 let files = known.listed().map(|files| v1::DatasetFiles {
+                    manifest: Default::default(),
                     files: files.iter().cloned().map(Into::into).collect(),
                 });
                 let dataset = Some(describe(state, &caller, known, &orders));

@@ -13,7 +13,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use vivat_core::State;
 use vivat_core::state::Worker;
-use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch, WorkerId};
+use vivat_shared::ids::{AttemptId, JobId, TaskKind, WorkerEpoch, WorkerId};
+use vivat_shared::resources::Resources;
 
 use super::Leader;
 use super::sessions::{Holder, Idle};
@@ -160,12 +161,24 @@ fn can_move(state: &State, attempt: AttemptId, worker: WorkerId) -> bool {
     let (Some(job), Some(worker)) = (state.job(attempt.job()), state.worker(worker)) else {
         return false;
     };
-    worker.accepts_work() && vivat_core::suits(worker, job, attempt.task)
+    // A worker may have idle slots although the resources that the task needs are taken.
+    let needs = |job: JobId| {
+        let step = state.job(job).and_then(|job| job.current_step());
+        step.map(Resources::from_step).unwrap_or_default()
+    };
+    let (wanted, mut free) = (needs(job.id), Resources::default());
+    if !wanted.is_empty() {
+        free = Resources::from_labels(&worker.info.labels);
+        for held in &worker.running {
+            free.subtract(&needs(held.job()));
+        }
+    }
+    worker.accepts_work() && vivat_core::suits(worker, job, attempt.task) && free.covers(&wanted)
 }
 
 #[cfg(test)]
 mod tests {
-    use vivat_shared::ids::{Epoch, JobId, RoundId, TaskId};
+    use vivat_shared::ids::{Epoch, RoundId, TaskId};
 
     use super::*;
 

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use vivat_shared::commands::{CommandRules, DEFAULT_RULES};
 use vivat_shared::ids::AttemptId;
+use vivat_shared::resources::{Allocation, NO_ALLOCATION};
 
 /// Tells a program whether it has to stop.
 pub trait StopSignal: Debug {
@@ -33,6 +34,11 @@ pub trait Host: Debug {
     /// Returns the rules for commands that the program runs.
     fn rules(&self) -> &CommandRules {
         &DEFAULT_RULES
+    }
+
+    /// Returns the resources that the attempt has.
+    fn allocation(&self) -> &Allocation {
+        &NO_ALLOCATION
     }
 }
 

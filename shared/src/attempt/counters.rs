@@ -61,6 +61,16 @@ pub const REDUCE_INPUT_RECORDS: &str = "reduce.input.records";
 pub const REDUCE_OUTPUT_RECORDS: &str = "reduce.output.records";
 /// Bytes that reduces wrote.
 pub const REDUCE_OUTPUT_BYTES: &str = "reduce.output.bytes";
+/// Inputs over which a step without a shuffle has run its program with success.
+pub const INPUTS_SUCCEEDED: &str = "task.inputs.succeeded";
+/// Those of them that gave no file, in a step that writes files.
+pub const INPUTS_WITHOUT_RESULT: &str = "task.inputs.without-result";
+/// Inputs whose earlier results were kept.
+pub const INPUTS_REUSED: &str = "task.inputs.reused";
+/// Inputs that failed, and were left out.
+pub const INPUTS_FAILED: &str = "task.inputs.failed";
+/// Those of them among the [first](crate::failed_inputs::FIRST_INPUTS) that had not failed before.
+pub const FIRST_INPUTS_FAILED: &str = "task.inputs.failed.first";
 /// Bad records that maps and reduces skipped.
 pub const MAP_RECORDS_SKIPPED: &str = "map.records.skipped";
 

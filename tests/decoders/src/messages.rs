@@ -364,6 +364,7 @@ fn values() -> Vec<Vec<u8>> {
         crc32c: 1,
     });
     let files = v1::DatasetFiles {
+        manifest: Default::default(),
         files: files.to_vec(),
     };
     values.push(of(53, &files));

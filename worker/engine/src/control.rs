@@ -32,7 +32,8 @@ impl Progress {
         self.records.store(records, Ordering::Relaxed);
     }
 
-    pub(crate) fn add(&self, bytes: u64, records: u64) {
+    /// Counts input as done.
+    pub fn add(&self, bytes: u64, records: u64) {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.records.fetch_add(records, Ordering::Relaxed);
     }

@@ -3,6 +3,7 @@
 use vivat_mapreduce::{CsvHeader, ProgramError};
 
 use crate::error::EngineError;
+use crate::per_file::FileProgram;
 use crate::staged::StagedProgram;
 use crate::task::{CloseReport, CloseTask, MapReport, MapTask, ReduceReport, ReduceTask};
 
@@ -67,6 +68,11 @@ pub trait Executable: Send + Sync {
 
     /// Returns the program if its plan appends stages. It then has no maps and no shuffle.
     fn as_staged(&self) -> Option<&dyn StagedProgram> {
+        None
+    }
+
+    /// Returns the program if it takes whole files. It then has no maps and no shuffle.
+    fn as_per_file(&self) -> Option<&dyn FileProgram> {
         None
     }
 }

@@ -22,6 +22,7 @@ pub mod local;
 pub mod log;
 mod map;
 mod merge;
+mod per_file;
 mod reduce;
 mod runner;
 pub mod scalar;
@@ -44,6 +45,7 @@ pub use input::{
     table_format_of, table_header, typed, write_as_read, written_row,
 };
 pub use map::free_spare_memory;
+pub use per_file::{FileProgram, FileTask, Results, TakeBytes, read_stored};
 pub use runner::Runner;
 pub use segment::{
     SegmentCompression, SegmentError, SegmentFile, SegmentReader, SegmentWriter, verify,

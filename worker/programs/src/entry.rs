@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use vivat_engine::{Executable, Runner};
 use vivat_mapreduce::{Program, SideFiles, edits};
 use vivat_shared::job::{InputFormat, StepSpec};
+use vivat_shared::task_settings;
 
 use crate::parameters::{ParameterError, ParameterSpec, Parameters};
 use crate::sql_line;
@@ -190,7 +191,10 @@ pub fn validate_parameters(
         parameter: parameter.to_owned(),
         detail,
     };
-    for name in given.keys() {
+    for name in given
+        .keys()
+        .filter(|name| !task_settings::NAMES.contains(&name.as_str()))
+    {
         if !entry.parameters.iter().any(|spec| spec.is(name)) {
             return Err(error(name, unknown(entry, name)));
         }

@@ -43,6 +43,9 @@ pub(crate) struct FileBlocks {
     pub(crate) start: u64,
     /// Blocks end at the ends of CSV records.
     pub(crate) end_csv: bool,
+    /// The file's name in the dataset.
+    pub(crate) name: String,
+    pub(crate) crc32c: u32,
 }
 
 /// Lists the files of a dataset, in order. `display` is the prefix of the names that programs
@@ -72,6 +75,19 @@ pub(crate) async fn files(
     cut(&view, listed, &blocks, display)
 }
 
+/// Returns the manifest of a result whose files have names of their own, or nothing.
+pub(crate) async fn manifest(
+    leader: &LeaderClient,
+    dataset: DatasetId,
+) -> Result<Vec<u8>, FailureCause> {
+    let read = async {
+        let (view, _) = leader.get_dataset_by_id(dataset).await?;
+        DatasetReader::manifest(leader, &Workers::of(leader).await?, &view).await
+    };
+    read.await
+        .map_err(|error| of_data("the earlier result", &error))
+}
+
 async fn read_list(
     leader: &LeaderClient,
     view: &DatasetView,
@@ -94,7 +110,12 @@ fn cut(
     }
     let mut start = 0;
     let mut files = Vec::with_capacity(listed.len());
-    for DatasetFile { name, bytes, .. } in listed {
+    for DatasetFile {
+        name,
+        bytes,
+        crc32c,
+    } in listed
+    {
         let own = format!("{SCHEME}{}", view.name);
         let shown = match view.shape {
             Shape::File => display.to_owned(),
@@ -138,6 +159,8 @@ fn cut(
                 located: blocks[from..until].iter().map(located).collect(),
                 start: from.checked_sub(1).map_or(0, |before| ends[before]),
                 end_csv: view.format == InputFormat::Csv,
+                name,
+                crc32c,
             },
         });
         start += bytes;

@@ -10,6 +10,7 @@ use vivat_shared::attempt::Work;
 use vivat_shared::ids::{AttemptId, ClusterId, DatasetId, WorkerEpoch};
 use vivat_shared::job::JobSpec;
 use vivat_shared::limits::STATUS_BYTES_MAX;
+use vivat_shared::resources::Resources;
 
 /// How many bytes at the end of a running attempt's log are available to readers.
 pub(crate) const LOG_END_BYTES_MAX: usize = 64 * 1024;
@@ -43,6 +44,11 @@ pub(crate) struct Grant {
 }
 
 impl Grant {
+    /// Returns what the attempt needs.
+    pub(crate) fn needs(&self) -> Resources {
+        Resources::for_task(&self.spec, self.attempt.task)
+    }
+
     /// Tells the thread and the tasks that work on the attempt to stop.
     pub(crate) fn stop(&self) {
         self.cancel.cancel();

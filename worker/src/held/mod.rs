@@ -15,6 +15,7 @@
 
 mod grant;
 mod phase;
+mod pool;
 mod rate;
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -24,10 +25,12 @@ use std::time::{Duration, Instant};
 use vivat_shared::attempt::{Outcome, Work};
 use vivat_shared::ids::{AttemptId, BlockId, JobId};
 use vivat_shared::logs::running_log_block;
+use vivat_shared::resources::Allocation;
 
 use crate::fetched::Fetched;
 pub(crate) use grant::{Grant, LOG_END_BYTES_MAX, LogEnd, Room, SlotKind, StatusLine, Tickets};
 use phase::{Phase, Waits};
+pub(crate) use pool::Pool;
 use rate::Rate;
 
 /// Number of reduces per slot that may fetch segments. Further ones count as waiting work. The
@@ -49,6 +52,7 @@ pub(crate) struct Taken {
     pub(crate) grant: Arc<Grant>,
     /// The segments, if it is a reduce.
     pub(crate) fetched: Option<Fetched>,
+    pub(crate) allocation: Arc<Allocation>,
     began: Instant,
 }
 
@@ -62,6 +66,7 @@ struct Entry {
 #[derive(Debug)]
 pub(crate) struct Held {
     slots: u32,
+    pub(crate) pool: Pool,
     entries: HashMap<AttemptId, Entry>,
     /// Counts of the entries that have not started.
     waits: Waits,
@@ -97,6 +102,7 @@ impl Held {
     pub(crate) fn new(slots: u32) -> Self {
         Self {
             slots,
+            pool: Pool::default(),
             entries: HashMap::new(),
             waits: Waits::default(),
             ready: VecDeque::new(),
@@ -205,31 +211,48 @@ impl Held {
 
     /// Returns the next attempt for a free slot of this kind. The attempt then occupies the slot.
     pub(crate) fn next(&mut self, kind: SlotKind) -> Option<Taken> {
+        let idle = self.idle_slots();
         let queue = match kind {
             SlotKind::Control => &mut self.control_ready,
             SlotKind::Task => &mut self.ready,
         };
-        while let Some(attempt) = queue.pop_front() {
-            // Attempts that were taken away are still in the queue.
-            let Some(entry) = self.entries.get_mut(&attempt) else {
-                continue;
-            };
-            if let Phase::Ready(fetched) = &mut entry.phase {
-                let fetched = fetched.take();
-                let phase = &mut entry.phase;
-                self.waits.change(attempt, phase, Phase::Running);
-                match kind {
-                    SlotKind::Control => self.control_running = true,
-                    SlotKind::Task => self.running += 1,
-                }
-                return Some(Taken {
-                    grant: entry.grant.clone(),
-                    fetched,
-                    began: Instant::now(),
-                });
-            }
+        let ready = |attempt: &AttemptId| {
+            let entry = self.entries.get(attempt);
+            entry.filter(|entry| matches!(entry.phase, Phase::Ready(_)))
+        };
+        // Attempts that were taken away are still in the queue.
+        while queue
+            .pop_front_if(|attempt| ready(attempt).is_none())
+            .is_some()
+        {}
+        let waiting = queue.iter().enumerate();
+        let waiting = waiting.filter_map(|(place, it)| Some((place, ready(it)?.grant.needs())));
+        let place = match kind {
+            SlotKind::Control => 0,
+            SlotKind::Task => self.pool.choose(waiting, idle)?,
+        };
+        let attempt = queue.remove(place)?;
+        let entry = self.entries.get_mut(&attempt)?;
+        let Phase::Ready(fetched) = &mut entry.phase else {
+            return None;
+        };
+        let fetched = fetched.take();
+        self.waits.change(attempt, &mut entry.phase, Phase::Running);
+        match kind {
+            SlotKind::Control => self.control_running = true,
+            SlotKind::Task => self.running += 1,
         }
-        None
+        Some(Taken {
+            grant: entry.grant.clone(),
+            fetched,
+            allocation: self.pool.take(attempt, entry.grant.needs()),
+            began: Instant::now(),
+        })
+    }
+
+    fn idle_slots(&self) -> u32 {
+        self.slots
+            .saturating_sub(self.running + self.pool.further_cores())
     }
 
     /// Records the outcome of an attempt and frees its slot. Returns false if the attempt was taken
@@ -397,7 +420,7 @@ impl Held {
         } = self.waits;
         let excess = fetching.saturating_sub(self.slots.saturating_mul(FETCHING_PER_SLOT));
         let prefetch = self.rate.prefetch_per_slot().saturating_mul(self.slots);
-        let idle = self.slots.saturating_sub(self.running);
+        let idle = self.idle_slots();
         // An idle slot asks for work even if many reduces are fetching, because they may be waiting
         // for a map that this slot could run.
         let taken = waiting.saturating_add(excess);
@@ -430,7 +453,7 @@ impl Held {
 
     /// Returns true if a ready attempt waits for a slot.
     pub(crate) fn waits_for_slots(&self) -> bool {
-        self.running >= self.slots && self.has_ready(SlotKind::Task)
+        self.idle_slots() == 0 && self.has_ready(SlotKind::Task)
     }
 
     /// Accepts no more attempts and hands back those that have not started.
@@ -497,6 +520,7 @@ impl Held {
 
     fn vacate(&mut self, attempt: AttemptId) {
         self.stopping.remove(&attempt);
+        self.pool.release(attempt);
         match SlotKind::of(attempt) {
             SlotKind::Control => self.control_running = false,
             SlotKind::Task => self.running = self.running.saturating_sub(1),

@@ -13,10 +13,11 @@ use vivat_shared::ids::{AttemptId, TaskId, TaskKind};
 use vivat_shared::job::OutputLocation;
 use vivat_shared::stage::part_suffix;
 
+use super::map_only::keeps_records;
 use super::part::Part;
 use super::{Fault, Runner, remote_files};
 use crate::held::Grant;
-use crate::sink::{CommitOrder, OutputPaths, commit};
+use crate::sink::{CommitOrder, Origins, OutputPaths, commit};
 
 /// The parts of a job's output, and the blocks of each. `blocks` is empty if the reduces wrote the
 /// parts to the output location themselves.
@@ -33,14 +34,36 @@ impl Runner {
         output: OutputParts<'_>,
         replaces: Option<&OutputIdentity>,
     ) -> Result<Outcome, Fault> {
+        match grant.spec.steps.iter().any(keeps_records) {
+            true => self.commit_with_records(grant, output, replaces),
+            false => self.commit_as(grant, output, replaces, &Origins::default()),
+        }
+    }
+
+    pub(super) fn commit_as(
+        &self,
+        grant: &Arc<Grant>,
+        output: OutputParts<'_>,
+        replaces: Option<&OutputIdentity>,
+        origins: &Origins,
+    ) -> Result<Outcome, Fault> {
         if let OutputLocation::Objects { url } = &grant.spec.output {
             self.copy_to_objects(grant, url, output)?;
-            let committed = self.objects(grant, url)?.commit(output.parts, replaces);
+            let committed = self
+                .objects(grant, url)?
+                .commit(output.parts, replaces, origins);
             committed.map_err(|cause| remote_files::unless_stopped(grant, cause))?;
             return Ok(Outcome::Committed);
         }
-        let paths = self.output(grant)?;
+        let mut paths = self.output(grant)?;
+        if origins.spec.is_some() {
+            // Each attempt links the files anew, so none sees what another has left.
+            paths
+                .staging
+                .push(format!("commit-{}", grant.attempt.number));
+        }
         let order = CommitOrder {
+            origins,
             paths: &paths,
             cluster: grant.cluster,
             job: grant.attempt.job(),

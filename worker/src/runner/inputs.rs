@@ -7,6 +7,7 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::DatasetId;
 use vivat_shared::job::{InputFormat, InputPattern, StepInput, StepSpec, is_url};
 use vivat_shared::limits::INPUT_FILES_MAX;
+use vivat_shared::task_settings::{self, EARLIER, is_map_only};
 
 use super::work::step;
 use super::{Fault, Runner, remote_files};
@@ -44,7 +45,11 @@ impl Runner {
     ) -> Result<Vec<Listed>, Fault> {
         let mut datasets = datasets.iter();
         let (mut inputs, mut count) = (Vec::new(), 0);
-        for input in self.named_inputs(grant, step, &mut datasets)?.iter() {
+        let named = self.named_inputs(grant, step, &mut datasets)?;
+        let own = named
+            .len()
+            .saturating_sub(task_settings::has(step, EARLIER).into());
+        for input in &named[..own] {
             let files = if is_url(&input.path) {
                 let listed = list_remote(&self.stores, input, &self.waiting(grant));
                 listed.map_err(|cause| remote_files::unless_stopped(grant, cause))?
@@ -56,7 +61,7 @@ impl Runner {
                 })?;
                 self.dataset_files(grant, *dataset, &input.display)?
             };
-            if step.has_stages() || grant.spec.format == InputFormat::Csv {
+            if step.has_stages() && !is_map_only(step) || grant.spec.format == InputFormat::Csv {
                 let files: Vec<_> = files.iter().map(|it| it.file.clone()).collect();
                 self.refuse_history(grant, input, &files)?;
             }

@@ -17,6 +17,7 @@ use vivat_shared::commands::CommandRules;
 use vivat_shared::ids::AttemptId;
 use vivat_shared::limits::{LOG_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX, STREAM_CHUNK_BYTES};
 use vivat_shared::logs::{AttemptLog, log_block, log_dataset};
+use vivat_shared::resources::Allocation;
 
 use super::Runner;
 use super::kept::KeptForSlot;
@@ -51,6 +52,7 @@ pub(super) struct KeptLog {
     /// The newest text, which others can read while the attempt runs.
     end: Arc<LogEnd>,
     rules: Arc<Rules>,
+    pub(super) allocation: Arc<Allocation>,
     state: Mutex<State>,
 }
 
@@ -83,6 +85,7 @@ impl KeptLog {
             status,
             end,
             rules,
+            allocation: Arc::default(),
             state: Mutex::default(),
         }
     }
@@ -94,7 +97,7 @@ impl KeptLog {
     }
 
     /// Returns the total number of bytes written.
-    fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.lock().bytes
     }
 
@@ -195,6 +198,10 @@ impl Host for KeptLog {
 
     fn rules(&self) -> &CommandRules {
         &self.rules.commands
+    }
+
+    fn allocation(&self) -> &Allocation {
+        &self.allocation
     }
 }
 

@@ -12,6 +12,7 @@ mod inputs;
 mod json_columns;
 mod kept;
 mod log;
+mod map_only;
 mod names;
 mod notify;
 mod panics;
@@ -278,17 +279,11 @@ impl Runner {
 
     fn slot(&self, taken: &Taken, cell: usize, kept: Arc<kept::KeptForSlot>) -> SlotContext {
         let directory = self.dir.slot_scratch_path(cell);
-        SlotContext {
-            cell,
-            kept,
-            log: KeptLog::new(
-                taken.grant.attempt,
-                directory,
-                taken.grant.status.clone(),
-                taken.grant.log_end.clone(),
-                self.rules.clone(),
-            ),
-        }
+        let grant = &taken.grant;
+        let (status, end) = (grant.status.clone(), grant.log_end.clone());
+        let mut log = KeptLog::new(grant.attempt, directory, status, end, self.rules.clone());
+        log.allocation = taken.allocation.clone();
+        SlotContext { cell, kept, log }
     }
 
     /// Turns the end of the work into an outcome and records it.
@@ -355,10 +350,7 @@ impl Runner {
         send: &mut SendChunk<'_>,
     ) -> Result<Outcome, Fault> {
         let grant = &taken.grant;
-        self.delay_if_asked(grant);
-        if grant.cancel.is_cancelled() {
-            return Err(Fault::Stopped);
-        }
+        self.admit(taken)?;
         match &grant.work {
             Work::Plan {
                 datasets,
@@ -420,6 +412,20 @@ impl Runner {
             Work::Stage(work) => self.reduce(grant, None, work.output, slot),
             Work::Notify { notify, event } => self.notify(grant, notify, event, slot),
         }
+    }
+
+    /// Returns an error if the attempt must not begin.
+    fn admit(&self, taken: &Taken) -> Result<(), Fault> {
+        let (grant, needs) = (&taken.grant, taken.grant.needs());
+        self.delay_if_asked(grant);
+        if grant.cancel.is_cancelled() {
+            return Err(Fault::Stopped);
+        }
+        if needs != taken.allocation.needs {
+            let detail = format!("it does not have {needs}");
+            return Err(FailureCause::Refused { detail }.into());
+        }
+        Ok(())
     }
 
     fn mark(&self, cell: usize, attempt: Option<AttemptId>) {

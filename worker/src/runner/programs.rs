@@ -12,6 +12,7 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{JobId, RoundId};
 use vivat_shared::job::{JobSpec, StepInput, StepSpec};
 use vivat_shared::reading::Reading;
+use vivat_shared::task_settings::is_map_only;
 
 use super::Runner;
 use super::kept::KeptForSlot;
@@ -71,6 +72,8 @@ impl Programs {
         // build the same program, the first one is kept.
         let program = Arc::new(build(self.catalogue, round, spec)?);
         let mut built = self.lock();
+        // The programs of earlier steps may keep processes, with all that these have loaded.
+        built.retain(|known, _| known.0 != key.0 || *known >= key);
         if built.len() >= BUILT_MAX {
             built.clear();
         }
@@ -157,7 +160,14 @@ fn build(
             detail: format!("it does not read {format}"),
         });
     }
-    if executable.as_staged().is_some() != step.has_stages() {
+    let fits = match is_map_only(step) {
+        true => executable.as_staged().is_none(),
+        false => {
+            executable.as_staged().is_some() == step.has_stages()
+                && executable.as_per_file().is_none()
+        }
+    };
+    if !fits {
         let detail = match step.has_stages() {
             true => "it needs at least 1",
             false => "it must be 0, because the plan decides on the tasks",

@@ -12,11 +12,11 @@ use vivat_failpoint::point;
 use vivat_shared::attempt::{Outcome, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::stage::{PlanWork, StageWork, StagedPlan};
+use vivat_shared::task_settings::is_map_only;
 
 use super::inputs::all_files;
 use super::programs::BuiltProgram;
 use super::rounds::format_of;
-use super::side::of_reader;
 use super::work::{fault_of, step};
 use super::{Fault, Runner, SlotContext};
 use crate::held::Grant;
@@ -28,6 +28,9 @@ impl Runner {
         work: &PlanWork,
         slot: &SlotContext,
     ) -> Result<Outcome, Fault> {
+        if is_map_only(step(grant)?) {
+            return self.plan_map_only(grant, work, slot);
+        }
         let program = self.program(grant)?;
         let listed = match work.previous {
             None => self.each_input(grant, step(grant)?, &work.datasets)?,
@@ -71,14 +74,15 @@ impl Runner {
         work: &StageWork,
         slot: &SlotContext,
     ) -> Result<Result<ReduceReport, EngineError>, Fault> {
+        if is_map_only(step(grant)?) {
+            return self.map_only_into(output, grant, work, slot);
+        }
         let program = self.program(grant)?;
         let plan = self.given(grant, &work.plan)?.broadcast;
         let (opener, mut written) = (self.opener(grant), BTreeMap::new());
         for (stage, dataset) in &work.written {
             let display = format!("output of stage {}", u64::from(*stage) + 1);
-            let list = opener.list(*dataset, &(0..u64::MAX), &display);
-            let list = list.map_err(|error| of_reader(&display, error))?;
-            written.insert(*stage, list.parts(&display));
+            written.insert(*stage, opener.parts(*dataset, &display)?);
         }
         let scratch = self.dir.slot_scratch(slot.cell);
         let scratch = scratch.map_err(self.storage("a spill"))?;
@@ -104,12 +108,12 @@ impl Runner {
     }
 
     /// The next attempt asks again where blocks are, because they may have moved.
-    fn stage_fault(&self, grant: &Grant, error: EngineError) -> Fault {
+    pub(super) fn stage_fault(&self, grant: &Grant, error: EngineError) -> Fault {
         self.block_lists.forget(&[grant.attempt.job()]);
         fault_of(grant, error)
     }
 
-    fn setting<'t>(
+    pub(super) fn setting<'t>(
         &self,
         grant: &'t Grant,
         program: &'t BuiltProgram,

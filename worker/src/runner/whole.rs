@@ -16,6 +16,7 @@ use vivat_shared::reading::Reading;
 
 use super::inputs::Listed;
 use super::rounds::format_of;
+use super::side::of_reader;
 use super::work::{fault_of, step};
 use super::{Fault, Runner};
 use crate::blocks::Blocks;
@@ -37,6 +38,14 @@ pub(super) struct Opener {
 }
 
 impl Opener {
+    /// Returns the parts of an earlier stage or step that are not empty.
+    pub(super) fn parts(&self, dataset: DatasetId, display: &str) -> Result<Vec<InputFile>, Fault> {
+        let list = self.list(dataset, &(0..u64::MAX), display);
+        Ok(list
+            .map_err(|error| of_reader(display, error))?
+            .parts(display))
+    }
+
     /// Returns the blocks of a dataset that the attempt reads.
     pub(super) fn list(
         &self,

@@ -19,6 +19,7 @@ use vivat_shared::dataset::{LocatedBlock, ReplicatedBlock};
 use vivat_shared::ids::{AttemptId, DatasetId};
 use vivat_shared::job::{OutputLocation, StepSpec};
 use vivat_shared::size_code::SizeCode;
+use vivat_shared::task_settings::{self, KEEP_GOING, names_results, writes_files};
 
 use super::part::Part;
 use super::rounds::{RoundInputs, format_of};
@@ -122,7 +123,9 @@ impl Runner {
             // The log decides whether the name is taken.
             OutputLocation::Dataset { .. } => Ok((None, false)),
             OutputLocation::Objects { url } => {
-                let checked = self.objects(grant, url)?.check(overwrite);
+                let checked = self
+                    .objects(grant, url)?
+                    .check(overwrite, writes_files(&grant.spec));
                 let checked = checked.map_err(|cause| remote_files::unless_stopped(grant, cause));
                 Ok((checked?, false))
             }
@@ -216,6 +219,12 @@ impl Runner {
         let times = Times::start(self.dir.threads());
         let (output, blocks, mut sums) = match (output, &grant.spec.output) {
             (Some(output), _) => self.reduce_to_dataset(grant, fetched, output, slot)?,
+            // Its files and its journal are all that such a task writes.
+            (None, _) if names_results(step(grant)?) => {
+                let report = self.reduce_into(&mut io::sink(), grant, fetched, slot)?;
+                let report = report.map_err(|error| fault_of(grant, error))?;
+                (report.output, Vec::new(), report.counters)
+            }
             (None, OutputLocation::Objects { url }) => {
                 self.reduce_to_objects(grant, fetched, url, slot)?
             }
@@ -427,7 +436,7 @@ fn count_read(served: &Served, sums: &mut Counters) {
 
 /// Sends all chunks of the plan but the last. The caller sends that one together with the outcome,
 /// so that both are in one log entry.
-fn write_plan(
+pub(super) fn write_plan(
     runner: &Runner,
     grant: &Arc<Grant>,
     mut files: Vec<PlannedFile>,
@@ -459,8 +468,20 @@ fn write_plan(
     runner.find_json_columns(grant, &mut files, options)?;
     let tables = runner.united(grant, &files, options.input)?;
     let mut parts = Parts::within(&runner.rules);
+    let keeps_going = task_settings::has(step(grant)?, KEEP_GOING);
     for (number, file) in files.into_iter().enumerate() {
-        let file = runner.divided(grant, file, options, &mut parts, number, &tables)?;
+        let undivided = keeps_going.then(|| PlannedFile {
+            is_whole: true,
+            ..PlannedFile::of(file.file.clone())
+        });
+        let file = match (
+            runner.divided(grant, file, options, &mut parts, number, &tables),
+            undivided,
+        ) {
+            // Its task will meet the same fault, and leave the file out.
+            (Err(Fault::Cause(FailureCause::InvalidInput { .. })), Some(file)) => file,
+            (divided, _) => divided?,
+        };
         writer.add(file, &mut hold)?;
     }
     let sums = writer.finish(&mut hold)?;

@@ -15,7 +15,7 @@ use vivat_shared::attempt::{CommittedPart, OutputIdentity};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{ClusterId, JobId};
 
-use super::manifest::{JOB_MARKER, MANIFEST, Manifest, ManifestError, SUCCESS};
+use super::manifest::{JOB_MARKER, MANIFEST, Manifest, ManifestError, Origins, SUCCESS};
 use super::{OutputPaths, attempt_name, identity, part_name};
 
 /// The output to make visible.
@@ -28,6 +28,7 @@ pub(crate) struct CommitOrder<'a> {
     pub(crate) parts: &'a [CommittedPart],
     /// What the names of the parts end with.
     pub(crate) suffix: &'a str,
+    pub(crate) origins: &'a Origins,
     /// The only output that may be replaced.
     pub(crate) replaces: Option<&'a OutputIdentity>,
 }
@@ -75,11 +76,17 @@ fn run(order: &CommitOrder<'_>) -> Result<(), StepError> {
     match order.inspect()? {
         Target::Ours => return Ok(order.keep_shown()?),
         Target::Foreign => return Err(order.exists()),
+        Target::Replaceable if order.is_unchanged()? => return Ok(order.replace_manifest()?),
         Target::Absent | Target::Replaceable => {}
     }
-    order.gather_parts()?;
-    point("parts-renamed")?;
-    order.remove_others()?;
+    if order.origins.spec.is_some() {
+        order.paths.link_files(&order.origins.journal)?;
+        point("parts-renamed")?;
+    } else {
+        order.gather_parts()?;
+        point("parts-renamed")?;
+        order.remove_others()?;
+    }
     order.write_manifest()?;
     order.mark_success()?;
     if let Err(error) = order.move_old_away().and_then(|()| order.show()) {
@@ -107,6 +114,21 @@ impl CommitOrder<'_> {
             Ok(_) | Err(_) if self.replaces == Some(&found) => Target::Replaceable,
             Ok(_) | Err(ManifestError::Foreign) => Target::Foreign,
         })
+    }
+
+    fn is_unchanged(&self) -> io::Result<bool> {
+        Ok(self.origins.spec.is_some() && self.paths.has_exactly(&self.origins.journal)?)
+    }
+
+    /// Makes the output this job's own, because it has the right files already.
+    fn replace_manifest(&self) -> io::Result<()> {
+        fs::create_dir_all(&self.paths.staging)?;
+        self.write_manifest()?;
+        fs::rename(
+            self.paths.staging.join(MANIFEST),
+            self.paths.target.join(MANIFEST),
+        )?;
+        self.paths.sync(&self.paths.target)
     }
 
     fn exists(&self) -> StepError {
@@ -196,7 +218,8 @@ impl CommitOrder<'_> {
             let marker = File::create(self.paths.staging.join(self.manifest_name()))?;
             return self.paths.sync_file(&marker);
         }
-        let json = Manifest::new(self.cluster, self.job, self.parts, self.suffix).to_json()?;
+        let json = Manifest::new(self.cluster, self.job, self.parts, self.suffix)
+            .to_json_with(self.origins)?;
         let path = self.paths.staging.join(MANIFEST);
         if fs::read(&path).is_ok_and(|found| found == json) {
             return self.paths.sync(&path);

@@ -56,6 +56,7 @@ impl Bench {
 
     fn order<'a>(&'a self, replaces: Option<&'a OutputIdentity>) -> CommitOrder<'a> {
         CommitOrder {
+            origins: Box::leak(Box::default()),
             suffix: "",
             paths: &self.paths,
             cluster: CLUSTER,

@@ -7,13 +7,19 @@
 //! `format_version` is a field in every version and is read first. A new version must keep the old
 //! decoder, in a separate module.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::CommittedPart;
+use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::{ClusterId, JobId};
+use vivat_shared::job::JobSpec;
+
+use crate::results::{Journal, Record};
 
 pub(super) const MANIFEST: &str = "_manifest.json";
 pub(super) const SUCCESS: &str = "_SUCCESS";
@@ -31,6 +37,30 @@ pub(crate) struct Manifest {
     /// For objects: the output that was replaced, see [`super::objects`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     replaced: Option<String>,
+    /// How many files with names of their own the output has, instead of parts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) files: Option<u64>,
+}
+
+/// What a manifest says of the inputs of steps without a shuffle. [`Manifest`] does not read it.
+#[derive(Debug, Default)]
+pub(crate) struct Origins {
+    /// The job, if its result is files with names of their own.
+    pub(crate) spec: Option<Arc<JobSpec>>,
+    /// For parts, only the inputs that have failed.
+    pub(crate) journal: Journal,
+}
+
+#[derive(Serialize)]
+struct WithOrigins<'t> {
+    #[serde(flatten)]
+    manifest: Manifest,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    parameters: BTreeMap<&'t String, &'t String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    side_files: Vec<&'t String>,
+    failed: Vec<&'t FailedInput>,
+    inputs: Vec<Record>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,7 +119,7 @@ struct Versioned {
 }
 
 impl Manifest {
-    pub(super) fn new(
+    pub(crate) fn new(
         cluster: ClusterId,
         job: JobId,
         parts: &[CommittedPart],
@@ -111,6 +141,7 @@ impl Manifest {
                 })
                 .collect(),
             replaced: None,
+            files: None,
         }
     }
 
@@ -142,7 +173,7 @@ impl Manifest {
         &self.parts
     }
 
-    pub(super) fn is_of(&self, cluster: ClusterId, job: JobId) -> bool {
+    pub(crate) fn is_of(&self, cluster: ClusterId, job: JobId) -> bool {
         self.cluster_id == cluster.to_string() && self.job_id == job.to_string()
     }
 
@@ -152,7 +183,37 @@ impl Manifest {
         Ok(json)
     }
 
-    pub(super) fn read(directory: &Path) -> Result<Self, ManifestError> {
+    /// Like [`Self::to_json`], but with what is known of the inputs.
+    pub(crate) fn to_json_with(&self, Origins { spec, journal }: &Origins) -> io::Result<Vec<u8>> {
+        if spec.is_none() && journal.inputs.is_empty() {
+            return self.to_json();
+        }
+        let mut inputs = journal.inputs.clone();
+        inputs
+            .iter_mut()
+            .flat_map(|it| &mut it.files)
+            .for_each(|file| file.at = None);
+        let parameters = spec
+            .iter()
+            .flat_map(|it| it.steps.last())
+            .flat_map(|it| &it.parameters);
+        let side_files = spec.iter().flat_map(|spec| &spec.side_files);
+        let files = spec.as_ref().map(|_| journal.files().count() as u64);
+        let all = WithOrigins {
+            manifest: Self {
+                files,
+                ..self.clone()
+            },
+            // Variables may hold secrets, and a result has more readers than its job.
+            parameters: parameters.filter(|it| !it.0.starts_with("env.")).collect(),
+            side_files: side_files.map(|file| &file.name).collect(),
+            failed: journal.inputs.iter().flat_map(|it| &it.failure).collect(),
+            inputs,
+        };
+        serde_json::to_vec(&all).map_err(io::Error::other)
+    }
+
+    pub(crate) fn read(directory: &Path) -> Result<Self, ManifestError> {
         match fs::read(directory.join(MANIFEST)) {
             Ok(json) => Self::decode(&json),
             Err(_) => Self::of_marker(directory).ok_or(ManifestError::Foreign),

@@ -7,6 +7,7 @@
 //! commit removes them. Such an attempt never changes what readers see.
 
 mod commit;
+mod files;
 mod manifest;
 pub(crate) mod objects;
 
@@ -24,7 +25,7 @@ use vivat_store::is_full;
 
 pub(crate) use commit::{CommitOrder, commit};
 pub use manifest::is_marker;
-pub(crate) use manifest::{Manifest, ManifestError, is_whole as is_whole_output};
+pub(crate) use manifest::{Manifest, ManifestError, Origins, is_whole as is_whole_output};
 
 /// The paths of one job's output.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,7 +38,9 @@ pub(crate) struct OutputPaths {
     pub(crate) staging: PathBuf,
     /// Where a replaced output is kept until it is deleted.
     pub(crate) moved_away: PathBuf,
-    /// The directory that contains all three.
+    /// The [pending files](crate::results) of all jobs with this target.
+    pub(crate) pending: PathBuf,
+    /// The directory that contains all of these.
     pub(crate) parent: PathBuf,
     /// The output is deleted when the process ends, so it is never synced.
     pub(crate) is_temporary: bool,
@@ -77,6 +80,7 @@ impl OutputPaths {
         Ok(Self {
             staging: parent.join(format!(".{name}.{short}-{job}.staging")),
             moved_away: parent.join(format!(".{name}.{short}-{job}.old")),
+            pending: parent.join(format!(".{name}.pending")),
             display: display.clone(),
             target,
             parent,

@@ -77,7 +77,7 @@ pub async fn preview(
     cut.unwrap_or_else(|_| Err(panicked()))
 }
 
-async fn files_of(
+pub(crate) async fn files_of(
     pattern: &InputPattern,
     leader: Option<&LeaderClient>,
 ) -> Result<Vec<PlannedFile>, FailureCause> {

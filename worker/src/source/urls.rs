@@ -149,7 +149,7 @@ impl Read for UrlReader {
     }
 }
 
-pub(super) fn waiting() -> Waiting {
+pub(crate) fn waiting() -> Waiting {
     Waiting {
         runtime: Handle::current(),
         stopped: CancellationToken::new(),

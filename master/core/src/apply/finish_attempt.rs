@@ -22,6 +22,7 @@ use super::effects::{
     LogOf, Lost, accept, charge_loss, end_job, end_work, fail_job, has_lost_input, input_of,
     keep_first, keep_log, plan_again, release, reset_reduces, supersedes, use_findings,
 };
+use super::failed_inputs::{check_first_inputs, lists_failed_inputs};
 use super::finish_close::{CloseResult, check_blocks, finish_close};
 use super::finish_notice::finish_notice;
 use super::finish_plan::{Seal, finish_plan, finish_stages};
@@ -96,6 +97,7 @@ fn take(
         } => check_part(context.state, attempt, output, blocks).map(|()| {
             finish_reduce(context, attempt, worker, *output, blocks, counters);
             note_skipped(context, attempt, skipped);
+            check_first_inputs(context, attempt);
             end_whole_work(context, attempt);
         }),
         Outcome::Closed {
@@ -135,14 +137,17 @@ fn keep_log_of(
     worker: WorkerEpoch,
     outcome: &Outcome,
 ) {
+    let lists_inputs = lists_failed_inputs(context.state, attempt, outcome);
     let of = match outcome {
         Outcome::Mapped { log, .. } | Outcome::Reduced { log, .. } => LogOf {
+            lists_inputs,
             end: AttemptEnd::Accepted,
             problem: "",
             tail: "",
             log: log.as_ref(),
         },
         Outcome::Failed(failure) => LogOf {
+            lists_inputs,
             end: AttemptEnd::Failed,
             problem: &failure.cause.to_string(),
             tail: tail(&failure.output_tail),

@@ -19,6 +19,7 @@ mod describe_job;
 mod drain_worker;
 mod effects;
 mod expire_worker;
+mod failed_inputs;
 mod finish_attempt;
 mod finish_close;
 mod finish_notice;

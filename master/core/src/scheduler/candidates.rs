@@ -10,9 +10,11 @@ use std::collections::binary_heap::PeekMut;
 
 use vivat_shared::ids::TaskKind;
 use vivat_shared::job::Policy;
+use vivat_shared::resources::Resources;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::capacity::{Capacities, Rank, TaskRequest};
+use super::permission::has_resources;
 use crate::state::{Lane, Worker};
 
 /// The workers that may run the tasks of one kind of a job.
@@ -104,10 +106,11 @@ impl Candidates {
 /// can read the job's input. One of them then gets the task and refuses it, so the job shows the
 /// reason.
 fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
+    let needs = Resources::for_task(&want.job.spec, want.task);
     let sees = |worker: &Worker| match want.task.kind {
         TaskKind::Notify => worker.may_tell_of(want.job),
         TaskKind::Plan | TaskKind::Map | TaskKind::Reduce | TaskKind::Close | TaskKind::Commit => {
-            worker.can_read_for(want.job)
+            worker.can_read_for(want.job) && has_resources(worker, &needs)
         }
     };
     let mut permits = capacities.permits(want.job, want.task);

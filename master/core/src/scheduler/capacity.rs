@@ -9,11 +9,15 @@ use std::collections::BTreeMap;
 
 use vivat_shared::ids::{JobId, TaskId, TaskKind, WorkerId};
 use vivat_shared::job::Policy;
+use vivat_shared::resources::Resources;
 
 use super::LivenessView;
 use super::permission::{Settings, permits, settings};
 use crate::limits::EARLY_REDUCES_PER_SLOT;
 use crate::state::{Job, Lane, State, Worker};
+
+/// For each unit of a resource, a worker holds a task that runs and one that waits.
+const HELD_PER_UNIT: u64 = 2;
 
 /// A task that needs a worker.
 pub(super) struct TaskRequest<'a> {
@@ -190,7 +194,43 @@ impl<'a> Capacities<'a> {
             return earlier.early_reduces + room.early_reduces < slots * EARLY_REDUCES_PER_SLOT;
         }
         let own = earlier.tasks.get(&key).copied().unwrap_or(0) + placed;
-        own < slots.saturating_mul(want.per_slot)
+        own < slots.saturating_mul(want.per_slot) && self.has_spare(room, earlier, want)
+    }
+
+    /// Returns true if the tasks that a worker holds leave some of each resource that this task
+    /// needs, or soon will. The task's own size does not count, or small tasks would always come
+    /// first. The worker starts it when all is free.
+    fn has_spare(
+        &self,
+        room: &WorkerCapacity<'_>,
+        earlier: &Earlier,
+        want: &TaskRequest<'_>,
+    ) -> bool {
+        let wanted = Resources::for_task(&want.job.spec, want.task);
+        if wanted.is_empty() {
+            return true;
+        }
+        let held = |name: &str| {
+            let tasks = earlier.tasks.iter().chain(&room.placed);
+            let amounts = tasks.filter_map(|((job, kind), count)| {
+                let step = self
+                    .state
+                    .job(*job)
+                    .filter(|_| !kind.is_control())?
+                    .current_step()?;
+                Some(
+                    Resources::from_step(step)
+                        .get(name)
+                        .saturating_mul((*count).into()),
+                )
+            });
+            amounts.fold(0, u64::saturating_add)
+        };
+        // The same bound holds for all jobs. Otherwise short tasks would keep long ones out.
+        let all = Resources::from_labels(&room.worker.info.labels);
+        wanted
+            .iter()
+            .all(|(name, _)| held(name) < all.get(name).saturating_mul(HELD_PER_UNIT))
     }
 
     /// Reserves room for a task on a worker. The worker must have that room.

@@ -35,7 +35,7 @@ pub(crate) use locality::holders;
 pub use next_control::{grant_ahead, next_control};
 pub use overtaking::overtaken;
 pub(crate) use permission::{
-    confines, gives_network, knows_settings, opens_files, reaches_urls, runs_program,
+    confines, gives_network, has_resources, knows_settings, opens_files, reaches_urls, runs_program,
 };
 pub use permission::{permits, suits};
 pub(crate) use restoring::awaited_holder;

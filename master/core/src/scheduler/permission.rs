@@ -8,7 +8,7 @@ use std::path::Path;
 
 use vivat_shared::commands::{
     COMMAND_PROGRAM, PROGRAMS_LABEL, SANDBOX_LABEL, SANDBOX_MISSING_LABEL, SandboxMode, may_run,
-    needs_network, refuses_commands, refuses_network,
+    needs_network, refuses_commands, refuses_network, runs_commands,
 };
 use vivat_shared::features::{FEATURES_LABEL, Features};
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
@@ -16,7 +16,9 @@ use vivat_shared::ids::{TaskId, TaskKind};
 use vivat_shared::job::{InputPattern, JobSpec, OutputLocation, is_url};
 use vivat_shared::networks::{NETWORKS_LABEL, Networks};
 use vivat_shared::notify::Notify;
+use vivat_shared::resources::Resources;
 use vivat_shared::settings::COMMAND_NETWORK_LABEL;
+use vivat_shared::task_settings::is_map_only;
 use vivat_shared::view::RELEASE_LABEL;
 
 use crate::state::{Job, Worker};
@@ -45,7 +47,15 @@ pub(super) fn settings(worker: &Worker) -> Settings<'_> {
 /// Returns true if the worker can read for the job, and its own settings permit the task.
 #[must_use]
 pub fn suits(worker: &Worker, job: &Job, task: TaskId) -> bool {
-    worker.can_read_for(job) && permits(worker, &job.spec, task)
+    worker.can_read_for(job)
+        && permits(worker, &job.spec, task)
+        && has_resources(worker, &Resources::for_task(&job.spec, task))
+}
+
+/// Returns true if the worker has these resources while it is idle. A task waits for such a worker,
+/// because machines that are costly are often started only when they are needed.
+pub(crate) fn has_resources(worker: &Worker, needs: &Resources) -> bool {
+    needs.is_empty() || Resources::from_labels(&worker.info.labels).covers(needs)
 }
 
 /// Returns true if the worker knows the step's settings, runs its program, opens the files and
@@ -68,8 +78,11 @@ pub(crate) fn knows_settings(worker: &Worker, spec: &JobSpec, task: TaskId) -> b
         TaskKind::Plan | TaskKind::Map | TaskKind::Reduce | TaskKind::Close => {
             spec.steps.get(usize::from(task.round.step))
         }
-        // Older workers would not give the parts their suffix.
-        TaskKind::Commit => spec.steps.last().filter(|step| step.has_stages()),
+        // Older workers would not give the parts their suffix, nor list failed inputs.
+        TaskKind::Commit => {
+            let last = spec.steps.last().filter(|step| step.has_stages());
+            last.or(spec.steps.first().filter(|step| is_map_only(step)))
+        }
         TaskKind::Notify => None,
     };
     step.is_none_or(|step| Features::from_labels(&worker.info.labels).knows_settings(step))
@@ -98,7 +111,7 @@ pub(crate) fn confines(worker: &Worker, spec: &JobSpec, task: TaskId) -> bool {
     let runs_command = match task.kind {
         TaskKind::Map | TaskKind::Reduce => {
             let step = spec.steps.get(usize::from(task.round.step));
-            step.is_some_and(|step| step.program == COMMAND_PROGRAM)
+            step.is_some_and(runs_commands)
         }
         TaskKind::Notify => matches!(spec.notify, Some(Notify::Command { .. })),
         TaskKind::Plan | TaskKind::Close | TaskKind::Commit => false,

@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::ids::{AttemptId, WorkerId};
-use vivat_shared::limits::{LOGS_OF_FAILURES_MAX, LOGS_OF_OTHERS_MAX};
+use vivat_shared::limits::{LOGS_OF_FAILURES_MAX, LOGS_OF_OTHERS_MAX, REDUCERS_MAX};
 use vivat_shared::timeline::AttemptEnd;
 
 use crate::limits::LOG_TAILS_BYTES_MAX;
@@ -34,6 +34,9 @@ pub struct LogRow {
     pub tail: String,
 }
 
+/// Every task of a stage may leave a log that lists failed inputs.
+const OTHERS_WITH_LISTS_MAX: usize = LOGS_OF_OTHERS_MAX + REDUCERS_MAX as usize;
+
 /// The rows of one job, in the order in which the attempts ended.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Logs {
@@ -53,10 +56,12 @@ impl Logs {
 
     /// Returns true if there is room for another attempt that ended this way.
     #[must_use]
-    pub fn has_room(&self, end: AttemptEnd) -> bool {
+    pub fn has_room(&self, end: AttemptEnd, lists_inputs: bool) -> bool {
         let failures = self.failures as usize;
         if end == AttemptEnd::Failed {
             failures < LOGS_OF_FAILURES_MAX
+        } else if lists_inputs {
+            self.rows.len() - failures < OTHERS_WITH_LISTS_MAX
         } else {
             self.rows.len() - failures < LOGS_OF_OTHERS_MAX
         }
@@ -81,7 +86,7 @@ impl Logs {
             && tails <= LOG_TAILS_BYTES_MAX
             && failures == self.failures as usize
             && failures <= LOGS_OF_FAILURES_MAX
-            && self.rows.len() - failures <= LOGS_OF_OTHERS_MAX
+            && self.rows.len() - failures <= OTHERS_WITH_LISTS_MAX
             && (self.stored || self.rows.iter().all(|row| row.blocks == 0))
     }
 }

@@ -2,6 +2,7 @@
 //! closed list, and `explain` shows each constraint with its numbers.
 
 use vivat_shared::ids::{JobId, TaskId, TaskKind, WorkerId};
+use vivat_shared::resources::Resources;
 use vivat_shared::settings::HOURS_LABEL;
 use vivat_shared::shown::shown;
 use vivat_shared::view::WaitReason;
@@ -9,8 +10,8 @@ use vivat_shared::view::WaitReason;
 use crate::limits::RETURN_WAIT_MS;
 use crate::scheduler::{
     InputAvailability, LivenessView, WorkerLiveness, awaited_holder, confines, gives_network,
-    holders, input_availability, knows_settings, missing_holders, opens_files, permits,
-    reaches_urls, runs_program,
+    has_resources, holders, input_availability, knows_settings, missing_holders, opens_files,
+    permits, reaches_urls, runs_program,
 };
 use crate::state::{Active, Job, Phase, State, Worker, turn_of};
 
@@ -64,7 +65,12 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
             host.0
         ));
     }
-    lines.push(format!("of those not draining: {}", funnel.accepting.len()));
+    lines.push(format!("of those not draining: {}", funnel.not_draining));
+    let needs = Resources::for_task(&job.spec, next);
+    if !needs.is_empty() {
+        let count = funnel.accepting.len();
+        lines.push(format!("of those that have {needs} (--needs): {count}"));
+    }
     lines.extend(funnel.settings());
     if !funnel.avoided.is_empty() {
         let avoided: Vec<String> = funnel.avoided.iter().map(WorkerId::to_string).collect();
@@ -180,7 +186,9 @@ fn unmet(
 ) -> Option<WaitReason> {
     let is_live = |worker: &&Worker| liveness.of(worker).is_some();
     let sees = |worker: &&Worker| is_live(worker) && worker.can_read_for(job);
-    let accepts = |worker: &&Worker| sees(worker) && worker.accepts_work();
+    let works = |worker: &&Worker| sees(worker) && worker.accepts_work();
+    let needs = Resources::for_task(&job.spec, next);
+    let accepts = |worker: &&Worker| works(worker) && has_resources(worker, &needs);
     let accepting = || state.workers().filter(accepts);
     if !state.workers().any(|worker| is_live(&worker)) {
         return Some(WaitReason::NoWorkers);
@@ -188,8 +196,11 @@ fn unmet(
     if !state.workers().any(|worker| sees(&worker)) {
         return Some(WaitReason::NoWorkerSeesPaths);
     }
-    if accepting().next().is_none() {
+    if !state.workers().any(|worker| works(&worker)) {
         return Some(WaitReason::AllDraining);
+    }
+    if accepting().next().is_none() {
+        return Some(WaitReason::NoResources);
     }
     // If no worker permits the task, one gets it anyway and refuses it.
     let any_permits = accepting().any(|worker| permits(worker, &job.spec, next));
@@ -230,6 +241,8 @@ fn unmet(
 struct Funnel<'a> {
     live: Vec<(&'a Worker, WorkerLiveness)>,
     seeing: Vec<(&'a Worker, WorkerLiveness)>,
+    not_draining: usize,
+    /// Those of them that have what the task needs.
     accepting: Vec<(&'a Worker, WorkerLiveness)>,
     /// How many of them know the settings of the task's step.
     with_settings: usize,
@@ -269,7 +282,9 @@ impl<'a> Funnel<'a> {
             .filter_map(|worker| Some((worker, liveness.of(worker)?)))
             .collect();
         let seeing = pass(&live, &|worker| worker.can_read_for(job));
-        let accepting = pass(&seeing, &Worker::accepts_work);
+        let not_draining = pass(&seeing, &Worker::accepts_work);
+        let needs = Resources::for_task(&job.spec, next);
+        let accepting = pass(&not_draining, &|worker| has_resources(worker, &needs));
         let avoided: Vec<WorkerId> = active
             .table(next)
             .map_or_else(Vec::new, |table| table.avoided(next.index).collect());
@@ -308,6 +323,7 @@ impl<'a> Funnel<'a> {
         Self {
             live,
             seeing,
+            not_draining: not_draining.len(),
             with_settings: with_settings.len(),
             with_program: with_program.len(),
             with_files: with_files.len(),

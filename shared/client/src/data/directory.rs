@@ -252,6 +252,7 @@ impl LeaderClient {
             blocks: sealed.blocks,
             list_blocks: sealed.list_blocks,
             files: Some(v1::DatasetFiles {
+                manifest: Default::default(),
                 files: sealed.files.iter().cloned().map(Into::into).collect(),
             }),
             file_count: sealed.file_count,

@@ -12,8 +12,18 @@ const LISTED_BYTES_MAX: usize = 16 * 1024;
 /// Encodes a list that is stored in blocks.
 #[must_use]
 pub fn encode_files(files: &[DatasetFile]) -> Vec<u8> {
+    encode_result(files, Vec::new())
+}
+
+/// Encodes the list of a job's result, with its manifest.
+#[must_use]
+pub fn encode_result(files: &[DatasetFile], manifest: Vec<u8>) -> Vec<u8> {
     let files = files.iter().cloned().map(Into::into).collect();
-    v1::DatasetFiles { files }.encode_to_vec()
+    v1::DatasetFiles {
+        files,
+        manifest: manifest.into(),
+    }
+    .encode_to_vec()
 }
 
 /// Decodes the list from the contents of its blocks. Returns `None` if they aren't a list.
@@ -28,6 +38,11 @@ pub fn decode_files(bytes: &[u8]) -> Option<Vec<DatasetFile>> {
 pub fn files_fit_the_log(files: &[DatasetFile]) -> bool {
     let names: usize = files.iter().map(|file| file.name.len() + 32).sum();
     files.len() <= FILES_LISTED_MAX && names <= LISTED_BYTES_MAX
+}
+
+/// Returns the manifest in the contents of a list's blocks. It is empty if there is none.
+pub(super) fn decode_manifest(bytes: &[u8]) -> Option<Vec<u8>> {
+    Some(v1::DatasetFiles::decode(bytes).ok()?.manifest.into())
 }
 
 #[cfg(test)]

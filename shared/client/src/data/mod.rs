@@ -26,7 +26,7 @@ pub use audit::{Audit, Difference, DifferenceKind, audit};
 pub use directory::{BlockCopy, BlockView, DatasetView, Opened, Page, Sealed};
 pub use error::{BlockProblem, DataError, HolderProblem};
 pub use fetch::BlockFetch;
-pub use files::{decode_files, encode_files, files_fit_the_log};
+pub use files::{decode_files, encode_files, encode_result, files_fit_the_log};
 pub use forgotten::{Forgotten, HeldCopies, find_forgotten};
 pub use read::DatasetReader;
 pub use send::{BlockBytes, BlockSender, SendProgress, Sent};

@@ -11,7 +11,7 @@ use vivat_shared::limits::BLOCKS_LISTED_MAX;
 use super::directory::DatasetView;
 use super::error::DataError;
 use super::fetch::BlockFetch;
-use super::files::decode_files;
+use super::files::{decode_files, decode_manifest};
 use super::workers::Workers;
 use crate::leader::LeaderClient;
 
@@ -78,6 +78,29 @@ impl DatasetReader {
         workers: &Workers,
         dataset: &DatasetView,
     ) -> Result<Vec<DatasetFile>, DataError> {
+        Self::list(client, workers, dataset, decode_files).await
+    }
+
+    /// Reads the manifest of a result whose files have names of their own. It is empty for any other
+    /// dataset.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::files`].
+    pub async fn manifest(
+        client: &LeaderClient,
+        workers: &Workers,
+        dataset: &DatasetView,
+    ) -> Result<Vec<u8>, DataError> {
+        Self::list(client, workers, dataset, decode_manifest).await
+    }
+
+    async fn list<T>(
+        client: &LeaderClient,
+        workers: &Workers,
+        dataset: &DatasetView,
+        decode: fn(&[u8]) -> Option<T>,
+    ) -> Result<T, DataError> {
         let total = client.list_blocks(dataset.id, 0, 1).await?.total;
         let first = total.saturating_sub(dataset.list_blocks);
         let mut reader = Self::start(client, workers, dataset, first..total);
@@ -85,7 +108,7 @@ impl DatasetReader {
         while let Some(bytes) = reader.next().await? {
             list.extend_from_slice(&bytes);
         }
-        decode_files(&list).ok_or_else(|| DataError::Inconsistent {
+        decode(&list).ok_or_else(|| DataError::Inconsistent {
             dataset: dataset.name.clone(),
             problem: "its list of files cannot be read".to_owned(),
         })

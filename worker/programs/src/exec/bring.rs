@@ -7,9 +7,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use vivat_shared::commands::runs_commands;
 use vivat_shared::job::StepSpec;
 
-use super::NAME;
 use super::script::{is_script, last_part};
 use super::settings::{Role, command};
 
@@ -21,11 +21,11 @@ const SCRIPT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 pub fn bring_scripts(steps: &mut [StepSpec], files: &mut Vec<(String, PathBuf)>, directory: &Path) {
     // If a word names a side file that the user gave, it refers to that file.
     let given: Vec<String> = files.iter().map(|(name, _)| name.clone()).collect();
-    for step in steps.iter_mut().filter(|step| step.program == NAME) {
+    for step in steps.iter_mut().filter(|step| runs_commands(step)) {
         let is_shell = step.parameters.get("shell").is_some_and(|it| it == "true");
-        for role in [Role::Mapper, Role::Combiner, Role::Reducer] {
+        for role in [Role::Mapper, Role::Combiner, Role::Reducer, Role::Each] {
             if let Some(typed) = step.parameters.get_mut(role.word()) {
-                let found = bring(typed, is_shell, &given, files, directory);
+                let found = bring(typed, role, is_shell, &given, files, directory);
                 *typed = found.unwrap_or_else(|| typed.clone());
             }
         }
@@ -36,6 +36,7 @@ pub fn bring_scripts(steps: &mut [StepSpec], files: &mut Vec<(String, PathBuf)>,
 /// Does the same for one command. Returns the command if it has to change.
 fn bring(
     typed: &str,
+    role: Role,
     is_shell: bool,
     given: &[String],
     files: &mut Vec<(String, PathBuf)>,
@@ -44,7 +45,13 @@ fn bring(
     // Errors in the command are reported later, when the parameters are checked.
     let typed = command(typed, false).unwrap_or_default();
     let mut words = typed.clone();
-    for word in words.iter_mut().filter(|word| is_script(word)) {
+    // A line of `each` is typed as for a shell, so any file that it names comes along. A program
+    // without a slash is found in the search path.
+    let is_needed = |(place, word): &(usize, &mut String)| {
+        let is_path = !word.starts_with('/') && (*place > 0 || word.contains('/'));
+        is_script(word) || role == Role::Each && is_path
+    };
+    for (_, word) in words.iter_mut().enumerate().filter(is_needed) {
         let path = directory.join(word.as_str());
         // A shell command is never rewritten, so skip scripts that would need another name.
         let is_fixed = is_shell && (word.contains('/') || files.iter().any(|it| it.0 == *word));

@@ -12,75 +12,38 @@ use std::ffi::{OsStr, OsString};
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::sync::OnceLock;
 use std::time::Instant;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, ioctl_fionbio, read, write};
 use vivat_engine::disk;
-use vivat_mapreduce::{Attempt, CounterSet, ProgramError};
-use vivat_shared::commands::{CommandRules, MissingPart, SandboxPart};
+use vivat_mapreduce::{Attempt, CounterSet, Host, ProgramError};
+use vivat_shared::resources::MEMORY;
 
 use super::lines::{LINE_BYTES_MAX, LineError, Lines};
-use super::sandbox::{Confinement, Sandbox};
+use super::sandbox::Sandbox;
 use super::script;
 use super::settings::{Role, Settings};
 use super::stderr::StderrParser;
 use super::supervisor::{FILES_MAX, PROCESSES_MAX};
-use super::supervisors::{self, Supervisor};
+use super::supervisors::Supervisor;
 use super::system::{self, Lease};
 use super::wire::{self, CommandSpec, Excess, Limits, Report, SupervisorRequest};
 use super::workdir::WorkDir;
 
 /// Bytes of one read.
 const READ_BYTES: usize = 64 * 1024;
+/// This many reads empty a pipe.
+const LOG_READS_MAX: usize = 17;
+
 /// How soon a request to stop is noticed.
 const TURN: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 100_000_000,
 };
-/// Returns what this machine lacks for confining the commands of a worker with this directory.
-/// Finds out by confining a process.
-///
-/// # Errors
-///
-/// No process can be started, or it does not answer.
-pub fn missing_parts(rules: &CommandRules, dir: &Path) -> io::Result<Vec<MissingPart>> {
-    probe(Sandbox::probing(rules, dir).confinement)
-}
-
-/// Confines a process, and returns what is missing.
-fn probe(confinement: Confinement) -> io::Result<Vec<MissingPart>> {
-    let (mut socket, theirs) = UnixStream::pair()?;
-    let mut process = supervisors::command(theirs).spawn()?;
-    wire::send_request(&socket, &SupervisorRequest::Probe(confinement), &[])?;
-    let mut answer = Vec::new();
-    socket.read_to_end(&mut answer)?;
-    process.wait()?;
-    match wire::report_in(&answer) {
-        Some(Report::Unconfined(missing)) => Ok(missing),
-        Some(Report::NotStarted { detail, .. }) => Err(io::Error::other(detail)),
-        Some(Report::Ended { .. }) | None => Err(io::Error::other("a process did not answer")),
-    }
-}
-
-/// Returns true if this machine can protect the attributes of files from commands. Probes once in a
-/// separate process, because a failed try leaves a process unfit to run a command.
-pub(super) fn can_protect_attributes(confinement: &Confinement) -> bool {
-    static CAN: OnceLock<bool> = OnceLock::new();
-    if let Some(can) = CAN.get() {
-        return *can;
-    }
-    let Ok(missing) = probe(confinement.clone()) else {
-        // No process could be started. The next command tries again.
-        return false;
-    };
-    *CAN.get_or_init(|| !missing.iter().any(|it| it.part == SandboxPart::Attributes))
-}
-
-/// Receives a line that the command printed, without its line end.
+/// Receives a line that the command printed, without its line end. For `each` it receives the
+/// bytes as they come.
 pub(super) type Sink<'s> = dyn FnMut(&[u8]) -> Result<(), ProgramError> + 's;
 
 /// The settings of one command. Those that all commands of the step share are in `settings`.
@@ -115,6 +78,27 @@ pub(super) struct Child<'t> {
     moves: u64,
 }
 
+/// A running command that no attempt uses. If this is dropped, the command is killed.
+pub(super) struct Process {
+    directory: Vec<u8>,
+    supervisor: Supervisor,
+    pipes: [OwnedFd; 3],
+    buffer: Vec<u8>,
+}
+
+impl Process {
+    /// Returns false if the command has ended, or has printed something that nobody asked for.
+    pub fn is_idle(&self) -> bool {
+        let mut fds = [
+            PollFd::new(&self.supervisor.socket, PollFlags::IN),
+            PollFd::new(&self.pipes[1], PollFlags::IN),
+        ];
+        poll(&mut fds, Some(&Timespec::default())) == Ok(0)
+    }
+}
+
+type Words = Result<Vec<Vec<u8>>, ProgramError>;
+
 /// What was done in one turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Turn {
@@ -126,6 +110,18 @@ enum Turn {
 
 impl<'t> Child<'t> {
     pub fn start(start: Start<'_, 't>) -> Result<Self, ProgramError> {
+        Self::spawn(start, words)
+    }
+
+    /// Starts the launcher of `each`, confined as the command would be.
+    pub fn start_launcher(start: Start<'_, 't>) -> Result<Self, ProgramError> {
+        Self::spawn(start, |_| Ok(Vec::new()))
+    }
+
+    fn spawn(
+        start: Start<'_, 't>,
+        words: fn(&Start<'_, '_>) -> Words,
+    ) -> Result<Self, ProgramError> {
         let (settings, role) = (start.settings, start.role);
         let failed = |error: io::Error| {
             let shown = settings.shown(role);
@@ -145,30 +141,19 @@ impl<'t> Child<'t> {
                 .map(|(name, value)| (name.into_bytes(), value))
                 .collect(),
             directory: start.directory.bytes(),
-            limits: limits(settings, start.attempt.host.rules()),
+            limits: limits(settings, start.attempt.host),
             confinement: sandbox.map(|sandbox| sandbox.confinement.clone()),
             groups: start.attempt.host.rules().groups.clone(),
             guest: settings.guest,
         });
         let (ours, theirs) = pipes(sandbox).map_err(failed)?;
-        let [input, output, errors] = ours;
-        let child = Self {
-            settings,
-            role,
-            attempt: start.attempt,
+        let process = Process {
             directory: start.directory.bytes(),
-            supervisor: Some(Supervisor::take().map_err(failed)?),
-            answer: Vec::new(),
-            report: None,
-            input: Some(input),
-            output: Some(output),
-            errors: Some(errors),
-            lines: Lines::default(),
-            stderr: StderrParser::new(start.attempt.host, start.counters),
+            supervisor: Supervisor::take().map_err(failed)?,
+            pipes: ours,
             buffer: vec![0; READ_BYTES],
-            moved_at: Instant::now(),
-            moves: 0,
         };
+        let child = Self::attach(process, settings, role, start.attempt, start.counters);
         let lease = sandbox.and_then(|sandbox| sandbox.lease.as_ref());
         let kept = lease.map(Lease::socket);
         let descriptors: Vec<&OwnedFd> = theirs.iter().chain(kept).collect();
@@ -177,6 +162,63 @@ impl<'t> Child<'t> {
             socket.set_nonblocking(true).map_err(failed)?;
         }
         Ok(child)
+    }
+
+    /// Lets a running command work for an attempt.
+    pub fn attach(
+        process: Process,
+        settings: &'t Settings,
+        role: Role,
+        attempt: Attempt<'t>,
+        counters: &'t CounterSet,
+    ) -> Self {
+        let [input, output, errors] = process.pipes.map(Some);
+        Self {
+            settings,
+            role,
+            attempt,
+            directory: process.directory,
+            supervisor: Some(process.supervisor),
+            answer: Vec::new(),
+            report: None,
+            input,
+            output,
+            errors,
+            lines: Lines::default(),
+            stderr: StderrParser::new(attempt.host, counters),
+            buffer: process.buffer,
+            moved_at: Instant::now(),
+            moves: 0,
+        }
+    }
+
+    /// Lets the command run on for another attempt. Returns `None` if it has ended.
+    pub fn detach(mut self) -> Option<Process> {
+        Some(Process {
+            supervisor: self.supervisor.take().filter(|_| self.answer.is_empty())?,
+            pipes: [self.input.take()?, self.output.take()?, self.errors.take()?],
+            directory: std::mem::take(&mut self.directory),
+            buffer: std::mem::take(&mut self.buffer),
+        })
+    }
+
+    /// Waits a moment for output. Returns false if the command has ended.
+    pub fn wait(&mut self, sink: &mut Sink<'_>) -> Result<bool, ProgramError> {
+        self.turn(false, sink)?;
+        Ok(self.supervisor.is_some())
+    }
+
+    /// Reads what the command has written to standard error so far.
+    pub fn read_log(&mut self) -> Result<(), ProgramError> {
+        for _ in 0..LOG_READS_MAX {
+            let before = self.moves;
+            self.read_errors()?;
+            if self.moves == before {
+                break;
+            }
+        }
+        self.stderr.finish();
+        Ok(())
     }
 
     /// Writes data to the command's input, and reads its output meanwhile. Data that the command
@@ -329,6 +371,7 @@ impl<'t> Child<'t> {
         };
         match read(output, &mut self.buffer[..]) {
             Ok(0) => self.output = None,
+            Ok(bytes) if self.role == Role::Each => sink(&self.buffer[..bytes])?,
             Ok(bytes) => match self.lines.push(&self.buffer[..bytes], sink) {
                 Ok(()) => {}
                 Err(LineError::Refused(error)) => return Err(error),
@@ -381,7 +424,7 @@ impl<'t> Child<'t> {
     }
 
     /// Returns an error if the command did not succeed.
-    fn judge(&self, report: &Report) -> Result<(), ProgramError> {
+    pub fn judge(&self, report: &Report) -> Result<(), ProgramError> {
         let how = match report {
             Report::NotStarted {
                 is_missing: true,
@@ -422,7 +465,7 @@ impl<'t> Child<'t> {
     fn too_much(&self, excess: Excess) -> String {
         match excess {
             Excess::Memory(bytes) => {
-                let limits = limits(self.settings, self.attempt.host.rules());
+                let limits = limits(self.settings, self.attempt.host);
                 let most = limits.memory_bytes.unwrap_or_default();
                 let whose = match self.settings.limits.memory_bytes {
                     Some(own) if own == most => "`memory`",
@@ -450,7 +493,7 @@ impl<'t> Child<'t> {
 
     /// Makes an error from what the command did wrong and the last line that it printed on standard
     /// error.
-    fn failed(&self, how: &str) -> ProgramError {
+    pub fn failed(&self, how: &str) -> ProgramError {
         let mut detail = format!("{} {how}", self.named());
         if let Some(last) = self.stderr.last_line() {
             detail.push_str(": ");
@@ -502,8 +545,11 @@ fn pipes(sandbox: Option<&Sandbox>) -> io::Result<([OwnedFd; 3], [OwnedFd; 3])> 
 }
 
 /// Combines the job's limits with the worker's.
-fn limits(settings: &Settings, rules: &CommandRules) -> Limits {
-    let memory = [settings.limits.memory_bytes, rules.memory_bytes];
+pub(super) fn limits(settings: &Settings, host: &dyn Host) -> Limits {
+    // What a task has reserved may be more than a slot's share.
+    let reserved = host.allocation().needs.get(MEMORY);
+    let allowed = host.rules().memory_bytes.map(|share| share.max(reserved));
+    let memory = [settings.limits.memory_bytes, allowed];
     Limits {
         memory_bytes: memory.into_iter().flatten().min(),
         ..settings.limits
@@ -511,7 +557,7 @@ fn limits(settings: &Settings, rules: &CommandRules) -> Limits {
 }
 
 /// Returns program and arguments.
-fn words(start: &Start<'_, '_>) -> Result<Vec<Vec<u8>>, ProgramError> {
+pub(super) fn words(start: &Start<'_, '_>) -> Words {
     let path = start.environment.get("PATH").map(Vec::as_slice);
     let path = String::from_utf8_lossy(path.unwrap_or_default());
     let (settings, role, directory) = (start.settings, start.role, start.directory);

@@ -136,6 +136,37 @@ pub(super) fn of_notice(settings: &Settings, directory: &WorkDir) -> Environment
     declared(settings, directory, of_all(directory))
 }
 
+/// Returns the environment for the command of `each`.
+pub(super) fn of_each(
+    settings: &Settings,
+    attempt: Attempt<'_>,
+    directory: &WorkDir,
+) -> Environment {
+    declared(settings, directory, with_resources(attempt, directory))
+}
+
+/// Tells a command what its task has reserved.
+fn with_resources(attempt: Attempt<'_>, directory: &WorkDir) -> Environment {
+    let (mut all, allocation) = (of_all(directory), attempt.host.allocation());
+    let variable =
+        |kind, name: &str| format!("VIVAT_{kind}_{}", name.to_uppercase().replace('-', "_"));
+    for (name, amount) in allocation.needs.iter() {
+        set(&mut all, &variable("NEEDS", name), &amount.to_string());
+    }
+    for (name, units) in &allocation.units {
+        let units = units
+            .iter()
+            .map(u64::to_string)
+            .collect::<Vec<_>>()
+            .join(",");
+        set(&mut all, &variable("UNITS", name), &units);
+        if name == "gpu" {
+            set(&mut all, "CUDA_VISIBLE_DEVICES", &units);
+        }
+    }
+    all
+}
+
 fn of_all(directory: &WorkDir) -> Environment {
     let mut all = Environment::new();
     for (name, default) in [("PATH", PATH_DEFAULT), ("LANG", "C.UTF-8")] {
@@ -150,7 +181,7 @@ fn of_all(directory: &WorkDir) -> Environment {
 }
 
 fn common(attempt: Attempt<'_>, directory: &WorkDir, kind: TaskKind, index: u32) -> Environment {
-    let mut all = of_all(directory);
+    let mut all = with_resources(attempt, directory);
     for name in [
         "mapreduce_cluster_local_dir",
         "mapreduce_job_local_dir",

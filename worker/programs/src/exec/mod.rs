@@ -14,6 +14,7 @@
 mod bring;
 mod child;
 mod combine;
+mod each;
 mod environment;
 mod fields;
 mod key;
@@ -22,6 +23,7 @@ mod lines;
 mod module;
 mod notice;
 mod oracle;
+mod probe;
 mod reducer;
 mod sandbox;
 mod script;
@@ -52,11 +54,12 @@ use key::Shape;
 use settings::{COMBINE_FILES, Files, Role, Settings};
 
 pub use bring::bring_scripts;
-pub use child::missing_parts;
+pub use each::{COMMAND, ENTRY as EACH_ENTRY, STDOUT, VERSION, uses_out};
 #[cfg(feature = "wasm")]
 pub(crate) use module::ENTRY as MODULE_ENTRY;
 pub use notice::Notice;
 pub use oracle::run_alone;
+pub use probe::missing_parts;
 pub use supervisor::supervise;
 pub use supervisors::set_supervisor;
 pub use system::delegated as delegated_groups;
@@ -110,23 +113,11 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
         ),
         VARIABLES,
         TIMEOUT,
-        text(
-            "memory",
-            "memory limit for all processes of a command together",
-        ),
-        text("cpu-time", "CPU time of one process"),
-        integer(
-            "open-files",
-            0,
-            OPEN_FILES_MAX,
-            "0",
-            "open files of one process; 0: no limit",
-        ),
-        text("file-size", "bytes of the largest file that may be written"),
-        flag(
-            "network",
-            "give commands a network, if the worker allows it",
-        ),
+        MEMORY,
+        CPU_TIME,
+        OPEN_FILES,
+        FILE_SIZE,
+        NETWORK,
         FORMAT,
     ],
     formats: &[Format::Text, Format::Csv, Format::WholeFile, Format::Fixed],
@@ -144,6 +135,23 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
     )
 };
 
+const MEMORY: ParameterSpec = text(
+    "memory",
+    "memory limit for all processes of a command together",
+);
+const CPU_TIME: ParameterSpec = text("cpu-time", "CPU time of one process");
+const OPEN_FILES: ParameterSpec = integer(
+    "open-files",
+    0,
+    OPEN_FILES_MAX,
+    "0",
+    "open files of one process; 0: no limit",
+);
+const FILE_SIZE: ParameterSpec = text("file-size", "bytes of the largest file that may be written");
+const NETWORK: ParameterSpec = flag(
+    "network",
+    "give commands a network, if the worker allows it",
+);
 const KEY_FIELDS: ParameterSpec = integer(
     "key-fields",
     1,

@@ -208,15 +208,20 @@ pub(super) fn advice(settings: &Settings, role: Role, directory: &Path) -> Optio
             )
         })
     });
-    of_files.or_else(|| of_shell(settings.words(role)))
+    of_files.or_else(|| of_shell(settings.words(role), role))
 }
 
 /// Returns a hint if a command has shell operators, because no shell runs it.
-fn of_shell(words: &[String]) -> Option<String> {
+fn of_shell(words: &[String], role: Role) -> Option<String> {
     const SIGNS: [&str; 7] = ["|", "||", "&&", ">", ">>", "<", ";"];
     let sign = words.iter().find(|word| SIGNS.contains(&word.as_str()))?;
+    let remedy = if role == Role::Each {
+        "use sh -c"
+    } else {
+        "add -p shell=true"
+    };
     Some(format!(
-        "if a shell should read the `{sign}` in it, add -p shell=true"
+        "if a shell should read the `{sign}` in it, {remedy}"
     ))
 }
 

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use vivat_shared::quantity::{bytes, millis};
+
 use crate::parameters::{ParameterError, Parameters};
 
 use super::fields::Fields;
@@ -31,10 +33,18 @@ pub(super) enum Role {
     Reducer,
     /// Reports that the job has ended.
     Notice,
+    /// Runs for each file.
+    Each,
 }
 
 impl Role {
-    pub const ALL: [Self; 4] = [Self::Mapper, Self::Combiner, Self::Reducer, Self::Notice];
+    pub const ALL: [Self; 5] = [
+        Self::Mapper,
+        Self::Combiner,
+        Self::Reducer,
+        Self::Notice,
+        Self::Each,
+    ];
 
     /// Returns the name of the parameter with this command.
     pub const fn word(self) -> &'static str {
@@ -43,6 +53,7 @@ impl Role {
             Self::Combiner => "combiner",
             Self::Reducer => "reducer",
             Self::Notice => "notify",
+            Self::Each => "command",
         }
     }
 }
@@ -83,6 +94,7 @@ pub(super) struct Settings {
     combiner: Vec<String>,
     reducer: Vec<String>,
     notice: Vec<String>,
+    each: Vec<String>,
     /// Leading fields of a line that are its key, at least 1.
     pub key_fields: usize,
     /// How many leading fields of the key decide the partition. `None` means all.
@@ -170,6 +182,7 @@ impl Settings {
             combiner: command(Role::Combiner)?,
             reducer: command(Role::Reducer)?,
             notice: Vec::new(),
+            each: command(Role::Each)?,
             key_fields: fields("key-fields").max(1),
             partition_fields: Some(fields("partition-fields")).filter(|count| *count > 0),
             sort_values: parameters.is_true("sort-values"),
@@ -183,7 +196,10 @@ impl Settings {
             network: parameters.is_true("network"),
             guest,
         };
-        if !settings.has(Role::Mapper) && !settings.has(Role::Reducer) {
+        if ![Role::Mapper, Role::Reducer, Role::Each]
+            .iter()
+            .any(|role| settings.has(*role))
+        {
             let detail = "there is neither a mapper nor a reducer: -p mapper=COMMAND".to_owned();
             return Err(parameters.error(Role::Mapper.word(), detail));
         }
@@ -201,6 +217,7 @@ impl Settings {
             combiner: Vec::new(),
             reducer: Vec::new(),
             notice: notice.words.to_vec(),
+            each: Vec::new(),
             key_fields: 1,
             partition_fields: None,
             sort_values: false,
@@ -230,6 +247,7 @@ impl Settings {
             Role::Combiner => &self.combiner,
             Role::Reducer => &self.reducer,
             Role::Notice => &self.notice,
+            Role::Each => &self.each,
         }
     }
 
@@ -314,43 +332,6 @@ fn environment(parameters: &Parameters) -> Result<BTreeMap<String, String>, Para
         variables.insert(name.to_owned(), value);
     }
     Ok(variables)
-}
-
-const SIZES: [(&str, u64); 5] = [
-    ("B", 1),
-    ("KiB", 1 << 10),
-    ("MiB", 1 << 20),
-    ("GiB", 1 << 30),
-    ("TiB", 1 << 40),
-];
-const TIMES: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000)];
-
-/// Parses a number of bytes.
-fn bytes(text: &str) -> Result<u64, String> {
-    scaled(text, &SIZES)
-        .ok_or_else(|| "it takes a number of bytes, like 65536, 512MiB or 2GiB".to_owned())
-}
-
-/// Parses a time. A number without a unit is in seconds. Returns milliseconds.
-fn millis(text: &str) -> Result<u64, String> {
-    let alone = text.trim().parse::<u64>().ok();
-    let millis = match alone {
-        Some(seconds) => seconds.checked_mul(1_000),
-        None => scaled(text, &TIMES),
-    };
-    millis.ok_or_else(|| "it takes a time, like 500ms, 30s, 10m or 2h".to_owned())
-}
-
-fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
-    let text = text.trim();
-    let digits = text.find(|letter: char| !letter.is_ascii_digit());
-    let (number, unit) = text.split_at(digits.unwrap_or(text.len()));
-    let unit = unit.trim();
-    let named = |(name, _): &&(&str, u64)| {
-        unit.eq_ignore_ascii_case(name) || (unit.is_empty() && *name == "B")
-    };
-    let (_, factor) = units.iter().find(named)?;
-    number.parse::<u64>().ok()?.checked_mul(*factor)
 }
 
 /// Formats a time for messages.

@@ -52,7 +52,7 @@ fn confined(confinement: &Confinement) -> io::Result<Vec<vivat_shared::commands:
     system::confine(confinement)
 }
 
-fn not_started(error: &io::Error) -> Report {
+pub(super) fn not_started(error: &io::Error) -> Report {
     Report::NotStarted {
         is_missing: matches!(
             error.kind(),
@@ -72,6 +72,9 @@ fn replace(order: CommandSpec, descriptors: Vec<OwnedFd>) -> io::Result<std::con
     #[cfg(feature = "wasm")]
     if let Some(guest) = order.guest {
         return super::module::become_module(&order, guest, descriptors);
+    }
+    if order.words.is_empty() {
+        return super::each::become_launcher(order, descriptors);
     }
     let [input, output, errors] = descriptors;
     let mut words = order.words.into_iter().map(OsString::from_vec);

@@ -35,7 +35,7 @@ pub(super) enum SupervisorRequest {
 /// A command to run. Texts are bytes, because they need not be UTF-8.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct CommandSpec {
-    /// Program and arguments, at least one.
+    /// Program and arguments. Without any, the process becomes the launcher of `each`.
     pub words: Vec<Vec<u8>>,
     /// The complete environment.
     pub environment: Vec<(Vec<u8>, Vec<u8>)>,

@@ -46,7 +46,13 @@ impl WorkDir {
             .map_err(|error| failed("find a side file", &error))?;
         let rules = attempt.host.rules();
         directory.sandbox = Sandbox::of_attempt(rules, settings, &directory.path, &given)?;
-        if let Some(sandbox) = &directory.sandbox {
+        if let Some(sandbox) = &mut directory.sandbox {
+            sandbox
+                .confinement
+                .devices
+                .clone_from(&attempt.host.allocation().devices);
+            sandbox.confinement.shared_memory_bytes =
+                super::child::limits(settings, attempt.host).memory_bytes;
             let handed = sandbox.hand_over(&directory.path);
             handed.map_err(|error| failed("hand over a directory", &error))?;
         }

@@ -10,6 +10,7 @@ use vivat_shared::cause::FailureCause;
 
 use super::{Manifest, ObjectOutput, SUCCESS, identity};
 use crate::remote::{RemoteError, RemoteObject, patiently, soon};
+use crate::sink::Origins;
 use crate::sink::manifest::MANIFEST;
 
 /// Maximum number of tries when another writer changes the manifest between our read and our put.
@@ -33,23 +34,27 @@ impl ObjectOutput {
         &self,
         parts: &[CommittedPart],
         replaces: Option<&OutputIdentity>,
+        origins: &Origins,
     ) -> Result<(), FailureCause> {
         let failed = |error| match error {
             StepError::Remote(error) => self.cause(&error),
             StepError::Cause(cause) => cause,
         };
-        self.wait(self.run(parts, replaces))?.map_err(failed)
+        self.wait(self.run(parts, replaces, origins))?
+            .map_err(failed)
     }
 
     async fn run(
         &self,
         parts: &[CommittedPart],
         replaces: Option<&OutputIdentity>,
+        origins: &Origins,
     ) -> Result<(), StepError> {
         self.strike("commit-begin")?;
         self.check_parts(parts).await?;
-        let manifest = self.name_winners(parts, replaces).await?;
+        let manifest = self.name_winners(parts, replaces, origins).await?;
         self.strike("manifest-put")?;
+        self.copy_files(&origins.journal).await?;
         self.mark_success().await?;
         self.strike("success-put")?;
         // The output is complete, so it is not a failure if objects cannot be deleted.
@@ -101,6 +106,7 @@ impl ObjectOutput {
         &self,
         parts: &[CommittedPart],
         replaces: Option<&OutputIdentity>,
+        origins: &Origins,
     ) -> Result<Manifest, StepError> {
         let keys = (0_u32..).zip(parts);
         let keys: Vec<String> = keys
@@ -111,15 +117,20 @@ impl ObjectOutput {
             let (manifest, mode) = match self.manifest().await? {
                 Some((found, _)) if found.is_of(self.cluster, self.job) => return Ok(found),
                 Some((found, meta)) if replaces == Some(&identity(&found)) => {
+                    if found.files.is_some() || origins.spec.is_some() {
+                        self.delete_dropped(&origins.journal).await?;
+                    }
                     let manifest = ours.clone().of_objects(keys.clone(), Some(found.tag()));
                     (manifest, PutMode::Update(version(&meta)))
                 }
                 Some(_) => break,
                 None => (ours.clone().of_objects(keys.clone(), None), PutMode::Create),
             };
-            let json = manifest.to_json().map_err(|error| RemoteError::Refused {
-                detail: error.to_string(),
-            })?;
+            let json = manifest
+                .to_json_with(origins)
+                .map_err(|error| RemoteError::Refused {
+                    detail: error.to_string(),
+                })?;
             match put(&self.object(MANIFEST)?, json, mode).await {
                 Ok(()) => return Ok(manifest),
                 // Another job wrote it, or this one did and the answer was lost.

@@ -18,6 +18,7 @@
 //! stays, but no manifest lists it.
 
 mod commit;
+mod files;
 mod part;
 mod read;
 
@@ -30,17 +31,18 @@ use object_store::{ObjectMeta, ObjectStoreExt};
 use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, ClusterId, JobId};
-use vivat_shared::limits::REDUCERS_MAX;
+use vivat_shared::limits::INPUT_FILES_MAX;
 use vivat_shared::stage::is_suffix;
 
 use super::manifest::{MANIFEST, Manifest, ManifestError, SUCCESS};
 use crate::remote::{Location, RemoteError, RemoteObject, Stores, Waiting, patiently, soon};
+use crate::results::PENDING;
 
 pub(crate) use part::ObjectPart;
 pub use read::{ObjectResult, ReadError};
 
-/// Limit of a manifest: enough for the largest number of partitions.
-pub(crate) const MANIFEST_BYTES_MAX: u64 = 512 * REDUCERS_MAX as u64;
+/// Limit of a manifest: enough for the records of the largest number of inputs.
+pub(crate) const MANIFEST_BYTES_MAX: u64 = 2048 * INPUT_FILES_MAX as u64;
 /// Maximum number of objects that are listed directly below a prefix: enough for several attempts
 /// of all partitions.
 const LISTED_MAX: usize = 1_000_000;
@@ -108,7 +110,11 @@ impl ObjectOutput {
 
     /// Checks at plan time that nothing is below the prefix, except an output that may be replaced
     /// because of `overwrite`. Returns the identity of that output.
-    pub(crate) fn check(&self, overwrite: bool) -> Result<Option<OutputIdentity>, FailureCause> {
+    pub(crate) fn check(
+        &self,
+        overwrite: bool,
+        has_files: bool,
+    ) -> Result<Option<OutputIdentity>, FailureCause> {
         self.wait(async {
             let exists = || FailureCause::OutputExists {
                 path: self.display.clone(),
@@ -121,10 +127,26 @@ impl ObjectOutput {
                 };
             }
             // Objects that attempts left behind are not an output.
-            let found = self.list().await.map_err(failed)?;
-            let foreign =
-                |object: &ObjectMeta| !object.location.filename().is_some_and(is_attempt_name);
-            match found.iter().any(foreign) {
+            // Files with names of their own could replace objects at any depth.
+            let found = match has_files {
+                true => self
+                    .list_below("")
+                    .await
+                    .map_err(failed)?
+                    .into_keys()
+                    .collect(),
+                false => {
+                    let found = self.list().await.map_err(failed)?;
+                    let names = found
+                        .iter()
+                        .map(|it| it.location.filename().unwrap_or_default().to_owned());
+                    names.collect::<Vec<_>>()
+                }
+            };
+            match found
+                .iter()
+                .any(|key| !is_attempt_name(key) && !key.starts_with(PENDING))
+            {
                 true => Err(exists()),
                 false => Ok(None),
             }

@@ -19,6 +19,8 @@ use crate::state::{BlockTable, LogRow, State};
 /// How an attempt ended, and its log.
 pub(in crate::apply) struct LogOf<'a> {
     pub end: AttemptEnd,
+    /// The log lists failed inputs.
+    pub lists_inputs: bool,
     /// Why it failed; empty if it did not.
     pub problem: &'a str,
     pub tail: &'a str,
@@ -38,7 +40,11 @@ pub(in crate::apply) fn keep_log(
     }
     let job = attempt.job();
     let now_ms = context.state.now_ms;
-    let room = |state: &State| state.job(job).map(|job| job.logs.has_room(of.end));
+    let room = |state: &State| {
+        state
+            .job(job)
+            .map(|job| job.logs.has_room(of.end, of.lists_inputs))
+    };
     if room(context.state) != Some(true) {
         return;
     }

@@ -12,6 +12,7 @@ use vivat_shared::dataset::{
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, TaskId, TaskKind, WorkerEpoch};
 use vivat_shared::job::{InputFormat, OutputLocation};
 use vivat_shared::stage::part_suffix;
+use vivat_shared::task_settings::writes_files;
 
 use super::rounds::resume_work;
 use super::{Lost, charge_loss, end_job};
@@ -113,6 +114,18 @@ fn dataset_of(state: &State, job: &Job, name: Option<&str>) -> Option<Dataset> {
         sealed.file_count = files.len() as u64;
         sealed.files = FileList::Listed(files);
         sealed.named = true;
+        // The last task has written the list of the files, with a record for each.
+        if let Some(list) = active
+            .round()
+            .outputs
+            .last()
+            .filter(|_| writes_files(&job.spec))
+        {
+            let blocks = output.parts.values().next_back().map_or(0, Vec::len);
+            sealed.files = FileList::InBlocks(u32::try_from(blocks).ok()?);
+            sealed.file_count = list.records;
+            sealed.bytes = sealed.bytes.saturating_sub(list.bytes);
+        }
     }
     name.clone_into(&mut dataset.spec.name);
     dataset.spec.shape = Shape::Directory;

@@ -81,8 +81,11 @@ const SYSTEM_PREFIXES: &[&str] = &["python", "java", "jvm", "R", "php", "ruby", 
 const DEVICES: &[&str] = &["/dev/null", "/dev/zero", "/dev/full", "/dev/tty"];
 
 /// Restricts this thread and everything that it starts, permanently. Returns what the kernel lacks.
-pub(super) fn restrict(confinement: &Confinement) -> Vec<MissingPart> {
-    match restricted(confinement) {
+pub(super) fn restrict(
+    confinement: &Confinement,
+    shared_memory: Option<&Path>,
+) -> Vec<MissingPart> {
+    match restricted(confinement, shared_memory) {
         Ok(RulesetStatus::NotEnforced) => vec![
             lacks(SandboxPart::Files, "the kernel has no Landlock"),
             signals(),
@@ -131,7 +134,10 @@ fn is_known(access: AccessFs) -> bool {
         .is_ok()
 }
 
-fn restricted(confinement: &Confinement) -> Result<RulesetStatus, RulesetError> {
+fn restricted(
+    confinement: &Confinement,
+    shared_memory: Option<&Path>,
+) -> Result<RulesetStatus, RulesetError> {
     let read = AccessFs::from_read(RULES);
     let device = AccessFs::ReadFile | AccessFs::WriteFile | AccessFs::IoctlDev;
     let mut rules = Ruleset::default()
@@ -150,8 +156,11 @@ fn restricted(confinement: &Confinement) -> Result<RulesetStatus, RulesetError> 
         .add_rules(path_beneath_rules(open, read))?
         .add_rules(path_beneath_rules(given, read))?
         .add_rules(path_beneath_rules(DEVICES, device))?
+        .add_rules(path_beneath_rules(&confinement.devices, device))?
         .add_rules(path_beneath_rules(
-            [path(&confinement.directory)],
+            shared_memory
+                .into_iter()
+                .chain([path(&confinement.directory)]),
             AccessFs::from_all(RULES),
         ))?
         .restrict_self()?;

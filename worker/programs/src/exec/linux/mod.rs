@@ -102,7 +102,9 @@ pub(super) fn confine(confinement: &Confinement) -> io::Result<Vec<MissingPart>>
     // The worker runs without huge pages, but commands may be faster with them. Not every kernel
     // has this setting.
     let _unknown = disable_transparent_huge_pages(false);
-    let mut missing = files::restrict(confinement);
+    let has_mounts = confinement.mounts && files::is_supported() && unprotected.is_none();
+    let shared_memory = mounts::shared_memory(confinement, has_mounts);
+    let mut missing = files::restrict(confinement, shared_memory);
     let are_files_confined = !missing.iter().any(|it| it.part == SandboxPart::Files);
     match confinement.user {
         Some(id) => {

@@ -8,16 +8,21 @@
 //! This changes only the file systems that hold the directories of the worker and the command. To
 //! change another one, the kernel may have to ask a server, and a command would wait for that.
 
-use std::ffi::OsString;
+use std::ffi::{CString, OsString};
 use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{StatVfsMountFlags, statvfs};
-use rustix::mount::{MountFlags, MountPropagationFlags, mount_bind, mount_change, mount_remount};
+use rustix::mount::{
+    MountFlags, MountPropagationFlags, mount, mount_bind, mount_change, mount_remount,
+};
 use rustix::process::{getegid, geteuid};
 use rustix::thread::UnshareFlags;
+
+use super::files::path;
+use crate::exec::sandbox::Confinement;
 
 /// Octal digits after each backslash in the kernel's list of mounts.
 const ESCAPE_DIGITS: usize = 3;
@@ -28,11 +33,7 @@ const ESCAPE_DIGITS: usize = 3;
 /// After an error, the process may be in a namespace in which it has no user. Try this first in a
 /// process that runs no command.
 pub(super) fn protect(directory: &Path, closed: Option<&Path>) -> io::Result<()> {
-    leave_mounts()?;
-    // Mounts that the system adds later appear here, too, for example those of `autofs`. Changes
-    // made here do not propagate back.
-    let follow = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
-    mount_change("/", follow)?;
+    own_mounts()?;
     // A bind mount keeps the command's directory writable.
     mount_bind(directory, directory)?;
     let closed = closed.unwrap_or(directory);
@@ -49,6 +50,38 @@ pub(super) fn protect(directory: &Path, closed: Option<&Path>) -> io::Result<()>
         }
     }
     Ok(())
+}
+
+/// Mounts an empty `/dev/shm` for this process, and returns it. Returns `None` if the machine does
+/// not allow that, or if it would hide files that the command needs.
+pub(super) fn shared_memory(confinement: &Confinement, has_mounts: bool) -> Option<&'static Path> {
+    let place = Path::new("/dev/shm");
+    let needed = confinement.reads.iter().chain(&confinement.given);
+    if needed
+        .chain([&confinement.directory])
+        .any(|it| path(it).starts_with(place))
+    {
+        return None;
+    }
+    // A failed try does root no harm. Other users have tried in a process that ran no command.
+    if !has_mounts && (!geteuid().is_root() || own_mounts().is_err()) {
+        return None;
+    }
+    let size = confinement
+        .shared_memory_bytes
+        .map(|bytes| format!(",size={bytes}"));
+    let options = CString::new(format!("mode=1777{}", size.unwrap_or_default())).ok()?;
+    let flags = MountFlags::NOSUID | MountFlags::NODEV;
+    mount("shm", place, "tmpfs", flags, options.as_c_str()).ok()?;
+    Some(place)
+}
+
+fn own_mounts() -> io::Result<()> {
+    leave_mounts()?;
+    // Mounts that the system adds later appear here, too, for example those of `autofs`. Changes
+    // made here do not propagate back.
+    let follow = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
+    Ok(mount_change("/", follow)?)
 }
 
 /// Gives this process its own mount namespace. That needs root or a new user namespace. In a user

@@ -13,7 +13,7 @@ use vivat_shared::commands::{CommandRules, SandboxMode};
 
 use super::Confinement;
 use super::runtime::{self, is_open, is_reachable};
-use crate::exec::child::can_protect_attributes;
+use crate::exec::probe::can_protect_attributes;
 use crate::exec::settings::{PATH_DEFAULT, Role, Settings};
 use crate::exec::system::{Lease, can_change_users};
 
@@ -91,6 +91,8 @@ impl Sandbox {
                 closed: closed.map(bytes),
                 // A command that has its own user cannot change files outside its directory anyway.
                 mounts: lease.is_none(),
+                devices: Vec::new(),
+                shared_memory_bytes: None,
                 network,
                 user: lease.as_ref().map(Lease::user),
                 no_user,

@@ -11,6 +11,8 @@
 mod decision;
 mod runtime;
 
+use std::path::PathBuf;
+
 use serde::{Deserialize, Serialize};
 
 pub(super) use decision::Sandbox;
@@ -33,6 +35,10 @@ pub(super) struct Confinement {
     pub mounts: bool,
     /// True if it may use the network.
     pub network: bool,
+    /// Devices that it may open, because its task has their resources.
+    pub devices: Vec<PathBuf>,
+    /// The most that its own `/dev/shm` may hold. `None` leaves that to the kernel.
+    pub shared_memory_bytes: Option<u64>,
     /// Its user and group.
     pub user: Option<u32>,
     /// Why the command has no user of its own, although the worker runs as root.

@@ -1,0 +1,94 @@
+//! What `job plan` says of `--reuse`: how many inputs would run, and why.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use vivat_client::LeaderClient;
+use vivat_shared::job::JobSpec;
+use vivat_worker::{Reason, preview_reuse};
+
+use crate::commands::submit::replaced_dataset;
+use crate::failure::Failure;
+use crate::paths::PlaceKind;
+use crate::quantity::counted;
+use crate::spec::{Draft, made};
+
+/// Each reason with its field in JSON and its words. The last two let no input run.
+const REASONS: [(Reason, &str, &str); 8] = [
+    (Reason::New, "new", "new"),
+    (Reason::Changed, "changed", "changed"),
+    (Reason::Failed, "failed", "failed before"),
+    (
+        Reason::CommandChanged,
+        "command_changed",
+        "for another command",
+    ),
+    (
+        Reason::SideFilesChanged,
+        "side_files_changed",
+        "for other side files",
+    ),
+    (
+        Reason::ResultChanged,
+        "result_changed",
+        "whose result is missing or edited",
+    ),
+    (Reason::UpToDate, "up_to_date", "up to date"),
+    (Reason::Gone, "gone", "gone"),
+];
+
+/// The number of inputs for each reason.
+#[derive(Debug)]
+pub struct Reuse(BTreeMap<Reason, u64>);
+
+impl Reuse {
+    /// Returns `None` if only the job can tell: it compares copies of the files, or fetches some.
+    pub async fn find(
+        draft: &Draft,
+        spec: &JobSpec,
+        client: Option<&LeaderClient>,
+        is_far: bool,
+    ) -> Result<Option<Self>, Failure> {
+        let is_copied = is_far && draft.inputs.iter().any(|place| !place.everyone);
+        let is_fetched = draft
+            .side_files
+            .iter()
+            .any(|it| it.1.kind != PlaceKind::Files);
+        if !draft.reuses() || is_copied || is_fetched {
+            return Ok(None);
+        }
+        let replaced = match client {
+            Some(client) => replaced_dataset(client, draft).await?,
+            None => None,
+        };
+        let counts = preview_reuse(spec.clone(), made(&spec.steps[0])?.1, client, replaced).await;
+        Ok(Some(Self(counts.map_err(|cause| Failure::from(&cause))?)))
+    }
+
+    fn count(&self, reason: Reason) -> u64 {
+        self.0.get(&reason).copied().unwrap_or(0)
+    }
+
+    fn to_run(&self) -> u64 {
+        self.0.values().sum::<u64>() - self.count(Reason::UpToDate) - self.count(Reason::Gone)
+    }
+
+    pub fn form(&self) -> Value {
+        let counts = REASONS
+            .iter()
+            .map(|(reason, field, _)| (*field, self.count(*reason)));
+        counts.chain([("to_run", self.to_run())]).collect()
+    }
+
+    pub fn text(&self) -> String {
+        let found = REASONS.iter().filter(|it| self.count(it.0) > 0);
+        let found: Vec<_> = found
+            .map(|it| format!("{} {}", self.count(it.0), it.2))
+            .collect();
+        format!(
+            "{} will run: {}",
+            counted(self.to_run(), "input"),
+            found.join(", ")
+        )
+    }
+}

@@ -1,0 +1,34 @@
+//! What masters do about the inputs that tasks leave out under `--keep-going`.
+
+use vivat_shared::attempt::Outcome;
+use vivat_shared::attempt::counters::{FIRST_INPUTS_FAILED, INPUTS_FAILED};
+use vivat_shared::cause::FailureCause;
+use vivat_shared::failed_inputs::FIRST_INPUTS;
+use vivat_shared::ids::AttemptId;
+use vivat_shared::task_settings::is_map_only;
+
+use super::Context;
+use super::effects::fail_job;
+use crate::state::{Job, State};
+
+/// Returns the job if its step has no shuffle. Older masters have no such steps.
+fn map_only_job(state: &State, attempt: AttemptId) -> Option<&Job> {
+    let job = state.job(attempt.job());
+    job.filter(|job| job.current_step().is_some_and(is_map_only))
+}
+
+/// Returns true if the attempt's log lists failed inputs.
+pub(super) fn lists_failed_inputs(state: &State, attempt: AttemptId, outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Reduced { counters, .. } if counters.contains_key(INPUTS_FAILED))
+        && map_only_job(state, attempt).is_some()
+}
+
+/// Fails a job whose first inputs have all failed: the fault is probably in its command.
+pub(super) fn check_first_inputs(context: &mut Context<'_>, attempt: AttemptId) {
+    let job = map_only_job(context.state, attempt);
+    let failed = job.and_then(|job| job.counters.get(FIRST_INPUTS_FAILED));
+    if failed.is_some_and(|failed| *failed >= FIRST_INPUTS) {
+        let detail = format!("its first {FIRST_INPUTS} inputs all failed");
+        fail_job(context, attempt.job(), FailureCause::Program { detail });
+    }
+}

@@ -1,0 +1,46 @@
+//! Parses the sizes and times in the parameters of steps.
+
+const SIZES: [(&str, u64); 5] = [
+    ("B", 1),
+    ("KiB", 1 << 10),
+    ("MiB", 1 << 20),
+    ("GiB", 1 << 30),
+    ("TiB", 1 << 40),
+];
+const TIMES: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000)];
+
+/// Parses a number of bytes.
+///
+/// # Errors
+///
+/// Returns what is accepted.
+pub fn bytes(text: &str) -> Result<u64, String> {
+    scaled(text, &SIZES)
+        .ok_or_else(|| "it takes a number of bytes, like 65536, 512MiB or 2GiB".to_owned())
+}
+
+/// Parses a time. A number without a unit is in seconds. Returns milliseconds.
+///
+/// # Errors
+///
+/// Returns what is accepted.
+pub fn millis(text: &str) -> Result<u64, String> {
+    let alone = text.trim().parse::<u64>().ok();
+    let millis = match alone {
+        Some(seconds) => seconds.checked_mul(1_000),
+        None => scaled(text, &TIMES),
+    };
+    millis.ok_or_else(|| "it takes a time, like 500ms, 30s, 10m or 2h".to_owned())
+}
+
+fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
+    let text = text.trim();
+    let digits = text.find(|letter: char| !letter.is_ascii_digit());
+    let (number, unit) = text.split_at(digits.unwrap_or(text.len()));
+    let unit = unit.trim();
+    let named = |(name, _): &&(&str, u64)| {
+        unit.eq_ignore_ascii_case(name) || (unit.is_empty() && *name == "B")
+    };
+    let (_, factor) = units.iter().find(named)?;
+    number.parse::<u64>().ok()?.checked_mul(*factor)
+}

@@ -1,0 +1,49 @@
+//! Settings that say how the tasks of a step run. They travel among its parameters, but the worker
+//! obeys them, and programs never see them.
+//!
+//! A step without a shuffle is one [stage](crate::stage) whose tasks run the program over one input
+//! after another.
+
+use crate::job::{JobSpec, StepSpec};
+
+/// The step has no shuffle. The value is [`PARTS`] or [`FILES`].
+pub const RESULTS: &str = "task.results";
+/// Each task writes a part.
+pub const PARTS: &str = "parts";
+/// The program writes files with names of their own.
+pub const FILES: &str = "files";
+/// An input that fails on every attempt is left out.
+pub const KEEP_GOING: &str = "task.keep-going";
+/// Results that are up to date are kept.
+pub const REUSE: &str = "task.reuse";
+/// The job's last input is the dataset that its result replaces.
+pub const EARLIER: &str = "task.earlier";
+/// The [resources](crate::resources) of each task.
+pub const NEEDS: &str = "task.needs";
+
+/// The names of all these settings.
+pub const NAMES: [&str; 5] = [RESULTS, KEEP_GOING, REUSE, EARLIER, NEEDS];
+
+/// Returns true if a step has a setting.
+#[must_use]
+pub fn has(step: &StepSpec, setting: &str) -> bool {
+    step.parameters.contains_key(setting)
+}
+
+/// Returns true if a step has no shuffle, and is not a query.
+#[must_use]
+pub fn is_map_only(step: &StepSpec) -> bool {
+    step.has_stages() && has(step, RESULTS)
+}
+
+/// Returns true if the result of a job is files with names of their own.
+#[must_use]
+pub fn writes_files(spec: &JobSpec) -> bool {
+    spec.steps.last().is_some_and(names_results)
+}
+
+/// Returns true if a step writes files with names of their own.
+#[must_use]
+pub fn names_results(step: &StepSpec) -> bool {
+    step.has_stages() && step.parameters.get(RESULTS).is_some_and(|it| it == FILES)
+}

@@ -1,0 +1,311 @@
+//! Runs the inputs of one task. An input that fails is tried again at once, so that the others of
+//! its task run only once.
+
+use std::io::Write;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use lz4_flex::decompress_size_prepended;
+use vivat_engine::{EngineError, FileTask, ReduceReport, StageSetting, WholeFile};
+use vivat_failpoint::point;
+use vivat_mapreduce::{Attempt, CounterSet, Host, SideFiles};
+use vivat_shared::attempt::counters::{
+    FIRST_INPUTS_FAILED, INPUTS_FAILED, INPUTS_SUCCEEDED, INPUTS_WITHOUT_RESULT, MAP_INPUT_BYTES,
+    REDUCE_OUTPUT_RECORDS,
+};
+use vivat_shared::attempt::{Counters, PartOutput};
+use vivat_shared::cause::FailureCause;
+use vivat_shared::failed_inputs::{FailedInput, FailedInputs, LOG_PREFIX};
+use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
+use vivat_shared::stage::StageWork;
+use vivat_shared::task_settings::{self, KEEP_GOING, names_results};
+
+use super::writer::{Part, Writer};
+use super::{Item, Plan, dataset, keeps_records, unreadable};
+use crate::held::Grant;
+use crate::results::{Journal, Recipe, Record};
+use crate::runner::log::{KeptLog, SlotContext};
+use crate::runner::programs::BuiltProgram;
+use crate::runner::whole::Opener;
+use crate::runner::work::step;
+use crate::runner::{DETAIL_BYTES_MAX, Fault, Runner, clip};
+
+pub(super) struct Task<'t> {
+    pub runner: &'t Runner,
+    pub grant: &'t Grant,
+    pub program: &'t BuiltProgram,
+    pub plan: Plan<'t>,
+    pub setting: StageSetting<'t>,
+    pub side_files: &'t SideFiles,
+    pub log: &'t KeptLog,
+    pub opener: Arc<Opener>,
+    job_scratch: PathBuf,
+    keeps_going: bool,
+}
+
+/// Why a task ends before its last input.
+enum Stop {
+    Engine(EngineError),
+    Cause(FailureCause),
+}
+
+impl Runner {
+    /// Runs a task. Returns an error of its part to the caller, who knows what that means.
+    pub(in crate::runner) fn map_only_into(
+        &self,
+        out: &mut dyn Write,
+        grant: &Arc<Grant>,
+        work: &StageWork,
+        slot: &SlotContext,
+    ) -> Result<Result<ReduceReport, EngineError>, Fault> {
+        let part = Part {
+            out,
+            sums: PartOutput::default(),
+        };
+        if let Some(parts) = work.written.get(&0) {
+            return self.assemble_dataset(part, grant, *parts, work.tasks);
+        }
+        let (program, step) = (self.program(grant)?, step(grant)?);
+        let given = self.given(grant, &work.plan)?;
+        let unusable = self.storage("a task's files");
+        let scratch = self.dir.slot_scratch(slot.cell).map_err(&unusable)?;
+        let task = Task {
+            runner: self,
+            grant,
+            program: &program,
+            plan: postcard::from_bytes(&given.broadcast).map_err(unreadable)?,
+            setting: self.setting(grant, &program, &scratch)?,
+            side_files: &given.side_files,
+            log: &slot.log,
+            opener: self.opener(grant),
+            job_scratch: self
+                .dir
+                .job_scratch(grant.attempt.job())
+                .map_err(&unusable)?,
+            keeps_going: task_settings::has(step, KEEP_GOING),
+        };
+        let store = self.result_store(grant)?.filter(|_| keeps_records(step));
+        let mut writer = Writer::new(grant, part, store, names_results(step));
+        if !writer.has_names && task.judges_inputs() {
+            writer.spool_in(&scratch).map_err(&unusable)?;
+        }
+        let unpack = |bytes| decompress_size_prepended(bytes).map_err(unreadable);
+        let number = grant.attempt.task.index as usize;
+        if number == 0 {
+            writer.journal =
+                serde_json::from_slice(&unpack(task.plan.reused)?).map_err(unreadable)?;
+        }
+        let items = unpack(task.plan.tasks.get(number).copied().unwrap_or_default())?;
+        let items: Vec<Item> = postcard::from_bytes(&items).map_err(unreadable)?;
+        match task.run(&items, &mut writer) {
+            Ok(report) => point("stage-done").map(|()| Ok(report)).map_err(unusable),
+            Err(_) if grant.cancel.is_cancelled() => Err(Fault::Stopped),
+            Err(Stop::Cause(cause)) => Err(cause.into()),
+            Err(Stop::Engine(EngineError::Output { source })) => match &writer.store {
+                Some(store) if writer.has_names => Err(store.write_cause(&source).into()),
+                Some(_) | None => Ok(Err(EngineError::Output { source })),
+            },
+            Err(Stop::Engine(error)) => Err(self.stage_fault(grant, error)),
+        }
+    }
+}
+
+impl Task<'_> {
+    /// Returns false if any failure is the attempt's, which masters then repeat.
+    fn judges_inputs(&self) -> bool {
+        self.keeps_going || self.program.executable.as_per_file().is_some()
+    }
+
+    fn attempt(&self) -> Attempt<'_> {
+        Attempt {
+            scratch: self.setting.scratch,
+            stop: self.setting.cancel,
+            host: self.log,
+        }
+    }
+
+    fn run(&self, items: &[Item], writer: &mut Writer<'_>) -> Result<ReduceReport, Stop> {
+        let mut counters = Counters::new();
+        let ran = items.iter().try_for_each(|item| {
+            if writer.is_journal_due() {
+                writer.write_journal().map_err(Stop::Cause)?;
+            }
+            self.run_item(item, writer, &mut counters)
+        });
+        if let Some(program) = self.program.executable.as_per_file() {
+            program.end_attempt(self.attempt());
+        }
+        // A later run can use the files of an attempt that did not end.
+        let has_files = writer.has_names && !writer.journal.inputs.is_empty();
+        let written = (ran.is_ok() || has_files).then(|| writer.write_journal());
+        ran?;
+        written.transpose().map_err(Stop::Cause)?;
+        writer.part.sums.records = match writer.has_names {
+            true => writer.journal.inputs.len() as u64,
+            false => counters.get(REDUCE_OUTPUT_RECORDS).copied().unwrap_or(0),
+        };
+        if writer.has_names && writer.store.is_none() {
+            dataset::append_journal(&mut writer.part, &writer.journal).map_err(unwritten)?;
+        }
+        self.list_failures(&writer.journal);
+        Ok(ReduceReport {
+            output: writer.part.sums,
+            counters,
+        })
+    }
+
+    fn run_item(
+        &self,
+        item: &Item,
+        writer: &mut Writer<'_>,
+        sums: &mut Counters,
+    ) -> Result<(), Stop> {
+        let input = &item.input;
+        let mut record = Record {
+            number: item.number,
+            input: input.file.display.clone(),
+            name: input.name.clone(),
+            bytes: input.file.bytes,
+            version: input.version.clone(),
+            stamp: input.stamp.clone(),
+            made_with: self.plan.recipe.clone(),
+            ..Record::default()
+        };
+        self.log.status(&input.file.display);
+        let counted = match self.try_item(item, writer)? {
+            Ok(counters) => {
+                add(sums, counters);
+                record.files = writer.end_input().map_err(unwritten)?;
+                if writer.has_names && input.stamp.is_some() {
+                    record.xxh3 = Recipe::hash_of(&input.file.path);
+                }
+                let has_none = writer.has_names && record.files.is_empty();
+                [(INPUTS_SUCCEEDED, true), (INPUTS_WITHOUT_RESULT, has_none)]
+            }
+            Err(failure) => {
+                record.failure = Some(failure);
+                [
+                    (INPUTS_FAILED, true),
+                    (FIRST_INPUTS_FAILED, item.is_among_first),
+                ]
+            }
+        };
+        add(
+            sums,
+            counted
+                .iter()
+                .filter(|it| it.1)
+                .map(|it| (it.0.to_owned(), 1)),
+        );
+        if writer.has_names || record.failure.is_some() {
+            writer.journal.inputs.push(record);
+        }
+        Ok(())
+    }
+
+    /// Returns the counters of the try that has succeeded, or the failure of the last one.
+    fn try_item(
+        &self,
+        item: &Item,
+        writer: &mut Writer<'_>,
+    ) -> Result<Result<Counters, FailedInput>, Stop> {
+        let mut tries = 0;
+        loop {
+            tries += 1;
+            let logged = self.log.bytes();
+            writer
+                .begin_input(item.input.folder_and_name().0)
+                .map_err(unwritten)?;
+            let error = match self.run_program(item, writer) {
+                Ok(counters) => return Ok(Ok(counters)),
+                Err(error) => error,
+            };
+            let is_judged = self.judges_inputs() && !self.grant.cancel.is_cancelled();
+            let mut cause = match error.cause() {
+                FailureCause::Program { .. }
+                    if is_judged && tries < self.grant.spec.attempts_max =>
+                {
+                    continue;
+                }
+                FailureCause::Program { detail } if is_judged => detail,
+                cause @ (FailureCause::InvalidInput { .. }
+                | FailureCause::InputChanged { .. }
+                | FailureCause::InputNotFound { .. }
+                | FailureCause::InputUnreadable { .. })
+                    if is_judged && self.keeps_going =>
+                {
+                    cause.to_string()
+                }
+                // Any other cause is not the input's.
+                _ => return Err(Stop::Engine(error)),
+            };
+            clip(&mut cause, DETAIL_BYTES_MAX);
+            let logged = usize::try_from(self.log.bytes() - logged).unwrap_or(usize::MAX);
+            // With the line end before it, the first line counts as whole.
+            let log = self
+                .grant
+                .log_end
+                .get(logged.min(OUTPUT_TAIL_BYTES_MAX) + 1);
+            let input = item.input.file.display.clone();
+            if !self.keeps_going {
+                // The job's error should show this try alone.
+                self.grant.log_end.clear();
+                self.grant.log_end.push(&log);
+                return Err(Stop::Cause(FailureCause::InvalidInput {
+                    path: input,
+                    detail: cause,
+                }));
+            }
+            let log = String::from_utf8_lossy(log.trim_ascii()).into_owned();
+            return Ok(Err(FailedInput { input, cause, log }));
+        }
+    }
+
+    fn run_program(&self, item: &Item, writer: &mut Writer<'_>) -> Result<Counters, EngineError> {
+        let Some(program) = self.program.executable.as_per_file() else {
+            return self.run_records(item, writer);
+        };
+        let task = FileTask {
+            setting: self.setting,
+            file: &WholeFile {
+                file: item.input.file.clone(),
+                opener: self.opener.clone(),
+                result: None,
+            },
+            name: item.input.folder_and_name().1,
+            has_names: writer.has_names,
+            side_files: self.side_files,
+            job_scratch: &self.job_scratch,
+            attempt: self.attempt(),
+            counters: &CounterSet::default(),
+        };
+        program.run(&task, writer)?;
+        self.grant.progress.add(item.bytes(), 1);
+        let mut sums = task.counters.sums();
+        sums.insert(MAP_INPUT_BYTES.to_owned(), item.bytes());
+        Ok(sums)
+    }
+
+    fn list_failures(&self, journal: &Journal) {
+        let inputs = journal.inputs.iter().filter_map(|it| it.failure.clone());
+        let failed = FailedInputs {
+            retries: self.grant.retries,
+            inputs: inputs.collect(),
+        };
+        if !failed.inputs.is_empty() {
+            self.log
+                .log(format!("\n{LOG_PREFIX}{}\n", serde_json::json!(failed)).as_bytes());
+        }
+    }
+}
+
+fn unwritten(source: std::io::Error) -> Stop {
+    Stop::Engine(EngineError::Output { source })
+}
+
+pub(super) fn add(sums: &mut Counters, counters: impl IntoIterator<Item = (String, u64)>) {
+    for (name, count) in counters {
+        let sum = sums.entry(name).or_default();
+        *sum = sum.saturating_add(count);
+    }
+}
