@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -222,6 +222,17 @@ fn start_worker(
     config.slots = slots;
     config.slot_memory_bytes = (memory_bytes / slots).max(SLOT_MEMORY_BYTES_MIN) as usize;
     config.commands = commands(directory);
+    // Environments outlive this cluster, or every job would install its packages again.
+    let cache = std::env::var_os("XDG_CACHE_HOME")
+        .map(PathBuf::from)
+        .filter(|it| it.is_absolute());
+    let cache = cache.or_else(|| Some(std::env::home_dir()?.join(".cache")));
+    config.environments = Some(
+        cache
+            .as_deref()
+            .unwrap_or(directory)
+            .join("vivat/environments"),
+    );
     set_resources(&mut config, steps)?;
     // Blocks are too short-lived to need scrubbing.
     config.scrub_bytes_per_second = 0;

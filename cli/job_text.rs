@@ -216,7 +216,7 @@ fn steps(spec: &JobSpec, typed: &Submission) -> Vec<Table> {
 
 /// Returns false if a step has no reducers whatever the user says.
 fn has_reducers(step: &StepSpec) -> bool {
-    !crate::query::runs_as_query(step) && !crate::task_flags::is_each(step)
+    !crate::query::runs_as_query(step) && !crate::query::is_each(step)
 }
 
 fn step_name(place: usize) -> String {

@@ -1,8 +1,10 @@
-//! Which steps are queries, and which results are tables, for a client.
+//! Which steps are queries or take whole files, and which results are tables, for a client.
 
 use vivat_programs::Parameters;
+use vivat_programs::exec::COMMAND;
 use vivat_programs::question::Question;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::commands::EACH_PROGRAM;
 use vivat_shared::job::{InputFormat, StepInput, StepSpec};
 use vivat_shared::reading::TABLE_OF_STEP;
 use vivat_shared::shown::shown;
@@ -14,6 +16,20 @@ pub fn is_query(step: &StepSpec) -> bool {
     step.program == ENTRY.name && step.parameters.contains_key(QUERY)
 }
 
+/// Returns true if a step runs `each`. A binary's own program may have that name instead.
+pub fn is_each(step: &StepSpec) -> bool {
+    step.program == EACH_PROGRAM && step.parameters.contains_key(COMMAND)
+}
+
+/// Returns true if a step gives typed tables to Python.
+pub fn reads_batches(step: &StepSpec) -> bool {
+    is_each(step)
+        && step
+            .parameters
+            .get("serves")
+            .is_some_and(|it| it == "batches")
+}
+
 /// Returns true if only queries read the job's input.
 pub fn reads_input(steps: &[StepSpec]) -> bool {
     let mut readers = steps.iter().filter(|step| step.input == StepInput::Job);
@@ -23,7 +39,7 @@ pub fn reads_input(steps: &[StepSpec]) -> bool {
 /// Returns true if the steps that read the job's input run as queries, or take whole files.
 pub fn has_no_maps(steps: &[StepSpec]) -> bool {
     let mut readers = steps.iter().filter(|step| step.input == StepInput::Job);
-    readers.all(|step| runs_as_query(step) || crate::task_flags::is_each(step))
+    readers.all(|step| runs_as_query(step) || is_each(step))
 }
 
 /// Returns true if the plan of a query decides on the stages of a step.

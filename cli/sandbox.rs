@@ -6,10 +6,11 @@ use std::path::Path;
 
 use vivat_programs::exec;
 use vivat_shared::commands::{
-    CommandRules, MISSING_SEPARATOR, PROGRAMS_LABEL, PROGRAMS_SEPARATOR, SANDBOX_LABEL,
-    SANDBOX_MISSING_LABEL, SandboxMode,
+    CommandRules, ENVIRONMENTS_LABEL, MISSING_SEPARATOR, PROGRAMS_LABEL, PROGRAMS_SEPARATOR,
+    SANDBOX_LABEL, SANDBOX_MISSING_LABEL, SandboxMode,
 };
 use vivat_shared::resources::{CORES, Device, Resources};
+use vivat_shared::settings::ON;
 use vivat_worker::WorkerConfig;
 
 use crate::args::commands::CommandArgs;
@@ -40,6 +41,12 @@ pub async fn set(config: &mut WorkerConfig, args: CommandArgs) -> Result<(), Fai
     }
     config.programs = args.programs;
     config.commands = rules;
+    if args.environments {
+        config.environments = Some(config.dir.join("environments"));
+        config
+            .labels
+            .insert(ENVIRONMENTS_LABEL.to_owned(), ON.to_owned());
+    }
     set_resources(config, args.resources.unwrap_or_default(), args.devices)
 }
 

@@ -12,6 +12,7 @@ use vivat_programs::OracleInput;
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{StepInput, StepSpec};
+use vivat_shared::task_settings::is_map_only;
 
 use crate::app::App;
 use crate::failure::Failure;
@@ -22,6 +23,11 @@ use crate::spec::{self, Draft};
 
 /// Runs the job. The result goes to standard output, or into one part of an output directory.
 pub fn run(app: &App, draft: &Draft) -> Result<(), Failure> {
+    if draft.steps.iter().any(is_map_only) {
+        return Err(Failure::usage(
+            "--sequential runs no step without a shuffle",
+        ));
+    }
     let side_files = draft.side_files.iter().map(|(_, place)| place);
     let mut places = draft.inputs.iter().chain(&draft.output).chain(side_files);
     if let Some(place) = places.find(|place| place.kind != PlaceKind::Files) {

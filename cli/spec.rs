@@ -26,9 +26,8 @@ use crate::paths::Place;
 use crate::piped::Piped;
 use crate::programs;
 use crate::quantity::{ByteSize, TimeSpan};
-use crate::query;
 use crate::reading::{check_reading, check_values, is_typed, reading_of, table_format};
-use crate::task_flags;
+use crate::{query, task_flags};
 
 type SideFiles = Vec<(String, Place)>;
 
@@ -105,7 +104,7 @@ impl Draft {
         // A command that takes longer for some files is no straggler, and should run only once.
         let is_asked = given.explicit("speculation") || file.has_key("speculation");
         settings.speculation &=
-            is_asked || !settings.keep_going && !steps.iter().any(task_flags::is_each);
+            is_asked || !settings.keep_going && !steps.iter().any(query::is_each);
         let typed_inputs = typed_inputs?;
         let submission = inputs::submission(&steps, &typed_inputs);
         let mut inputs = inputs::places(&typed_inputs, directory)?;
@@ -123,8 +122,8 @@ impl Draft {
         let side_files = side_files(file.side_files, args, directory)?;
         let [of_text, of_types] = expanded.map(|expanded| {
             let (mut expanded, mut side_files) = (expanded?, side_files.clone());
+            task_flags::apply(&mut expanded, &settings)?;
             path_params::bring(&mut expanded, &mut side_files, directory)?;
-            task_flags::apply(&mut expanded, &settings, format)?;
             Ok::<_, Failure>((expanded, side_files))
         });
         let (mut of_text, mut of_types) = (of_text?, of_types?);
@@ -277,7 +276,9 @@ fn check_flags(
         ));
     }
     // Each table of a query takes the flags that fit its format.
-    match query::reads_input(steps) && format == InputFormat::WholeFile {
+    let finds_formats =
+        query::reads_input(steps) || steps.first().is_some_and(query::reads_batches);
+    match finds_formats && format == InputFormat::WholeFile {
         true => check_values(reading),
         false => check_reading(reading, format),
     }
@@ -513,7 +514,7 @@ fn accepted(steps: &[StepSpec], asked: FormatArg) -> Result<FormatArg, Failure> 
 fn usual_format(steps: &[StepSpec]) -> Result<InputFormat, Failure> {
     let entry = first(steps)?;
     // A query finds the format of each file itself.
-    if query::reads_input(steps) || steps.first().is_some_and(task_flags::is_each) {
+    if query::reads_input(steps) || steps.first().is_some_and(query::is_each) {
         return Ok(InputFormat::WholeFile);
     }
     if steps

@@ -1,10 +1,8 @@
-//! Turns `--reducers 0`, `--keep-going`, `--reuse` and `--needs` into settings of steps, and refuses
-//! them where they would have no effect.
+//! Turns `--reducers 0`, `--keep-going`, `--reuse` and `--needs` into settings of steps, and
+//! refuses them where they would have no effect.
 
-use vivat_programs::Steps;
 use vivat_programs::exec::{self, COMMAND};
-use vivat_shared::commands::EACH_PROGRAM;
-use vivat_shared::job::{InputFormat, StepInput, StepSpec};
+use vivat_shared::job::{StepInput, StepSpec};
 use vivat_shared::reading::PREFIX;
 use vivat_shared::stage;
 use vivat_shared::task_settings::{
@@ -13,12 +11,8 @@ use vivat_shared::task_settings::{
 
 use crate::args::settings::JobArgs;
 use crate::failure::Failure;
+use crate::query::is_each;
 use crate::{programs, query};
-
-/// Returns true if a step runs `each`. A binary's own program may have that name instead.
-pub fn is_each(step: &StepSpec) -> bool {
-    step.program == EACH_PROGRAM && step.parameters.contains_key(COMMAND)
-}
 
 /// Refuses a step without reducers, as the user typed it, if its program needs them.
 pub fn check_reducers(step: &StepSpec) -> Result<(), Failure> {
@@ -26,16 +20,24 @@ pub fn check_reducers(step: &StepSpec) -> Result<(), Failure> {
         return Ok(());
     }
     let entry = programs::find(&step.program)?;
-    let has_commands = !entry.commands.is_empty();
-    let reduces = ["reducer", "combiner"]
-        .iter()
-        .any(|it| step.parameters.contains_key(*it));
-    let has_steps = matches!(entry.steps, Steps::Several(_))
-        && vivat_programs::expand(step, InputFormat::Text).is_ok_and(|it| it.len() > 1);
-    if has_commands && reduces || has_steps || stage::PROGRAMS.contains(&entry.name) {
-        return Err(needs_shuffle(step));
+    let has = |names: [&str; 2]| {
+        names.iter().any(|it| {
+            step.parameters
+                .get(*it)
+                .is_some_and(|value| value != "false")
+        })
+    };
+    let needs_one = match entry.name {
+        "grep" => has(["line-numbers", "count"]),
+        _ if !entry.commands.is_empty() => has(["reducer", "combiner"]),
+        // These would answer for each split, which looks like an answer for the input.
+        name => vivat_programs::is_built_in(name),
+    };
+    if needs_one {
+        Err(needs_shuffle(step))
+    } else {
+        Ok(())
     }
-    Ok(())
 }
 
 fn needs_shuffle(step: &StepSpec) -> Failure {
@@ -47,11 +49,7 @@ fn needs_shuffle(step: &StepSpec) -> Failure {
 }
 
 /// Adds the settings to the steps that will be submitted. What a step says itself stays.
-pub fn apply(
-    steps: &mut Vec<StepSpec>,
-    flags: &JobArgs,
-    format: InputFormat,
-) -> Result<(), Failure> {
+pub fn apply(steps: &mut Vec<StepSpec>, flags: &JobArgs) -> Result<(), Failure> {
     if flags.keep_going {
         keep_going(steps)?;
     }
@@ -67,9 +65,7 @@ pub fn apply(
                 );
             }
         } else if step.reducers == 0 && !stage::PROGRAMS.contains(&step.program.as_str()) {
-            // Every part would have a header, and a close would see no shuffled records.
-            let is_table = vivat_programs::writes_a_table(&step.program, step.format(format));
-            if step.closes || is_table && step.program != exec::NAME {
+            if step.closes {
                 return Err(needs_shuffle(step));
             }
             set(step, RESULTS, PARTS);

@@ -29,6 +29,15 @@ pub struct CommandArgs {
         value_parser = switch
     )]
     pub command_network: bool,
+    /// Install and keep the packages that jobs require: on or off
+    #[arg(
+        long,
+        value_name = "SWITCH",
+        action = ArgAction::Set,
+        default_value = "off",
+        value_parser = switch
+    )]
+    pub environments: bool,
     /// Files and directories that commands may read, in addition to the system's programs
     #[arg(long, value_name = "PATH,...", value_delimiter = ',')]
     pub command_reads: Vec<PathBuf>,

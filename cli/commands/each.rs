@@ -5,8 +5,9 @@ use std::os::unix::fs::MetadataExt;
 use vivat_programs::exec::{COMMAND, STDOUT, VERSION};
 use vivat_shared::commands::EACH_PROGRAM;
 
+use super::fit::fit_to_cluster;
 use super::run::run_draft;
-use super::submit::{fit_to_cluster, submit_as};
+use super::submit::submit_as;
 use crate::app::App;
 use crate::args::FlagSources;
 use crate::args::each::EachArgs;

@@ -17,6 +17,7 @@ mod data;
 mod describe;
 mod dev;
 mod each;
+mod fit;
 mod r#gen;
 mod health;
 mod job;

@@ -7,21 +7,20 @@ use std::time::Duration;
 use vivat_client::{LeaderClient, host};
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::JobId;
-use vivat_shared::task_settings::is_map_only;
+
 use vivat_shared::view::JobView;
 
+use super::fit::fit_to_cluster;
 use crate::app::App;
 use crate::args::FlagSources;
 use crate::args::job::RunArgs;
 use crate::commands::job::{end_of, rounds_table, summary};
 use crate::commands::run_as::Written;
-use crate::commands::submit::{
-    bring_and_submit, fit_to_cluster, is_far, leave_names, submit_draft,
-};
+use crate::commands::submit::{bring_and_submit, is_far, leave_names, submit_draft};
 use crate::commands::ui::{Beside, beside};
 use crate::commands::{data, output, table_file, upload};
 use crate::embedded::Embedded;
-use crate::failed_inputs;
+
 use crate::failure::{Failure, exit};
 use crate::follow::{Ended, check_success, follow};
 use crate::paths::{self, Place, PlaceKind};
@@ -29,7 +28,7 @@ use crate::progress::Progress;
 use crate::quantity::TimeSpan;
 use crate::signals::Interrupt;
 use crate::spec::{Draft, local_output};
-use crate::{form, passed_over, sequential};
+use crate::{failed_inputs, form, passed_over, sequential};
 
 /// Reports the end of a job, and returns a failure if it did not succeed.
 pub type OnEnd<'a> = dyn Fn(&JobView) -> Result<(), Failure> + 'a;
@@ -39,11 +38,7 @@ pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<()
     let mut draft = Draft::new(args.what, &args.job, given, &paths::here()?)?;
     if args.sequential {
         draft.use_text_programs();
-        if draft.steps.iter().any(is_map_only) {
-            return Err(
-                Failure::usage("--sequential runs no step without a shuffle").hint("leave it out"),
-            );
-        }
+
         return sequential::run(app, &draft);
     }
     fit_to_cluster(app, &mut draft).await?;

@@ -99,14 +99,10 @@ impl Uploads {
                 draft.inputs.extend_from_slice(places);
                 continue;
             }
-            let is_each = draft.steps.first().is_some_and(crate::task_flags::is_each);
-            for load in loads(
-                places,
-                are_tables || draft.format == InputFormat::Csv,
-                is_each,
-            )
-            .await?
-            {
+            let is_each = draft.steps.first().is_some_and(query::is_each);
+            let is_typed = draft.steps.first().is_some_and(query::reads_batches);
+            let are_tables = are_tables || is_typed || draft.format == InputFormat::Csv;
+            for load in loads(places, are_tables, is_each).await? {
                 let place = self.put(app, key, load, format).await?;
                 draft.inputs.push(place);
             }
@@ -222,22 +218,21 @@ async fn loads(places: &[Place], are_tables: bool, is_each: bool) -> Result<Vec<
     let patterns = places.iter().map(|place| place.clone().input(&host));
     let patterns: Vec<_> = patterns.collect();
     let listing = tokio::task::spawn_blocking(move || {
-        if is_each {
-            let mut named = Vec::new();
-            for pattern in patterns.chunks(1) {
-                for file in vivat_worker::list_inputs(pattern)? {
-                    let name = vivat_worker::relative_name(&pattern[0].display, &file.display);
-                    named.push((file.display.len() - name.len(), file));
-                }
+        let mut named = Vec::new();
+        for pattern in &patterns {
+            let files = vivat_worker::list_inputs(std::slice::from_ref(pattern))?;
+            // The workers will not see the folders beside these files.
+            if are_tables {
+                vivat_worker::refuse_history(pattern, &files, &|it| Path::new(it).is_dir())?;
             }
-            return Ok(grouped_at(named));
+            let prefix =
+                |path: &str| path.len() - vivat_worker::relative_name(&pattern.display, path).len();
+            named.extend(files.into_iter().map(|file| (prefix(&file.display), file)));
         }
-        let files = vivat_worker::list_inputs(&patterns)?;
-        // The workers will not see the folders beside these files.
-        for table in patterns.iter().filter(|_| are_tables) {
-            vivat_worker::refuse_history(table, &files, &|it| Path::new(it).is_dir())?;
-        }
-        Ok::<_, FailureCause>(grouped(files))
+        Ok::<_, FailureCause>(match is_each {
+            true => grouped_at(named),
+            false => grouped(named.into_iter().map(|(_, file)| file).collect()),
+        })
     });
     let listed = listing.await;
     let listed = listed.map_err(|_| Failure::failed("listing the input panicked"))?;

@@ -206,7 +206,7 @@ def test_whole_files_are_records(tmp_path: Path) -> None:
     texts = ["{\n}\n", "no end"]
     for number, text in enumerate(texts):
         (tmp_path / str(number)).write_text(text)
-    assert sorted(vivat.files(tmp_path, format="whole-file").collect()) == sorted(texts)
+    assert sorted(vivat.files(tmp_path / "?", format="whole-file").collect()) == sorted(texts)
 
 
 def test_values_of_a_key_may_be_longer_than_a_line_and_keep_their_order(tmp_path: Path) -> None:

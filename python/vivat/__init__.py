@@ -23,12 +23,13 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from vivat.cluster import Cluster, connect, files, rows, run, sql, submit
+    from vivat.cluster import Cluster, blobs, connect, files, items, rows, run, sql, submit, table
     from vivat.counters import count
     from vivat.errors import (
         Cancelled,
         Conflict,
         FunctionFailed,
+        InputsFailed,
         JobFailed,
         NotAllowed,
         NotFound,
@@ -43,12 +44,24 @@ if TYPE_CHECKING:
     from vivat.result import Result
 
 _MODULES = {
-    "cluster": ("Cluster", "connect", "files", "rows", "run", "sql", "submit"),
+    "cluster": (
+        "Cluster",
+        "blobs",
+        "connect",
+        "files",
+        "items",
+        "rows",
+        "run",
+        "sql",
+        "submit",
+        "table",
+    ),
     "counters": ("count",),
     "errors": (
         "Cancelled",
         "Conflict",
         "FunctionFailed",
+        "InputsFailed",
         "JobFailed",
         "NotAllowed",
         "NotFound",
@@ -70,6 +83,7 @@ __all__ = [
     "Conflict",
     "Flow",
     "FunctionFailed",
+    "InputsFailed",
     "Job",
     "JobFailed",
     "KeyedFlow",
@@ -81,13 +95,16 @@ __all__ = [
     "Unavailable",
     "UsageError",
     "VivatError",
+    "blobs",
     "connect",
     "count",
     "files",
+    "items",
     "rows",
     "run",
     "sql",
     "submit",
+    "table",
 ]
 
 

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import json
 import os
+import secrets
 from collections.abc import Iterable, Mapping
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Union
 
-from vivat.command import Command, words_of, words_of_parameters
+from vivat.command import Command, cleaning_up, words_of, words_of_parameters
 from vivat.errors import Conflict, NotFound, UsageError, VivatError
 from vivat.flow import Flow
-from vivat.job import Job
+from vivat.job import INPUTS_FAILED, Job
 from vivat.plan import Plan
 from vivat.progress import Progress
 from vivat.result import Result, format_in, writes_table, written_to
+from vivat.saved import Saved
 from vivat.written import KINDS, Parquet, input_of
 
 Name = Union[str, "os.PathLike[str]"]
@@ -71,9 +75,26 @@ class Cluster:
         is_table = writes_table(job, lambda: options.get("format") or _format(Path(program)))
         if wanted := options.get("output_format"):
             is_table = True
+        handle = Job(self._command, job["job_id"])
         if "://" in place:
-            return Result(Job(self._command, job["job_id"])._parts, is_table, job)
-        return KINDS.get(wanted, Result)(written_to(Path(place)), is_table, job, keep)
+            result = Result(handle._parts, is_table, job)
+        else:
+            result = KINDS.get(wanted, Result)(written_to(Path(place)), is_table, job, keep)
+        if job["counters"].get(INPUTS_FAILED):
+            result.failures = self._failures(handle, place)
+        return result
+
+    def _failures(self, job: Job, place: str) -> list[dict[str, str]]:
+        if self.live_workers() is not None:
+            return job.failures()
+        # The job's own cluster has ended.
+        manifest = f"{place.rstrip('/')}/_manifest.json"
+        if "://" in place:
+            return list(json.loads(self._command.text("each", manifest, "--", "cat"))["failed"])
+        with suppress(NotADirectoryError):
+            return list(json.loads(Path(manifest).read_bytes())["failed"])
+        # The result is one file, so the warning has named them all.
+        return []
 
     def submit(
         self,
@@ -93,19 +114,32 @@ class Cluster:
     def sql(self, query: str, /, **tables: Any) -> Result:
         """Runs a query, waits for it and returns its result, whose columns keep their types.
 
-        An input in single quotes is a table. Each keyword names one more: an input, or a data frame
-        of pandas, Polars or Arrow. An interrupt cancels the query.
+        An input in single quotes is a table. Each keyword names one more: an input, a flow, or a
+        data frame of pandas, Polars or Arrow. An interrupt cancels the query.
         """
         keep = TemporaryDirectory(prefix="vivat-result-")
         result = Path(keep.name, "result.parquet")
         words = ["sql", "--output-format=parquet", f"--output={result}"]
-        with TemporaryDirectory(prefix="vivat-tables-") as folder, Progress(True) as changes:
+        with cleaning_up(), ExitStack() as stack:
+            folder = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-"))
             for number, (name, table) in enumerate(tables.items()):
+                if isinstance(table, Flow):
+                    table = self._saved(table, f"{folder}/{number}", stack)
                 words.append(f"--table={name}={input_of(table, Path(folder, f'{number}.parquet'))}")
+            changes = stack.enter_context(Progress(True))
             job = self._command.json(*words, "--", query, changes=changes)
         if not result.exists():
             raise UsageError("the statement is not a query", code="usage", exit=2)
         return Parquet(written_to(result), True, job, keep)
+
+    def _saved(self, flow: Flow[Any], folder: str, stack: ExitStack) -> Result:
+        """Runs a flow for a query. In a cluster, its rows stay with the workers."""
+        if flow._cluster is not self or self.live_workers() is None:
+            return flow.save(folder, "parquet")
+        name = f"flow-{secrets.token_hex(8)}"
+        saved = flow.save(f"vivat://{name}", "parquet")
+        stack.callback(self.remove, name)
+        return saved
 
     def files(
         self,
@@ -125,7 +159,41 @@ class Cluster:
         self, inputs: Inputs, *, python: str | None = None, **options: Any
     ) -> Flow[dict[str, str]]:
         """Returns a flow over the rows of tables such as CSV files. Each row is a dict."""
-        return self._flow(inputs, options, python, Plan(reads_rows=True))
+        return self._flow(inputs, options, python, Plan(source="rows"))
+
+    def table(
+        self, inputs: Any, *, python: str | None = None, **options: Any
+    ) -> Flow[dict[str, Any]]:
+        """Returns a flow over a table with its types: files, a query's result or a data frame.
+
+        `map_batches` gets Arrow batches, and other functions a dict for each row.
+        """
+        plan = Plan(source="table")
+        if isinstance(inputs, Saved):
+            # CSV with one column looks like plain text.
+            options = {"format": inputs.format.replace("txt", "text"), **options}
+            inputs = inputs.place
+        if not isinstance(inputs, Result) and not hasattr(inputs, "columns"):
+            return self._flow(inputs, options, python, plan)
+        from vivat import arrow
+
+        table = arrow.table_of(inputs.arrow() if isinstance(inputs, Result) else inputs)
+        return Flow(self, (), {**options, "python": python}, plan, table)
+
+    def blobs(
+        self, inputs: Inputs, *, python: str | None = None, **options: Any
+    ) -> Flow[tuple[str, bytes]]:
+        """Returns a flow with the path and the exact bytes of each file."""
+        return self._flow(inputs, options, python, Plan(source="blobs"))
+
+    def items(
+        self, values: Iterable[Any], *, python: str | None = None, **options: Any
+    ) -> Flow[Any]:
+        """Returns a flow over values of this process, spread over all slots and in their order."""
+        values = list(values)
+        types = tuple(dict.fromkeys(map(type, values)))
+        plan = Plan(source="items", item_types=types)
+        return Flow(self, (), {**options, "python": python}, plan, values)
 
     def _flow(
         self, inputs: Inputs, options: Mapping[str, Any], python: str | None, plan: Plan
@@ -133,7 +201,7 @@ class Cluster:
         names = _names(inputs)
         if not names:
             raise UsageError("no input is named", code="usage", exit=2)
-        return Flow(self, tuple(names), options, python, plan)
+        return Flow(self, tuple(names), {**options, "python": python}, plan)
 
     def table_format(self, name: str) -> str:
         """Detects the format of a local table. Remote tables are assumed to be CSV."""
@@ -201,6 +269,13 @@ class Cluster:
         command = self._command
         return Result(lambda: command.stream("data", "cat", name), table)
 
+    def fetch(self, place: str, folder: Name) -> None:
+        """Copies the files of `vivat://NAME`, or of a prefix of a store, to a new directory."""
+        if place.startswith("vivat://"):
+            self._command.json("data", "get", place.removeprefix("vivat://"), os.fspath(folder))
+        else:
+            self._command.json("each", place, f"--output={folder}", "--stdout={name}", "--", "cat")
+
     def datasets(self) -> list[dict[str, Any]]:
         """Returns descriptions of the datasets."""
         return self._command.json("data", "ls")  # type: ignore[no-any-return]
@@ -211,12 +286,17 @@ class Cluster:
 
     def hosts(self) -> set[str] | None:
         """Returns the machines that the workers are on, or `None` if no cluster is configured."""
+        workers = self.live_workers()
+        return None if workers is None else {worker["host"] for worker in workers}
+
+    def live_workers(self) -> list[dict[str, Any]] | None:
+        """Returns descriptions of the connected workers, or `None` if no cluster is configured."""
         try:
             workers = self.workers()
         except UsageError:
             return None
         gone = ("lost", "stopped")
-        return {worker["host"] for worker in workers if worker["state"] not in gone}
+        return [worker for worker in workers if worker["state"] not in gone]
 
 
 def _format(program: Path) -> str | None:
@@ -251,3 +331,6 @@ submit = _default.submit
 files = _default.files
 rows = _default.rows
 sql = _default.sql
+table = _default.table
+blobs = _default.blobs
+items = _default.items

@@ -18,6 +18,7 @@ from typing import Any
 
 from vivat import plain
 from vivat.keys import canonical
+from vivat.texts import text_line as text_line
 
 # Prefix of keys that are written as canonical strings.
 _MADE = b"\x01"
@@ -25,6 +26,9 @@ _MADE = b"\x01"
 _KEYED = b"="
 # Integers below this are written in decimal, which is shorter than a pickle.
 _DIGITS_MAX = 1 << 63
+# Lines have a limit. A longer value takes several, and all but the last begin with `_MORE`.
+_PIECE_BYTES = 4 << 20
+_MORE = b"*"
 
 
 def pair_line(key: Any, value: Any) -> bytes:
@@ -33,19 +37,39 @@ def pair_line(key: Any, value: Any) -> bytes:
         shown = key.encode()
     elif isinstance(key, str) and key.isprintable():
         # A `str` subclass must group with equal strings and keep its class.
-        return b"%b\t%b%b" % (str.encode(key), _KEYED, packed((key, value)))
+        return folded(_KEYED + packed((key, value)), str.encode(key) + b"\t")
     else:
         shown = _MADE + canonical(key).encode("utf-8", "backslashreplace")
         value = (key, value)
     if type(value) is int and -_DIGITS_MAX < value < _DIGITS_MAX:
         return b"%b\t%d\n" % (shown, value)
-    return b"%b\t%b" % (shown, packed(value))
+    return folded(packed(value), shown + b"\t")
+
+
+def folded(line: bytes, prefix: bytes = b"") -> bytes:
+    """Returns a line as lines that are short enough, each with the prefix."""
+    if len(line) <= _PIECE_BYTES:
+        return prefix + line
+    *starts, last = range(0, len(line), _PIECE_BYTES)
+    pieces = (prefix + _MORE + line[at : at + _PIECE_BYTES] + b"\n" for at in starts)
+    return b"".join((*pieces, prefix, line[last:]))
+
+
+def unfolded(lines: Iterable[bytes]) -> Iterator[bytes]:
+    """Joins what `folded` has divided, if it had no prefix."""
+    return (line for _, line in pairs(b"\t" + line for line in lines))
 
 
 def pairs(lines: Iterable[bytes]) -> Iterator[tuple[bytes, bytes]]:
-    """Splits lines of the shuffle into key and value."""
+    """Splits lines of the shuffle into key and value. The lines of a key keep their order."""
+    pieces = []
     for line in lines:
         key, _, value = line.partition(b"\t")
+        if value[:1] == _MORE:
+            pieces.append(value[1:].rstrip(b"\n"))
+            continue
+        if pieces:
+            value, pieces = b"".join((*pieces, value)), []
         yield key, value
 
 
@@ -86,14 +110,14 @@ def unpacked(line: bytes) -> Any:
 
 def result_line(kind: str, number: int, records: Sequence[Any]) -> bytes:
     """Returns a line of a job's result. `kind` and `number` say how lines become one value."""
-    return b2a_base64(plain.dumps((kind, number, records)))
+    return folded(b2a_base64(plain.dumps((kind, number, records))))
 
 
 def gathered(lines: Iterable[bytes]) -> Any:
     """Returns the value of a job's result."""
     kind, number = "list", 0
     batches = []
-    for line in lines:
+    for line in unfolded(lines):
         kind, number, records = plain.loads(a2b_base64(line))
         batches.append(records)
     records = [record for batch in batches for record in batch]
@@ -105,24 +129,3 @@ def gathered(lines: Iterable[bytes]) -> Any:
         best = heapq.nlargest(number, records, key=lambda ranked: ranked[0])
         return [record for _, record in best]
     return records
-
-
-def text_line(record: Any) -> bytes:
-    """Formats a record as a readable line. The fields of a tuple are separated by tabs."""
-    fields = record if isinstance(record, tuple) else (record,)
-    return ("\t".join(map(_field, fields)) + "\n").encode("utf-8", "surrogateescape")
-
-
-def _field(value: Any) -> str:
-    if isinstance(value, (dict, list, tuple)):
-        import json
-
-        return json.dumps(value, ensure_ascii=False, default=_in_json)
-    return str(value)
-
-
-def _in_json(value: Any) -> Any:
-    # Write NumPy scalars and arrays as JSON numbers and lists, not as strings.
-    if hasattr(value, "tolist"):
-        return value.tolist()
-    return list(value) if isinstance(value, (set, frozenset)) else str(value)

@@ -4,22 +4,31 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
+import sys
 import sysconfig
+import traceback
+import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from itertools import takewhile
 from pathlib import Path
-from threading import Thread
+from threading import Thread, current_thread, main_thread
 from typing import IO, Any, Callable
 
-from vivat.errors import NotFound, VivatError, error_of
+from vivat.errors import InputsFailed, NotFound, UsageError, VivatError, error_of, usage
 
 # How long a command may clean up after an interrupt.
 _CLEANING_SECONDS = 10
 # Prints the boot id on macOS, where all processes see the same files.
 _MACOS_BOOT = ("/usr/sbin/sysctl", "-n", "kern.bootsessionuuid")
+# The exit code of a job that is done, but has left out inputs.
+_INPUTS_FAILED = 8
+# Keywords that are not flags.
+_KEYWORDS = ("columns", "progress", "python", "requirements")
 
 # A callback for job updates, in the form that `vivat job watch -o ndjson` prints it.
 Changes = Callable[[Mapping[str, Any]], None]
@@ -86,8 +95,22 @@ class Command:
                     changes(json.loads(line))
             reader.join()
         if process.returncode:
-            raise _error(process.returncode, said, b"".join(printed))
+            error = _error(process.returncode, said, b"".join(printed))
+            if process.returncode != _INPUTS_FAILED:
+                raise self._in_python(error, words) if isinstance(error, UsageError) else error
+            warnings.warn(error.message, InputsFailed, stacklevel=_depth())
         return b"".join(printed)
+
+    def _in_python(self, error: UsageError, words: Sequence[str]) -> UsageError:
+        """Returns an error that speaks of keywords instead of flags."""
+        if wrong := re.match(r"unexpected argument '--([\w-]+)", error.message):
+            command = words[: 2 if words[0] in ("job", "data") else 1]
+            flags = re.findall(r"(?m)^ +(?:-\w, )?--([a-z-]+)", self.text(*command, "--help"))
+            known = [flag.replace("-", "_") for flag in flags]
+            return unknown_keyword(wrong[1].replace("-", "_"), [*known, *_KEYWORDS])
+        flag = re.compile(r"'--([a-z-]+)(?: <|\[=)[^']*'")
+        message = flag.sub(lambda it: it[1].replace("-", "_") + "=", error.message)
+        return error if message == error.message else usage(message)
 
     @contextmanager
     def _started(self, form: str, words: Sequence[str]) -> Iterator[subprocess.Popen[bytes]]:
@@ -101,12 +124,48 @@ class Command:
             start_new_session=True,
             env={**os.environ, "NO_COLOR": "1", "VIVAT_PROGRESS": "json"},
         )
-        with process:
+        with cleaning_up(), process:
             try:
                 yield process
             except BaseException:
                 _end(process)
                 raise
+
+
+@contextmanager
+def cleaning_up() -> Iterator[None]:
+    """Lets SIGTERM and SIGHUP end the script by an exception, so that jobs and files go with it.
+
+    A script's own handlers stay.
+    """
+
+    def leave(number: int, _: object) -> None:
+        raise SystemExit(128 + number)
+
+    numbers = (signal.SIGTERM, signal.SIGHUP) if current_thread() is main_thread() else ()
+    unhandled = [number for number in numbers if signal.getsignal(number) == signal.SIG_DFL]
+    for number in unhandled:
+        signal.signal(number, leave)
+    try:
+        yield
+    finally:
+        for number in unhandled if current_thread() is main_thread() else ():
+            signal.signal(number, signal.SIG_DFL)
+
+
+def _depth() -> int:
+    """Returns how many frames of this package there are up to the user's line."""
+    frames = (frame for frame, _ in traceback.walk_stack(sys._getframe()))
+    return len(list(takewhile(lambda it: it.f_globals.get("__package__") == "vivat", frames)))
+
+
+def unknown_keyword(name: str, known: Sequence[str]) -> UsageError:
+    """Returns the error for a keyword that does not exist."""
+    from difflib import get_close_matches
+
+    close = get_close_matches(name, known, 1, 0.55)
+    advice = f"did you mean {close[0]!r}?" if close else f"there are {', '.join(sorted(known))}"
+    return usage(f"unexpected keyword argument {name!r}: {advice}")
 
 
 def _reader(pipe: IO[bytes], said: list[bytes]) -> Thread:
@@ -150,14 +209,23 @@ def words_of(options: Mapping[str, Any]) -> list[str]:
     words = []
     for name, value in options.items():
         flag = "--" + name.replace("_", "-")
+        if name == "speculation" and isinstance(value, bool):
+            value = "on" if value else "off"
         if value is None or value is False:
             continue
         if value is True:
             words.append(flag)
             continue
         values = value if isinstance(value, (list, tuple)) else [value]
-        words += [f"{flag}={one}" for one in values]
+        words += [f"{flag}={word_of(one)}" for one in values]
     return words
+
+
+def word_of(value: Any) -> str:
+    """Returns a flag's value: `{"gpu": 1, "cores": 2}` is `gpu=1,cores=2`."""
+    if isinstance(value, Mapping):
+        return ",".join(f"{name}={amount}" for name, amount in value.items())
+    return str(value)
 
 
 def words_of_parameters(parameters: Mapping[str, Any]) -> list[str]:
@@ -176,7 +244,7 @@ def words_of_parameters(parameters: Mapping[str, Any]) -> list[str]:
             value = str(value).lower()
         elif isinstance(value, (list, tuple)):
             # The words of a command may have commas and spaces.
-            is_command = name in ("mapper", "combiner", "reducer")
+            is_command = name in ("mapper", "combiner", "reducer", "command", "setup")
             texts = list(map(str, value))
             value = json.dumps(texts) if is_command else ",".join(texts)
         words.append(f"--param={name}={value}")

@@ -7,6 +7,7 @@ a mark to a pipe when it finishes. Without the mark, code 0 is a failure.
 
 from __future__ import annotations
 
+import atexit
 import gc
 import os
 import signal
@@ -21,6 +22,8 @@ _CUT_SHORT = (
     "A function, or a library that it calls, ended the Python process with exit code 0 before the "
     "task had finished. Return to go on with the next record, or raise an exception."
 )
+
+_exit = os._exit
 
 
 def begin() -> Callable[[], None]:
@@ -40,19 +43,28 @@ def begin() -> Callable[[], None]:
     return lambda: _mark(told)
 
 
+def leave(code: int) -> NoReturn:
+    """Exits, without waiting for threads that functions have left running."""
+    if sum(not thread.daemon for thread in threading.enumerate()) > 1:
+        atexit._run_exitfuncs()
+        sys.stderr.flush()
+        _exit(code)
+    sys.exit(code)
+
+
 def _mark(told: int) -> None:
     os.write(told, b".")
 
 
 def _show_exits() -> None:
     """Makes `os._exit` raise an exception, so that the traceback shows who called it."""
-    leave, task = os._exit, os.getpid()
+    task = os.getpid()
 
     def shown(status: int) -> NoReturn:
         # Child processes may exit freely. On another thread the exception would go unnoticed.
         if os.getpid() == task and threading.current_thread() is threading.main_thread():
             raise SystemExit(f"os._exit({status}) would end the task before its last record")
-        leave(status)
+        _exit(status)
 
     os._exit = shown
 

@@ -69,6 +69,15 @@ class TimedOut(VivatError, TimeoutError):
     """The wait timed out. The job keeps running."""
 
 
+class InputsFailed(UserWarning):
+    """A job with `keep_going` has left out inputs. `Result.failures` lists them."""
+
+
+def usage(message: str, hint: str = "") -> UsageError:
+    """Returns the error for a wrong argument."""
+    return UsageError(message, code="usage", hint=hint, exit=2)
+
+
 _CLASSES: dict[int, type[VivatError]] = {
     2: UsageError,
     3: NotFound,

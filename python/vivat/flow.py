@@ -2,26 +2,23 @@
 
 from __future__ import annotations
 
-import json
+import hashlib
+import inspect
 import os
 import re
-import shutil
-import sys
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from glob import glob
+from functools import partial
 from operator import index, itemgetter
-from pathlib import Path
-from tempfile import mkdtemp
 from typing import TYPE_CHECKING, Any, Callable, Generic, TypeVar
 
+from vivat import batches, mapreduce, shuffles, sinks
 from vivat import plan as planned
-from vivat import shuffles, sinks
-from vivat.command import this_host
-from vivat.errors import Conflict, UsageError
-from vivat.job import FINGERPRINT
+from vivat.command import unknown_keyword
+from vivat.errors import Conflict, UsageError, usage
+from vivat.job_file import JobFile, files_of
 from vivat.plan import Operation, Plan, Step
+from vivat.saved import Saved, suffix_of
 
 if TYPE_CHECKING:
     from vivat.cluster import Cluster
@@ -29,16 +26,10 @@ if TYPE_CHECKING:
     from vivat.mapreduce import MapReduce
     from vivat.result import Result
 
-# Up to this input size, one reducer merges all counts. A second would not repay its startup time.
-_SMALL_BYTES = 4 << 20
-# Lets a task read several small files. It is an environment variable, because workers of earlier
-# releases refuse parameters that they do not know.
-_READS_FRAMES = "env.VIVAT_READS_FRAMES"
-# Tells the tasks that their input is one record.
-_READS_WHOLE_FILES = "env.VIVAT_WHOLE_FILES"
-# Matches the environment variables that describe a task's input file. A function may read such a
-# variable only once, so a job that mentions one gets one file per task.
-_OF_FILE = re.compile(rb"map[._]input")
+# What mrjob would call, and Vivat does not.
+_OF_MRJOB = re.compile(
+    r"steps|combiner_(init|final)|(mapper|combiner|reducer)_(raw|cmd|pre_filter)"
+)
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -60,15 +51,17 @@ class Flow(Generic[T]):
     _cluster: Cluster
     _inputs: tuple[str, ...]
     _options: Mapping[str, Any]
-    _python: str | None = None
     _plan: Plan = field(default_factory=Plan)
+    # A list or an Arrow table of this process, instead of inputs.
+    _local: Any = field(default=None, compare=False)
+    # What tasks need, by the number of shuffles before them.
+    _needs: Mapping[int, Mapping[str, Any]] = field(default_factory=dict)
     # What `top` compares, if it is given no function.
     _rank: Callable[[Any], Any] = _itself
 
     def __repr__(self) -> str:
-        return (
-            f"<vivat.Flow over {', '.join(self._inputs)}; collect(), top(10) or save(...) run it>"
-        )
+        over = ", ".join(self._inputs) or self._plan.source
+        return f"<vivat.Flow over {over}; collect(), top(10) or save(...) run it>"
 
     def map(self, function: Callable[[T], U]) -> Flow[U]:
         """Applies a function to each record."""
@@ -84,6 +77,38 @@ class Flow(Generic[T]):
         """Applies a function that turns each record into any number of records."""
         return self._with(planned.Flattening(_called(function)))
 
+    def map_batches(
+        self,
+        function: Callable[..., Any],
+        size: int | None = None,
+        *,
+        format: str | None = None,
+        needs: Mapping[str, Any] | None = None,
+        **unknown: Any,
+    ) -> Flow[Any]:
+        """Applies a function to batches of up to `size` records.
+
+        A class is made once for each process, and then called with each batch. `format` is `list`,
+        `arrow`, `pandas` or `numpy`; the default is `arrow` for tables, else `list`. `needs` is
+        what each task reserves, like `{"gpu": 1}`.
+        """
+        for name in unknown:
+            raise unknown_keyword(name, ("size", "format", "needs"))
+        if format is not None and format not in batches.FORMATS:
+            raise usage(f"format is one of {', '.join(batches.FORMATS)}, not {format!r}")
+        if size is not None and index(size) < 1:
+            raise usage(f"size is at least 1, not {size}")
+        if isinstance(function, type) and "__call__" not in dir(function):
+            raise TypeError(f"{function.__name__} needs a method __call__(self, batch)")
+        flow = self._with(batches.Batching(_called(function), size, format))
+        if not needs:
+            return flow
+        segment = len(self._plan.steps)
+        before = self._needs.get(segment, {})
+        if any(before.get(name, amount) != amount for name, amount in needs.items()):
+            raise usage("functions without a shuffle between them share a task: give needs= once")
+        return replace(flow, _needs={**self._needs, segment: {**before, **needs}})
+
     def counts(self) -> Flow[tuple[T, int]]:
         """Counts equal records. Produces `(record, count)` pairs."""
         return self._shuffled(shuffles.Counting())
@@ -95,7 +120,14 @@ class Flow(Generic[T]):
     def map_reduce(self, job: MapReduce | type[MapReduce]) -> Flow[Any]:
         """Applies a class with a mapper and a reducer, and perhaps a combiner."""
         job = job() if isinstance(job, type) else job
-        return self.flat_map(job.mapper)._shuffled(job.shuffle())
+        for name in dir(job):
+            method = getattr(type(job), name, None)
+            if callable(method) and _OF_MRJOB.fullmatch(name):
+                raise usage(f"{name} would never be called", "`vivat mrjob` runs scripts of mrjob")
+            if callable(method) and name.startswith(("mapper", "combiner", "reducer")):
+                _called(method)
+        pairs = self._with(partial(mapreduce.mapped, job))
+        return pairs._shuffled(job.shuffle(), partial(mapreduce.reduced, job))
 
     def collect(self, **options: Any) -> list[T]:
         """Runs the job and returns all records."""
@@ -117,14 +149,36 @@ class Flow(Generic[T]):
         """Runs the job and returns the largest records, by `key`.
 
         Pairs that `counts` and `reduce` made are compared by their value, unless `key` is given.
+        After `map`, records are compared whole again.
         """
-        largest = sinks.Largest(_amount(number), key or self._rank)
+        largest = sinks.Largest(_amount(number), _called(key or self._rank))
         return self._values(largest, options)  # type: ignore[no-any-return]
 
-    def save(self, output: str, **options: Any) -> Result:
-        """Runs the job and writes the records as lines, to a directory or as `vivat://NAME`."""
-        with self._job_file(sinks.Text(), keep=False) as file:
-            return self._cluster.run(file, output=output, **{**self._options, **options})
+    def save(
+        self,
+        output: str | os.PathLike[str],
+        format: str | None = None,
+        *,
+        columns: Sequence[str] | None = None,
+        **options: Any,
+    ) -> Result:
+        """Runs the job and lets workers write a directory, `vivat://NAME` or a prefix of a store.
+
+        `format` is `parquet`, or `jsonl`, `csv` or `text`, perhaps with `.gz` or `.zst`; the
+        default is the output's suffix, else text. `columns` names the fields of tuples.
+        """
+        output, given = os.fspath(output), {**self._options, **options}
+        suffix = suffix_of(output, format)
+        is_per_file = (
+            self._plan.source in ("table", "blobs") or given.get("reuse") or given.get("keep_going")
+        )
+        suffix = suffix or (".txt" if is_per_file and not self._plan.steps else "")
+        if columns and suffix.partition(".txt")[0] == "":
+            raise usage("text has no columns", 'add format="csv"')
+        job = self._job(sinks.File(suffix, columns) if suffix else sinks.Text(), options)
+        with job.written() as file:
+            result = self._cluster.run(file, output=output, **job.flags())
+        return Saved(self._cluster, output, suffix, result) if suffix else result
 
     def submit(self, key: str | None = None, **options: Any) -> Job:
         """Starts the job and returns it without waiting. `Job.values()` returns its records.
@@ -132,12 +186,11 @@ class Flow(Generic[T]):
         The same `key` gives the same job: later, or in another process, `Cluster.job(key=...)`
         finds it. Reusing a key with different functions, inputs or options raises `Conflict`.
         """
-        sink = sinks.Everything()
-        options = {**self._options, **options}
-        fingerprint = None if key is None else self._fingerprint(sink, options)
+        new = self._job(sinks.Everything(), options)
+        fingerprint = None if key is None else _fingerprint(new)
         try:
-            with self._job_file(sink, keep=True, fingerprint=fingerprint) as file:
-                return self._cluster.submit(file, key=key, **options)
+            with new.written(keep=True, fingerprint=fingerprint) as file:
+                return self._cluster.submit(file, key=key, **new.flags())
         except Conflict as error:
             # Take the job id from the error, because other users' jobs may have the same key.
             known = re.search(r"\bjob-\d+\b", error.message.replace(f"`{key}`", ""))
@@ -154,14 +207,21 @@ class Flow(Generic[T]):
             )
         return job
 
-    def _fingerprint(self, sink: sinks.Sink, options: Mapping[str, Any]) -> str:
-        from vivat.fingerprint import fingerprint
-
-        return fingerprint(replace(self._plan, sink=sink), self._inputs, options, self._python)
+    def _job(self, sink: sinks.Sink, options: Mapping[str, Any]) -> JobFile:
+        plan, options = replace(self._plan, sink=sink), {**self._options, **options}
+        if plan.source == "lines" and options.get("format") == "whole-file":
+            plan = replace(plan, source="texts")
+        elif plan.source in ("blobs", "items") and options.keys() & {"format", "encoding"}:
+            raise usage(f"{plan.source} have neither a format nor an encoding")
+        elif str(options.get("format")).startswith("fixed:"):
+            raise usage("flows read no records of a fixed length", "vivat.blobs gives the bytes")
+        data = () if self._local is None else files_of(self._local, plan, options)
+        return JobFile(self._cluster, plan, self._inputs, data, options, self._needs)
 
     def _values(self, sink: sinks.Sink, options: Mapping[str, Any]) -> Any:
-        with self._job_file(sink, keep=False) as file:
-            return self._cluster.run(file, **{**self._options, **options}).values()
+        job = self._job(sink, options)
+        with job.written() as file:
+            return self._cluster.run(file, **job.flags()).values()
 
     def _with(self, operation: Operation) -> Flow[Any]:
         plan = self._plan
@@ -173,92 +233,26 @@ class Flow(Generic[T]):
             plan = replace(plan, steps=(*before, last))
         return replace(self, _plan=plan, _rank=_itself)
 
-    def _shuffled(self, shuffle: shuffles.Shuffle) -> Flow[Any]:
-        plan = replace(self._plan, steps=(*self._plan.steps, Step(shuffle)))
+    def _shuffled(self, shuffle: shuffles.Shuffle, around: Operation | None = None) -> Flow[Any]:
+        plan = replace(self._plan, steps=(*self._plan.steps, Step(shuffle, around=around)))
         return replace(self, _plan=plan, _rank=itemgetter(1))
 
-    @contextmanager
-    def _job_file(
-        self, sink: sinks.Sink, keep: bool, fingerprint: str | None = None
-    ) -> Iterator[str]:
-        """Yields the path of a job file. `keep` leaves it on disk for a background job."""
-        from vivat.packing import pack
 
-        packed = pack(replace(self._plan, sink=sink))
-        directory = Path(mkdtemp(prefix="vivat-job-"))
-        try:
-            yield self._write(directory, packed, fingerprint)
-        except BaseException:
-            keep = False
-            raise
-        finally:
-            if not keep:
-                shutil.rmtree(directory, ignore_errors=True)
+def _fingerprint(job: JobFile) -> str:
+    from vivat.fingerprint import fingerprint
 
-    def _write(self, directory: Path, packed: bytes, fingerprint: str | None) -> str:
-        # The commands of a task may run as a different user.
-        directory.chmod(0o755)
-        archive = directory / "job.zip"
-        archive.write_bytes(packed)
-        file = directory / "job.toml"
-        variables: dict[str, str] = {} if _OF_FILE.search(packed) else {_READS_FRAMES: "1"}
-        if self._options.get("format") == "whole-file":
-            variables = {_READS_WHOLE_FILES: "1"}
-        if fingerprint is not None:
-            variables[FINGERPRINT] = fingerprint
-        file.write_text(self._text(archive, variables), encoding="utf-8")
-        return str(file)
-
-    def _text(self, archive: Path, variables: Mapping[str, str]) -> str:
-        hosts = self._cluster.hosts()
-        is_near = hosts is None or hosts <= {this_host()}
-        python = self._python or (sys.executable if is_near else "python3")
-        roles = ["mapper", "reducer"] if self._plan.steps else ["mapper"]
-        text = [
-            'name = "python"',
-            f"input = {_toml(self._inputs)}",
-            f"side-files = {{ {_toml('job.zip')} = {_toml(str(archive))} }}",
-        ]
-        if self._plan.reads_rows:
-            # The option `format` overrides the job file. The other options imply CSV.
-            known = {"format", "delimiter", "quote", "skip_lines", "no_header"}
-            is_told = not known.isdisjoint(self._options)
-            format = "csv" if is_told else self._cluster.table_format(self._inputs[0])
-            text.append(f"format = {_toml(format)}")
-        if hosts is None:
-            # There is only one worker, so a retry would not help.
-            text.append("max-attempts = 1")
-        if self._only_counts() and _are_small(self._inputs):
-            # The user's `reducers` option overrides this.
-            text.append("reducers = 1")
-        for step in range(max(1, len(self._plan.steps))):
-            text += ["[[step]]", 'program = "exec"', "[step.params]", '"env.PYTHONHASHSEED" = "0"']
-            text += [f"{_toml(name)} = {_toml(value)}" for name, value in variables.items()]
-            for role, word in zip(roles, ("map", "reduce")):
-                text.append(f"{role} = {_toml([python, 'job.zip', word, str(step)])}")
-        return "\n".join(text) + "\n"
-
-    def _only_counts(self) -> bool:
-        """Returns true if the reduces only count. User functions there might need all cores."""
-        steps = self._plan.steps
-        counting = (isinstance(step.shuffle, shuffles.Counting) for step in steps)
-        return bool(steps) and all(counting) and not any(step.operations for step in steps)
-
-
-def _are_small(inputs: Iterable[str]) -> bool:
-    """Returns true if all inputs are local files and their total size is small."""
-    total = 0
-    for name in inputs:
-        files = glob(name, recursive=True)
-        if not files or not all(map(os.path.isfile, files)):
-            return False
-        total += sum(map(os.path.getsize, files))
-    return total <= _SMALL_BYTES
+    options = {**job.options, "data": [hashlib.sha256(it).hexdigest() for it in job.data] or None}
+    python = options.pop("python", None)
+    return fingerprint(job.plan, job.inputs, options, python)
 
 
 def _called(function: T) -> T:
     if not callable(function):
         raise TypeError(f"a function is needed, not {function!r:.100}")
+    for called in (function, function.__call__):
+        if inspect.iscoroutinefunction(called) or inspect.isasyncgenfunction(called):
+            name = getattr(function, "__name__", "f")
+            raise TypeError(f"nothing would await {name}: use lambda x: asyncio.run({name}(x))")
     return function
 
 
@@ -266,11 +260,6 @@ def _amount(number: int) -> int:
     if index(number) < 0:
         raise UsageError(f"{number} is not a valid number of records", code="usage", exit=2)
     return index(number)
-
-
-def _toml(value: Any) -> str:
-    """Formats a string or a list of strings as TOML. That equals JSON, except for DEL."""
-    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007F")
 
 
 @dataclass(frozen=True)

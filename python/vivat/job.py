@@ -14,6 +14,8 @@ from vivat.result import Result, format_in, writes_table
 # The parameter that holds the job's fingerprint, for comparison with later submissions. Workers of
 # every release accept it, because it only sets an environment variable.
 FINGERPRINT = "env.VIVAT_FINGERPRINT"
+# The counter of the inputs that were left out.
+INPUTS_FAILED = "task.inputs.failed"
 
 
 class Job:
@@ -54,7 +56,14 @@ class Job:
     def result(self, timeout: float | None = None) -> Result:
         """Waits for the job and returns its output."""
         job = self.wait(timeout).describe()
-        return Result(self._parts, writes_table(job, self._format), job)
+        result = Result(self._parts, writes_table(job, self._format), job)
+        if job["counters"].get(INPUTS_FAILED):
+            result.failures = self.failures()
+        return result
+
+    def failures(self) -> list[dict[str, str]]:
+        """Returns the inputs that `keep_going` has left out."""
+        return list(self._command.json("job", "failures", self.id))
 
     def _format(self) -> str | None:
         try:

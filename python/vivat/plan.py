@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, Callable
 
+from vivat.batches import Batches, Batching
+from vivat.heartbeat import counted
 from vivat.shuffles import Shuffle
 from vivat.sinks import Sink
 
@@ -25,7 +27,7 @@ class Mapping:
     def __call__(self, records: Iterable[Any]) -> Iterable[Any]:
         # Avoid `map`: it would end silently if the function raised `StopIteration`.
         function = self.function
-        return (function(record) for record in records)
+        return (function(record) for record in counted(records))
 
 
 @dataclass(eq=False, repr=False)
@@ -36,7 +38,9 @@ class Filtering:
 
     def __call__(self, records: Iterable[Any]) -> Iterable[Any]:
         function = bool if self.function is None else self.function
-        return (record for record in records if function(record))
+        if isinstance(records, Batches):
+            return records.filtered(function)
+        return (record for record in counted(records) if function(record))
 
 
 @dataclass(eq=False, repr=False)
@@ -50,7 +54,7 @@ class Flattening:
 
     def _made(self, records: Iterable[Any]) -> Iterator[Iterable[Any]]:
         function = self.function
-        for record in records:
+        for record in counted(records):
             made = function(record)
             if type(made) is not list and not _is_iterable(made):
                 name = getattr(function, "__qualname__", type(function).__name__)
@@ -58,7 +62,7 @@ class Flattening:
                     f"{name} returned {made!r:.100} for a record: return a list of records, or "
                     "use yield; an empty list drops the record"
                 )
-            yield made
+            yield made if type(made) is list else counted(made)
 
 
 @dataclass(eq=False, repr=False)
@@ -67,6 +71,8 @@ class Step:
 
     shuffle: Shuffle
     operations: tuple[Operation, ...] = ()
+    # Adds what a reducer yields before its first key and after its last.
+    around: Operation | None = None
 
 
 @dataclass(eq=False, repr=False)
@@ -76,12 +82,23 @@ class Plan:
     operations: tuple[Operation, ...] = ()
     steps: tuple[Step, ...] = ()
     sink: Sink | None = None
-    # Whether records are rows of tables, not lines.
-    reads_rows: bool = False
+    # What the records of the input are: lines, texts, rows, table, blobs or items.
+    source: str = "lines"
+    # The classes of the items. Naming them here sends their modules along.
+    item_types: tuple[type, ...] = ()
     # Source of notebook cells and scripts, by file name, for tracebacks.
     sources: dict[str, list[str]] = field(default_factory=dict)
     # Classes of notebook cells and scripts, by name. Records passed between tasks refer to them.
     classes: dict[str, type] = field(default_factory=dict)
+
+    def segment(self, number: int) -> tuple[Operation, ...]:
+        """Returns the operations that have this many shuffles before them."""
+        return self.steps[number - 1].operations if number else self.operations
+
+    def is_warm(self, number: int) -> bool:
+        """Returns true if a segment has a class that should be made once for each process."""
+        batching = (it for it in self.segment(number) if isinstance(it, Batching))
+        return any(isinstance(it.function, type) for it in batching)
 
 
 def _is_iterable(value: Any) -> bool:

@@ -46,6 +46,8 @@ class Result:
         self._source = source
         self.is_table = is_table
         self.job: Mapping[str, Any] = job or {}
+        # The inputs that `keep_going` has left out, each with `input`, `cause` and `log`.
+        self.failures: list[dict[str, str]] = []
         # The directory of the parts is deleted together with this object.
         self._keep = keep
 

@@ -11,6 +11,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any, Callable, Protocol
 
+from vivat.heartbeat import counted
+
 Function = Callable[..., Any]
 
 
@@ -55,7 +57,7 @@ class Folding:
 
     def add(self, records: Iterable[Any]) -> int:
         key_of, fold, values = self._key, self._fold, self._values
-        for record in records:
+        for record in counted(records):
             key = key_of(record)
             values[key] = fold(values[key], record) if key in values else record
         return len(values)
@@ -65,7 +67,7 @@ class Folding:
         return values.items()
 
     def merged(self, key: Any, values: Iterator[Any]) -> Iterable[tuple[Any, Any]]:
-        return ((key, functools.reduce(self._fold, values)),)
+        return ((key, functools.reduce(self._fold, counted(values))),)
 
 
 class Grouping:
@@ -100,17 +102,17 @@ class Grouping:
         if self._combiner is None:
             return groups.items()
         combined: dict[Any, list[Any]] = {}
-        for group in groups.items():
+        for group in counted(groups.items()):
             for key, value in self._combiner(*group) or ():
                 combined.setdefault(key, []).append(value)
         return combined.items()
 
     def merged(self, key: Any, values: Iterator[list[Any]]) -> Iterable[Any]:
-        together = (value for batch in values for value in batch)
+        together = (value for batch in values for value in counted(batch))
         made = self._reducer(key, together)
         if made is not None and not hasattr(made, "__iter__"):
             raise TypeError(f"the reducer returned {made!r:.100}: it must yield records")
-        return made or ()
+        return counted(made or ())
 
 
 def together(key: Any, values: Iterator[Any]) -> Iterable[tuple[Any, list[Any]]]:

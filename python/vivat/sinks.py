@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, islice
 from typing import Any, Callable, Protocol
 
-from vivat import codec
+from vivat import codec, texts
+from vivat.batches import Batches, lists
+from vivat.heartbeat import counted
 
 # Records on one line of a result.
 _BATCH = 1000
@@ -22,34 +24,22 @@ class Sink(Protocol):
     def finish(self) -> Iterable[bytes]:
         """Returns the last lines."""
 
-    def is_full(self) -> bool:
-        """Returns true if no further records change the result."""
-
-
-def _batches(records: Iterable[Any]) -> Iterator[list[Any]]:
-    rest = iter(records)
-    while batch := list(islice(rest, _BATCH)):
-        yield batch
-
 
 class Everything:
     """Keeps all records."""
 
     def add(self, records: Iterable[Any]) -> Iterator[bytes]:
-        return (codec.result_line("list", 0, batch) for batch in _batches(records))
+        return (codec.result_line("list", 0, batch) for batch in lists(records, _BATCH))
 
     def finish(self) -> Iterable[bytes]:
         return ()
-
-    def is_full(self) -> bool:
-        return False
 
 
 class Between(Everything):
     """Hands all records to the next step. They may be of any class."""
 
     def add(self, records: Iterable[Any]) -> Iterator[bytes]:
-        return map(codec.packed, _batches(records))
+        return (codec.folded(codec.packed(batch)) for batch in lists(records, _BATCH))
 
 
 class Text(Everything):
@@ -59,6 +49,31 @@ class Text(Everything):
         return map(codec.text_line, records)
 
 
+class File(Everything):
+    """Writes the records of one input as a file. The worker names and compresses it."""
+
+    def __init__(self, suffix: str, columns: Sequence[str] | None):
+        self.suffix = suffix
+        self._columns = columns
+
+    def add(self, records: Iterable[Any]) -> Iterator[bytes]:
+        format, columns = self.suffix.split(".")[1], self._columns
+        is_typed = isinstance(records, Batches)
+        if format == "parquet":
+            from vivat import arrow
+
+            if isinstance(records, Batches) and not columns:
+                return arrow.parquet_file(records.batches)
+            return arrow.parquet_file(
+                arrow.from_records(it, columns) for it in lists(records, _BATCH)
+            )
+        if format == "csv":
+            return texts.csv_lines(records, columns)
+        if columns:
+            records = (texts.as_row(record, columns) for record in records)
+        return texts.json_lines(records, is_typed) if format == "jsonl" else Text().add(records)
+
+
 class Number(Everything):
     """Counts the records."""
 
@@ -66,7 +81,10 @@ class Number(Everything):
         self._number = 0
 
     def add(self, records: Iterable[Any]) -> Iterator[bytes]:
-        self._number += sum(1 for _ in records)
+        if isinstance(records, Batches):
+            self._number += sum(batch.num_rows for batch in records.batches)
+        else:
+            self._number += sum(1 for _ in records)
         return iter(())
 
     def finish(self) -> Iterable[bytes]:
@@ -88,9 +106,6 @@ class First:
     def finish(self) -> Iterable[bytes]:
         return ()
 
-    def is_full(self) -> bool:
-        return self._left == 0
-
 
 class Largest(Everything):
     """Keeps the records with the highest `rank`."""
@@ -101,7 +116,7 @@ class Largest(Everything):
         self._best: list[tuple[Any, Any]] = []
 
     def add(self, records: Iterable[Any]) -> Iterator[bytes]:
-        ranked = ((self._rank(record), record) for record in records)
+        ranked = ((self._rank(record), record) for record in counted(records))
         both = chain(self._best, ranked)
         self._best = heapq.nlargest(self._number, both, key=lambda pair: pair[0])
         return iter(())

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from vivat.errors import UsageError
 from vivat.result import Result
+from vivat.saved import Saved
 
 if TYPE_CHECKING:
     import pandas
@@ -78,6 +79,8 @@ def input_of(table: Any, spare: Path) -> str:
     """Returns a table as the name of an input. A data frame is first written to `spare`."""
     if isinstance(table, (str, os.PathLike)):
         return str(os.fspath(table))
+    if isinstance(table, Saved):
+        return table.place
     if hasattr(table, "write_parquet"):
         table.write_parquet(spare)
     elif hasattr(table, "to_parquet"):

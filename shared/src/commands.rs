@@ -64,6 +64,20 @@ pub const PROGRAMS_SEPARATOR: &str = ",";
 /// The program that runs the commands of users.
 pub const COMMAND_PROGRAM: &str = "exec";
 
+/// The parameter with a command that builds an environment for a step's other commands.
+pub const SETUP_PARAMETER: &str = "setup";
+
+/// The label of a worker that builds environments.
+pub const ENVIRONMENTS_LABEL: &str = "setting.environments";
+
+/// Returns true if a step needs an environment, and a worker with these labels builds none.
+#[must_use]
+pub fn refuses_environment(labels: &BTreeMap<String, String>, step: &StepSpec) -> bool {
+    runs_commands(step)
+        && step.parameters.contains_key(SETUP_PARAMETER)
+        && !labels.contains_key(ENVIRONMENTS_LABEL)
+}
+
 /// The program that runs a command for each file.
 pub const EACH_PROGRAM: &str = "each";
 

@@ -18,6 +18,8 @@ mod dataset_jobs;
 mod datasets;
 mod disk_load;
 mod disk_mounts;
+mod each;
+mod each_cluster;
 mod equal_bytes;
 mod errors;
 mod exactly_once;

@@ -84,6 +84,8 @@ pub struct WorkerConfig {
     pub resources: Resources,
     /// The devices of those resources.
     pub devices: Vec<Device>,
+    /// Where environments for commands are kept. Without it, none are built.
+    pub environments: Option<PathBuf>,
     /// Files that jobs may read and write by path. The worker's own directory is never among them.
     pub files: OpenFiles,
     /// Networks that URLs of jobs may lead to. Addresses where cloud machines get their credentials
@@ -139,13 +141,15 @@ impl WorkerConfig {
     pub(crate) fn rules(&self) -> Rules {
         let programs = self.programs.clone();
         let files = self.files.clone();
-        Rules::new(
+        let mut rules = Rules::new(
             self.commands.clone(),
             programs,
             files,
             &self.dir,
             self.slots,
-        )
+        );
+        rules.environments.clone_from(&self.environments);
+        rules
     }
 
     /// Returns the defaults: one slot, any free port on loopback.
@@ -170,6 +174,7 @@ impl WorkerConfig {
             commands: CommandRules::default(),
             resources: Resources::default(),
             devices: Vec::new(),
+            environments: None,
             files: OpenFiles::all(),
             networks: Networks::default(),
             fail_after: None,

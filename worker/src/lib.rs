@@ -22,6 +22,7 @@ mod load;
 mod metrics;
 mod remote;
 mod results;
+mod reuse;
 mod rules;
 mod runner;
 mod session;
@@ -45,9 +46,9 @@ pub use config::{
 pub use dir::DirError;
 pub use hours::{Hours, ParseHoursError};
 pub use remote::display_url;
-pub use results::{Reason, preview_reuse, relative_name};
+pub use results::is_marker;
+pub use reuse::{Reason, preview_reuse, relative_name};
 pub use rules::command_memory_bytes;
-pub use sink::is_marker;
 pub use sink::objects::{ObjectResult, ReadError};
 pub use source::history::refuse as refuse_history;
 pub use source::{

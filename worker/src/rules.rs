@@ -19,6 +19,8 @@ const MEMORY_SHARE: (u64, u64) = (3, 4);
 pub(crate) struct Rules {
     /// Rules for the commands of jobs.
     pub(crate) commands: CommandRules,
+    /// Where their environments are kept, if any may be built.
+    pub(crate) environments: Option<PathBuf>,
     /// The programs that it runs. If empty, all that it has.
     programs: Vec<String>,
     /// Files that jobs may read and write by path.
@@ -54,6 +56,7 @@ impl Rules {
         commands.memory_bytes.get_or_insert_with(share);
         Self {
             commands,
+            environments: None,
             programs,
             files,
         }

@@ -70,6 +70,7 @@ impl Child {
                 format!("--cluster={}", layout.endpoints().join(",")),
                 format!("--slots={}", args.slots),
                 "--command-network=on".to_owned(),
+                "--environments=on".to_owned(),
                 format!("--listen={}", member.addresses[0]),
             ]),
         }

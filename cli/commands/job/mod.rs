@@ -6,6 +6,7 @@ mod logs;
 mod output;
 mod plan;
 mod plan_reuse;
+mod plan_workers;
 mod report;
 mod retry;
 mod show;

@@ -1,25 +1,23 @@
 //! `vivat job plan`: shows what a job would do. It sends and writes nothing.
 
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde_json::{Value, json};
 use vivat_client::data::DatasetView;
-use vivat_client::{ClientError, LeaderClient, NodeView, host};
+use vivat_client::{ClientError, LeaderClient, host};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::SCHEME;
-use vivat_shared::job::{JobSpec, OutputLocation, StepInput, StepSpec};
-use vivat_shared::resources::Resources;
+use vivat_shared::job::{JobSpec, OutputLocation, StepInput};
 use vivat_shared::shown::shown;
 use vivat_shared::task_settings::{self, REUSE, is_map_only};
-use vivat_shared::view::WorkerState;
 use vivat_worker::{Cutting, InputPreview, Preview, Sharing, Standing, UrlFile, preview, standing};
 
 use super::plan_reuse::Reuse;
+use super::plan_workers::Workers;
 use crate::app::App;
 use crate::args::job::PlanArgs;
 use crate::args::{FlagSources, Print};
-use crate::commands::submit::is_far;
 use crate::embedded;
 use crate::failure::{Failure, exit};
 use crate::paths;
@@ -28,7 +26,6 @@ use crate::query;
 use crate::reading::reading_of;
 use crate::spec::{Draft, sharing};
 use crate::worker_names::label_of;
-use crate::worker_settings::{opens, runs};
 
 /// How many inputs are listed one by one: a shell may have expanded a glob to thousands.
 const INPUTS_TOLD_MAX: usize = 64;
@@ -103,65 +100,6 @@ async fn inputs(
         all.for_each(|preview| preview.splits = 0);
     }
     Ok(found)
-}
-
-/// The workers of a cluster, and what decides which of them this job can use.
-#[derive(Debug, Default)]
-struct Workers {
-    nodes: Vec<NodeView>,
-    /// The job's local files are copied to the cluster first, so any worker can run it.
-    is_far: bool,
-    /// The job's local files.
-    files: Vec<PathBuf>,
-    steps: Vec<StepSpec>,
-}
-
-impl Workers {
-    async fn of(client: &LeaderClient, draft: &Draft) -> Result<Self, Failure> {
-        let files: Vec<&Path> = draft.files_of_this_host().collect();
-        Ok(Self {
-            nodes: client.list_workers().await?,
-            is_far: is_far(client, &files).await?,
-            files: files.into_iter().map(Path::to_owned).collect(),
-            steps: draft.steps.clone(),
-        })
-    }
-
-    /// Returns why a worker would get none of the job's tasks, or `None` if it can get some.
-    fn unfit(&self, node: &NodeView) -> Option<&'static str> {
-        match node.worker.state {
-            WorkerState::Lost => Some("lost"),
-            WorkerState::Stopped => Some("stopped"),
-            WorkerState::Draining => Some("draining"),
-            WorkerState::Live => {
-                let has = Resources::from_labels(&node.worker.labels);
-                let reads_here = !self.files.is_empty() && !self.is_far;
-                if reads_here && node.host != host::identity() {
-                    Some("it does not see the paths of this machine")
-                } else if reads_here && !opens(node, &self.files) {
-                    Some("it does not open the job's files (--files)")
-                } else if !self.steps.iter().any(|step| runs(node, step)) {
-                    Some("its settings forbid the job's programs")
-                } else if !self
-                    .steps
-                    .iter()
-                    .any(|step| has.covers(&Resources::from_step(step)))
-                {
-                    Some("it lacks what the tasks need (--resources)")
-                } else {
-                    None
-                }
-            }
-        }
-    }
-
-    fn fit(&self) -> impl Iterator<Item = &NodeView> {
-        self.nodes.iter().filter(|node| self.unfit(node).is_none())
-    }
-
-    fn slots(&self) -> u32 {
-        self.fit().map(|node| node.worker.slots).sum()
-    }
 }
 
 /// What happens to something that already exists at the output's place.
@@ -258,9 +196,15 @@ async fn objects(url: &str) -> Result<Option<(u64, u64)>, Failure> {
 fn size_of(directory: &Path) -> (u64, u64) {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     entries
-        .filter_map(|entry| entry.metadata().ok())
-        .filter(std::fs::Metadata::is_file)
-        .fold((0, 0), |(files, bytes), it| (files + 1, bytes + it.len()))
+        .filter_map(|entry| Some((entry.path(), entry.metadata().ok()?)))
+        .map(|(path, it)| {
+            if it.is_dir() {
+                size_of(&path)
+            } else {
+                (1, it.len())
+            }
+        })
+        .fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
 }
 
 /// What is known of a job before it is submitted.

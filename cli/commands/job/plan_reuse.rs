@@ -7,7 +7,7 @@ use vivat_client::LeaderClient;
 use vivat_shared::job::JobSpec;
 use vivat_worker::{Reason, preview_reuse};
 
-use crate::commands::submit::replaced_dataset;
+use crate::commands::fit::replaced_dataset;
 use crate::failure::Failure;
 use crate::paths::PlaceKind;
 use crate::quantity::counted;

@@ -25,6 +25,7 @@
 //! | 2 | 0.3.0 | a retry goes on with the tasks that had finished |
 //! | 2 | 0.3.0 | a draining worker hands over segments and the blocks of unfinished outputs |
 //! | 2 | 0.3.0 | the plan of a step may append stages |
+//! | 2 | 0.3.0 | steps without a shuffle, whose results may be files with names of their own |
 //!
 //! The level rises through the log, after every master said that it can read the next one. It never
 //! falls. Until it rises, any master can go back to the previous release. A master that meets a

@@ -40,6 +40,11 @@ pub trait Host: Debug {
     fn allocation(&self) -> &Allocation {
         &NO_ALLOCATION
     }
+
+    /// Returns where environments for commands are kept, if any may be built.
+    fn environments(&self) -> Option<&Path> {
+        None
+    }
 }
 
 /// The host of tasks that run outside of a worker. It throws logs away.

@@ -45,7 +45,7 @@ pub use input::{
     table_format_of, table_header, typed, write_as_read, written_row,
 };
 pub use map::free_spare_memory;
-pub use per_file::{FileProgram, FileTask, Results, TakeBytes, read_stored};
+pub use per_file::{FileProgram, FileTask, Results, TableFacts, TakeBytes, read_stored};
 pub use runner::Runner;
 pub use segment::{
     SegmentCompression, SegmentError, SegmentFile, SegmentReader, SegmentWriter, verify,

@@ -6,6 +6,7 @@ use std::path::Path;
 use vivat_mapreduce::{Attempt, CounterSet, SideFiles};
 use vivat_shared::attempt::InputFile;
 
+use crate::PlanTask;
 use crate::input::of_input;
 use crate::{EngineError, InputError, InputOpener, StageSetting, WholeFile};
 
@@ -26,6 +27,16 @@ pub trait FileProgram {
     /// Returns true if results may depend on this side file in a way that no parameter shows.
     fn depends_on_side_file(&self, name: &str) -> bool;
 
+    /// Returns true if the inputs are read as one table.
+    fn reads_table(&self, setting: StageSetting<'_>) -> bool;
+
+    /// Finds the columns of that table. With `keeps_going`, it leaves faulty files to their tasks.
+    ///
+    /// # Errors
+    ///
+    /// See [`EngineError`].
+    fn plan_table(&self, task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError>;
+
     /// Runs over one input.
     ///
     /// # Errors
@@ -37,6 +48,15 @@ pub trait FileProgram {
     fn end_attempt(&self, attempt: Attempt<'_>);
 }
 
+/// What a plan has found out about a table.
+#[derive(Debug, Default)]
+pub struct TableFacts {
+    /// Its columns with their types. All results depend on them.
+    pub columns: String,
+    /// What every task gets.
+    pub plan: Vec<u8>,
+}
+
 /// One input of a task.
 #[derive(Debug)]
 pub struct FileTask<'t> {
@@ -44,6 +64,8 @@ pub struct FileTask<'t> {
     pub setting: StageSetting<'t>,
     /// The input.
     pub file: &'t WholeFile,
+    /// See [`TableFacts::plan`].
+    pub table: &'t [u8],
     /// The last part of its path.
     pub name: &'t str,
     /// Whether results have names. Otherwise they are appended to the task's part.

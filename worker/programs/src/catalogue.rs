@@ -173,6 +173,15 @@ pub fn writes_a_table(name: &str, format: InputFormat) -> bool {
     find(name).is_some_and(|it| it.always_writes_tables || is_table && it.writes_tables)
 }
 
+/// Returns true if a program is not one that a binary has registered.
+#[must_use]
+pub fn is_built_in(name: &str) -> bool {
+    BUILT_IN
+        .iter()
+        .chain(HIDDEN)
+        .any(|entry| entry.name == name)
+}
+
 /// Returns the program of that name.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static ProgramEntry> {

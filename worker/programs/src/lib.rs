@@ -42,8 +42,8 @@ mod word_count;
 mod words;
 
 pub use catalogue::{
-    RegisterError, asks_a_table, catalogue, expand, find, hidden, nearest, register, with_format,
-    writes_a_model, writes_a_table,
+    RegisterError, asks_a_table, catalogue, expand, find, hidden, is_built_in, nearest, register,
+    with_format, writes_a_model, writes_a_table,
 };
 pub use entry::{
     Build, Built, Expand, Format, Oracle, OracleInput, OracleWithFiles, ProgramEntry, Steps, built,

@@ -7,9 +7,7 @@
 //! In a dataset, an attempt's part holds its files and then its journal.
 
 mod names;
-mod preview;
 mod recipe;
-mod reuse;
 
 use std::collections::HashMap;
 use std::io::Write;
@@ -19,12 +17,9 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::{AttemptId, ClusterId, DatasetId, JobId};
 
-pub use self::names::relative_name;
-pub(crate) use self::names::{Input, check_distinct, is_allowed, named_inputs};
-pub use self::preview::preview_reuse;
+pub use self::names::is_marker;
+pub(crate) use self::names::{JOB_MARKER, MANIFEST, SUCCESS, check_distinct, is_allowed};
 pub(crate) use self::recipe::Recipe;
-pub(crate) use self::reuse::Earlier;
-pub use self::reuse::Reason;
 
 /// What the keys of files and journals begin with until they are committed.
 pub(crate) const PENDING: &str = "_pending/";
@@ -41,9 +36,9 @@ pub(crate) struct Record {
     /// Its path below the folder that the user named.
     pub name: String,
     pub bytes: u64,
-    /// See [`Input`].
+    /// Its time, its version on a server, or its checksum in a dataset.
     pub version: String,
-    /// See [`Input`].
+    /// The inode of a local file, and when that changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stamp: Option<String>,
     /// The hash of its bytes, if it has a stamp.

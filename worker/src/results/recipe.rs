@@ -48,6 +48,16 @@ impl Recipe {
         })
     }
 
+    /// Lets results depend on the columns of the table that all inputs form, if they form one.
+    pub fn add_columns(&mut self, columns: &str) {
+        if !columns.is_empty() {
+            let mut hash = Xxh3::new();
+            add(&mut hash, self.command.as_bytes());
+            add(&mut hash, columns.as_bytes());
+            self.command = text(&hash);
+        }
+    }
+
     /// Returns the hash of a local input.
     pub fn hash_of(path: &str) -> Option<String> {
         let mut hash = Xxh3::new();

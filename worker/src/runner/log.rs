@@ -203,6 +203,10 @@ impl Host for KeptLog {
     fn allocation(&self) -> &Allocation {
         &self.allocation
     }
+
+    fn environments(&self) -> Option<&Path> {
+        self.rules.environments.as_deref()
+    }
 }
 
 impl Drop for KeptLog {

@@ -136,6 +136,7 @@ mod tests {
             target: directory.join("out"),
             display: "out".to_owned(),
             staging: directory.join("staging"),
+            pending: Default::default(),
             moved_away: directory.join("old"),
             parent: directory.to_owned(),
             is_temporary,

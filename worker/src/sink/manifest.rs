@@ -19,12 +19,9 @@ use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::{ClusterId, JobId};
 use vivat_shared::job::JobSpec;
 
+pub(super) use crate::results::{JOB_MARKER, MANIFEST, SUCCESS};
 use crate::results::{Journal, Record};
 
-pub(super) const MANIFEST: &str = "_manifest.json";
-pub(super) const SUCCESS: &str = "_SUCCESS";
-/// How the name of the empty file begins.
-pub(super) const JOB_MARKER: &str = "_job.";
 const FORMAT_VERSION: u32 = 1;
 
 /// The file's content.
@@ -244,12 +241,6 @@ impl Manifest {
             _never_written => Err(ManifestError::Foreign),
         }
     }
-}
-
-/// Returns true for the names of the files of an output that are not parts.
-#[must_use]
-pub fn is_marker(name: &str) -> bool {
-    [MANIFEST, SUCCESS].contains(&name) || name.starts_with(JOB_MARKER)
 }
 
 /// Returns true if the directory is a complete output. A link to one does not count.

@@ -24,7 +24,7 @@ use vivat_shared::job::OutputLocation;
 use vivat_store::is_full;
 
 pub(crate) use commit::{CommitOrder, commit};
-pub use manifest::is_marker;
+
 pub(crate) use manifest::{Manifest, ManifestError, Origins, is_whole as is_whole_output};
 
 /// The paths of one job's output.

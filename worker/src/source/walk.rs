@@ -11,7 +11,7 @@ use vivat_shared::limits::INPUT_FILES_MAX;
 
 use super::list::is_absent;
 use super::pattern::{Pattern, Reached};
-use crate::sink::is_marker;
+use crate::results::is_marker;
 
 /// A directory that cannot be read, with the error.
 type Unreadable = (PathBuf, io::Error);

@@ -10,10 +10,12 @@
 //! - `source/` turns files into tables, with one module for each format.
 //! - `question/` makes a query of `group-by`, `join` and `sort`. Other programs get rows of text,
 //!   which `texts` makes of batches. `convert` gives types to the CSV that they have written.
+//! - `batches` sends the files of a table to Python.
 //! - `plan` is the plan attempt, and `tuning` its choices. `query` has DataFusion plan the text.
 //! - `stages/` cuts that plan, and `exchange/` carries batches from one stage to the next.
 //! - `task` runs a part of a stage; `sink` encodes the result; `program` makes a step of it all.
 
+mod batches;
 mod convert;
 mod exchange;
 mod floats;

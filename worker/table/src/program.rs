@@ -92,6 +92,7 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
 pub fn install() {
     vivat_engine::typed::install(crate::source::parquet_rows::open);
     vivat_programs::question::install(build_question);
+    crate::batches::READER.install();
 }
 
 /// Makes a query of a step that names a program over tables.

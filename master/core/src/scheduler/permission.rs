@@ -7,8 +7,9 @@
 use std::path::Path;
 
 use vivat_shared::commands::{
-    COMMAND_PROGRAM, PROGRAMS_LABEL, SANDBOX_LABEL, SANDBOX_MISSING_LABEL, SandboxMode, may_run,
-    needs_network, refuses_commands, refuses_network, runs_commands,
+    COMMAND_PROGRAM, ENVIRONMENTS_LABEL, PROGRAMS_LABEL, SANDBOX_LABEL, SANDBOX_MISSING_LABEL,
+    SandboxMode, may_run, needs_network, refuses_commands, refuses_environment, refuses_network,
+    runs_commands,
 };
 use vivat_shared::features::{FEATURES_LABEL, Features};
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
@@ -24,7 +25,8 @@ use vivat_shared::view::RELEASE_LABEL;
 use crate::state::{Job, Worker};
 
 /// The labels that [`permits`] reads.
-const SETTINGS: [&str; 8] = [
+const SETTINGS: [&str; 9] = [
+    ENVIRONMENTS_LABEL,
     RELEASE_LABEL,
     FEATURES_LABEL,
     PROGRAMS_LABEL,
@@ -88,7 +90,7 @@ pub(crate) fn knows_settings(worker: &Worker, spec: &JobSpec, task: TaskId) -> b
     step.is_none_or(|step| Features::from_labels(&worker.info.labels).knows_settings(step))
 }
 
-/// Returns true if the worker runs the task's program.
+/// Returns true if the worker runs the task's program, and builds its environment.
 pub(crate) fn runs_program(worker: &Worker, spec: &JobSpec, task: TaskId) -> bool {
     let program = match task.kind {
         TaskKind::Notify => match spec.notify {
@@ -98,6 +100,9 @@ pub(crate) fn runs_program(worker: &Worker, spec: &JobSpec, task: TaskId) -> boo
         TaskKind::Commit => None,
         TaskKind::Plan | TaskKind::Map | TaskKind::Reduce | TaskKind::Close => {
             let step = spec.steps.get(usize::from(task.round.step));
+            if step.is_some_and(|step| refuses_environment(&worker.info.labels, step)) {
+                return false;
+            }
             step.map(|step| step.program.as_str())
         }
     };

@@ -81,8 +81,8 @@ impl DatasetReader {
         Self::list(client, workers, dataset, decode_files).await
     }
 
-    /// Reads the manifest of a result whose files have names of their own. It is empty for any other
-    /// dataset.
+    /// Reads the manifest of a result whose files have names of their own. It is empty for any
+    /// other dataset.
     ///
     /// # Errors
     ///

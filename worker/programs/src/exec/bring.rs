@@ -145,7 +145,7 @@ mod tests {
     fn brought(given: &[(&str, &str)], files: &[(&str, &str)]) -> (Vec<String>, Vec<String>) {
         let here = folder();
         let own = |(a, b): &(&str, &str)| ((*a).to_owned(), (*b).to_owned());
-        let mut steps = [StepSpec::once(NAME, 1)];
+        let mut steps = [StepSpec::once(crate::exec::NAME, 1)];
         steps[0].parameters = given.iter().map(own).collect();
         let files = files.iter();
         let mut files: Vec<_> = files

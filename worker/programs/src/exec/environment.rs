@@ -131,7 +131,7 @@ pub(super) fn of_reduce(
     declared(settings, directory, all)
 }
 
-/// Returns the environment for a command that notifies of a job's end.
+/// Returns the environment for a command outside of a task: a notice, or `setup`.
 pub(super) fn of_notice(settings: &Settings, directory: &WorkDir) -> Environment {
     declared(settings, directory, of_all(directory))
 }

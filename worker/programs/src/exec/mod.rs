@@ -28,6 +28,7 @@ mod reducer;
 mod sandbox;
 mod script;
 mod settings;
+mod setup;
 mod stage;
 mod stderr;
 mod supervisor;
@@ -46,6 +47,7 @@ mod mapper;
 use std::sync::Arc;
 
 use vivat_mapreduce::{EncodedKey, MapContext, Program, ProgramError, ReduceContext};
+use vivat_shared::commands::SETUP_PARAMETER;
 use vivat_shared::job::{InputFormat, StepSpec};
 
 use crate::entry::{Built, Format, ProgramEntry, Steps, built};
@@ -54,7 +56,7 @@ use key::Shape;
 use settings::{COMBINE_FILES, Files, Role, Settings};
 
 pub use bring::bring_scripts;
-pub use each::{COMMAND, ENTRY as EACH_ENTRY, STDOUT, VERSION, uses_out};
+pub use each::{BatchReader, COMMAND, ENTRY as EACH_ENTRY, ReadBatches, STDOUT, VERSION, uses_out};
 #[cfg(feature = "wasm")]
 pub(crate) use module::ENTRY as MODULE_ENTRY;
 pub use notice::Notice;
@@ -118,6 +120,7 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
         OPEN_FILES,
         FILE_SIZE,
         NETWORK,
+        SETUP,
         FORMAT,
     ],
     formats: &[Format::Text, Format::Csv, Format::WholeFile, Format::Fixed],
@@ -151,6 +154,10 @@ const FILE_SIZE: ParameterSpec = text("file-size", "bytes of the largest file th
 const NETWORK: ParameterSpec = flag(
     "network",
     "give commands a network, if the worker allows it",
+);
+const SETUP: ParameterSpec = text(
+    SETUP_PARAMETER,
+    "command that fills the folder `environment`, once for each worker",
 );
 const KEY_FIELDS: ParameterSpec = integer(
     "key-fields",

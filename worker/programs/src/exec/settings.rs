@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use vivat_shared::commands::SETUP_PARAMETER;
 use vivat_shared::quantity::{bytes, millis};
 
 use crate::parameters::{ParameterError, Parameters};
@@ -35,15 +38,18 @@ pub(super) enum Role {
     Notice,
     /// Runs for each file.
     Each,
+    /// Builds the environment of the others.
+    Setup,
 }
 
 impl Role {
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Mapper,
         Self::Combiner,
         Self::Reducer,
         Self::Notice,
         Self::Each,
+        Self::Setup,
     ];
 
     /// Returns the name of the parameter with this command.
@@ -54,6 +60,7 @@ impl Role {
             Self::Reducer => "reducer",
             Self::Notice => "notify",
             Self::Each => "command",
+            Self::Setup => SETUP_PARAMETER,
         }
     }
 }
@@ -95,6 +102,9 @@ pub(super) struct Settings {
     reducer: Vec<String>,
     notice: Vec<String>,
     each: Vec<String>,
+    setup: Vec<String>,
+    /// The environment that `setup` has built.
+    pub built: OnceLock<PathBuf>,
     /// Leading fields of a line that are its key, at least 1.
     pub key_fields: usize,
     /// How many leading fields of the key decide the partition. `None` means all.
@@ -183,6 +193,8 @@ impl Settings {
             reducer: command(Role::Reducer)?,
             notice: Vec::new(),
             each: command(Role::Each)?,
+            setup: command(Role::Setup)?,
+            built: OnceLock::new(),
             key_fields: fields("key-fields").max(1),
             partition_fields: Some(fields("partition-fields")).filter(|count| *count > 0),
             sort_values: parameters.is_true("sort-values"),
@@ -213,11 +225,32 @@ impl Settings {
     pub fn of_notice(notice: &Notice<'_>, network: bool) -> Self {
         let variables = notice.variables.iter();
         Self {
+            notice: notice.words.to_vec(),
+            environment: variables
+                .map(|(name, value)| ((*name).to_owned(), value.replace('\0', " ")))
+                .collect(),
+            ..Self::without_commands(notice.time_max, network)
+        }
+    }
+
+    /// Returns the settings for `setup`. Nothing else of the job is in them, because other jobs
+    /// will use what it builds.
+    pub fn of_setup(&self, timeout: Duration, network: bool) -> Self {
+        Self {
+            setup: self.setup.clone(),
+            ..Self::without_commands(timeout, network)
+        }
+    }
+
+    fn without_commands(timeout: Duration, network: bool) -> Self {
+        Self {
             mapper: Vec::new(),
             combiner: Vec::new(),
             reducer: Vec::new(),
-            notice: notice.words.to_vec(),
+            notice: Vec::new(),
             each: Vec::new(),
+            setup: Vec::new(),
+            built: OnceLock::new(),
             key_fields: 1,
             partition_fields: None,
             sort_values: false,
@@ -225,10 +258,8 @@ impl Settings {
             partition_by: Fields::default(),
             raw: false,
             files: Files::Apart,
-            environment: variables
-                .map(|(name, value)| ((*name).to_owned(), value.replace('\0', " ")))
-                .collect(),
-            timeout: notice.time_max,
+            environment: BTreeMap::new(),
+            timeout,
             limits: Limits::default(),
             network,
             guest: None,
@@ -248,6 +279,7 @@ impl Settings {
             Role::Reducer => &self.reducer,
             Role::Notice => &self.notice,
             Role::Each => &self.each,
+            Role::Setup => &self.setup,
         }
     }
 

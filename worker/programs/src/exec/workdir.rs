@@ -14,6 +14,7 @@ use vivat_mapreduce::{Attempt, ProgramError, SideFiles};
 
 use super::sandbox::Sandbox;
 use super::settings::Settings;
+use super::setup;
 
 const NAME: &str = "command";
 /// Execute permission for anyone.
@@ -33,6 +34,20 @@ impl WorkDir {
     /// Creates the attempt's directory, links the side files into it under their names, and decides
     /// what else commands may do.
     pub fn create(
+        attempt: Attempt<'_>,
+        side_files: &SideFiles,
+        settings: &Settings,
+    ) -> Result<Self, ProgramError> {
+        let Some(environment) = setup::environment(attempt, side_files, settings)? else {
+            return Self::confined(attempt, side_files, settings);
+        };
+        let all = side_files.iter().chain([(setup::FOLDER, environment)]);
+        let all = all.map(|(name, path)| (name.to_owned(), path.to_owned()));
+        Self::confined(attempt, &all.collect(), settings)
+    }
+
+    /// Like [`Self::create`], but without an environment.
+    pub fn confined(
         attempt: Attempt<'_>,
         side_files: &SideFiles,
         settings: &Settings,

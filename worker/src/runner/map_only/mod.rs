@@ -19,12 +19,16 @@ use vivat_shared::task_settings::{self, KEEP_GOING, names_results};
 
 use super::{Fault, Runner};
 use crate::held::Grant;
-use crate::results::{Input, Recipe, ResultStore};
+use crate::results::{Recipe, ResultStore};
+use crate::reuse::Input;
 
-/// What the plan hands to every task. Each list is compressed apart, so a task unpacks only its own.
+/// What the plan hands to every task. Each list is compressed apart, so a task unpacks only its
+/// own.
 #[derive(Serialize, Deserialize)]
 struct Plan<'t> {
     recipe: Recipe,
+    /// What the program knows of the inputs as one table.
+    table: &'t [u8],
     /// How many splits all items have.
     splits: u32,
     /// The journal of the inputs that need not run. The first task continues it.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use lz4_flex::compress_prepend_size;
-use vivat_engine::FileProgram;
+use vivat_engine::{FileProgram, PlanTask, StageSetting, TableFacts};
 use vivat_shared::attempt::counters::INPUTS_REUSED;
 use vivat_shared::attempt::{Outcome, PlanChunk, PlanFindings};
 use vivat_shared::cause::FailureCause;
@@ -15,10 +15,11 @@ use vivat_shared::stage::{PlanWork, StageSpec, StagedPlan};
 use vivat_shared::task_settings::{self, EARLIER, KEEP_GOING, REUSE, names_results};
 
 use super::{Item, Plan, dataset, keeps_records, unreadable};
+use crate::datasets::PlannedFile;
 use crate::held::Grant;
-use crate::results::{
-    Earlier, Input, Journal, Reason, Recipe, Record, check_distinct, job_key, named_inputs,
-};
+use crate::results::{Journal, Recipe, Record, check_distinct, job_key};
+use crate::reuse::{Earlier, Input, Reason, named_inputs};
+use crate::runner::inputs::Listed;
 use crate::runner::log::SlotContext;
 use crate::runner::programs::reading_of;
 use crate::runner::work::{step, write_plan};
@@ -33,18 +34,19 @@ impl Runner {
         &self,
         grant: &Arc<Grant>,
         work: &PlanWork,
-        _slot: &SlotContext,
+        slot: &SlotContext,
     ) -> Result<Outcome, Fault> {
         let (program, step) = (self.program(grant)?, step(grant)?);
         let per_file = program.executable.as_per_file();
-        let items = match per_file {
-            Some(_) => self.file_items(grant, work)?,
-            None => self.split_items(grant, work)?,
+        let (items, table) = match per_file {
+            Some(_) => self.file_items(grant, work, slot)?,
+            None => (self.split_items(grant, work)?, TableFacts::default()),
         };
         let mut recipe = Recipe::default();
         if let Some(program) = per_file.filter(|_| names_results(step)) {
             check_names(program, &items)?;
             recipe = Recipe::new(step, program, &*self.side_files(grant)?)?;
+            recipe.add_columns(&table.columns);
         }
         let input_bytes = items.iter().map(Item::bytes).sum();
         let splits = items
@@ -63,6 +65,7 @@ impl Runner {
             .collect::<postcard::Result<Vec<_>>>()
             .map_err(unreadable)?;
         let plan = Plan {
+            table: &table.plan,
             recipe,
             splits,
             reused: &compress_prepend_size(&reused.encode()),
@@ -101,16 +104,35 @@ impl Runner {
         })))
     }
 
-    fn file_items(&self, grant: &Arc<Grant>, work: &PlanWork) -> Result<Vec<Item>, Fault> {
-        let inputs = match work.previous {
+    fn file_items(
+        &self,
+        grant: &Arc<Grant>,
+        work: &PlanWork,
+        slot: &SlotContext,
+    ) -> Result<(Vec<Item>, TableFacts), Fault> {
+        let program = self.program(grant)?;
+        let scratch = self
+            .dir
+            .slot_scratch(slot.cell)
+            .map_err(self.storage("a plan"))?;
+        let setting = self.setting(grant, &program, &scratch)?;
+        let reader = program
+            .executable
+            .as_per_file()
+            .filter(|it| it.reads_table(setting));
+        let mut inputs = match work.previous {
             None => {
                 let listed = self
                     .each_input(grant, step(grant)?, &work.datasets)?
                     .into_iter();
-                named_inputs(
-                    listed.filter_map(|it| Some((it.pattern?, it.files))),
-                    &grant.spec.output,
-                )
+                let listed: Vec<_> = listed
+                    .filter_map(|it| Some((it.pattern?, it.files)))
+                    .collect();
+                for (pattern, files) in listed.iter().filter(|_| reader.is_some()) {
+                    let files: Vec<_> = files.iter().map(|it| it.file.clone()).collect();
+                    self.refuse_history(grant, pattern, &files)?;
+                }
+                named_inputs(listed, &grant.spec.output)
             }
             Some(written) => {
                 let parts = self
@@ -122,13 +144,56 @@ impl Runner {
                     .collect()
             }
         };
+        let table = reader.map(|it| self.plan_table(grant, (it, setting), &mut inputs));
         let item = |(number, input)| Item {
             number,
             input,
             splits: Vec::new(),
             is_among_first: false,
         };
-        Ok((0..).zip(inputs).map(item).collect())
+        Ok((
+            (0..).zip(inputs).map(item).collect(),
+            table.transpose()?.unwrap_or_default(),
+        ))
+    }
+
+    /// Finds the columns of the inputs, and gives the later parts of a job's result their header.
+    fn plan_table(
+        &self,
+        grant: &Arc<Grant>,
+        (program, setting): (&dyn FileProgram, StageSetting<'_>),
+        inputs: &mut [Input],
+    ) -> Result<TableFacts, Fault> {
+        let pattern = grant.spec.inputs.first().cloned();
+        let display = pattern
+            .as_ref()
+            .map(|it| it.display.clone())
+            .unwrap_or_default();
+        let files = inputs
+            .iter()
+            .map(|it| PlannedFile::of(it.file.clone()))
+            .collect();
+        let table = self.whole_input(
+            grant,
+            Listed {
+                pattern,
+                display,
+                files,
+            },
+        )?;
+        for (input, whole) in inputs.iter_mut().zip(&table.files) {
+            input.file.header.clone_from(&whole.file.header);
+        }
+        let task = PlanTask {
+            setting,
+            inputs: vec![table],
+            split_bytes: grant.spec.split_bytes,
+            slots: 1,
+            threads: self.threads_of_plan(),
+            reasons: &[],
+        };
+        let planned = program.plan_table(task, task_settings::has(step(grant)?, KEEP_GOING));
+        planned.map_err(|error| self.stage_fault(grant, error))
     }
 
     /// Splits the input as the plan of maps does.

@@ -180,7 +180,11 @@ impl Task<'_> {
                     record.xxh3 = Recipe::hash_of(&input.file.path);
                 }
                 let has_none = writer.has_names && record.files.is_empty();
-                [(INPUTS_SUCCEEDED, true), (INPUTS_WITHOUT_RESULT, has_none)]
+                // The parts of an earlier step are not inputs to the user.
+                [
+                    (INPUTS_SUCCEEDED, self.grant.attempt.task.round.step == 0),
+                    (INPUTS_WITHOUT_RESULT, has_none),
+                ]
             }
             Err(failure) => {
                 record.failure = Some(failure);
@@ -274,6 +278,7 @@ impl Task<'_> {
             },
             name: item.input.folder_and_name().1,
             has_names: writer.has_names,
+            table: self.plan.table,
             side_files: self.side_files,
             job_scratch: &self.job_scratch,
             attempt: self.attempt(),

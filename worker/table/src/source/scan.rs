@@ -48,6 +48,17 @@ pub(crate) struct Table {
 }
 
 impl Table {
+    /// Returns the scan of one whole file.
+    pub(crate) fn scan_file(
+        &self,
+        number: usize,
+        access: &Access,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let entry = self.entry(number, 0..self.planned.files[number].file.bytes)?;
+        let scan = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), self.source());
+        Ok(Scan(&scan.with_file(entry).build()).for_task(0..1, access, false))
+    }
+
     pub(crate) fn new(
         planned: PlannedTable,
         settings: Settings,

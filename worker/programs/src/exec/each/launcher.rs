@@ -36,8 +36,8 @@ const PIECE_BYTES: usize = 64 * 1024;
 #[derive(Serialize, Deserialize)]
 pub(super) struct Launch {
     pub words: Vec<String>,
-    /// The file of the first word. A search for it would make the standard library use `fork`, which
-    /// is slow for this large binary.
+    /// The file of the first word. A search for it would make the standard library use `fork`,
+    /// which is slow for this large binary.
     pub program: Option<PathBuf>,
     /// Where the copy of the input goes, in the working directory.
     pub path: String,

@@ -7,24 +7,34 @@ mod exchange;
 mod frames;
 mod launcher;
 mod server;
+mod source;
+mod suffix;
 mod template;
+
+use std::time::Duration;
 
 use vivat_engine::{
     CloseReport, CloseTask, EngineError, Executable, FileProgram, FileTask, MapReport, MapTask,
-    ReduceReport, ReduceTask, Results, read_stored,
+    PlanTask, ReduceReport, ReduceTask, Results, StageSetting, TableFacts,
 };
 use vivat_mapreduce::{Attempt, ProgramError};
 use vivat_shared::attempt::InputOrigin;
 use vivat_shared::commands::EACH_PROGRAM;
 use vivat_shared::dataset::is_contained;
+use vivat_shared::job::InputFormat;
 
 use self::exchange::Exchange;
 pub(super) use self::launcher::become_launcher;
 use self::launcher::{Launch, OUT_FOLDER};
-use self::server::{Server, Servers};
+use self::server::{Lifetime, Server, Servers};
+use self::source::Source;
+pub use self::source::{BatchReader, ReadBatches};
+use self::suffix::Compressed;
 use self::template::{FILE, OUT, Values};
 use super::settings::{Role, Settings};
-use super::{CPU_TIME, FILE_SIZE, MEMORY, NETWORK, OPEN_FILES, TIMEOUT, VARIABLES, text};
+use super::{
+    CPU_TIME, FILE_SIZE, MEMORY, NETWORK, OPEN_FILES, SETUP, TIMEOUT, VARIABLES, flag, text,
+};
 use crate::{Built, Format, ParameterSpec, Parameters, ProgramEntry};
 
 /// The parameter with the command.
@@ -39,6 +49,8 @@ const INPUT_FOLDER: &str = "vivat-in";
 
 /// Nobody knows how long a command takes, so the last tasks must be small.
 const TASKS_PER_SLOT: u32 = 32;
+/// A new process may take seconds to import its libraries.
+const FRESH_TASKS_PER_SLOT: u32 = 4;
 
 /// The program. A binary registers it unless one of its own has that name.
 pub const ENTRY: ProgramEntry = ProgramEntry {
@@ -69,6 +81,16 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
         OPEN_FILES,
         FILE_SIZE,
         NETWORK,
+        SETUP,
+        text(
+            "serves",
+            "for the Python module: the command reads frames of bytes, records or batches",
+        ),
+        flag("warm", "with `serves`: one process serves several tasks"),
+        text(
+            "suffix",
+            "with `serves`: what the name of an input's result ends with",
+        ),
     ],
     formats: &[Format::WholeFile, Format::Text, Format::Csv],
     example: "vivat run each data/input/*.txt -p \"command=wc -l {}\"",
@@ -104,16 +126,35 @@ fn build(parameters: &Parameters) -> Built {
     {
         return Err(parameters.error(COMMAND, format!("`{word}` leads out of the result")));
     }
+    let serves = match parameters.text("serves") {
+        "" => None,
+        "bytes" => Some(Source::Bytes),
+        "records" => Some(Source::Records),
+        "batches" => Some(Source::Batches(Default::default())),
+        _ => {
+            return Err(parameters.error("serves", "it takes bytes, records or batches".to_owned()));
+        }
+    };
+    let lifetime = match (&serves, parameters.is_true("warm")) {
+        (None, _) => Lifetime::Launcher,
+        (Some(_), true) => Lifetime::Step,
+        (Some(_), false) => Lifetime::Attempt,
+    };
     Ok(Box::new(Each {
         settings,
+        serves,
+        suffix: parameters.text("suffix").to_owned(),
         stdout: stdout.map(str::to_owned),
-        servers: Servers::default(),
+        servers: Servers::new(lifetime),
     }))
 }
 
 struct Each {
     settings: Settings,
     stdout: Option<String>,
+    /// What the command gets, if it reads the frames itself.
+    serves: Option<Source>,
+    suffix: String,
     servers: Servers,
 }
 
@@ -169,10 +210,16 @@ fn path_of_copy(task: &FileTask<'_>, server: &Server) -> String {
 
 impl FileProgram for Each {
     fn tasks_per_slot(&self) -> u32 {
-        TASKS_PER_SLOT
+        match self.servers.lifetime {
+            Lifetime::Launcher | Lifetime::Step => TASKS_PER_SLOT,
+            Lifetime::Attempt => FRESH_TASKS_PER_SLOT,
+        }
     }
 
     fn result_name(&self, name: &str) -> Option<String> {
+        if self.serves.is_some() {
+            return Some(suffix::renamed(name, &self.suffix));
+        }
         let values = Values {
             file: "",
             name,
@@ -188,24 +235,68 @@ impl FileProgram for Each {
             .all(|limit| limit.name != name)
     }
 
-    fn depends_on_side_file(&self, _: &str) -> bool {
-        true
+    fn depends_on_side_file(&self, name: &str) -> bool {
+        // Python packs equal functions into different bytes, so it describes them in `version`.
+        self.serves.is_none()
+            || self
+                .settings
+                .words(Role::Each)
+                .iter()
+                .all(|word| word != name)
+    }
+
+    fn reads_table(&self, setting: StageSetting<'_>) -> bool {
+        match self.serves {
+            None | Some(Source::Bytes) => false,
+            Some(Source::Records) => setting.format == InputFormat::Csv,
+            Some(Source::Batches(_)) => true,
+        }
+    }
+
+    fn plan_table(&self, task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError> {
+        match self.serves {
+            Some(Source::Batches(_)) => (BatchReader::installed()?.plan)(task, keeps_going),
+            None | Some(Source::Bytes | Source::Records) => Ok(TableFacts::default()),
+        }
     }
 
     fn run(&self, task: &FileTask<'_>, results: &mut dyn Results) -> Result<(), EngineError> {
         let (server, child) = self.servers.take(&self.settings, task).map_err(failed)?;
-        let mut exchange = Exchange::new(child, results);
-        exchange.send(frames::INPUT, &self.launch(task, &server).map_err(failed)?)?;
-        let (file, opener) = (&task.file.file, task.file.opener.as_ref());
-        read_stored(file, opener, &mut |bytes| {
-            exchange.send(frames::DATA, bytes)
-        })?;
-        let (ended, process) = exchange.finish(self.settings.timeout)?;
+        let (head, mut results, time_max) = match self.serves {
+            None => (
+                self.launch(task, &server).map_err(failed)?,
+                Compressed::No(results),
+                self.settings.timeout,
+            ),
+            // Such a command reports its progress, so only silence ends it.
+            Some(_) => {
+                let result = self
+                    .result_name(task.name)
+                    .filter(|_| task.has_names)
+                    .unwrap_or_default();
+                let head = serde_json::json!({"input": task.file.file.display, "result": result});
+                (
+                    head.to_string().into_bytes(),
+                    Compressed::new(&result, results)?,
+                    Duration::MAX,
+                )
+            }
+        };
+        let mut exchange = Exchange::new(child, &mut results);
+        exchange.send(frames::INPUT, &head)?;
+        let source = self.serves.as_ref().unwrap_or(&Source::Bytes);
+        source.read(task, &mut |bytes| exchange.send(frames::DATA, bytes))?;
+        let (ended, process) = exchange.finish(time_max)?;
         self.servers.keep(server, process);
-        ended.map_err(failed)
+        ended.map_err(failed)?;
+        results
+            .finish()
+            .map_err(|source| EngineError::Output { source })
     }
 
-    fn end_attempt(&self, _: Attempt<'_>) {}
+    fn end_attempt(&self, attempt: Attempt<'_>) {
+        self.servers.end_attempt(attempt);
+    }
 }
 
 fn failed(source: ProgramError) -> EngineError {

@@ -6,6 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tempfile::TempDir;
 use vivat_engine::FileTask;
 use vivat_mapreduce::{Attempt, ProgramError};
+use vivat_shared::ids::AttemptId;
 use vivat_shared::resources::Allocation;
 
 use crate::exec::child::{self, Child, Process, Start};
@@ -23,22 +24,51 @@ pub(super) struct Server {
     pub directory: WorkDir,
     /// Its variables and devices fit only attempts that have the same.
     allocation: Allocation,
+    only_for: Option<AttemptId>,
     _parent: TempDir,
 }
 
-/// The idle processes. Each is killed before its directory is deleted.
-#[derive(Default)]
-pub(super) struct Servers(Mutex<Vec<(Process, Server)>>);
+/// Which process serves inputs, and for how long.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lifetime {
+    /// The launcher, until the step ends.
+    Launcher,
+    /// The command itself, until the step ends.
+    Step,
+    /// The command itself, until its attempt ends.
+    Attempt,
+}
+
+pub(super) struct Servers {
+    pub lifetime: Lifetime,
+    /// Each process is killed before its directory is deleted.
+    idle: Mutex<Vec<(Process, Server)>>,
+}
 
 impl Servers {
+    pub fn new(lifetime: Lifetime) -> Self {
+        Self {
+            lifetime,
+            idle: Mutex::default(),
+        }
+    }
+
+    pub fn end_attempt(&self, attempt: Attempt<'_>) {
+        let is_its = |(_, it): &mut (Process, Server)| it.only_for == attempt.host.attempt();
+        // It is killed after the lock is released.
+        let _ended = self.lock().extract_if(.., is_its).next();
+    }
+
     /// Returns an idle process, or starts one.
     pub fn take<'t>(
         &self,
         settings: &'t Settings,
         task: &FileTask<'t>,
     ) -> Result<(Server, Child<'t>), ProgramError> {
-        let fits =
-            |(_, it): &mut (Process, Server)| it.allocation == *task.attempt.host.allocation();
+        let fits = |(_, it): &mut (Process, Server)| {
+            it.allocation == *task.attempt.host.allocation()
+                && (it.only_for.is_none() || it.only_for == task.attempt.host.attempt())
+        };
         let idle = self.lock().extract_if(.., fits).next();
         match idle.filter(|(process, _)| process.is_idle()) {
             Some((process, server)) => {
@@ -46,7 +76,7 @@ impl Servers {
                     Child::attach(process, settings, Role::Each, task.attempt, task.counters);
                 Ok((server, child))
             }
-            None => start(settings, task),
+            None => start(self.lifetime, settings, task),
         }
     }
 
@@ -58,11 +88,12 @@ impl Servers {
 
     fn lock(&self) -> MutexGuard<'_, Vec<(Process, Server)>> {
         // A panic cannot leave the list half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 fn start<'t>(
+    lifetime: Lifetime,
     settings: &'t Settings,
     task: &FileTask<'t>,
 ) -> Result<(Server, Child<'t>), ProgramError> {
@@ -90,7 +121,10 @@ fn start<'t>(
     let program = words
         .first()
         .and_then(|it| find(it, &path, directory.path()));
-    let child = Child::start_launcher(start)?;
+    let child = match lifetime {
+        Lifetime::Launcher => Child::start_launcher(start)?,
+        Lifetime::Step | Lifetime::Attempt => Child::start(start)?,
+    };
     let allocation = task.attempt.host.allocation().clone();
     Ok((
         Server {
@@ -98,6 +132,11 @@ fn start<'t>(
             program,
             directory,
             allocation,
+            only_for: task
+                .attempt
+                .host
+                .attempt()
+                .filter(|_| lifetime == Lifetime::Attempt),
             _parent: parent,
         },
         child,

@@ -10,7 +10,8 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{ClusterId, DatasetId, JobId};
 use vivat_shared::job::{JobSpec, OutputLocation};
 
-use super::{Earlier, Reason, Recipe, named_inputs};
+use super::{Earlier, Reason, named_inputs};
+use crate::results::Recipe;
 use crate::sink::OutputPaths;
 use crate::sink::objects::{ObjectOutput, Owner};
 use crate::source::{files_of, waiting};

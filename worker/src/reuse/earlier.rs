@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::DatasetId;
 
-use super::{Input, Journal, Recipe, Record, ResultFile, ResultStore, Source, is_journal};
+use super::Input;
+use crate::results::{Journal, Recipe, Record, ResultFile, ResultStore, Source, is_journal};
 use crate::sink::objects::MARKERS;
 
 /// Why an input runs, or does not. Of several earlier records, the first reason here counts.

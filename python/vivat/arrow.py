@@ -1,0 +1,204 @@
+"""Converts between Arrow and other forms of a batch, and writes Parquet. No value may change."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack
+from tempfile import TemporaryFile
+from typing import IO, Any
+
+import pyarrow
+
+from vivat.heartbeat import counted
+from vivat.texts import as_row, plain
+
+_GROUP_BYTES = 32 << 20
+_PIECE_BYTES = 1 << 20
+_ADVICE = 'give each column one type and each row the same keys, or use format="jsonl"'
+
+
+def read(source: IO[bytes]) -> Iterator[pyarrow.RecordBatch]:
+    """Yields the batches of a stream. The first is empty, and tells the columns."""
+    reader = pyarrow.ipc.open_stream(source)
+    nothing = [pyarrow.nulls(0, field.type) for field in reader.schema]
+    yield pyarrow.RecordBatch.from_arrays(nothing, schema=reader.schema)
+    yield from reader
+
+
+def resized(
+    batches: Iterable[pyarrow.RecordBatch], size: int | None
+) -> Iterator[pyarrow.RecordBatch]:
+    """Yields batches of this many rows, or as they are. None is empty."""
+    held: list[pyarrow.RecordBatch] = []
+    rows = 0
+    for batch in batches:
+        while batch.num_rows:
+            held.append(batch.slice(0, size and size - rows))
+            rows += held[-1].num_rows
+            batch = batch.slice(held[-1].num_rows)
+            if rows >= (size or 0):
+                yield from _joined(held).combine_chunks().to_batches()
+                held, rows = [], 0
+    if held:
+        yield from _joined(held).combine_chunks().to_batches()
+
+
+def converted(batch: pyarrow.RecordBatch, format: str) -> Any:
+    """Returns a batch as a function wants it. Integers beside nulls do not become floats."""
+    if format == "pandas":
+        return batch.to_pandas(integer_object_nulls=True)
+    if format == "numpy":
+        return dict(zip(batch.schema.names, map(_in_numpy, batch.columns)))
+    return batch
+
+
+def _in_numpy(column: pyarrow.Array) -> Any:
+    import numpy
+
+    if pyarrow.types.is_fixed_size_list(column.type) and not column.null_count:
+        items = _in_numpy(column.flatten())
+        return items.reshape(len(column), column.type.list_size, *items.shape[1:])
+    if pyarrow.types.is_integer(column.type) and column.null_count:
+        return numpy.array(column.to_pylist(), dtype=object)
+    return column.to_numpy(zero_copy_only=False, writable=True)
+
+
+def batches_of(made: Any) -> list[pyarrow.RecordBatch]:
+    """Returns what a function has returned as batches."""
+    if isinstance(made, pyarrow.RecordBatch):
+        return [made]
+    if isinstance(made, list):
+        return [from_records(made, None)] if made else []
+    return list(table_of(made).to_batches())
+
+
+def table_of(made: Any) -> pyarrow.Table:
+    """Returns a dict of columns or a data frame as a table."""
+    if isinstance(made, dict):
+        made = {name: _array(values) for name, values in made.items()}
+    elif hasattr(made, "iloc"):
+        # Labels are data, unless they only number the rows.
+        has_labels = any(made.index.names) or made.index.dtype.kind != "i"
+        made = made.reset_index() if has_labels else made
+        made = pyarrow.Table.from_pandas(made, preserve_index=False).replace_schema_metadata()
+    elif hasattr(made, "to_arrow"):
+        made = made.to_arrow()
+    return pyarrow.table(made)
+
+
+def stored(table: pyarrow.Table) -> bytes:
+    """Returns a small table as a Parquet file."""
+    from pyarrow import parquet
+
+    file = pyarrow.BufferOutputStream()
+    parquet.write_table(table, file)
+    return bytes(file.getvalue())
+
+
+def _array(values: Any) -> Any:
+    """Returns a matrix as a column with a list for each of its rows."""
+    if getattr(values, "ndim", 1) < 2:
+        return values
+    items = pyarrow.array(_array(values.reshape(-1, *values.shape[2:])))
+    return pyarrow.FixedSizeListArray.from_arrays(items, values.shape[1])
+
+
+def from_records(records: Sequence[Any], columns: Sequence[str] | None) -> pyarrow.RecordBatch:
+    """Returns records as a batch from which they can be read back equal."""
+    rows = [plain(as_row(record, columns)) for record in records]
+    for row in rows:
+        if not row or row.keys() != rows[0].keys():
+            raise ValueError(
+                f"rows have the keys {list(rows[0])} and {list(row)}: name all in columns=, "
+                'or use format="jsonl"'
+            )
+    arrays = [_exact(name, [row[name] for row in rows], None) for name in rows[0]]
+    return pyarrow.RecordBatch.from_arrays(arrays, list(rows[0]))
+
+
+def _exact(name: str, values: list[Any], type: pyarrow.DataType | None) -> pyarrow.Array:
+    try:
+        array = pyarrow.array(values, type)
+    except (pyarrow.ArrowException, OverflowError, TypeError, UnicodeError) as error:
+        raise ValueError(f"column {name!r} cannot be stored ({error}): {_ADVICE}") from None
+    stored = array.to_pylist()
+    for given, found in zip(values, stored) if stored != values else ():
+        if not _is_same(given, found):
+            raise ValueError(f"in {name!r}, {given!r:.80} would become {found!r:.80}: {_ADVICE}")
+    return array
+
+
+def _is_same(given: Any, found: Any) -> bool:
+    if isinstance(given, dict) and isinstance(found, dict):
+        return given.keys() == found.keys() and all(_is_same(given[it], found[it]) for it in given)
+    if isinstance(given, list) and isinstance(found, list):
+        return len(given) == len(found) and all(map(_is_same, given, found))
+    # NaN differs from itself.
+    return bool(given == found or (given != given and found != found))
+
+
+def _common(schemas: Sequence[pyarrow.Schema]) -> pyarrow.Schema:
+    if all(schema == schemas[0] for schema in schemas):
+        return schemas[0]
+    if any(set(schema.names) != set(schemas[0].names) for schema in schemas):
+        raise ValueError(f"not all rows have the columns {schemas[0].names}: {_ADVICE}")
+    try:
+        return pyarrow.unify_schemas(schemas, promote_options="permissive")
+    except pyarrow.ArrowException as error:
+        raise ValueError(f"{error}: {_ADVICE}") from None
+
+
+def _widened(batch: pyarrow.RecordBatch, schema: pyarrow.Schema) -> pyarrow.RecordBatch:
+    if batch.schema == schema:
+        return batch
+    columns = [
+        column if column.type == field.type else _exact(field.name, column.to_pylist(), field.type)
+        for field, column in zip(schema, map(batch.column, schema.names))
+    ]
+    return pyarrow.RecordBatch.from_arrays(columns, schema=schema)
+
+
+def _joined(batches: Sequence[pyarrow.RecordBatch]) -> pyarrow.Table:
+    schema = _common([batch.schema for batch in batches])
+    return pyarrow.Table.from_batches([_widened(batch, schema) for batch in batches])
+
+
+def _row_groups(batches: Iterable[pyarrow.RecordBatch]) -> Iterator[pyarrow.Table]:
+    held, size = [], 0
+    for batch in batches:
+        held.append(batch)
+        size += batch.nbytes
+        if size >= _GROUP_BYTES:
+            yield _joined(held)
+            held, size = [], 0
+    if held:
+        yield _joined(held)
+
+
+def parquet_file(batches: Iterable[pyarrow.RecordBatch]) -> Iterator[bytes]:
+    """Yields the bytes of a file, or none if not even its columns are known.
+
+    It is written to the disk first, because a later batch may need wider types than the first.
+    """
+    from pyarrow import parquet
+
+    with ExitStack() as stack:
+        file: Any = None
+        writer: Any = None
+        for group in _row_groups(batches):
+            schema = _common([writer.schema, group.schema]) if writer else group.schema
+            if writer is None or schema != writer.schema:
+                earlier: Iterable[pyarrow.RecordBatch] = ()
+                if writer:
+                    writer.close()
+                    earlier = counted(parquet.ParquetFile(file).iter_batches())
+                file = stack.enter_context(TemporaryFile())
+                writer = stack.enter_context(parquet.ParquetWriter(file, schema))
+                for batch in earlier:
+                    writer.write_batch(_widened(batch, schema))
+            widened = [_widened(batch, schema) for batch in group.to_batches()]
+            writer.write_table(pyarrow.Table.from_batches(widened, schema))
+        if writer:
+            writer.close()
+            file.seek(0)
+            yield from iter(lambda: file.read(_PIECE_BYTES), b"")

@@ -1,0 +1,245 @@
+"""Turns a plan into a job file.
+
+A shuffle is a step of `exec`. The operations around it run in its mapper and reducer, unless they
+need whole files, typed batches or a warm process. Then they are served by a step of `each`.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import secrets
+import shutil
+import sys
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from glob import glob
+from pathlib import Path
+from tempfile import mkdtemp
+from typing import TYPE_CHECKING, Any
+
+from vivat import shuffles, sinks
+from vivat.batches import Batching
+from vivat.command import cleaning_up, this_host, word_of
+from vivat.errors import usage
+from vivat.job import FINGERPRINT
+from vivat.plan import Plan
+
+if TYPE_CHECKING:
+    from vivat.cluster import Cluster
+
+# Up to this input size, one reducer merges all counts. A second would not repay its startup time.
+_SMALL_BYTES = 4 << 20
+# Lets a task read several small files. It is an environment variable, because workers of earlier
+# releases refuse parameters that they do not know.
+_READS_FRAMES = "env.VIVAT_READS_FRAMES"
+# Matches the environment variables that describe a task's input file. A function may read such a
+# variable only once, so a job that mentions one gets one file per task.
+_OF_FILE = re.compile(rb"map[._]input")
+# How values of this process are divided.
+_FILES_MAX = 1024
+_ROWS = 256
+# What `each` sends for the sources that `exec` cannot read.
+_SERVED = {"table": "batches", "blobs": "bytes", "items": "bytes"}
+# The options that go into the job file instead of becoming flags.
+_OWN_OPTIONS = ("param", "python", "requirements")
+
+
+@dataclass
+class JobFile:
+    """All that a job is made from."""
+
+    cluster: Cluster
+    plan: Plan
+    inputs: Sequence[str]
+    # The contents of input files that exist only in this process.
+    data: Sequence[bytes]
+    options: Mapping[str, Any]
+    # What the tasks of each segment need.
+    needs: Mapping[int, Mapping[str, Any]]
+
+    def __post_init__(self) -> None:
+        if self.options.get("skip_bad_records") and self.plan.source != "rows":
+            raise usage(
+                "skip_bad_records skips only rows that cannot be read, and no exceptions",
+                "catch them in the function, or leave out whole files with keep_going=True",
+            )
+        has_files = isinstance(self.plan.sink, sinks.File) and not self.plan.steps
+        if self.options.get("reuse") and (self.data or not has_files):
+            raise usage("reuse=True is for save() of a flow over files, without a shuffle")
+
+    def flags(self) -> dict[str, Any]:
+        """Returns the options for the command line."""
+        return {name: value for name, value in self.options.items() if name not in _OWN_OPTIONS}
+
+    @contextmanager
+    def written(self, keep: bool = False, fingerprint: str | None = None) -> Iterator[str]:
+        """Yields its path. `keep` leaves it on disk for a background job."""
+        with cleaning_up():
+            directory = Path(mkdtemp(prefix="vivat-job-"))
+            try:
+                yield self._write(directory, fingerprint)
+            except BaseException:
+                keep = False
+                raise
+            finally:
+                if not keep:
+                    shutil.rmtree(directory, ignore_errors=True)
+
+    def _write(self, directory: Path, fingerprint: str | None) -> str:
+        from vivat.packing import pack
+
+        packed, workers = pack(self.plan), self.cluster.live_workers()
+        near = [it for it in workers or () if it["host"] == this_host()]
+        is_near = len(near) == len(workers or ())
+        python = self.options.get("python") or (sys.executable if is_near else "python3")
+        shared = directory
+        if workers == [] or not all(map(_reads_own_files, near)):
+            # Another user must read the files. Only the cluster learns this name.
+            directory.chmod(0o711)
+            shared = directory / secrets.token_hex(16)
+            shared.mkdir()
+        side_files = [shared / "job.zip"]
+        side_files[0].touch(0o600 if shared == directory else 0o644)
+        side_files[0].write_bytes(packed)
+        parameters: dict[str, Any] = {"env.PYTHONHASHSEED": "0"}
+        if fingerprint is not None:
+            parameters[FINGERPRINT] = fingerprint
+        if self.options.get("requirements"):
+            from vivat import requirements
+
+            side_files.append(shared / "requirements.zip")
+            requirements.pack(self.options["requirements"], side_files[-1])
+            parameters["setup"] = json.dumps([python, side_files[-1].name])
+            parameters["env.VIVAT_REQUIREMENTS"] = "1"
+        typed = self.options.get("param") or ()
+        for pair in [typed] if isinstance(typed, str) else typed:
+            name, sign, parameters[name] = pair.partition("=")
+            if not sign:
+                raise usage(f"param takes texts like 'timeout=1h', not {pair!r}")
+        text = ['name = "python"', f"input = {_toml(self._inputs(shared))}"]
+        text += [*self._settings(workers is None), "[side-files]"]
+        text += [f"{_toml(file.name)} = {_toml(str(file))}" for file in side_files]
+        for program, own in self._steps(python, not _OF_FILE.search(packed)):
+            text += ["[[step]]", f'program = "{program}"', "[step.params]"]
+            text += [f"{_toml(name)} = {_toml(it)}" for name, it in {**own, **parameters}.items()]
+        file = directory / "job.toml"
+        file.touch(0o600)
+        file.write_text("\n".join(text) + "\n", encoding="utf-8")
+        return str(file)
+
+    def _inputs(self, directory: Path) -> Sequence[str]:
+        if not self.data:
+            return self.inputs
+        folder = directory / self.plan.source
+        folder.mkdir()
+        for number, data in enumerate(self.data):
+            (folder / f"part-{number:07}").write_bytes(data)
+        return [str(folder)]
+
+    def _settings(self, is_embedded: bool) -> Iterator[str]:
+        """Yields the defaults of this job. The user's options override them."""
+        if self.plan.source == "rows":
+            # The other options imply CSV.
+            known = {"format", "delimiter", "quote", "skip_lines", "no_header"}
+            is_told = not known.isdisjoint(self.options)
+            format = "csv" if is_told else self.cluster.table_format(self.inputs[0])
+            yield f"format = {_toml(format)}"
+        elif self.plan.source == "lines":
+            yield 'format = "text"'
+        elif self.plan.source == "table":
+            # Each task imports pyarrow.
+            yield 'split-size = "256MiB"'
+        if is_embedded:
+            # There is only one worker, so a retry would not help.
+            yield "max-attempts = 1"
+        if self._only_counts() and not self.data and _are_small(self.inputs):
+            yield "reducers = 1"
+
+    def _only_counts(self) -> bool:
+        """Returns true if the reduces only count. User functions there might need all cores."""
+        steps = self.plan.steps
+        counting = (isinstance(step.shuffle, shuffles.Counting) for step in steps)
+        return bool(steps) and all(counting) and not any(step.operations for step in steps)
+
+    def _is_served(self, segment: int) -> bool:
+        plan = self.plan
+        if segment == 0 and (plan.source in _SERVED or self.options.get("keep_going")):
+            return True
+        writes_files = segment == len(plan.steps) and isinstance(plan.sink, sinks.File)
+        return writes_files or plan.is_warm(segment) or segment in self.needs
+
+    def _steps(self, python: str, joins_files: bool) -> Iterator[tuple[str, dict[str, Any]]]:
+        def command(role: str, number: int) -> list[str]:
+            return [python, "job.zip", role, str(number)]
+
+        mapper: dict[str, Any] = {}
+        for segment in range(len(self.plan.steps) + 1):
+            is_served = self._is_served(segment)
+            if segment:
+                reducer = command("merge" if is_served else "reduce", segment - 1)
+                yield "exec", {**mapper, "reducer": reducer}
+                mapper = {}
+            if is_served:
+                yield "each", {"command": command("serve", segment), **self._serving(segment)}
+            elif not segment:
+                mapper = {"mapper": command("map", 0)}
+                if joins_files and self.plan.source != "texts":
+                    mapper[_READS_FRAMES] = "1"
+        if mapper:
+            yield "exec", mapper
+
+    def _serving(self, segment: int) -> dict[str, Any]:
+        from vivat.fingerprint import fingerprint
+
+        plan = self.plan
+        serves = "bytes" if segment else _SERVED.get(plan.source, "records")
+        own = {"serves": serves, "warm": plan.is_warm(segment), "timeout": "10m"}
+        if segment in self.needs:
+            own["task.needs"] = word_of(self.needs[segment])
+        if segment == len(plan.steps) and isinstance(plan.sink, sinks.File):
+            return {**own, "suffix": plan.sink.suffix, "version": fingerprint(plan, (), {}, None)}
+        return {**own, "task.results": "parts"}
+
+
+def files_of(values: Any, plan: Plan, options: Mapping[str, Any]) -> list[bytes]:
+    """Divides items or a table among files, which tasks then share. No batch spans two files."""
+    if plan.source == "table":
+        from vivat.arrow import stored as encoded
+    else:
+        from cloudpickle import dumps as encoded  # type: ignore[no-redef]
+    usual = 1 if plan.source == "items" else _ROWS
+    sizes = [it.size or _ROWS for it in plan.operations if isinstance(it, Batching)]
+    size = max(sizes, default=usual)
+    # An item that fails should take no others with it.
+    if not options.get("keep_going"):
+        size *= len(values) // (size * _FILES_MAX) + 1
+    return [encoded(values[at : at + size]) for at in range(0, len(values) or 1, size)]
+
+
+def _reads_own_files(worker: Mapping[str, Any]) -> bool:
+    """Returns true if a worker of this machine runs commands as this user."""
+    # Root's workers must give commands other users if they require the whole sandbox.
+    if os.getuid() == 0 and worker["labels"].get("sandbox") == "require":
+        return False
+    with suppress(OSError):
+        return os.stat(f"/proc/{worker['pid']}").st_uid == os.getuid()
+    return False
+
+
+def _are_small(inputs: Iterable[str]) -> bool:
+    """Returns true if all inputs are local files and their total size is small."""
+    total = 0
+    for name in inputs:
+        files = glob(name, recursive=True)
+        if not files or not all(map(os.path.isfile, files)):
+            return False
+        total += sum(map(os.path.getsize, files))
+    return total <= _SMALL_BYTES
+
+
+def _toml(value: Any) -> str:
+    """Formats a string or a list of strings as TOML. That equals JSON, except for DEL."""
+    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007F")

@@ -1,0 +1,115 @@
+"""What `Flow.save` has written in a format: one file for each input or partition."""
+
+from __future__ import annotations
+
+import gzip
+import io
+import json
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import nullcontext
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, Any
+
+from vivat.errors import usage
+from vivat.result import Result
+from vivat.tables import rows_of
+
+if TYPE_CHECKING:
+    import pandas
+    import polars
+    import pyarrow
+
+    from vivat.cluster import Cluster
+
+_FORMAT = re.compile(r"parquet|(jsonl|csv|txt)(\.gz|\.zst)?")
+# Endings that promise a format. Parts of plain text are right for any other name.
+_PROMISE = re.compile(r"(\.(parquet|jsonl|ndjson|csv))?(\.(gz|zst|bz2|xz|lz4))?$")
+
+
+def suffix_of(output: str, format: str | None) -> str:
+    """Returns the suffix of the files to write, or nothing if no format is named."""
+    if format is None:
+        found = _PROMISE.search(output.rstrip("/").lower())
+        if not found or not found[0]:
+            return ""
+        format = (found[2] or "txt") + (found[3] or "")
+    name = format.replace("text", "txt").replace("ndjson", "jsonl")
+    if not _FORMAT.fullmatch(name):
+        hint = 'format is "parquet", or "jsonl", "csv" or "text", perhaps with ".gz" or ".zst"'
+        raise usage(f"save() cannot write {format!r}", hint)
+    return f".{name}"
+
+
+class Saved(Result):
+    """The files of a result, in the order of their names. `place` is where they are."""
+
+    def __init__(self, cluster: Cluster, place: str, suffix: str, run: Result):
+        self.format = suffix.split(".")[1]
+        super().__init__(lambda: nullcontext(self._lines()), self.format != "txt", run.job)
+        self._cluster, self._suffix = cluster, suffix
+        self.place = place if "://" in place else str(Path(place).absolute())
+        self.failures = run.failures
+
+    def _files(self) -> Iterator[bytes]:
+        with TemporaryDirectory(prefix="vivat-result-") as spare:
+            folder = self.place.removeprefix("file://")
+            if "://" in folder:
+                folder = f"{spare}/result"
+                self._cluster.fetch(self.place, folder)
+            for file in sorted(Path(folder).rglob(f"*{self._suffix}")):
+                if file.is_dir():
+                    continue
+                if file.suffix == ".zst":
+                    import pyarrow
+
+                    yield pyarrow.input_stream(file, "zstd").read()
+                else:
+                    data = file.read_bytes()
+                    yield gzip.decompress(data) if file.suffix == ".gz" else data
+
+    def _lines(self) -> Iterator[bytes]:
+        if self.format == "parquet":
+            raise usage("Parquet has no lines", "use records(), arrow(), pandas() or polars()")
+        header = b""
+        for data in self._files():
+            lines = io.BytesIO(data.removeprefix(header))
+            if self.format == "csv" and not header:
+                header = io.BytesIO(data).readline()
+            yield from lines
+
+    def _tables(self) -> list[pyarrow.Table]:
+        from pyarrow import parquet
+
+        return [parquet.ParquetFile(io.BytesIO(data)).read() for data in self._files()]
+
+    def records(self) -> list[Any]:
+        """Returns the records. Those of CSV and text have texts for values."""
+        if self.format == "parquet":
+            return [row for table in self._tables() for row in table.to_pylist()]
+        if self.format == "csv":
+            texts = (data.decode(errors="surrogateescape") for data in self._files())
+            return [row for text in texts for row in rows_of(text)]
+        return list(map(json.loads, self.lines())) if self.is_table else super().records()
+
+    def arrow(self, columns: Sequence[str] | None = None) -> pyarrow.Table:
+        """Returns an Arrow table."""
+        import pyarrow
+
+        if self.format == "parquet":
+            tables = self._tables() or [pyarrow.table({})]
+            return pyarrow.concat_tables(tables, promote_options="permissive")
+        if self.is_table:
+            return self._cluster.sql("select * from saved", saved=self).arrow()
+        return super().arrow(columns)
+
+    def pandas(self, columns: Sequence[str] | None = None) -> pandas.DataFrame:
+        """Returns a pandas data frame."""
+        return self.arrow(columns).to_pandas()
+
+    def polars(self, columns: Sequence[str] | None = None) -> polars.DataFrame:
+        """Returns a Polars data frame."""
+        import polars
+
+        return polars.DataFrame(self.arrow(columns))

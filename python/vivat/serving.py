@@ -1,0 +1,86 @@
+"""Serves one input after another for the program `each`.
+
+A frame is its kind in one byte, a length in four, and that many bytes. The worker sends `I` with
+the names, `D` with data, and `E`. The answer is `F` with the result's name, `D`, and `K` or `X`.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import struct
+from collections.abc import Iterable
+from typing import IO, Any, Callable
+
+from vivat import counters
+
+_HEAD = struct.Struct("<cI")
+_PIECE_BYTES = 1 << 20
+
+
+class _Input(io.RawIOBase):
+    """The data of one input."""
+
+    def __init__(self, source: IO[bytes]):
+        self._source: Any = source
+        self._kind, self._left = b"D", 0
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        while not self._left and self._kind == b"D":
+            self._kind, self._left = _HEAD.unpack(self._source.read(_HEAD.size))
+        count: int = self._source.readinto(memoryview(buffer)[: self._left])
+        self._left -= count
+        return count
+
+
+def serve(
+    source: IO[bytes],
+    out: IO[bytes],
+    run: Callable[[IO[bytes], str], Iterable[bytes]],
+    tell: Callable[[BaseException], None],
+) -> None:
+    """Calls `run` with each input and its name, and `tell` with what that raises."""
+    spare = bytearray(_PIECE_BYTES)
+    while head := source.read(_HEAD.size):
+        names = json.loads(source.read(_HEAD.unpack(head)[1]))
+        data, end = _Input(source), (b"K", b"")
+        try:
+            _send_result(out, names["result"], run(io.BufferedReader(data), names["input"]))
+        except Exception as error:
+            # The process stays, with the model that it has loaded.
+            tell(error)
+            end = (b"X", b"raised an exception")
+        while data.readinto(spare):
+            pass
+        counters.report()
+        _send(out, *end)
+        out.flush()
+
+
+def _send_result(out: IO[bytes], name: str, pieces: Iterable[bytes]) -> None:
+    held, has_begun = bytearray(), False
+
+    def flush() -> None:
+        nonlocal has_begun
+        if not has_begun:
+            _send(out, b"F", name.encode())
+            has_begun = True
+        for at in range(0, len(held), _PIECE_BYTES):
+            _send(out, b"D", held[at : at + _PIECE_BYTES])
+        held.clear()
+
+    for piece in pieces:
+        held += piece
+        if len(held) >= _PIECE_BYTES:
+            flush()
+    # No reader takes a Parquet file without bytes.
+    if held or not name.endswith(".parquet"):
+        flush()
+
+
+def _send(out: IO[bytes], kind: bytes, data: bytes | bytearray) -> None:
+    out.write(_HEAD.pack(kind, len(data)))
+    out.write(data)

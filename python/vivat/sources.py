@@ -1,0 +1,98 @@
+"""Turns the bytes that a task gets into records."""
+
+from __future__ import annotations
+
+import io
+import itertools
+import os
+import pickle
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from typing import IO, Any, Callable
+
+from vivat import codec
+from vivat.batches import Batches
+from vivat.tracebacks import Reading
+
+_READ_BYTES = 1 << 20
+# Rows of a table that are read at once.
+_ROWS = 1000
+# The worker sets this variable if standard input carries several files as frames. Each file is a
+# JSON line with its environment variables, then its bytes in chunks. Each chunk follows a line with
+# its length; length 0 ends the file.
+_FRAMES = "VIVAT_FRAMES"
+
+
+def records_of(kind: str, source: IO[bytes], name: str, reading: Reading) -> Iterable[Any]:
+    """Returns the records of an input. `kind` is a plan's source, or `step` for an earlier step."""
+    batches: Iterable[Sequence[Any]]
+    if kind == "table":
+        from vivat import arrow
+
+        return Batches(arrow.read(source))
+    if kind == "rows":
+        batches = _rows(source)
+    elif kind == "texts":
+        batches = [[source.read().decode("utf-8-sig", "surrogateescape")]]
+    elif kind == "blobs":
+        batches = [[(name, source.read())]]
+    elif kind == "items":
+        batches = [pickle.loads(source.read())]
+    elif kind == "step":
+        batches = map(codec.unpacked, codec.unfolded(source))
+    else:
+        batches = map(_texts_of_lines, _pieces_of_files(source))
+    return itertools.chain.from_iterable(map(reading.records, batches))
+
+
+def _pieces_of_files(source: IO[bytes]) -> Iterator[bytes]:
+    """Yields the input in chunks of whole lines. A chunk never spans two files."""
+    if os.environ.pop(_FRAMES, None) is None:
+        yield from _pieces(source.read)
+        return
+    import json
+
+    while variables := source.readline():
+        # Earlier records are done, so the environment can now describe the next file.
+        os.environ.update(json.loads(variables))
+        yield from _pieces(lambda _: source.read(int(source.readline())))
+
+
+def _pieces(read: Callable[[int], bytes]) -> Iterator[bytes]:
+    rest = b""
+    while piece := read(_READ_BYTES):
+        end = piece.rfind(b"\n") + 1
+        if end:
+            yield rest + piece[:end]
+            rest = piece[end:]
+        else:
+            rest += piece
+    if rest:
+        yield rest + b"\n"
+
+
+def _texts_of_lines(lines: bytes) -> list[str]:
+    # `splitlines` would also split at characters that are not line ends in a file.
+    return lines[:-1].decode("utf-8", "surrogateescape").split("\n")
+
+
+def _rows(source: IO[bytes]) -> Iterator[list[dict[str, str]]]:
+    """Yields a table's rows in batches. The input has a header, unless a variable names it."""
+    import csv
+    import json
+
+    from vivat.tables import distinct
+
+    told = os.environ.get("VIVAT_COLUMNS")
+    csv.field_size_limit(sys.maxsize)
+    text = io.TextIOWrapper(source, "utf-8" if told else "utf-8-sig", "surrogateescape", newline="")
+    rows: Iterator[list[str]] = csv.reader(text) if told else filter(None, csv.reader(text))
+    names = distinct(json.loads(told) if told else next(rows, []))
+    while batch := list(itertools.islice(rows, _ROWS)):
+        yield [_row(names, row) for row in batch]
+
+
+def _row(names: Sequence[str], row: list[str]) -> dict[str, str]:
+    if len(row) > len(names):
+        raise ValueError(f"a row has {len(row)} fields, and the table {len(names)} columns: {row}")
+    return dict(itertools.zip_longest(names, row, fillvalue=""))

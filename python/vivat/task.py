@@ -1,0 +1,96 @@
+"""Runs a segment of a plan: the operations between two shuffles."""
+
+from __future__ import annotations
+
+import copy
+import itertools
+from collections.abc import Iterable, Iterator
+from operator import itemgetter
+from typing import IO, Any
+
+from vivat import codec
+from vivat.heartbeat import counted
+from vivat.plan import Plan, applied
+from vivat.shuffles import Grouping, Shuffle
+from vivat.sinks import Between
+from vivat.sources import records_of
+from vivat.tracebacks import Reading
+
+# Keys and values that a task holds before it writes them, and how many it adds at once.
+_HELD_MAX = 500_000
+_ADDED = 50_000
+_GROUP_BYTES_MAX = 4 << 20
+
+
+class Task:
+    """The work on one input. Each method returns what must be written."""
+
+    def __init__(self, plan: Plan, reading: Reading, source: IO[bytes], name: str = ""):
+        self._plan = plan
+        self._reading = reading
+        self._source = source
+        self._name = name
+
+    def map(self, segment: int) -> Iterable[bytes]:
+        """Runs a segment over the job's input, or over what `merge` has written."""
+        kind = "step" if segment else self._plan.source
+        return self._run(segment, records_of(kind, self._source, self._name, self._reading))
+
+    def reduce(self, step: int) -> Iterable[bytes]:
+        """Reduces the values of each key in a partition, and runs the segment that follows."""
+        return self._run(step + 1, self._merged(step))
+
+    def merge(self, step: int) -> Iterable[bytes]:
+        """Like `reduce`, but leaves that segment to another step."""
+        return Between().add(self._merged(step))
+
+    def _merged(self, step: int) -> Iterable[Any]:
+        this = self._plan.steps[step]
+        keys = self._reading.keys(counted(_groups(self._source)))
+        merged = (record for pair in keys for record in this.shuffle.merged(*pair))
+        return this.around(merged) if this.around else merged
+
+    def _run(self, segment: int, records: Iterable[Any]) -> Iterator[bytes]:
+        records = applied(self._plan.segment(segment), records)
+        if segment < len(self._plan.steps):
+            yield from self._shuffled(iter(records), _unused(self._plan.steps[segment].shuffle))
+        else:
+            sink = _unused(self._plan.sink)
+            yield from sink.add(records)
+            yield from sink.finish()
+
+    def _shuffled(self, records: Iterator[Any], shuffle: Shuffle) -> Iterator[bytes]:
+        lines = _lines_of_group if isinstance(shuffle, Grouping) else codec.pair_line
+        for first in records:
+            shuffle.add((first,))
+            if shuffle.add(itertools.islice(records, _ADDED)) > _HELD_MAX:
+                yield from itertools.starmap(lines, shuffle.drain())
+        yield from itertools.starmap(lines, self._reading.keys(shuffle.drain()))
+
+
+def _unused(holder: Any) -> Any:
+    """Copies a shuffle or a sink, so that no input finds what another has left in it."""
+    own = copy.copy(holder)
+    for name, value in vars(holder).items():
+        if isinstance(value, (dict, list)):
+            setattr(own, name, copy.copy(value))
+    return own
+
+
+def _lines_of_group(key: Any, values: Any) -> bytes:
+    """Divides the values of a frequent key among lines, so that no reducer holds them all."""
+    line = codec.pair_line(key, values)
+    if len(line) <= _GROUP_BYTES_MAX or len(values) < 2:
+        return line
+    step = max(1, len(values) * _GROUP_BYTES_MAX // len(line) // 2)
+    starts = range(0, len(values), step)
+    return b"".join(_lines_of_group(key, values[start : start + step]) for start in starts)
+
+
+def _groups(lines: Iterable[bytes]) -> Iterator[tuple[Any, Iterator[Any]]]:
+    """Yields each key with its values."""
+    for _, group in itertools.groupby(codec.pairs(lines), itemgetter(0)):
+        # The first pair supplies the key. Put it back, because it also holds a value.
+        first = next(group)
+        pairs = itertools.chain((first,), group)  # noqa: B031
+        yield codec.key_of(*first), itertools.starmap(codec.value_of, pairs)

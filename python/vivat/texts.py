@@ -1,0 +1,135 @@
+"""Writes records as text, JSON lines or CSV. A value is written in full, or refused."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import fields, is_dataclass
+from typing import Any
+
+_SCALARS = (str, int, float, bool, type(None))
+
+
+def text_line(record: Any) -> bytes:
+    """Formats a record as a readable line. The fields of a tuple are separated by tabs."""
+    line = "\t".join(map(_field, record if isinstance(record, tuple) else (record,)))
+    if "\n" in line:
+        raise ValueError(
+            f"{line!r:.100} has a line end, so it would be read back as several records: "
+            'save it with format="jsonl"'
+        )
+    return (line + "\n").encode("utf-8", "surrogateescape")
+
+
+def _field(value: Any) -> str:
+    if isinstance(value, _SCALARS):
+        return str(value)
+    if isinstance(value, (dict, list, tuple)) or (
+        _is_array(value) and getattr(value, "ndim", True)
+    ):
+        import json
+
+        return json.dumps(value, ensure_ascii=False, default=_in_json)
+    return _whole_text(value)
+
+
+def _is_array(value: Any) -> bool:
+    """Returns true for NumPy's values and their like. A series of pandas also has labels."""
+    return hasattr(value, "tolist") and not hasattr(value, "iloc")
+
+
+def _in_json(value: Any) -> Any:
+    if _is_array(value):
+        return value.tolist()
+    return list(value) if isinstance(value, (set, frozenset)) else _whole_text(value)
+
+
+def _whole_text(value: Any) -> str:
+    """Returns `str(value)`, unless that leaves out data."""
+    if isinstance(value, (bytes, bytearray, memoryview)):
+        raise TypeError('bytes are not text: decode them, or save them with format="parquet"')
+    text, name = str(value), type(value).__name__
+    if getattr(value, "shape", ()):
+        raise TypeError(
+            f"a {name} is not one record: return it from map_batches, or yield its rows"
+        )
+    # Large arrays are printed without their middle.
+    if " at 0x" in text or ", ...," in text or " ... " in text:
+        raise TypeError(f"the text of a {name} lacks its data: turn it into a dict, list or str")
+    return text
+
+
+def plain(value: Any) -> Any:
+    """Returns a value with lists for its tuples and arrays, and dicts for its data classes."""
+    if type(value) in _SCALARS:
+        return value
+    if isinstance(value, dict):
+        for key in value:
+            if not isinstance(key, str):
+                raise TypeError(f"the key {key!r:.100} would become a text: use str() on it")
+        return {key: plain(item) for key, item in value.items()}
+    if hasattr(value, "_asdict") or is_dataclass(value):
+        return plain(as_row(value, None))
+    if isinstance(value, (list, tuple)):
+        return [plain(item) for item in value]
+    if getattr(getattr(value, "dtype", None), "kind", "") in ("m", "M"):
+        raise TypeError("NumPy's times would become numbers: return them from map_batches")
+    return plain(value.tolist()) if _is_array(value) else value
+
+
+def as_row(record: Any, columns: Sequence[str] | None) -> dict[Any, Any]:
+    """Returns a record as a row of a table. Its own names come before those of `columns`."""
+    if isinstance(record, dict):
+        row = record
+    elif hasattr(record, "_asdict"):
+        row = record._asdict()
+    elif is_dataclass(record):
+        row = {field.name: getattr(record, field.name) for field in fields(record)}
+    else:
+        values = record if isinstance(record, tuple) else (record,)
+        names = columns or {1: ("value",), 2: ("key", "value")}.get(len(values), ())
+        if len(names) != len(values):
+            raise ValueError(f"{record!r:.100} needs {len(values)} names: use dicts, or columns=")
+        return dict(zip(names, values))
+    if columns is None:
+        return row
+    if unknown := [name for name in row if name not in columns]:
+        raise ValueError(f"{unknown[0]!r} is not among {list(columns)}: name all in columns=")
+    return {name: row.get(name) for name in columns}
+
+
+def json_lines(records: Iterable[Any], is_typed: bool) -> Iterator[bytes]:
+    """Yields a line for each record. The times and decimals of a typed table become texts."""
+    import json
+
+    def other(value: Any) -> str:
+        if is_typed:
+            return str(value.isoformat()) if hasattr(value, "isoformat") else _whole_text(value)
+        name = type(value).__name__
+        raise TypeError(f'JSON has no {name}: turn it into a str or list, or use format="parquet"')
+
+    encode = json.JSONEncoder(ensure_ascii=False, default=other).encode
+    for record in records:
+        # Bytes of the input that were not UTF-8 become escapes, which Python reads back.
+        yield (encode(plain(record)) + "\n").encode("utf-8", "backslashreplace")
+
+
+def csv_lines(records: Iterable[Any], columns: Sequence[str] | None) -> Iterator[bytes]:
+    """Yields a header, and a row for each record."""
+    import csv
+
+    text = io.StringIO()
+    writer = csv.writer(text)
+
+    def line(values: Iterable[Any]) -> bytes:
+        text.seek(text.truncate(0))
+        # Only with its own line end does the writer quote both of its characters.
+        writer.writerow("" if value is None else _field(value) for value in values)
+        return (text.getvalue()[:-2] + "\n").encode("utf-8", "surrogateescape")
+
+    for number, record in enumerate(records):
+        row = as_row(record, columns)
+        if not number:
+            columns = list(row)
+            yield line(columns)
+        yield line(row.values())

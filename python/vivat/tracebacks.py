@@ -1,0 +1,135 @@
+"""Reports the exception of a function: where it was raised, at which record, and what may help."""
+
+from __future__ import annotations
+
+import errno
+import os
+import sys
+import traceback
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+from vivat import counters
+from vivat.errors import TRACEBACK_MARK
+
+_RECORD_SHOWN = 300
+# The caller gets the last 4 KiB of the log, which must hold the record and the traceback.
+_TRACEBACK_BYTES_MAX = 2600
+_LINE_SHOWN = 300
+# The modules of this package that call functions of the user.
+_CALLERS = (
+    "plan.py",
+    "shuffles.py",
+    "sinks.py",
+    "worker.py",
+    "task.py",
+    "batches.py",
+    "mapreduce.py",
+)
+
+
+class Reading:
+    """Tracks the current record or key, for error reports."""
+
+    def __init__(self) -> None:
+        self._batch: Sequence[Any] = ()
+        self._rest: Any = None
+        self._key: Any = None
+
+    def records(self, batch: Sequence[Any]) -> Iterator[Any]:
+        """Returns an iterator over records."""
+        self._batch, self._rest = batch, iter(batch)
+        return self._rest  # type: ignore[no-any-return]
+
+    def keys(self, keys: Iterable[Any]) -> Iterator[Any]:
+        """Yields keys, with their values."""
+        self._rest = None
+        for pair in keys:
+            self._key = pair
+            yield pair
+
+    def latest(self) -> str:
+        """Returns what was read last."""
+        if self._rest is not None:
+            read = len(self._batch) - self._rest.__length_hint__()
+            return f"the record {_shown(self._batch[read - 1])}" if read else ""
+        return f"the key {_shown(self._key[0])}" if self._key else ""
+
+
+def _shown(value: Any) -> str:
+    try:
+        text = repr(value)
+    except Exception:
+        # A failing `repr` must not hide the error that is being reported.
+        text = f"of class {type(value).__name__}"
+    return text if len(text) <= _RECORD_SHOWN else text[:_RECORD_SHOWN] + "..."
+
+
+def tell(error: BaseException, reading: Reading, origins: Mapping[str, str]) -> None:
+    """Prints a traceback that begins in the user's functions."""
+    told = traceback.TracebackException.from_exception(error)
+    cause: Any = told
+    while cause is not None:
+        own = _frames_of_user(cause.stack)
+        for frame in own:
+            frame.filename = origins.get(frame.filename, frame.filename)
+        cause.stack = traceback.StackSummary.from_list(own)
+        cause = cause.__cause__ or cause.__context__
+    text = "".join(told.format()).rstrip()
+    short = _shortened(text)
+    if short != text:
+        print(text, file=sys.stderr)
+    counters.begin_line()
+    print(TRACEBACK_MARK, file=sys.stderr)
+    if latest := reading.latest():
+        print(f"At {latest}:", file=sys.stderr)
+    if advice := _advice(error):
+        print(advice, file=sys.stderr)
+    # The error comes last: the cluster repeats the last line where there is room for only one.
+    print(short, file=sys.stderr)
+
+
+def _frames_of_user(stack: Sequence[traceback.FrameSummary]) -> list[traceback.FrameSummary]:
+    """Drops the frames of this package and of libraries between it and the user's code."""
+    package = os.path.dirname(tell.__code__.co_filename)
+    callers = {os.path.join(package, name) for name in _CALLERS}
+    calls = [place for place, frame in enumerate(stack, 1) if frame.filename in callers]
+    inner = stack[max(calls, default=0) :]
+    return [
+        frame
+        for frame in inner
+        if os.path.dirname(frame.filename) != package and "cloudpickle" not in frame.filename
+    ]
+
+
+def _advice(error: BaseException) -> str:
+    if isinstance(error, ModuleNotFoundError):
+        return (
+            f"The worker's Python lacks {error.name!r}. Name its package in requirements=[...], "
+            "install it on the workers, or choose an interpreter that has it with python=..."
+        )
+    if isinstance(error, TypeError) and "unhashable type" in str(error):
+        return "Keys and counted records must be hashable: a tuple is, a list or dict is not."
+    if isinstance(error, (FileNotFoundError, NotADirectoryError)):
+        return (
+            "Functions run in a directory of their own, perhaps on another machine. "
+            "side_file='PATH' sends a file along; open it by its name alone."
+        )
+    if isinstance(error, OSError) and error.errno in (errno.EACCES, errno.EPERM, errno.EROFS):
+        return (
+            "Functions are confined: they write to their working directory, read other files only "
+            "with side_file=..., and have a network only with param='network=true'."
+        )
+    return ""
+
+
+def _shortened(text: str) -> str:
+    """Returns the start and the end of a traceback: the user's function, and the error."""
+    lines = text.splitlines()
+    cut = [line if len(line) <= _LINE_SHOWN else f"{line[:_LINE_SHOWN]}..." for line in lines]
+    data = "\n".join(cut).encode("utf-8", "backslashreplace")
+    if len(data) > _TRACEBACK_BYTES_MAX:
+        begin = data[: _TRACEBACK_BYTES_MAX // 3].rpartition(b"\n")[0]
+        end = data[-_TRACEBACK_BYTES_MAX // 2 :].partition(b"\n")[2]
+        data = begin + b"\n  ... (the log has all of it)\n" + end
+    return data.decode("utf-8", "ignore")

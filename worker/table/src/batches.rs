@@ -1,0 +1,204 @@
+//! Sends the files of a table to a command, each as a stream of Arrow's IPC format. All have the
+//! columns and types that a query would see.
+
+use std::collections::HashMap;
+use std::num::NonZeroUsize;
+use std::sync::{Arc, mpsc};
+use std::thread;
+
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema};
+use datafusion::arrow::ipc::writer::StreamWriter;
+use datafusion::error::Result;
+use datafusion::execution::TaskContext;
+use datafusion::prelude::SessionConfig;
+use futures_util::TryStreamExt;
+use vivat_engine::{
+    EngineError, FileTask, PlanTask, StageSetting, TableFacts, TakeBytes, WholeFile, WholeInput,
+};
+use vivat_programs::exec::{BatchReader, ReadBatches};
+use vivat_shared::reading::Reading;
+
+use crate::source::{Access, Extra, Looked, Looking, PlannedTable, Settings, Table, no_table};
+use crate::tuning::{Given, Tuning};
+use crate::waiting::{Waiting, failed, joined};
+
+pub(crate) const READER: BatchReader = BatchReader { plan, open };
+
+/// Rows may hold images or whole documents.
+const BATCH_ROWS: usize = 4_096;
+
+fn settings(setting: StageSetting<'_>) -> Result<Settings, EngineError> {
+    let reading = Reading::take_from(&mut setting.parameters.clone()).map_err(internal)?;
+    Ok(Settings::new(setting.format, reading))
+}
+
+fn internal(error: impl std::fmt::Display) -> EngineError {
+    failed(format!("a table cannot be read as batches: {error}"))
+}
+
+/// Reads all of a table of text, because no sample may decide on a type.
+fn look(
+    files: Vec<WholeFile>,
+    threads: NonZeroUsize,
+    waiting: &Waiting<'_>,
+) -> Result<PlannedTable, EngineError> {
+    let looking = Looking {
+        runtime: &waiting.runtime,
+        threads,
+        cancel: waiting.setting.cancel,
+    };
+    let display = "the input".to_owned();
+    let mut looked = Looked::sample(
+        (display.clone(), WholeInput { display, files }),
+        settings(waiting.setting)?,
+        looking,
+    )?;
+    looked.complete(looking)?;
+    looked.planned()
+}
+
+fn plan(task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError> {
+    let mut files: Vec<WholeFile> = task.inputs.into_iter().flat_map(|it| it.files).collect();
+    let work = |waiting: &Waiting<'_>| {
+        let mut has_sifted = false;
+        // Each turn but the first leaves a file out, or is the last.
+        loop {
+            let looked = look(files.clone(), task.threads, waiting);
+            let (Err(EngineError::BadInput { display, .. }), true) = (&looked, keeps_going) else {
+                return looked;
+            };
+            if !std::mem::replace(&mut has_sifted, true) {
+                files.retain(|file| look(vec![file.clone()], task.threads, waiting).is_ok());
+            } else if files
+                .extract_if(.., |it| it.file.display == *display)
+                .count()
+                == 0
+            {
+                return looked;
+            }
+        }
+    };
+    let planned = thread::scope(|scope| joined(Waiting::start(scope, (task.setting, ""), work)?))?;
+    let plan = postcard::to_stdvec(&planned).map_err(internal)?;
+    let table = table(&plan, task.setting)?;
+    let columns = table
+        .columns()
+        .iter()
+        .map(|it| format!("{} {};", it.name(), it.data_type()));
+    Ok(TableFacts {
+        columns: columns.collect(),
+        plan,
+    })
+}
+
+fn table(plan: &[u8], setting: StageSetting<'_>) -> Result<Table, EngineError> {
+    let planned: PlannedTable = postcard::from_bytes(plan).map_err(internal)?;
+    let tuning = Tuning::new(Given {
+        input_bytes: planned.bytes(),
+        split_bytes: planned.bytes().max(1),
+        memory_bytes: setting.memory_bytes as u64,
+        slots: 1,
+        partitions: None,
+        reasons: &[],
+    });
+    Table::new(planned, settings(setting)?, Extra::None, tuning).map_err(internal)
+}
+
+fn open(plan: &[u8], setting: StageSetting<'_>) -> Result<ReadBatches, EngineError> {
+    let table = table(plan, setting)?;
+    let numbers: HashMap<String, usize> = table.files().map(str::to_owned).zip(0..).collect();
+    Ok(Arc::new(move |task, take| {
+        read(
+            &table,
+            numbers.get(&task.file.file.display).copied(),
+            task,
+            take,
+        )
+    }))
+}
+
+fn read(
+    table: &Table,
+    number: Option<usize>,
+    task: &FileTask<'_>,
+    take: &mut TakeBytes<'_>,
+) -> Result<(), EngineError> {
+    let ((sender, pieces), file) = (mpsc::sync_channel(1), task.file);
+    let work = move |waiting: &Waiting<'_>| {
+        if number.is_none() && file.file.bytes > 0 {
+            // The plan has left it out. This finds the reason again.
+            look(vec![file.clone()], NonZeroUsize::MIN, waiting)?;
+            return Err(no_table(
+                &file.file.display,
+                "it does not fit the other files of the table".to_owned(),
+            ));
+        }
+        let access = Access {
+            opener: file.opener.clone(),
+            notes: Arc::default(),
+        };
+        let sent = waiting.wait(send(table, number, &access, &sender))?;
+        sent.map_err(|error| {
+            access
+                .notes
+                .behind(&error)
+                .unwrap_or_else(|| no_table(&file.file.display, error.to_string()))
+        })
+    };
+    thread::scope(|scope| {
+        let running = Waiting::start(scope, (task.setting, ""), work)?;
+        let taken = pieces.into_iter().try_for_each(|piece| take(&piece));
+        taken.and(joined(running))
+    })
+}
+
+async fn send(
+    table: &Table,
+    number: Option<usize>,
+    access: &Access,
+    sender: &mpsc::SyncSender<Vec<u8>>,
+) -> Result<()> {
+    let schema = Arc::new(Schema::new(
+        table
+            .columns()
+            .iter()
+            .map(without_views)
+            .collect::<Vec<_>>(),
+    ));
+    let mut writer = StreamWriter::try_new(Vec::new(), &schema)?;
+    let send = |bytes: &mut Vec<u8>| {
+        sender
+            .send(std::mem::take(bytes))
+            .map_err(std::io::Error::other)
+    };
+    if let Some(number) = number {
+        let config = SessionConfig::new().with_batch_size(BATCH_ROWS);
+        let context = Arc::new(TaskContext::default().with_session_config(config));
+        let mut batches = table.scan_file(number, access)?.execute(0, context)?;
+        while let Some(batch) = batches.try_next().await? {
+            let columns = batch.columns().iter().zip(schema.fields());
+            let columns = columns.map(|(column, field)| cast(column, field.data_type()));
+            writer.write(&RecordBatch::try_new(
+                schema.clone(),
+                columns.collect::<Result<_, _>>()?,
+            )?)?;
+            send(writer.get_mut())?;
+        }
+    }
+    writer.finish()?;
+    Ok(send(writer.get_mut())?)
+}
+
+/// Most functions of pyarrow and pandas do not take views.
+fn without_views(field: &FieldRef) -> FieldRef {
+    let plain = match field.data_type() {
+        DataType::Utf8View => DataType::Utf8,
+        DataType::BinaryView => DataType::Binary,
+        DataType::List(item) => DataType::List(without_views(item)),
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(without_views).collect()),
+        other => other.clone(),
+    };
+    Arc::new(Field::clone(field).with_data_type(plain))
+}
