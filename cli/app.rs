@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 use vivat_client::LeaderClient;
+use vivat_ground::relay;
 use vivat_shared::shown::shown_lines;
 
 use crate::args::{ColorChoice, FlagSources, GlobalArgs, Print, PrintForm, ProgressChoice};
@@ -78,6 +79,10 @@ impl App {
                 "give --cluster HOST:PORT, or set VIVAT_CLUSTER; `vivat dev` starts a cluster here",
             ));
         };
+        if self.identity.is_none() && cluster.iter().any(|it| it.starts_with(relay::SCHEME)) {
+            return Err(Failure::usage("a relay carries only encrypted connections")
+                .hint("name your identity: --identity FILE, or VIVAT_IDENTITY"));
+        }
         let options = identity::client_options(self.identity.as_deref())?;
         if let Some(path) = &self.identity {
             identity::renew(&options.transport, path.clone(), cluster.clone());
@@ -212,7 +217,7 @@ fn choose_cluster(
         return Ok(None);
     }
     for endpoint in &cluster {
-        crate::args::process::endpoint(endpoint.trim())
+        crate::args::process::endpoint(endpoint.trim().trim_start_matches(relay::SCHEME))
             .map_err(|problem| Failure::usage(format!("--cluster: {problem}")))?;
     }
     Ok(Some(cluster))

@@ -407,7 +407,7 @@ mod tests {
             ("\n[run]\nreducer = 4\n", 3, "reducer"),
             ("[rnu]\nreducers = 4\n", 1, "rnu"),
             ("[run]\nreducers = \"many\"\n", 2, "many"),
-            ("[run]\nreducers = 0\n", 2, "0"),
+            ("[run]\nreducers = 4097\n", 2, "0"),
             ("[run]\noverwrite = 3\n", 2, "overwrite"),
             ("[context.home]\nclustre = \"h:1\"\n", 2, "clustre"),
             ("[run\n", 1, ""),

@@ -172,7 +172,13 @@ pub fn issue(
     path: &Path,
 ) -> Result<Digest, IdentityError> {
     let credential = authority.credential(identity, validity)?;
-    files::replace(path, &credential.to_pem())?;
+    if path.is_dir() {
+        for (name, text) in credential.to_secret() {
+            files::replace(&path.join(name), &text)?;
+        }
+    } else {
+        files::replace(path, &credential.to_pem())?;
+    }
     Ok(credential.key_digest())
 }
 

@@ -3,6 +3,7 @@
 use std::io::Read;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use vivat_client::ClientOptions;
 use vivat_client::enrolment::{JoinError, Joined, join_by_password, join_by_token};
@@ -12,6 +13,7 @@ use vivat_shared::identity::{Identity, Name, Role};
 use crate::args::process::endpoint;
 use crate::failure::{Failure, chain, exit};
 use crate::identity::{name_of, unusable};
+use crate::signals::Interrupt;
 
 /// How much is read of a file: a token or a password is one line.
 const TEXT_BYTES_MAX: u64 = 64 * 1024;
@@ -48,7 +50,12 @@ impl Invitation {
             })?;
             return Ok(Self::Token(token));
         };
-        let masters = typed.split(',').map(endpoint).collect::<Result<_, _>>();
+        let masters = typed
+            .split(',')
+            .map(|it| {
+                endpoint(it.trim_start_matches(vivat_ground::relay::SCHEME)).map(|_| it.to_owned())
+            })
+            .collect::<Result<_, _>>();
         Ok(Self::Password {
             masters: masters.map_err(Failure::usage)?,
             password: line(password_file)?.into_bytes(),
@@ -90,6 +97,36 @@ impl Invitation {
             }
         };
         joined.map_err(refused)
+    }
+}
+
+/// Repeats a step of setting a cluster up until it succeeds, for at most `time_max`.
+///
+/// # Errors
+///
+/// The last failure, or exit 130 after a signal.
+pub async fn patiently<T>(
+    time_max: Duration,
+    step: impl AsyncFn() -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    const PAUSE: Duration = Duration::from_secs(2);
+    let (began, mut interrupt, mut told) = (Instant::now(), Interrupt::new()?, String::new());
+    loop {
+        let failure = match step().await {
+            Err(failure) if began.elapsed() < time_max => failure,
+            ended => return ended,
+        };
+        if failure.message != told {
+            crate::app::note(&format!("waiting: {}", failure.message));
+            told = failure.message;
+        }
+        if tokio::time::timeout(PAUSE, interrupt.wait()).await.is_ok() {
+            return Err(Failure::new(
+                "interrupted",
+                exit::INTERRUPTED,
+                "interrupted while waiting",
+            ));
+        }
     }
 }
 

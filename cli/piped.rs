@@ -18,6 +18,9 @@ use crate::system;
 /// The name of standard input, as it is typed and shown.
 pub const TYPED: &str = "-";
 
+/// The remark on a standard input without bytes.
+pub const EMPTY: &str = "standard input is empty; `kubectl exec` and `docker run` pass it with -i";
+
 /// The paths of the copies, by which [`is_piped`] recognises them.
 static PLACES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 
@@ -57,7 +60,11 @@ impl Piped {
                     .hint("... | vivat run PROGRAM -, or name the files"),
             );
         }
-        Self::of(&mut input.lock())
+        let piped = Self::of(&mut input.lock())?;
+        if piped.path().metadata().is_ok_and(|it| it.len() == 0) {
+            crate::app::note(EMPTY);
+        }
+        Ok(piped)
     }
 
     /// Reads a named pipe to its end. Returns `None` if the path is something else.

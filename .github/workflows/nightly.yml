@@ -24,6 +24,18 @@ jobs:
       - run: rustup toolchain install
       - run: .ci/run all
 
+  kubernetes:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - run: cargo build --release --package vivat
+      - run: conda create --yes --prefix "$RUNNER_TEMP/tools" --override-channels -c conda-forge micromamba
+      - run: sudo env "PATH=$PATH:$RUNNER_TEMP/tools/bin" VIVAT_BINARY=target/release/vivat .ci/run kubernetes
+
   long:
     runs-on: ubuntu-24.04
     timeout-minutes: 350

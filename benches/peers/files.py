@@ -168,9 +168,7 @@ def each() -> None:
     line = [BINARY, "each", "many", "--output=kept", "--reuse", *copy]
     first, *again = (timed(line)[0] for _ in range(1 + RUNS))
     Path("many/0").write_text("changed")
-    print(
-        f"100,000: {first:.1f} s; no change: {median(again):.1f} s; one: {timed(line)[0]:.1f} s"
-    )
+    print(f"100,000: {first:.1f} s; no change: {median(again):.1f} s; one: {timed(line)[0]:.1f} s")
 
 
 def identity() -> None:

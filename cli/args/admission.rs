@@ -127,6 +127,9 @@ pub enum PartyCommand {
         /// Admit only these names [default: whoever knows the password]
         #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
         invite: Vec<Name>,
+        /// Wait up to ten minutes for a leader, and do nothing if the cluster has had workers
+        #[arg(long)]
+        initial: bool,
     },
     /// Whether there is a party, and whom it invites
     #[command(after_help = "Example:\n  vivat cluster party show")]
@@ -176,6 +179,9 @@ pub struct WorkerJoinArgs {
     /// A file whose first line is the party's password; `-` is standard input
     #[arg(long, value_name = "FILE")]
     pub party_password_file: Option<PathBuf>,
+    /// Keep trying to join for this long, while the cluster is being set up
+    #[arg(long, value_name = "TIME")]
+    pub join_within: Option<TimeSpan>,
 }
 
 /// `vivat cluster identity revoke`

@@ -274,7 +274,7 @@ pub struct IssueArgs {
     /// master/SEAT, worker/NAME or client/read|submit|admin/NAME
     #[arg(value_name = "IDENTITY")]
     pub who: Identity,
-    /// File to write; an existing one is replaced
+    /// File to write; an existing one is replaced. A directory gets tls.key, tls.crt and ca.crt
     #[arg(value_name = "OUT")]
     pub out: PathBuf,
     /// The cluster's authority, of which every master has a copy

@@ -197,6 +197,14 @@ pub enum Command {
     Sql(Box<sql::SqlArgs>),
     /// Run a command for each file
     Each(Box<each::EachArgs>),
+    /// Let clients reach all masters and workers through one address
+    #[command(after_help = "Example:\n  vivat relay --listen 0.0.0.0:7090\n  \
+        vivat job list --cluster relay://HOST:7090")]
+    Relay {
+        /// Where clients connect
+        #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7090")]
+        listen: std::net::SocketAddr,
+    },
     /// Tell what is in files: format, columns with types, number of rows
     Describe(describe::DescribeArgs),
     /// Run an mrjob script, unchanged, and print its result

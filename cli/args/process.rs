@@ -150,6 +150,17 @@ pub struct MasterArgs {
     /// name, and revoke the old key; for Kubernetes, where names belong to pods [default: never]
     #[arg(long, value_name = "TIME")]
     pub replace_lost_after: Option<TimeSpan>,
+    /// The highest --priority of clients that are not admins
+    #[arg(
+        long,
+        value_name = "50..100",
+        default_value_t = 100,
+        value_parser = clap::value_parser!(u8).range(50..=100)
+    )]
+    pub client_priority_max: u8,
+    /// Keep the cluster's level from rising above this, so that an upgrade can be undone
+    #[arg(long, value_name = "LEVEL")]
+    pub level_max: Option<u32>,
     /// How long certificates are valid, for tests of their renewal
     #[arg(
         long,

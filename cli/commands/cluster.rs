@@ -82,8 +82,17 @@ async fn view(app: &App) -> Result<ClusterView, Failure> {
 }
 
 fn status(app: &App, view: &ClusterView) -> Result<(), Failure> {
+    let own = app
+        .identity
+        .as_deref()
+        .and_then(|it| vivat_identity::Credential::load(it).ok());
+    let expiry = own.and_then(|it| jiff::Timestamp::try_from(it.authority_expiry()?).ok());
     match app.print {
-        Print::Json | Print::Ndjson => return app.json(&form::cluster(view)),
+        Print::Json | Print::Ndjson => {
+            let mut form = form::cluster(view);
+            form["authority_expires_at"] = expiry.map(|it| it.to_string()).into();
+            return app.json(&form);
+        }
         Print::Name => return app.data(&format!("{}\n", view.cluster_id)),
         Print::Table | Print::Wide => {}
     }
@@ -95,7 +104,14 @@ fn status(app: &App, view: &ClusterView) -> Result<(), Failure> {
         "cluster  {}\nleader   {leader}, term {}{why}\nlevel    {}\n\
          workers  {} live, {} lost, {} draining, {} stopped\n\
          jobs     {} queued, {} running, {} finished\n\n",
-        view.cluster_id,
+        match expiry {
+            Some(at) => format!(
+                "{}, its authority expires on {}",
+                view.cluster_id,
+                at.strftime("%F")
+            ),
+            None => view.cluster_id.clone(),
+        },
         view.term,
         level(view),
         view.workers_live,

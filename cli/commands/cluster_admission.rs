@@ -149,7 +149,23 @@ pub async fn party(app: &App, command: PartyCommand) -> Result<(), Failure> {
         PartyCommand::Set {
             password_file,
             invite,
+            initial: false,
         } => set_party(app, &client, &password_file, &invite).await,
+        PartyCommand::Set {
+            password_file,
+            invite,
+            initial: true,
+        } => {
+            // This may run at every start of a pod, and must not undo what an admin has set since.
+            let begin = async || {
+                let it = client.cluster_status().await?;
+                match it.workers_live + it.workers_lost + it.workers_draining + it.workers_stopped {
+                    0 => set_party(app, &client, &password_file, &invite).await,
+                    _ => Ok(()),
+                }
+            };
+            crate::joining::patiently(std::time::Duration::from_secs(600), begin).await
+        }
         PartyCommand::Clear => {
             client.clear_party().await?;
             app.print_change(&json!({"party": null}), "the party", "ended")

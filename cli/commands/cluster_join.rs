@@ -22,7 +22,16 @@ use crate::joining::{Invitation, host_name};
 
 /// Runs the command.
 pub async fn join(app: &App, args: &JoinArgs) -> Result<(), Failure> {
-    let invitation = Invitation::read(&args.join, args.party_password_file.as_deref())?;
+    let mut invitation = Invitation::read(&args.join, args.party_password_file.as_deref())?;
+    // A token names the masters as the cluster's own network knows them.
+    let relay = app
+        .cluster
+        .iter()
+        .flatten()
+        .find(|it| it.starts_with(vivat_ground::relay::SCHEME));
+    if let (Invitation::Token(token), Some(relay)) = (&mut invitation, relay) {
+        token.masters = vec![relay.clone()];
+    }
     let user = std::env::var("USER").unwrap_or_else(|_| host_name());
     let identity = invitation.identity(args.id.clone(), Role::Client(Access::Submit), &user);
     match identity.role {

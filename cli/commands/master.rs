@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use vivat_identity::Authority;
 use vivat_identity::files::AUTHORITY_FILE;
+use vivat_master::Level;
 use vivat_master::config::{Listen, MasterConfig, Retention};
 use vivat_master::disk::Directory;
 use vivat_master::process::{Fatal, Master, Oversight, StartError};
@@ -141,6 +142,7 @@ fn config(args: MasterArgs) -> Result<MasterConfig, Failure> {
         ..Timing::default()
     };
     let raft_limits = RaftLimits {
+        level_max: args.level_max.map_or(Level::NEWEST, Level),
         in_flight_max: raft.in_flight_max,
         snapshot_interval_entries: raft.snapshot_interval_entries,
         log_margin_entries: raft.log_margin_entries,
@@ -156,6 +158,8 @@ fn config(args: MasterArgs) -> Result<MasterConfig, Failure> {
     let mut config = MasterConfig::new(Seat(args.id), args.dir, peers);
     config.authority = authority.map(Arc::new);
     config.certificate_life = args.certificate_life.0;
+    config.client_priority_max = args.client_priority_max;
+
     config.replace_lost_after = args.replace_lost_after.map(|TimeSpan(after)| after);
     config.retention = Retention {
         jobs: usize::try_from(args.finished_jobs).unwrap_or(usize::MAX),

@@ -26,6 +26,7 @@ mod mrjob;
 mod node;
 pub mod output;
 mod program;
+mod relay;
 mod run;
 mod run_as;
 mod screen;
@@ -78,6 +79,7 @@ pub async fn dispatch(app: &App, command: Command, given: &FlagSources<'_>) -> R
         Command::Node { command } => node::node(app, command).await,
         Command::Data { command } => data::data(app, command).await,
         Command::Value { command } => value::value(app, command).await,
+        Command::Relay { listen } => relay::relay(app, listen).await,
         Command::Ui(args) => ui::ui(app, args).await,
         Command::Top(args) => top::top(app, &args).await,
         Command::Gen { command } => r#gen::run(app, command),

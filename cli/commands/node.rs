@@ -452,6 +452,7 @@ fn disk(node: &NodeView) -> String {
     let (used, all) = (node.drain.disk_used_bytes, node.drain.disk_bytes);
     match all {
         0 => String::new(),
+        _ if all <= used.max(1) => format!("{}, full", ByteSize(used)),
         _ => format!("{} of {}", ByteSize(used), ByteSize(all)),
     }
 }

@@ -17,7 +17,7 @@ use crate::args::process::WorkerArgs;
 use crate::control_socket::{self, Question};
 use crate::failure::{Failure, chain, exit};
 use crate::identity::{self, unusable};
-use crate::joining::{Invitation, host_name, own_address};
+use crate::joining::{Invitation, host_name, own_address, patiently};
 use crate::parent;
 use crate::quantity::TimeSpan;
 use crate::signals::Interrupt;
@@ -61,11 +61,15 @@ pub async fn worker(app: &App, args: WorkerArgs) -> Result<(), Failure> {
         }
     })?;
     tracing::info!(address = worker.address(), "worker started");
-    let registered = worker.registered();
+    let (registered, disk) = (worker.registered(), dir.clone());
     let _control_socket = control_socket::open(&dir, move |question| {
         let is_registered = registered.borrow().is_some();
         let answer = match question {
             Question::Live => Ok("alive".to_owned()),
+            Question::Ready if vivat_worker::is_disk_full(&disk) => Err(format!(
+                "the disk of {} is full: free some of it",
+                disk.display()
+            )),
             Question::Ready if is_registered => Ok("registered".to_owned()),
             Question::Ready => Err("not registered: no leader has answered yet".to_owned()),
             Question::StepDown => Err("a worker has no leadership".to_owned()),
@@ -127,7 +131,12 @@ async fn join(args: &WorkerArgs) -> Result<Option<Vec<String>>, Failure> {
                 .hint("ask an admin for another one: `vivat cluster token create --role worker`"),
         );
     }
-    let joined = invitation.join(&identity).await?;
+    let joined = match joining.join_within {
+        Some(TimeSpan(time_max)) => {
+            patiently(time_max, async || invitation.join(&identity).await).await?
+        }
+        None => invitation.join(&identity).await?,
+    };
     std::fs::create_dir_all(&args.dir).map_err(|error| Failure::file("make", &args.dir, &error))?;
     if in_party {
         let party = args.dir.join(PARTY_FILE);

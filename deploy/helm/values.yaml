@@ -6,6 +6,13 @@ images:
   # Their tag. Without one it is `latest`.
   tag: ""
 
+# Labels for the objects, such as the `release` by which kube-prometheus-stack selects them.
+labels: {}
+
+relay:
+  # LoadBalancer gives clients outside of Kubernetes an address without a port-forward.
+  serviceType: ClusterIP
+
 # The storage class of all volumes. Without one it is that of the Kubernetes cluster.
 storageClass: ""
 
@@ -14,8 +21,14 @@ masters:
   storage: 10Gi
   # The memory limit of each master.
   memory: 1Gi
+  # Their flags --level-max and --client-priority-max.
+  levelMax: null
+  clientPriorityMax: null
 
 workers:
+  # vivat-worker-python also runs scripts.
+  image: vivat-worker
+  # An upgrade keeps the size of a set that was scaled, unless it changes this value.
   replicas: 3
   # The volume of each worker.
   storage: 50Gi
@@ -42,3 +55,5 @@ components: []
 ingress:
   host: vivat.example.org
   issuer: letsencrypt
+  # Without one it is the default class of the Kubernetes cluster.
+  className: ""

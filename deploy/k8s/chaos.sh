@@ -32,11 +32,23 @@ ask() {
 number() { sed -n "s/^ *\"$1\": \([0-9]*\),*\$/\1/p" | head -n 1; }
 leader() { ask cluster status -o json | number leader_id; }
 
-# Prints the name of the administrator's secret, which ends in a hash of its content.
-admin() { in_cluster get secrets --output name | sed -n 's|^secret/\(vivat-admin.*\)|\1|p' | tail -n 1; }
+# Repeats a command until it succeeds.
+await() {
+    local deadline=$((SECONDS + ${PATIENCE%s}))
+    until "$@"; do
+        ((SECONDS < deadline)) || { echo "not within $PATIENCE: $*" >&2 && exit 1; }
+        sleep 0.2
+    done
+}
+a_job_runs() { [[ "$(ask cluster status -o json | number running)" -gt 0 ]]; }
+another_leads() { after="$(leader)" && [[ -n "$after" && "$after" != "$before" ]]; }
+
+# The web UI has the image and the secret, under the names that this installation gave them.
+of_ui() { in_cluster get deployment vivat-ui --output "jsonpath={.spec.template.spec.$1}"; }
 
 work() {
-    sed "s/ADMIN/$(admin)/" <<'YAML'
+    sed -e "s|ADMIN|$(of_ui 'volumes[?(@.name=="admin")].secret.secretName')|" \
+        -e "s|vivat-cli\$|$(of_ui 'containers[0].image')|" <<'YAML'
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -85,13 +97,13 @@ YAML
 say 'a job begins'
 in_cluster delete job "$JOB" --ignore-not-found
 work | in_cluster apply --filename -
-until [[ "$(ask cluster status -o json | number running)" -gt 0 ]]; do sleep 0.5; done
+await a_job_runs
 
 before="$(leader)"
 say "seat $before leads, and is killed"
 in_cluster delete pod "vivat-master-$before" --grace-period=0 --force
 started=$SECONDS
-until after="$(leader)" && [[ -n "$after" && "$after" != "$before" ]]; do sleep 0.2; done
+await another_leads
 say "seat $after leads: seen after $((SECONDS - started)) s, most of which the questions took"
 
 in_cluster wait --for=condition=complete "job/$JOB" --timeout="$PATIENCE"

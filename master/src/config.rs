@@ -78,6 +78,8 @@ pub struct MasterConfig {
     /// After a worker has been lost for this long, anyone with the party's password may join under
     /// its name with another key. `None` never allows that.
     pub replace_lost_after: Option<Duration>,
+    /// The highest priority of jobs of callers that are not admins.
+    pub client_priority_max: u8,
     /// A disk to use instead of the directory. [`crate::disk::Memory`] syncs nothing and is only
     /// for clusters that end with their process.
     pub disk: Option<Arc<dyn Disk>>,
@@ -107,6 +109,7 @@ impl MasterConfig {
             authority: None,
             certificate_life: Validity::LIFE_DEFAULT,
             replace_lost_after: None,
+            client_priority_max: 100,
             disk: None,
             ground: Ground::default(),
         }

@@ -65,6 +65,8 @@ pub(crate) struct Snapshot {
     pub(crate) seat: u32,
     /// When its certificate expires, in seconds since 1970; `None` if it has none.
     pub(crate) certificate_until: Option<u64>,
+    /// The same for the authority.
+    pub(crate) authority_until: Option<u64>,
     /// Raft term.
     pub(crate) term: u64,
     /// True while this replica is the leader and serves requests.
@@ -113,6 +115,7 @@ pub struct Metrics {
     not_following: Family<StragglerLabel, Level>,
     in_seconds: InSeconds,
     certificate_expiry: Family<SeatLabel, Seconds>,
+    authority_expiry: Family<SeatLabel, Seconds>,
     cluster: Family<ClusterLabel, Level>,
     workers: Family<StateLabel, Level>,
     jobs: Family<StateLabel, Level>,
@@ -220,6 +223,7 @@ impl Default for Metrics {
             not_following: Family::default(),
             in_seconds: InSeconds::default(),
             certificate_expiry: Family::default(),
+            authority_expiry: Family::default(),
             cluster: Family::default(),
             workers: Family::default(),
             jobs: Family::default(),
@@ -262,6 +266,11 @@ impl Metrics {
             "certificate_expiry_timestamp_seconds",
             "When this master's certificate expires, in seconds since 1970",
             self.certificate_expiry.clone(),
+        );
+        registry.register(
+            "authority_expiry_timestamp_seconds",
+            "When the authority expires, in seconds since 1970",
+            self.authority_expiry.clone(),
         );
         registry.register(
             "cluster_info",
@@ -432,12 +441,13 @@ impl Metrics {
                 .set(straggler.for_ms);
         }
         self.in_seconds.set(snapshot);
-        if let Some(until) = snapshot.certificate_until {
-            let seat = snapshot.seat;
-            let until = Duration::from_secs(until).as_secs_f64();
-            self.certificate_expiry
-                .get_or_create(&SeatLabel { seat })
-                .set(until);
+        let expiries = [
+            (&self.certificate_expiry, snapshot.certificate_until),
+            (&self.authority_expiry, snapshot.authority_until),
+        ];
+        for (gauge, until) in expiries.iter().filter_map(|it| Some((it.0, it.1?))) {
+            let (seat, until) = (snapshot.seat, Duration::from_secs(until).as_secs_f64());
+            gauge.get_or_create(&SeatLabel { seat }).set(until);
         }
         let cluster = snapshot.cluster.clone();
         self.cluster.get_or_create(&ClusterLabel { cluster }).set(1);

@@ -355,10 +355,13 @@ pub enum WorkerLimit {
     Memory,
     /// Attempts wait for a slot.
     Cores,
+    /// The disk has no room, whatever the owner allows.
+    FullDisk,
 }
 
 impl WorkerLimit {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
+        Self::FullDisk,
         Self::Hours,
         Self::Disk,
         Self::Bandwidth,
@@ -372,6 +375,7 @@ impl WorkerLimit {
         match self {
             Self::Hours => "hours",
             Self::Disk => "disk",
+            Self::FullDisk => "full-disk",
             Self::Bandwidth => "bandwidth",
             Self::Memory => "memory",
             Self::Cores => "cores",

@@ -62,6 +62,7 @@ mod module_jobs;
 mod mrjob_jobs;
 mod notices;
 mod one_table;
+mod operating;
 mod outages;
 mod own_workers;
 mod owners;

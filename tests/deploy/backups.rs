@@ -56,27 +56,20 @@ fn a_new_backup_takes_the_place_of_the_oldest_alone() {
 }
 
 #[test]
-fn the_newest_backup_is_restored_unless_another_one_is_named() {
-    let backups = tempfile::tempdir().unwrap();
-    for name in ["state-1", "state-2"] {
-        fs::write(backups.path().join(name), name).unwrap();
+fn a_restore_keeps_the_directory_of_the_former_master() {
+    let volume = tempfile::tempdir().unwrap();
+    fs::create_dir(volume.path().join("master")).unwrap();
+    fs::write(volume.path().join("master/log"), "").unwrap();
+    fs::write(volume.path().join("sent"), "state").unwrap();
+    if run("vivat-restore", "receive", volume.path(), &[]).is_none() {
+        return;
     }
-    for (file, chosen) in [("", "state-2"), ("state-1", "state-1")] {
-        let volume = tempfile::tempdir().unwrap();
-        fs::create_dir(volume.path().join("master")).unwrap();
-        fs::write(volume.path().join("master/log"), "").unwrap();
-        let place = backups.path().to_str().unwrap();
-        let variables = [("BACKUPS", place), ("FILE", file)];
-        if run("vivat-restore", "choose", volume.path(), &variables).is_none() {
-            return;
-        }
-        let found = fs::read_to_string(volume.path().join("state.vivat")).unwrap();
-        assert_eq!(found, chosen);
-        let left = names(volume.path());
-        assert_eq!(left.len(), 2, "{left:?}");
-        assert!(
-            volume.path().join(&left[0]).join("log").exists() && left[0] != "master",
-            "the former master's directory is gone: {left:?}"
-        );
-    }
+    let found = fs::read_to_string(volume.path().join("state.vivat")).unwrap();
+    assert_eq!(found, "state");
+    let left = names(volume.path());
+    assert_eq!(left.len(), 2, "{left:?}");
+    assert!(
+        volume.path().join(&left[0]).join("log").exists() && left[0] != "master",
+        "the former master's directory is gone: {left:?}"
+    );
 }

@@ -10,9 +10,10 @@ use crate::rendered::{Rendered, containers};
 /// Returns the objects by kind and name, without the annotation that restarts pods.
 fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
     let objects = objects.into_iter().map(|mut object| {
-        let metadata = object.pointer_mut("/spec/template/metadata");
-        if let Some(metadata) = metadata.and_then(Value::as_object_mut) {
-            metadata.remove("annotations");
+        for place in ["/metadata", "/spec/template/metadata"] {
+            if let Some(metadata) = object.pointer_mut(place).and_then(Value::as_object_mut) {
+                metadata.remove("annotations");
+            }
         }
         let name = format!("{} {}", object["kind"], object["metadata"]["name"]);
         (name, object)
@@ -88,4 +89,32 @@ fn values_of_the_chart_reach_its_objects() {
         let is_ours = image.starts_with("registry.example.org/vivat-") && image.ends_with(":1.2.3");
         assert!(is_ours || image.starts_with("busybox:"), "{image}");
     }
+}
+
+#[test]
+fn labels_an_ingress_class_and_a_tag_of_digits_stay_as_they_were_written() {
+    let values = json!({
+        "images": {"tag": 20_261_226},
+        "labels": {"release": "stack"},
+        "ingress": {"className": "edge"},
+        "components": ["ingress", "monitoring"],
+    });
+    let Some(chart) = Rendered::chart(&values) else {
+        return;
+    };
+    let first = |kind| chart.all(kind).next().unwrap();
+    assert_eq!(
+        first("ServiceMonitor")["metadata"]["labels"]["release"],
+        "stack"
+    );
+    assert_eq!(first("Ingress")["spec"]["ingressClassName"], "edge");
+    assert_eq!(
+        first("Deployment")["spec"]["template"]["spec"]["containers"][0]["image"],
+        "vivat-cli:20261226"
+    );
+    assert_eq!(
+        chart.all("Job").count(),
+        0,
+        "a Job cannot get another image"
+    );
 }

@@ -57,6 +57,7 @@ pub use source::{
     preview, readable, standing,
 };
 pub use start_error::StartError;
+pub use vivat_engine::disk::is_full as is_disk_full;
 pub use vivat_engine::typed::begins_like_parquet;
 pub use vivat_engine::{
     ColumnDescription, Compression, Count, Description, EngineError, SegmentCompression,

@@ -86,6 +86,9 @@ pub async fn put_sources(app: &App, args: PutArgs, sources: Sources) -> Result<(
         Err(failure) => return Err(failure),
     };
     let (view, _) = client.get_dataset(&args.name).await?;
+    if view.bytes == 0 && args.sources.iter().any(|it| it == crate::piped::TYPED) {
+        app.note(crate::piped::EMPTY);
+    }
     report(app, &view, short_blocks, began.elapsed())
 }
 

@@ -6,16 +6,37 @@
   {{- $spec := default dict $object.spec }}
   {{- $claims := default list $spec.volumeClaimTemplates }}
 
+  {{- with $values.labels }}
+    {{- $_ := set $object.metadata "labels" (merge dict (default dict $object.metadata.labels) .) }}
+  {{- end }}
+  {{- if and (eq $object.kind "Service") (eq $name "vivat-relay") }}
+    {{- $_ := set $spec "type" $values.relay.serviceType }}
+  {{- end }}
+
   {{- if eq $object.kind "StatefulSet" }}
     {{- $template := $spec.template }}
     {{- $container := first $template.spec.containers }}
     {{- $storage := $values.masters.storage }}
     {{- if eq $name "vivat-master" }}
       {{- $_ := set $container.resources.limits "memory" $values.masters.memory }}
+      {{- $settings := dict "LEVEL_MAX" $values.masters.levelMax "CLIENT_PRIORITY_MAX" $values.masters.clientPriorityMax }}
+      {{- range $key, $value := $settings }}
+        {{- if not (kindIs "invalid" $value) }}
+          {{- $variable := dict "name" (print "VIVAT_MASTER_" $key) "value" (toString $value) }}
+          {{- $_ := set $container "env" (append $container.env $variable) }}
+        {{- end }}
+      {{- end }}
     {{- else }}
       {{- $workers := $values.workers }}
       {{- $storage = $workers.storage }}
       {{- $_ := set $spec "replicas" (int $workers.replicas) }}
+      {{- /* Whoever has scaled the set owns its size, and Helm 4 refuses to apply another. */}}
+      {{- $live := lookup "apps/v1" "StatefulSet" .namespace $name }}
+      {{- $asked := dict "vivat/replicas" (toString $spec.replicas) }}
+      {{- if eq (dig "metadata" "annotations" "vivat/replicas" "" $live) (toString $spec.replicas) }}
+        {{- $_ := set $spec "replicas" $live.spec.replicas }}
+      {{- end }}
+      {{- $_ := set $object.metadata "annotations" $asked }}
       {{- /* The same sum as in base/worker.toml. */}}
       {{- $commands := mul 2 $workers.slots $workers.commandMemoryMiB }}
       {{- $memory := printf "%dMi" (add $workers.memoryMiB 256 $commands) }}
@@ -32,10 +53,13 @@
     {{- $host := $values.ingress.host }}
     {{- $_ := set (first $spec.rules) "host" $host }}
     {{- $_ := set (first $spec.tls) "hosts" (list $host) }}
+    {{- with $values.ingress.className }}
+      {{- $_ := set $spec "ingressClassName" . }}
+    {{- end }}
     {{- $issuer := dict "cert-manager.io/cluster-issuer" $values.ingress.issuer }}
     {{- $_ := set $object.metadata "annotations" (merge $issuer $object.metadata.annotations) }}
   {{- end }}
-  {{- if and (eq $object.kind "Deployment") (has "ingress" $values.components) }}
+  {{- if and (eq $object.kind "Deployment") (eq $name "vivat-ui") (has "ingress" $values.components) }}
     {{- /* The page answers only to names that it knows. */}}
     {{- $container := first $spec.template.spec.containers }}
     {{- $host := dict "name" "VIVAT_UI_HOST" "value" $values.ingress.host }}
@@ -61,12 +85,20 @@
     {{- end }}
   {{- end }}
 
+  {{- /* YAML reads a tag of digits as a float, and 1.10 as 1.1. */}}
+  {{- $tag := $values.images.tag }}
+  {{- if kindIs "float64" $tag }}
+    {{- if ne $tag (floor $tag) }}
+      {{- fail "images.tag was read as a number: put it in quotes" }}
+    {{- end }}
+    {{- $tag = toString (int64 $tag) }}
+  {{- end }}
   {{- $template := default $spec.template (dig "jobTemplate" "spec" "template" dict $spec) }}
   {{- with $template }}
     {{- range concat (default list .spec.initContainers) .spec.containers }}
       {{- if hasPrefix "vivat-" .image }}
-        {{- $image := print $values.images.prefix .image }}
-        {{- $_ := set . "image" (list $image $values.images.tag | compact | join ":") }}
+        {{- $image := print $values.images.prefix (ternary $values.workers.image .image (eq .image "vivat-worker")) }}
+        {{- $_ := set . "image" (list $image $tag | compact | join ":") }}
       {{- end }}
     {{- end }}
     {{- range .spec.volumes }}

@@ -39,7 +39,7 @@ data:
     {{- if ne (base $path) "kustomization.yaml" }}
       {{- range regexSplit "(?m)^---$" ($.Files.Get $path) -1 }}
         {{- $object := fromYaml . }}
-        {{- include "vivat.change" (dict "object" $object "settings" $settings "values" $.Values) }}
+        {{- include "vivat.change" (dict "object" $object "settings" $settings "values" $.Values "namespace" $.Release.Namespace) }}
 ---
 {{ toYaml $object }}
       {{- end }}

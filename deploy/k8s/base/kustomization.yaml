@@ -7,7 +7,7 @@ resources:
   - masters.yaml
   - workers.yaml
   - network.yaml
-  - party.yaml
+  - relay.yaml
   - ui.yaml
 
 # A change of these files restarts the pods that read them, one by one.

@@ -38,6 +38,9 @@ spec:
               value: vivat:7070
             - name: VIVAT_IDENTITY
               value: /admin/admin.pem
+            # For commands that are run in this pod.
+            - name: TMPDIR
+              value: /work
           ports:
             - name: https
               containerPort: 8443
@@ -59,7 +62,11 @@ spec:
             - name: admin
               mountPath: /admin
               readOnly: true
+            - name: work
+              mountPath: /work
       volumes:
+        - name: work
+          emptyDir: {}
         - name: admin
           secret:
             secretName: vivat-admin

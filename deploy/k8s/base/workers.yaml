@@ -57,6 +57,8 @@ spec:
             # At its first start it gets an identity, which stays on its disk.
             - name: VIVAT_WORKER_JOIN
               value: vivat:7070
+            - name: VIVAT_WORKER_JOIN_WITHIN
+              value: 10m
             - name: VIVAT_WORKER_PARTY_PASSWORD_FILE
               value: /party/password
             - name: VIVAT_WORKER_ID
@@ -73,13 +75,13 @@ spec:
             tcpSocket: &live
               port: data
             periodSeconds: 2
-            failureThreshold: 60
+            failureThreshold: 330
           livenessProbe:
             tcpSocket: *live
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # A worker is ready if it is registered with a leader.
+          # A worker is ready if it is registered with a leader, and its disk is not full.
           readinessProbe:
             exec:
               command: [/vivat, health]

@@ -125,7 +125,7 @@ impl EnrolmentService for Services {
                 }
                 let has_joined = admission
                     .member(&Principal::from(identity))
-                    .is_some_and(|member| member.key == Some(applicant.key));
+                    .is_some_and(|member| member.may_renew(identity.role, applicant.key));
                 let is_shown = shown == Some(Caller::Known(identity.clone()));
                 (!has_joined && !is_shown).then(|| format!("{identity} has not joined"))
             })
@@ -319,7 +319,12 @@ impl Services {
         let party = self
             .look(|state| state.admission().party().cloned())
             .await?;
-        party.ok_or_else(|| self.not_admitted(JoinRefusal::WrongPassword, None))
+        party.ok_or_else(|| {
+            // Released clients know no other reason, but people read the text.
+            let refusal = self.not_admitted(JoinRefusal::WrongPassword, None);
+            let text = "the cluster has no party: `vivat cluster party set` begins one";
+            Status::with_details(refusal.code(), text, refusal.details().to_vec().into())
+        })
     }
 
     /// Admits an applicant under its name, and issues a certificate for it.

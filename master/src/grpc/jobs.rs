@@ -9,7 +9,7 @@ use prost::Message as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use vivat_core::apply::not_yours;
-use vivat_core::command::{Command, Reply, ShareCommand};
+use vivat_core::command::{Command, Rejection, Reply, ShareCommand};
 use vivat_core::view::JobMark;
 use vivat_core::{LivenessView, State, view};
 use vivat_proto::convert::view::shared_from_wire;
@@ -17,6 +17,7 @@ use vivat_proto::error::required;
 use vivat_proto::v1;
 use vivat_proto::v1::job_service_server::JobService;
 use vivat_shared::ids::JobId;
+use vivat_shared::job::JobSpec;
 use vivat_shared::job_query::JobQuery;
 use vivat_shared::limits::MESSAGE_BYTES_MAX;
 use vivat_shared::view::WaitReason;
@@ -50,9 +51,14 @@ impl JobService for Services {
         request: Request<v1::SubmitJobRequest>,
     ) -> Result<Response<v1::SubmitJobResponse>, Status> {
         let (caller, request) = opened(request)?;
-        let spec = required(request.spec, "spec")?.try_into()?;
+        let spec: JobSpec = required(request.spec, "spec")?.try_into()?;
         let typed = request.submission.map(Into::into);
         let leader = self.leader()?;
+        let most = self.enrolment.client_priority_max;
+        if (most + 1..=100).contains(&spec.priority) && !caller.is_admin() {
+            let problem = format!("only admins may use a --priority above {most} here");
+            return Err(self.status(Rejection::NotAllowed { problem }.into()));
+        }
         match leader.submit(&caller, request.key, spec, typed).await {
             Ok(Reply::Job { job, created }) => {
                 if created {

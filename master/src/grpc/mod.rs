@@ -90,6 +90,8 @@ pub(crate) struct Enrolment {
     pub(crate) certificate_life: Duration,
     /// How long a worker must be lost before another key can take its name; `None` for never.
     pub(crate) replace_lost_after: Option<Duration>,
+    /// The highest priority that members other than admins may ask for.
+    pub(crate) client_priority_max: u8,
 }
 
 impl Enrolment {
@@ -97,6 +99,7 @@ impl Enrolment {
         Self {
             certificate_life: config.certificate_life,
             replace_lost_after: config.replace_lost_after,
+            client_priority_max: config.client_priority_max,
         }
     }
 }

@@ -165,6 +165,10 @@ async fn render(
         cluster: status.cluster_id.to_string(),
         seat: status.seat.0,
         certificate_until: probe.keyring.as_ref().map(certificate_until),
+        authority_until: probe.keyring.as_ref().and_then(|keyring| {
+            let until = keyring.current().authority_expiry()?;
+            Some(until.duration_since(UNIX_EPOCH).ok()?.as_secs())
+        }),
         longest: running.raft.longest(),
         stragglers: running.raft.stragglers(),
         workers,

@@ -12,6 +12,7 @@ use vivat_core::{LivenessView, State};
 use vivat_shared::attempt::Outcome;
 use vivat_shared::ids::{JobId, RoundId, TaskId, TaskKind};
 use vivat_shared::job::JobSpec;
+use vivat_shared::view::WorkerLimit;
 
 use super::Leader;
 
@@ -84,7 +85,9 @@ impl<'l> Ahead<'l> {
 
     /// Adds the grant that `choose` makes for a worker that waits with a free control slot.
     fn grant(&mut self, choose: impl FnOnce(&State, &LivenessView) -> Option<Grant>) {
-        let waiting = self.leader.sessions().with_free_control(ASKED_MAX);
+        let full = self.leader.held_by(WorkerLimit::FullDisk);
+        let mut waiting = self.leader.sessions().with_free_control(ASKED_MAX);
+        waiting.workers.retain(|worker, _| !full.contains(worker));
         if let Some(grant) = self.leader.raft.read(|state| choose(state, &waiting)) {
             self.leader.sessions().granting(&[grant]);
             self.grants.push(grant);

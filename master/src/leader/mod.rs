@@ -54,7 +54,7 @@ use vivat_core::{JobFiles, LivenessView, State};
 use vivat_identity::Authority;
 use vivat_shared::caller::Caller;
 use vivat_shared::ids::{AttemptId, JobId, WorkerEpoch, WorkerId};
-use vivat_shared::view::AttemptStatus;
+use vivat_shared::view::{AttemptStatus, WorkerLimit};
 
 pub use error::LeaderError;
 pub use gate::Gate;
@@ -400,9 +400,11 @@ impl Leader {
 
     /// Returns the workers' liveness, which views use to explain why jobs wait.
     fn liveness_for_views(&self) -> LivenessView {
-        let resting = self.resting();
+        let [resting, full] =
+            [WorkerLimit::Hours, WorkerLimit::FullDisk].map(|it| self.held_by(it));
         LivenessView {
             resting,
+            full,
             ..self.sessions().liveness()
         }
     }

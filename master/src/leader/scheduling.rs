@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use vivat_core::Demand;
 use vivat_core::command::{Command, Grant, Reply};
+use vivat_shared::view::WorkerLimit;
 
 use super::Leader;
 use super::error::LeaderError;
@@ -120,13 +121,14 @@ impl Leader {
     }
 
     fn choose(&self, demand: Demand, age_ms: u64) -> Vec<Grant> {
-        let liveness = {
+        let mut liveness = {
             let sessions = self.sessions();
             if !sessions.have_room(demand) {
                 return Vec::new();
             }
             sessions.liveness()
         };
+        liveness.full = self.held_by(WorkerLimit::FullDisk);
         let (grants, last_turns) = self.raft.read(|state| {
             let grants = vivat_core::schedule(state, &liveness, age_ms, GRANTS_OF_RUN_MAX);
             let mut last_turns = liveness.last_turns;
@@ -139,7 +141,8 @@ impl Leader {
 
     /// Chooses backup attempts for stragglers, if slots are free.
     fn choose_backups(&self) -> Vec<Grant> {
-        let liveness = self.sessions().liveness_of_attempts();
+        let mut liveness = self.sessions().liveness_of_attempts();
+        liveness.full = self.held_by(WorkerLimit::FullDisk);
         if !liveness.workers.values().any(|view| view.want > 0) {
             return Vec::new();
         }

@@ -15,6 +15,7 @@ use vivat_core::State;
 use vivat_core::state::Worker;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::resources::Resources;
+use vivat_shared::view::WorkerLimit;
 
 use super::Leader;
 use super::sessions::{Holder, Idle};
@@ -27,7 +28,11 @@ impl Leader {
     /// Asks for attempts back if some workers are idle. Called when there was nothing to grant.
     pub(super) fn take_back(&self) {
         let now = Instant::now();
-        let waiting = self.sessions().with_room();
+        let (full, mut waiting) = (
+            self.held_by(WorkerLimit::FullDisk),
+            self.sessions().with_room(),
+        );
+        waiting.retain(|worker| !full.contains(worker));
         let (Some(since), false) = (now.checked_sub(PAUSE), waiting.is_empty()) else {
             return;
         };

@@ -43,6 +43,14 @@ struct Signals {
 }
 
 impl StreamEnds {
+    /// Returns true if a stream, such as a heartbeat, has ended within this time.
+    pub fn is_recent(&self, within: Duration) -> bool {
+        self.0
+            .ended_at
+            .borrow()
+            .is_some_and(|at| at.elapsed() < within)
+    }
+
     /// Returns a guard that a stream must hold as long as it lasts.
     pub fn guard(&self) -> EndGuard {
         EndGuard {

@@ -19,6 +19,7 @@ mod following;
 mod formats;
 mod handle;
 mod latency;
+mod leaderless;
 mod log;
 mod machine;
 mod membership;

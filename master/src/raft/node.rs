@@ -237,15 +237,18 @@ async fn start(config: NodeConfig) -> Result<Handle, StartError> {
     let found = found.map_err(io("open the disk"))??;
     let (fatal, _) = watch::channel(None);
     let running = Arc::new(OnceLock::new());
-    let local = Arc::new(Local::new(
-        seat,
-        disk,
-        ground.threads,
-        config.client_address,
-        config.http_address,
-        found.identity,
-        found.initialized,
-    ));
+    let local = Arc::new(
+        Local::new(
+            seat,
+            disk,
+            ground.threads,
+            config.client_address,
+            config.http_address,
+            found.identity,
+            found.initialized,
+        )
+        .holding(config.limits.level_max),
+    );
     let transport = ground.transport.clone();
     let (asks, raft_address) = (Arc::clone(&local), config.raft_address);
     let caller = move || asks.caller(&raft_address);
@@ -272,6 +275,7 @@ async fn start(config: NodeConfig) -> Result<Handle, StartError> {
     };
     let ends = early::StreamEnds::default();
     let (inner, log) = run(parts, found, &running, ends.clone()).await?;
+    tokio::spawn(super::leaderless::run(Arc::clone(&inner), ends.clone()));
     tokio::spawn(early::run(Arc::clone(&inner), ends));
     tokio::spawn(duties::watch_disk(Arc::clone(&inner), &*log));
     tokio::spawn(duties::watch_core(Arc::clone(&inner), log));

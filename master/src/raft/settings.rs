@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
+use vivat_core::Level;
 
 /// A snapshot fails if its transfer makes no progress for three quarters of this time. openraft's
 /// default of 200 ms is too short for a busy disk.
@@ -71,6 +72,8 @@ impl Timing {
 /// The limits of Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaftLimits {
+    /// The cluster does not rise above this level, so that masters can go back to an older release.
+    pub level_max: Level,
     /// Maximum number of proposals that are accepted and not yet applied.
     pub in_flight_max: u32,
     /// Maximum number of entries between two snapshots. The state is small, and the log should stay
@@ -90,6 +93,7 @@ pub struct RaftLimits {
 impl Default for RaftLimits {
     fn default() -> Self {
         Self {
+            level_max: Level::NEWEST,
             in_flight_max: 256,
             snapshot_interval_entries: 20_000,
             replay_bytes_min: 4 * 1024 * 1024,

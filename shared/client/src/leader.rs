@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 use tonic::transport::Channel;
+use vivat_ground::relay;
 use vivat_identity::{Dialled, Refusal};
 
 use crate::backoff::Backoff;
@@ -62,7 +63,13 @@ impl LeaderClient {
     /// Creates a client for the masters at these endpoints, each `HOST:PORT`. The list need not
     /// include every master. Doesn't connect yet.
     #[must_use]
-    pub fn new(endpoints: Vec<String>, options: ClientOptions) -> Self {
+    pub fn new(endpoints: Vec<String>, mut options: ClientOptions) -> Self {
+        if let Some(relay) = endpoints
+            .iter()
+            .find(|it| it.trim().starts_with(relay::SCHEME))
+        {
+            options.transport = options.transport.relayed(bare(relay));
+        }
         let mut configured: Vec<String> = Vec::with_capacity(endpoints.len());
         for endpoint in endpoints {
             let endpoint = bare(&endpoint).to_owned();
@@ -406,5 +413,6 @@ fn bare(endpoint: &str) -> &str {
     endpoint
         .trim()
         .trim_start_matches("http://")
+        .trim_start_matches(relay::SCHEME)
         .trim_end_matches('/')
 }

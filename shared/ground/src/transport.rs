@@ -4,12 +4,14 @@ mod dial;
 
 use std::fmt;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tonic::codegen::Service;
 use tonic::transport::{Channel, Endpoint};
 use vivat_identity::{Dialled, FirstSeen, Keyring, Spoken};
 
@@ -40,6 +42,7 @@ pub struct Transport {
     network: Option<Arc<dyn Network>>,
     security: Security,
     throttle: Option<Throttle>,
+    relay: Option<String>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -77,6 +80,27 @@ impl Transport {
             security: Security::Stranger(seen),
             ..self
         }
+    }
+
+    /// Makes every TLS connection through the [relay](crate::relay) at `HOST:PORT`.
+    #[must_use]
+    pub fn relayed(self, address: &str) -> Self {
+        Self {
+            relay: Some(address.to_owned()),
+            ..self
+        }
+    }
+
+    /// Returns true if a member of the cluster with this role listens at the address.
+    pub async fn finds(&self, address: SocketAddr, dialled: Dialled) -> bool {
+        let (Ok(endpoint), Some(tls)) = (
+            Endpoint::from_shared(format!("http://{address}")),
+            self.tls(dialled),
+        ) else {
+            return false;
+        };
+        let mut dialer = Dialer::new(&endpoint, self, Some(tls));
+        dialer.call(endpoint.uri().clone()).await.is_ok()
     }
 
     /// Limits the bytes per second that connections carry, if there is a limit.

@@ -125,3 +125,9 @@ pub(crate) fn read(certificate: &CertificateDer<'_>) -> Result<Facts, IdentityEr
 fn moment(seconds: i64) -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(u64::try_from(seconds).unwrap_or_default())
 }
+
+/// Returns when a certificate expires.
+pub(crate) fn expiry(certificate: &CertificateDer<'_>) -> Option<SystemTime> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    Some(moment(parsed.validity().not_after.timestamp()))
+}

@@ -172,6 +172,13 @@ fn empty(
     Ok(())
 }
 
+/// Returns true if the disk of a directory has too little room for even a small task.
+#[must_use]
+pub fn is_full(dir: &Path) -> bool {
+    const TASK_BYTES: u64 = 1 << 20;
+    keep_reserve_in(dir, TASK_BYTES).is_err_and(|it| it.kind() == io::ErrorKind::StorageFull)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

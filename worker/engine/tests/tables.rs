@@ -1,7 +1,5 @@
 //! Tests that tables of all formats have the same records, however they are cut.
 
-#![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;

@@ -10,6 +10,11 @@ use vivat_shared::job::is_url;
 use super::{WorkerDir, remove_tree};
 
 impl WorkerDir {
+    /// Returns true if its disk has no room for tasks.
+    pub(crate) fn is_full(&self) -> bool {
+        vivat_engine::disk::is_full(&self.root)
+    }
+
     /// Returns the bytes of a job's segments. A file that cannot be looked at counts as empty.
     pub(crate) fn segment_bytes(&self, job: JobId) -> u64 {
         let files = fs::read_dir(self.segments_of(job)).into_iter().flatten();

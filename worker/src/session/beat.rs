@@ -77,12 +77,21 @@ impl Session {
         let usage = self.blocks.usage();
         // Space that is reserved for writers counts as used.
         let disk_used_bytes = usage.used.saturating_add(usage.reserved);
+        // Others may have taken the room that the budget counted on. 0 would mean "not known".
+        let is_full = self.dir.is_full();
+        let free_bytes = if is_full { 0 } else { self.dir.free_bytes() };
+        let disk_bytes = usage
+            .budget
+            .min(disk_used_bytes.saturating_add(free_bytes).max(1));
         let shortages = Shortages {
-            disk_bytes: usage.budget,
+            disk_bytes,
             disk_used_bytes,
             memory: self.shuffle.take_short_of_memory(),
         };
-        let held_by = self.limits.look(&self.attempts, shortages);
+        let held_by = match self.limits.look(&self.attempts, shortages) {
+            limit if is_full && limit != Some(WorkerLimit::Hours) => Some(WorkerLimit::FullDisk),
+            limit => limit,
+        };
         v1::HeartbeatRequest {
             worker: Some(registration.worker.into()),
             held: held.into_iter().map(Into::into).collect(),
@@ -101,7 +110,7 @@ impl Session {
                 .map(|job| job.0)
                 .collect(),
             datasets: self.blocks.some_datasets(),
-            disk_bytes: usage.budget,
+            disk_bytes,
             disk_used_bytes,
             shut_out_version: self.shut_out.version(),
             held_by: held_by.map_or("", WorkerLimit::word).to_owned(),

@@ -9,6 +9,58 @@ spec:
     requests:
       storage: 5Gi
 ---
+# Holds the volume, so that it is bound at once and backups can be read with `kubectl exec`.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: vivat-backups
+spec:
+  strategy:
+    type: Recreate
+  selector:
+    matchLabels: &labels
+      app.kubernetes.io/name: vivat
+      app.kubernetes.io/component: backups
+  template:
+    metadata:
+      labels: *labels
+    spec:
+      terminationGracePeriodSeconds: 1
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: backups
+          image: busybox:1.37
+          imagePullPolicy: IfNotPresent
+          workingDir: /backups
+          command: [sleep, "2147483647"]
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          resources:
+            requests:
+              cpu: 1m
+              memory: 8Mi
+            limits:
+              memory: 256Mi
+          volumeMounts:
+            - name: backups
+              mountPath: /backups
+              readOnly: true
+      volumes:
+        - name: backups
+          persistentVolumeClaim:
+            claimName: data-vivat-backup
+---
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -28,6 +80,15 @@ spec:
             vivat-client: "true"
         spec:
           restartPolicy: Never
+          # The volume can be mounted on only one node.
+          affinity:
+            podAffinity:
+              requiredDuringSchedulingIgnoredDuringExecution:
+                - topologyKey: kubernetes.io/hostname
+                  labelSelector:
+                    matchLabels:
+                      app.kubernetes.io/name: vivat
+                      app.kubernetes.io/component: backups
           automountServiceAccountToken: false
           enableServiceLinks: false
           securityContext:
@@ -106,6 +167,7 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 0
+      activeDeadlineSeconds: 3600
       template:
         spec:
           restartPolicy: Never
@@ -119,22 +181,17 @@ spec:
             seccompProfile:
               type: RuntimeDefault
           initContainers:
-            # Keeps what the former master wrote, under another name.
-            - name: choose
+            # Waits until a backup is sent to it, because the volume of backups may be in another
+            # zone. Keeps what the former master wrote, under another name.
+            - name: receive
               image: busybox:1.37
               imagePullPolicy: IfNotPresent
               workingDir: /var/lib/vivat
-              env:
-                - name: BACKUPS
-                  value: /backups
-                # The name of a backup. By default it is the newest.
-                - name: FILE
-                  value: ""
               command: [/bin/sh, -ec]
               args:
                 - |
-                  newest="$(ls "$BACKUPS" | grep '^state-' | tail -n 1)"
-                  cp "$BACKUPS/${FILE:-$newest}" state.vivat
+                  until [ -s sent ]; do sleep 1; done
+                  mv sent state.vivat
                   [ ! -e master ] || mv master "master-$(date -u +%Y-%m-%dT%H%M%SZ)"
               securityContext: &closed
                 allowPrivilegeEscalation: false
@@ -148,9 +205,6 @@ spec:
                 limits:
                   memory: 1Gi
               volumeMounts:
-                - name: backups
-                  mountPath: /backups
-                  readOnly: true
                 - name: data
                   mountPath: /var/lib/vivat
           containers:
@@ -170,9 +224,6 @@ spec:
                 - name: data
                   mountPath: /var/lib/vivat
           volumes:
-            - name: backups
-              persistentVolumeClaim:
-                claimName: data-vivat-backup
             - name: data
               persistentVolumeClaim:
                 claimName: data-vivat-master-0

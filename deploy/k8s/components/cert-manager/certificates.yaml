@@ -54,3 +54,21 @@ spec:
   issuerRef:
     kind: Issuer
     name: vivat
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: vivat-prometheus
+spec:
+  secretName: vivat-prometheus
+  uris: [spiffe://vivat/client/read/prometheus]
+  duration: 2160h
+  renewBefore: 1080h
+  usages: [digital signature, client auth]
+  privateKey:
+    algorithm: ECDSA
+    size: 256
+    encoding: PKCS8
+  issuerRef:
+    kind: Issuer
+    name: vivat

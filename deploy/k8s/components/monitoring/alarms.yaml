@@ -78,6 +78,19 @@ spec:
           annotations:
             summary: "The certificate of {{ $labels.pod }} expires within an hour and was not renewed."
         # From kube-state-metrics. Without any success, the time since the installation counts.
+        - alert: VivatAuthorityExpires
+          expr: >-
+            min by (cluster, namespace) (vivat_master_authority_expiry_timestamp_seconds)
+            - time() < 180 * 86400
+          labels: {severity: warning}
+          annotations:
+            summary: The authority of {{ $labels.namespace }} expires within half a year.
+        - alert: VivatMetricsAbsent
+          expr: absent(vivat_master_leads)
+          for: 5m
+          labels: {severity: critical}
+          annotations:
+            summary: No master's metrics arrive, so other alarms cannot fire.
         - alert: VivatBackupOld
           expr: >-
             time() - (kube_cronjob_status_last_successful_time{cronjob="vivat-backup"}

@@ -1,7 +1,4 @@
-# Masters show their metrics to members only. Create an identity for Prometheus once:
-#   vivat cluster identity issue client/read/prometheus --authority authority.pem \
-#     --life 8760h prometheus.pem
-#   kubectl -n vivat create secret generic vivat-prometheus --from-file=prometheus.pem
+# Only members see metrics: docs/kubernetes.md makes the secret with an identity for Prometheus.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -20,12 +17,10 @@ spec:
         # The name that all masters have.
         serverName: vivat
         ca:
-          secret: &identity
-            name: vivat-prometheus
-            key: prometheus.pem
+          secret: {name: vivat-prometheus, key: ca.crt}
         cert:
-          secret: *identity
-        keySecret: *identity
+          secret: {name: vivat-prometheus, key: tls.crt}
+        keySecret: {name: vivat-prometheus, key: tls.key}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -44,9 +39,7 @@ spec:
       tlsConfig:
         serverName: vivat
         ca:
-          secret: &reader
-            name: vivat-prometheus
-            key: prometheus.pem
+          secret: {name: vivat-prometheus, key: ca.crt}
         cert:
-          secret: *reader
-        keySecret: *reader
+          secret: {name: vivat-prometheus, key: tls.crt}
+        keySecret: {name: vivat-prometheus, key: tls.key}

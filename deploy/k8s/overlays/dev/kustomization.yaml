@@ -1,10 +1,5 @@
 # For kind, or any cluster of one node: small, and with a first job that counts words.
-#
-#   vivat cluster init --dir deploy/k8s/overlays/dev/secrets \
-#     --party-password deploy/k8s/overlays/dev/secrets/password --life 8760h
-#   kubectl apply -k deploy/k8s/overlays/dev
-#   kubectl -n vivat wait --for=condition=complete --timeout=5m job/word-count
-#   kubectl -n vivat logs job/word-count
+# docs/kubernetes.md has the commands.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 

@@ -1,62 +1,67 @@
-# The first job. It is retried until the cluster is ready. Its log is the result.
+# The template of a first job, whose log is the result. It never runs by itself:
+#   kubectl -n vivat create job word-count --from=cronjob/word-count
 apiVersion: batch/v1
-kind: Job
+kind: CronJob
 metadata:
   name: word-count
 spec:
-  backoffLimit: 30
-  template:
-    metadata:
-      labels:
-        vivat-client: "true"
+  schedule: "0 0 1 1 *"
+  suspend: true
+  jobTemplate:
     spec:
-      restartPolicy: OnFailure
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        seccompProfile:
-          type: RuntimeDefault
-      containers:
-        - name: vivat
-          image: vivat-cli
-          imagePullPolicy: IfNotPresent
-          args: [run, word-count, /data/words.txt]
-          env:
-            - name: VIVAT_CLUSTER
-              value: vivat:7070
-            - name: VIVAT_IDENTITY
-              value: /admin/admin.pem
+      backoffLimit: 0
+      template:
+        metadata:
+          labels:
+            vivat-client: "true"
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          enableServiceLinks: false
           securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
-          resources:
-            requests:
-              cpu: 50m
-              memory: 64Mi
-            limits:
-              memory: 256Mi
-          volumeMounts:
+            runAsNonRoot: true
+            runAsUser: 65532
+            runAsGroup: 65532
+            fsGroup: 65532
+            seccompProfile:
+              type: RuntimeDefault
+          containers:
+            - name: vivat
+              image: vivat-cli
+              imagePullPolicy: IfNotPresent
+              args: [run, word-count, /data/words.txt]
+              env:
+                - name: VIVAT_CLUSTER
+                  value: vivat:7070
+                - name: VIVAT_IDENTITY
+                  value: /admin/admin.pem
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities:
+                  drop: [ALL]
+              resources:
+                requests:
+                  cpu: 50m
+                  memory: 64Mi
+                limits:
+                  memory: 256Mi
+              volumeMounts:
+                - name: words
+                  mountPath: /data
+                  readOnly: true
+                - name: admin
+                  mountPath: /admin
+                  readOnly: true
+                - name: work
+                  mountPath: /work
+          volumes:
             - name: words
-              mountPath: /data
-              readOnly: true
+              configMap:
+                name: words
             - name: admin
-              mountPath: /admin
-              readOnly: true
+              secret:
+                secretName: vivat-admin
+                defaultMode: 0440
             - name: work
-              mountPath: /work
-      volumes:
-        - name: words
-          configMap:
-            name: words
-        - name: admin
-          secret:
-            secretName: vivat-admin
-            defaultMode: 0440
-        - name: work
-          emptyDir: {}
+              emptyDir: {}

@@ -65,6 +65,7 @@ pub fn backups(state: &State, liveness: &LivenessView, age_ms: u64) -> Vec<Grant
     let live: Vec<&Worker> = state
         .workers()
         .filter(|worker| worker.accepts_work() && liveness.of(worker).is_some())
+        .filter(|worker| !liveness.full.contains(&worker.id))
         .collect();
     let slots: u64 = live.iter().map(|worker| u64::from(worker.info.slots)).sum();
     let most = (slots * BACKUP_SLOTS_PERCENT / 100).max(1);

@@ -115,7 +115,10 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     };
     let mut permits = capacities.permits(want.job, want.task);
     let seeing = (0..capacities.len()).filter(|&at| sees(capacities.worker(at)));
-    let (permitting, refusing): (Vec<usize>, Vec<usize>) = seeing.partition(|&at| permits(at));
+    let (mut permitting, refusing): (Vec<usize>, Vec<usize>) = seeing.partition(|&at| permits(at));
+    if !permitting.iter().all(|&at| capacities.is_full(at)) {
+        permitting.retain(|&at| !capacities.is_full(at));
+    }
     if permitting.is_empty() {
         refusing
     } else {

@@ -42,6 +42,7 @@ pub(super) type Rank = (u64, u64, Reverse<usize>);
 struct WorkerCapacity<'a> {
     worker: &'a Worker,
     want: u32,
+    is_full: bool,
     control_free: bool,
     /// Attempts granted before and in this run.
     held: u32,
@@ -102,6 +103,7 @@ impl<'a> Capacities<'a> {
             workers.push(WorkerCapacity {
                 worker,
                 want: seen.want,
+                is_full: liveness.full.contains(&worker.id),
                 control_free: seen.control_free,
                 held: worker.held(),
                 like,
@@ -126,6 +128,11 @@ impl<'a> Capacities<'a> {
 
     pub(super) fn worker(&self, at: usize) -> &'a Worker {
         self.workers[at].worker
+    }
+
+    /// Returns true if a worker's disk is full.
+    pub(super) fn is_full(&self, at: usize) -> bool {
+        self.workers[at].is_full
     }
 
     /// Returns the index of a worker, if it is live and accepts work.

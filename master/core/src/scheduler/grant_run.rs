@@ -248,7 +248,7 @@ impl<'a> GrantRun<'a> {
     fn live_holders(&self, want: &TaskRequest<'_>) -> Vec<usize> {
         holders(self.state, want.job, want.task.index)
             .iter()
-            .filter(|holder| !want.avoided.contains(holder))
+            .filter(|holder| !want.avoided.contains(holder) && !self.liveness.full.contains(holder))
             .filter_map(|holder| self.capacities.position(*holder))
             .filter(|&at| suits(self.capacities.worker(at), want.job, want.task))
             .collect()

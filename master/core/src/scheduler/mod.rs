@@ -52,6 +52,8 @@ pub struct LivenessView {
     /// Workers that take no work at this time of the day. Only used to explain why a job waits,
     /// because such a worker doesn't ask for tasks.
     pub resting: BTreeSet<WorkerId>,
+    /// Workers whose disks are full. They get only tasks that no other worker can run.
+    pub full: BTreeSet<WorkerId>,
     /// When each owner last got a task.
     pub last_turns: LastTurns,
 }

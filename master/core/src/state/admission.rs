@@ -158,7 +158,8 @@ impl Admission {
     #[must_use]
     pub fn refuses_renewal(&self, identity: &Identity, key: Digest) -> Option<String> {
         let known = self.members.get(&Principal::from(identity));
-        let replaced = known.is_some_and(|known| known.key.is_some_and(|last| last != key));
+        let replaced =
+            known.is_some_and(|known| known.key.is_some() && !known.may_renew(identity.role, key));
         self.refuses(identity, Some(key))
             .or_else(|| replaced.then(|| format!("{identity} has joined anew with another key")))
     }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::caller::{Principal, Sort};
+use vivat_shared::identity::Role;
 use vivat_shared::joining::Digest;
 
 use super::admission::{Admission, Member};
@@ -58,6 +59,22 @@ impl Member {
                 used.any(|known| known.key == key)
             }
         }
+    }
+
+    /// Returns true for the key that joined last. For a worker, a key that was first seen even
+    /// later counts, too: a restored backup has forgotten that it joined.
+    #[must_use]
+    pub fn may_renew(&self, role: Role, key: Digest) -> bool {
+        let since_ms = |key| {
+            self.keys
+                .iter()
+                .find(|it| it.key == key)
+                .map(|it| it.since_ms)
+        };
+        // A full list may have dropped an old key, which would then look new.
+        let is_whole = role == Role::Worker && self.keys.len() < MEMBER_KEYS_MAX;
+        let joined_ms = self.key.map(|it| since_ms(it).unwrap_or(self.since_ms));
+        self.key == Some(key) || is_whole && joined_ms.is_some() && since_ms(key) > joined_ms
     }
 
     /// Returns the number of revoked keys.

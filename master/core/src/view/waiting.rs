@@ -87,6 +87,7 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
     let whose = job.owner.as_ref();
     let whose = whose.map_or_else(String::new, |owner| format!(" of {owner}"));
     lines.push(format!("jobs{whose} that come before it: {before}"));
+    lines.extend(higher_priorities(state, job));
     lines.extend(away.then(|| return_wait(state, job, active, next)));
     let awaited = awaited(state, active, next, liveness);
     lines.extend(awaited.map(|it| format!("it ran on {it}, which may return with its output")));
@@ -95,6 +96,17 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
         None => "a worker has room: the task is about to start".to_owned(),
     });
     lines
+}
+
+/// Says how many jobs of other owners come first because of their priority.
+fn higher_priorities(state: &State, job: &Job) -> Option<String> {
+    let priority = job.spec.priority;
+    let active = state.active.iter().filter_map(|id| state.job(*id));
+    let count = active
+        .filter(|it| it.owner != job.owner && it.spec.priority > priority)
+        .count();
+    (count > 0)
+        .then(|| format!("jobs of other owners with a priority above its {priority}: {count}"))
 }
 
 /// Returns why a task is not granted, even if the job's own attempts occupy the slots.

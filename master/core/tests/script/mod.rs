@@ -535,6 +535,7 @@ impl Runner {
                 })
                 .collect(),
             since_age_ms: words.option("watched", 0),
+            full: Default::default(),
             resting: of("worker-")
                 .filter(|(_, value)| ***value == *"rests")
                 .map(|(name, _)| words.value(name))

@@ -177,12 +177,12 @@ impl Leader {
         self.data.seen().limits.clone()
     }
 
-    /// Returns the workers that take no work at this time of the day.
-    pub(super) fn resting(&self) -> BTreeSet<WorkerId> {
+    /// Returns the workers that this limit holds back.
+    pub(super) fn held_by(&self, wanted: WorkerLimit) -> BTreeSet<WorkerId> {
         let seen = self.data.seen();
         let limits = seen.limits.iter();
         limits
-            .filter(|(_, limit)| **limit == WorkerLimit::Hours)
+            .filter(|(_, limit)| **limit == wanted)
             .map(|(worker, _)| *worker)
             .collect()
     }

@@ -27,6 +27,7 @@ pub type DescribeRaft = Box<dyn Fn() -> Option<PeerRaft> + Send + Sync>;
 
 /// What a master knows about itself. See the module.
 pub struct Local {
+    level_max: Level,
     seat: Seat,
     disk: Arc<dyn Disk>,
     threads: Threads,
@@ -64,6 +65,15 @@ impl Local {
             initialized: AtomicBool::new(initialized),
             raft: OnceLock::new(),
             drawn: draw_node_id(),
+            level_max: Level::NEWEST,
+        }
+    }
+
+    /// Lets this master claim to read no higher level.
+    pub fn holding(self, level: Level) -> Self {
+        Self {
+            level_max: level.min(Level::NEWEST),
+            ..self
         }
     }
 
@@ -207,7 +217,7 @@ impl Local {
             pid: std::process::id(),
             raft: self.raft.get().and_then(|describe| describe()),
             drawn: (formation == Formation::Pristine).then_some(self.drawn),
-            reads: Level::NEWEST,
+            reads: self.level_max,
             version: env!("CARGO_PKG_VERSION").to_owned(),
         }
     }

@@ -21,12 +21,13 @@ use crate::throttle::{Throttle, Throttled};
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// Sent as the server's name in every TLS handshake. Servers are checked by their role, not by
+/// Sent as the server's name in direct TLS handshakes. Servers are checked by their role, not by
 /// their name.
 const NAME: &str = "vivat";
 
 pub(crate) struct Dialer {
     way: Way,
+    relay: Option<String>,
     tls: Option<Arc<ClientConfig>>,
     throttle: Option<Throttle>,
 }
@@ -48,12 +49,15 @@ impl Dialer {
                 // The same settings as tonic's own connector.
                 let mut tcp = HttpConnector::new();
                 tcp.set_nodelay(endpoint.get_tcp_nodelay());
-                tcp.set_connect_timeout(endpoint.get_connect_timeout());
+                // A relay may be far away. The deadline of the handshake bounds its connections.
+                let timeout = endpoint.get_connect_timeout();
+                tcp.set_connect_timeout(timeout.filter(|_| transport.relay.is_none()));
                 Way::Tcp(tcp)
             }
         };
         Self {
             way,
+            relay: transport.relay.clone(),
             tls,
             throttle: transport.throttle().cloned(),
         }
@@ -72,7 +76,23 @@ impl Service<Uri> for Dialer {
         }
     }
 
-    fn call(&mut self, uri: Uri) -> Self::Future {
+    fn call(&mut self, mut uri: Uri) -> Self::Future {
+        let (mut tls, mut name) = (self.tls.clone(), NAME.to_owned());
+        if let Some((relay, tls)) = self.relay.as_ref().zip(tls.as_mut()) {
+            if let Some(target) = uri
+                .authority()
+                .filter(|it| *it != relay && it.as_str().len() <= crate::relay::TARGET_BYTES_MAX)
+            {
+                let route = format!("{}{target}", crate::relay::ROUTE);
+                Arc::make_mut(tls).alpn_protocols.push(route.into_bytes());
+            }
+            uri = format!("http://{relay}").parse().unwrap_or_default();
+            // An ingress finds the relay by this name.
+            uri.host()
+                .unwrap_or(NAME)
+                .trim_matches(['[', ']'])
+                .clone_into(&mut name);
+        }
         let connecting: BoxFuture<'static, Result<Box<dyn Stream>, Failure>> = match &mut self.way {
             Way::Tcp(tcp) => {
                 let connecting = tcp.call(uri);
@@ -89,7 +109,7 @@ impl Service<Uri> for Dialer {
                 }
             },
         };
-        let (tls, throttle) = (self.tls.clone(), self.throttle.clone());
+        let throttle = self.throttle.clone();
         Box::pin(async move {
             let mut stream = connecting.await?;
             if let Some(throttle) = throttle {
@@ -98,7 +118,7 @@ impl Service<Uri> for Dialer {
             let Some(tls) = tls else {
                 return Ok(TokioIo::new(stream));
             };
-            let name = ServerName::try_from(NAME)?;
+            let name = ServerName::try_from(name)?;
             let mut stream = TlsConnector::from(tls).connect(name, stream).await?;
             // In TLS 1.3 a client finishes the handshake before the server has checked its
             // certificate. An HTTP/2 server sends data first, so its first bytes, or its refusal,

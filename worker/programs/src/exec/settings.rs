@@ -208,17 +208,22 @@ impl Settings {
             network: parameters.is_true("network"),
             guest,
         };
+        settings.check_roles(parameters)?;
+        Ok(settings)
+    }
+
+    fn check_roles(&self, parameters: &Parameters) -> Result<(), ParameterError> {
         if ![Role::Mapper, Role::Reducer, Role::Each]
             .iter()
-            .any(|role| settings.has(*role))
+            .any(|role| self.has(*role))
         {
             let detail = "there is neither a mapper nor a reducer: -p mapper=COMMAND".to_owned();
             return Err(parameters.error(Role::Mapper.word(), detail));
         }
-        if settings.raw && !settings.has(Role::Mapper) {
+        if self.raw && !self.has(Role::Mapper) {
             return Err(parameters.error("raw", "it needs a mapper, and there is none".to_owned()));
         }
-        Ok(settings)
+        Ok(())
     }
 
     /// Returns the settings for the command that reports the end of a job. No other role is set.
