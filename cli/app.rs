@@ -103,6 +103,14 @@ impl App {
     ///
     /// If standard output cannot be written.
     pub fn data(&self, text: &str) -> Result<(), Failure> {
+        crate::terminal::stdout()?
+            .write_all(text.as_bytes())
+            .map_err(|error| Failure::output(&error))
+    }
+
+    /// Like [`Self::data`], for text with our own escape sequences. The caller has escaped all
+    /// others.
+    pub fn styled(&self, text: &str) -> Result<(), Failure> {
         let mut out = io::stdout().lock();
         out.write_all(text.as_bytes())
             .and_then(|()| out.flush())

@@ -17,14 +17,14 @@ pub const WIDTH: u32 = 1_200;
 const LEFT: u32 = 150;
 const RIGHT: u32 = 20;
 const TOP: u32 = 70;
-const LANE: u32 = 12;
+const LANE: u32 = 16;
 /// The height of the strip that shows waiting attempts.
 const STRIP: u32 = 3;
 const GAP: u32 = 8;
 /// About how many marks the time axis has.
 const MARKS: u32 = 10;
 /// The difference in hue between one step and the next.
-const STEP_HUE: u32 = 30;
+const STEP_HUE: u32 = 22;
 /// Maximum length of a worker's name beside its lanes.
 const NAME_LETTERS_MAX: usize = 20;
 
@@ -145,7 +145,27 @@ fn draw_worker(
             &format!("<rect x='{x}' y='{y}' width='{width}' height='{STRIP}' fill-opacity='0.3'/>"),
         );
     }
+    let lost = runs
+        .iter()
+        .filter(|run| run.span.end == Some(AttemptEnd::Lost));
+    for at_ms in BTreeSet::from_iter(lost.filter_map(|run| run.span.ended_ms)) {
+        line(bars, &loss_of_worker(scale, at_ms, top, slots));
+    }
     slots + STRIP
+}
+
+/// Marks when the worker of some lanes was given up.
+pub fn loss_of_worker(scale: &Scale, at_ms: u32, top: u32, height: u32) -> String {
+    let (x, y) = (scale.x(at_ms), top + height / 2 + 4);
+    let (dx, anchor) = if x + 80 < WIDTH {
+        (6, "start")
+    } else {
+        (-4, "end")
+    };
+    format!(
+        "<rect x='{x}' y='{top}' width='2' height='{height}' fill='#e5484d'/>\
+         <text x='{x}' y='{y}' dx='{dx}' text-anchor='{anchor}'>worker lost</text>"
+    )
 }
 
 /// Writes the name of a worker beside its lanes.
@@ -191,7 +211,7 @@ pub fn change_of_leader(scale: &Scale, change: &LeaderChange, bottom: u32) -> St
     let (top, above) = (TOP - 14, TOP - 17);
     let (seat, term) = (change.seat.0, change.term);
     format!(
-        "<line x1='{x}' y1='{top}' x2='{x}' y2='{bottom}' stroke='#c0f' stroke-dasharray='4 3'/>\
+        "<line x1='{x}' y1='{top}' x2='{x}' y2='{bottom}' stroke='#d80' stroke-dasharray='4 3'/>\
          <text x='{x}' y='{above}' text-anchor='middle'>seat {seat} leads\
          <title>from {} ms on, term {term}</title></text>",
         change.at_ms
@@ -201,9 +221,10 @@ pub fn change_of_leader(scale: &Scale, change: &LeaderChange, bottom: u32) -> St
 fn bar(scale: &Scale, drawing: &Drawing<'_>, run: &AttemptRun, y: u32) -> String {
     let span = &run.span;
     let from_ms = run.ran_from_ms.unwrap_or(span.began_ms);
-    let ended_ms = span.ended_ms.unwrap_or(drawing.end_ms);
+    let ended_ms = run.ran_until_ms(drawing.end_ms);
     let x = scale.x(from_ms);
-    let width = scale.x(ended_ms).saturating_sub(x).max(1);
+    // A gap keeps neighbours apart.
+    let width = scale.x(ended_ms).saturating_sub(x + 1).max(1);
     let height = LANE - 1;
     let round = span.attempt.task.round;
     let fill = colour(round.step, round.round, span.attempt.task.kind);
@@ -230,14 +251,13 @@ fn look(end: Option<AttemptEnd>) -> &'static str {
 
 /// Returns a colour. Its hue encodes the kind of task and the step; every second round is lighter.
 fn colour(step: u16, round: u32, kind: TaskKind) -> String {
+    // All hues are between green and violet, because red means failure.
     let hue = match kind {
-        TaskKind::Plan => 0,
-        TaskKind::Map => 210,
-        TaskKind::Reduce => 130,
-        TaskKind::Close => 285,
-        TaskKind::Commit | TaskKind::Notify => 40,
+        TaskKind::Map => 212,
+        TaskKind::Reduce => 160,
+        TaskKind::Plan | TaskKind::Close | TaskKind::Commit | TaskKind::Notify => 270,
     };
-    let hue = (hue + u32::from(step) * STEP_HUE) % 360;
+    let hue = hue + u32::from(step % 2) * STEP_HUE;
     // Bars must stand out from a white page and from a dark one. Green and yellow look brighter.
     let light = match (hue, round.is_multiple_of(2)) {
         (30..=200, true) => 35,
@@ -354,6 +374,7 @@ mod tests {
 
     fn span(attempt: &str, worker: u32, began_ms: u32, ended_ms: Option<u32>) -> AttemptSpan {
         AttemptSpan {
+            time: Default::default(),
             attempt: attempt.parse().expect("an attempt's id"),
             worker: WorkerId(worker),
             began_ms,

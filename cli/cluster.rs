@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use vivat_client::{ClientError, ClusterView, LeaderClient, MasterView, UnstoredJobs};
+use vivat_client::{ClientError, ClusterView, JobPage, LeaderClient, MasterView, UnstoredJobs};
 use vivat_shared::job_query::JobQuery;
+use vivat_shared::view::JobState;
 
 use crate::failure::Failure;
 
@@ -27,6 +28,36 @@ pub async fn unstored(client: &LeaderClient, view: &ClusterView) -> Option<Unsto
     };
     let asked = tokio::time::timeout(ASKED_FOR_MAX, client.find_jobs(&newest));
     asked.await.ok()?.ok()?.unstored
+}
+
+/// Returns the newest jobs that are in one of these states.
+pub async fn newest_jobs(
+    client: &LeaderClient,
+    states: &[JobState],
+    limit: u32,
+) -> Result<JobPage, ClientError> {
+    let mut query = JobQuery {
+        limit,
+        ..JobQuery::default()
+    };
+    query.filter.states = states.to_vec();
+    client.find_jobs(&query).await
+}
+
+/// Returns running jobs, then queued ones, then the others, each the newest first.
+pub async fn running_first(client: &LeaderClient, limit: u32) -> Result<JobPage, ClientError> {
+    let (running, queued, mut page) = tokio::try_join!(
+        newest_jobs(client, &[JobState::Running], limit),
+        newest_jobs(client, &[JobState::Queued], limit),
+        newest_jobs(client, &[], limit)
+    )?;
+    let mut seen = std::collections::BTreeSet::new();
+    let jobs = running.jobs.into_iter().chain(queued.jobs).chain(page.jobs);
+    page.jobs = jobs
+        .filter(|job| seen.insert(job.job_id))
+        .take(limit as usize)
+        .collect();
+    Ok(page)
 }
 
 /// Says which ended jobs could not be stored, and why.
@@ -102,7 +133,7 @@ pub fn level(view: &ClusterView) -> String {
 /// Says why a master does not follow the leader.
 pub fn why_not_following(master: &MasterView, reason: &str) -> String {
     match reason {
-        "unreachable" => format!("it does not answer the leader at {}", master.raft_address),
+        "unreachable" => format!("it does not answer at {}", master.raft_address),
         "behind" => "it has not caught up".to_owned(),
         "disk-old" => format!(
             "its disk is an older copy and lacks entries that it acknowledged; an admin can \

@@ -439,7 +439,7 @@ fn not_admitted(reason: &str, message: String) -> Failure {
             return Failure::new("too-many-tries", exit::TEMPORARY, refusal.to_string());
         }
     };
-    Failure::new("not-admitted", exit::NOT_ALLOWED, refusal.to_string()).hint(hint)
+    Failure::new("not-admitted", exit::NOT_ALLOWED, message).hint(hint)
 }
 
 fn data_refusal(kind: &Kind, message: String) -> Failure {

@@ -20,7 +20,7 @@ use vivat_shared::sharing::SharedWith;
 use vivat_shared::shown::thousands;
 use vivat_shared::timeline::Election;
 use vivat_shared::view::{
-    AttemptStatus, JobView, RELEASE_LABEL, RoundView, TaskCounts, WorkerLimit,
+    AttemptStatus, HOST_NAME_LABEL, JobView, RELEASE_LABEL, RoundView, TaskCounts, WorkerLimit,
 };
 
 use crate::failure::cause_code;
@@ -35,6 +35,36 @@ pub fn time(at_ms: u64) -> String {
         .ok()
         .and_then(|at_ms| Timestamp::from_millisecond(at_ms).ok())
         .map_or_else(|| "-".to_owned(), |at| at.to_string())
+}
+
+/// Formats a time for people, in this machine's zone.
+pub fn clock(at_ms: u64) -> String {
+    let at = i64::try_from(at_ms)
+        .ok()
+        .and_then(|it| Timestamp::from_millisecond(it).ok());
+    at.map_or_else(String::new, |at| {
+        at.to_zoned(jiff::tz::TimeZone::system())
+            .strftime("%F %T %Z")
+            .to_string()
+    })
+}
+
+/// Says when and why a worker was lost or stopped, if it was.
+pub fn loss(node: &NodeView) -> Option<String> {
+    let ago = TimeSpan(Duration::from_millis(node.lost_for_ms?)).coarse();
+    let at = node
+        .lost_at_ms
+        .map(|at_ms| format!("at {}, ", clock(at_ms)))
+        .unwrap_or_default();
+    Some(format!("{at}{ago} ago: {}", node.worker.reason))
+}
+
+/// Returns the host name of a worker's machine; empty if the worker is too old to tell.
+pub fn host_name(node: &NodeView) -> &str {
+    node.worker
+        .labels
+        .get(HOST_NAME_LABEL)
+        .map_or("", String::as_str)
 }
 
 /// Says how long ago a time was, for people.
@@ -273,6 +303,7 @@ fn election(election: &Election) -> Value {
         "term": election.term,
         "id": election.seat.0,
         "ago_ms": election.ago_ms,
+        "at": election.at_ms.map(time),
     })
 }
 
@@ -350,6 +381,8 @@ pub fn node(node: &NodeView) -> Value {
         "disk_used_bytes": node.drain.disk_used_bytes,
         "held_by": node.held_by.map(WorkerLimit::word),
         "lost_for_ms": node.lost_for_ms,
+        "lost_at": node.lost_at_ms.map(time),
+        "host_name": host_name(node),
     })
 }
 
@@ -375,6 +408,7 @@ pub fn finished_tasks(count: u32) -> String {
 pub fn labels(node: &NodeView) -> String {
     // These labels are shown on lines of their own.
     let own = [
+        HOST_NAME_LABEL,
         SANDBOX_LABEL,
         SANDBOX_MISSING_LABEL,
         OPEN_FILES_LABEL,

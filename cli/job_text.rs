@@ -109,6 +109,7 @@ fn settings(spec: &JobSpec) -> Vec<(&'static str, Value)> {
     let number = |number: u64| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
     let mut settings = reading(spec);
     let output = match &spec.output {
+        OutputLocation::Directory { path, .. } if crate::paths::is_temporary_result(path) => None,
         OutputLocation::Directory {
             path, visibility, ..
         } => Some(match visibility {

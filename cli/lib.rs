@@ -75,6 +75,7 @@ mod file_value;
 mod follow;
 mod form;
 pub mod formats;
+mod help;
 mod identity;
 mod input_names;
 mod inputs;
@@ -110,6 +111,7 @@ mod system;
 mod system;
 mod table;
 mod task_flags;
+mod terminal;
 mod timeline;
 mod ui;
 mod unrecognised;
@@ -183,6 +185,7 @@ impl Vivat {
 }
 
 fn run_command() -> ExitCode {
+    commands::completion::answer_shell();
     descriptors::raise();
     let arguments: Vec<OsString> = std::env::args_os().collect();
     match parse(&arguments) {
@@ -227,7 +230,10 @@ fn parse(arguments: &[OsString]) -> Result<Invocation, Parsed> {
     let mut grammar = config::inject(grammar, &config);
     let matches = grammar
         .try_get_matches_from_mut(arguments)
-        .map_err(|error| explain(&error, arguments))?;
+        .map_err(|error| {
+            let grammar = config::inject(environment::name_all(Cli::command()), &config);
+            explain(&help::laid_out(error, grammar, arguments), arguments)
+        })?;
     let cli = Cli::from_arg_matches(&matches).map_err(|error| explain(&error, arguments))?;
     let (path, innermost) = innermost(&matches);
     let configured = configured(&grammar, &config, &path);

@@ -15,6 +15,16 @@ use vivat_shared::job::{HostIdentity, InputPattern, OutputLocation, Visibility, 
 use crate::failure::Failure;
 use crate::piped;
 
+/// Begins the name of a directory that holds a result only until its command has printed it.
+pub const RESULT_PREFIX: &str = "vivat-result-";
+
+/// Returns true if a job's output is in such a directory.
+pub fn is_temporary_result(path: &str) -> bool {
+    path.strip_suffix("/result")
+        .and_then(|it| it.rsplit('/').next())
+        .is_some_and(|it| it.starts_with(RESULT_PREFIX))
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PlaceKind {
     /// Files, or a directory for output.

@@ -59,7 +59,7 @@ pub fn run(app: &App, draft: &Draft) -> Result<(), Failure> {
     };
     let run = |out: &mut dyn Write| oracles(&steps, &given, out);
     let Some(output) = &draft.output else {
-        let mut out = BufWriter::new(io::stdout().lock());
+        let mut out = BufWriter::new(crate::terminal::stdout()?);
         run(&mut out).map_err(|error| ended(&error))?;
         return out.flush().map_err(|error| Failure::output(&error));
     };

@@ -50,6 +50,8 @@ pub struct Draft {
     pub typed: Submission,
     /// Whether the output is a temporary directory that this process reads and removes.
     pub is_interim: bool,
+    /// The file that this process makes of such an output.
+    pub final_file: Option<Place>,
     /// The dataset with the names of its inputs, if they are stored separately.
     pub names: Option<String>,
     /// The steps and side files with which programs over typed tables read rows of text. `None` if
@@ -151,6 +153,7 @@ impl Draft {
             side_files,
             typed: submission,
             is_interim: false,
+            final_file: None,
             names: None,
             over_text,
             _piped: piped,

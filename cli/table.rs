@@ -65,7 +65,7 @@ impl Sheet {
             .lines()
             .map(|line| format!("{}\n", line.strip_prefix(' ').unwrap_or(&line).trim_end()))
             .collect();
-        app.data(&text)
+        app.styled(&text)
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use vivat_client::{LeaderClient, NodeView};
-use vivat_shared::activity::{AttemptRun, runs};
-use vivat_shared::ids::{JobId, WorkerId};
+use vivat_shared::activity::{AttemptRun, JobSummary, runs};
+use vivat_shared::ids::{JobId, TaskId, WorkerId};
 use vivat_shared::timeline::{AttemptEnd, LeaderChange};
 
 use crate::failure::Failure;
@@ -27,6 +27,33 @@ pub struct Shown {
     pub leaders: Vec<LeaderChange>,
     /// Milliseconds from the submission until now, or until the last attempt had ended.
     pub end_ms: u32,
+    /// What tasks read, as far as that is known.
+    pub inputs: BTreeMap<TaskId, String>,
+}
+
+impl Shown {
+    /// Takes the slowest attempts of a summary, in their order.
+    pub fn slowest(summary: &JobSummary) -> Self {
+        Self {
+            runs: summary.slowest.clone(),
+            leaders: summary.leaders.clone(),
+            end_ms: summary.end_ms,
+            inputs: summary.inputs.clone(),
+        }
+    }
+
+    /// Says what an attempt read; empty if that is not known.
+    pub fn input(&self, run: &AttemptRun) -> &str {
+        self.inputs
+            .get(&run.span.attempt.task)
+            .map_or("", String::as_str)
+    }
+
+    /// Says for how long an attempt ran. A tilde marks an estimate.
+    pub fn ran(&self, run: &AttemptRun) -> String {
+        let mark = if run.span.time.is_measured() { "" } else { "~" };
+        format!("{mark}{}", seconds(run.ran_ms(self.end_ms)))
+    }
 }
 
 /// Returns all known attempts of a job.
@@ -46,6 +73,7 @@ pub async fn all_runs(
     Ok(Shown {
         runs: runs(&timeline.attempts, &slots(nodes)),
         leaders: timeline.leaders,
+        inputs: timeline.inputs,
         end_ms,
     })
 }
@@ -70,7 +98,7 @@ fn slots(nodes: &[NodeView]) -> BTreeMap<WorkerId, u32> {
 }
 
 /// Returns an attempt as JSON.
-pub fn row(run: &AttemptRun, end_ms: u32, names: &WorkerNames) -> Value {
+pub fn row(run: &AttemptRun, shown: &Shown, names: &WorkerNames) -> Value {
     let span = &run.span;
     json!({
         "task": span.attempt.task.to_string(),
@@ -83,7 +111,9 @@ pub fn row(run: &AttemptRun, end_ms: u32, names: &WorkerNames) -> Value {
         "start_ms": span.began_ms,
         "ran_from_ms": run.ran_from_ms,
         "end_ms": span.ended_ms,
-        "ran_ms": run.ran_ms(end_ms),
+        "ran_ms": run.ran_ms(shown.end_ms),
+        "measured": span.time.is_measured(),
+        "input": shown.inputs.get(&span.attempt.task),
         "slot": run.slot,
         "result": result(run),
     })

@@ -216,6 +216,7 @@ mod tests {
             held_by: None,
             name: String::new(),
             lost_for_ms: None,
+            lost_at_ms: None,
         }
     }
 

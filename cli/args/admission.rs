@@ -21,6 +21,7 @@ pub enum TokenCommand {
     Create(TokenArgs),
     /// Tokens, with their remaining uses and time; their secrets are not stored
     #[command(after_help = "Example:\n  vivat cluster token list")]
+    #[command(visible_alias = "ls")]
     List,
     /// Revoke a token; members who joined with it stay
     #[command(after_help = "Example:\n  vivat cluster token revoke token-3")]

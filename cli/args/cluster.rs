@@ -256,6 +256,7 @@ pub enum IdentityCommand {
     Issue(IssueArgs),
     /// Everybody who joined or changed anything, and their keys
     #[command(after_help = "Example:\n  vivat cluster identity list")]
+    #[command(visible_alias = "ls")]
     List,
     /// Refuse every call of a member, or of one of its keys, from now on
     Revoke(RevokeArgs),
@@ -290,6 +291,7 @@ pub struct IssueArgs {
 pub enum NodeCommand {
     /// All workers
     #[command(after_help = "Example:\n  vivat node list -o wide")]
+    #[command(visible_alias = "ls")]
     List,
     /// One worker, and what it still holds
     #[command(after_help = "Example:\n  vivat node show worker-2 -o json")]

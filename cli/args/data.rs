@@ -49,6 +49,7 @@ pub enum DataCommand {
     },
     /// All datasets
     #[command(after_help = "Example:\n  vivat data ls -o wide")]
+    #[command(visible_alias = "list")]
     Ls,
     /// Remove a dataset
     #[command(after_help = "Example:\n  vivat data rm books --yes")]
@@ -242,6 +243,7 @@ pub enum ValueCommand {
     },
     /// All values
     #[command(after_help = "Example:\n  vivat value ls")]
+    #[command(visible_alias = "list")]
     Ls,
 }
 

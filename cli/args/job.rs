@@ -52,6 +52,8 @@ pub enum ResultFormat {
     Jsonl,
     /// Columns with types, compressed
     Parquet,
+    /// CSV in which a cell like =1+1 stays text
+    Spreadsheet,
 }
 
 /// `vivat submit`
@@ -112,6 +114,7 @@ pub enum JobCommand {
         after_help = "Examples:\n  vivat job list\n  vivat job list --limit 5 -o json\n  \
             vivat job list --state failed --since 24h --sort duration"
     )]
+    #[command(visible_alias = "ls")]
     List(Box<ListArgs>),
     /// Show a job's splits, bytes, parts and suitable workers, without running it
     #[command(

@@ -31,9 +31,7 @@ use clap::{ArgMatches, Args, FromArgMatches, Parser, Subcommand, ValueEnum};
     about = "MapReduce that outlives its master",
     max_term_width = 100,
     after_help = "Examples:\n  vivat run word-count data/*.txt\n  vivat dev\n  \
-        vivat submit word-count data/*.txt --output out/words --cluster 127.0.0.1:7070\n\n\
-        Every flag can be set as VIVAT_<COMMAND>_<FLAG> in the environment, or in the config \
-        file: `vivat config view --origin` shows which value holds and why."
+        vivat submit word-count data/*.txt --output out/words --cluster 127.0.0.1:7070"
 )]
 pub struct Cli {
     /// Flags that every command takes.
@@ -275,7 +273,7 @@ pub enum Command {
         #[command(subcommand)]
         command: GenCommand,
     },
-    /// The cluster, its jobs and its data as pages for a browser, served here with your identity
+    /// The cluster, its jobs and its data, live in a browser
     Ui(ui::UiArgs),
     /// The cluster and its jobs, live in this terminal
     Top(ui::TopArgs),
@@ -288,11 +286,18 @@ pub enum Command {
     },
     /// A completion script for a shell
     #[command(after_help = "Example:\n  \
-            vivat completion bash > ~/.local/share/bash-completion/completions/vivat")]
+            echo 'source <(vivat completion bash)' >> ~/.bashrc")]
     Completion {
         /// Which shell
         #[arg(value_name = "SHELL")]
         shell: clap_complete::Shell,
+    },
+    /// Write a man page for each command
+    #[command(after_help = "Example:\n  vivat man ~/.local/share/man/man1")]
+    Man {
+        /// Where the pages are written
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
     },
 }
 
@@ -301,6 +306,7 @@ pub enum Command {
 pub enum ProgramCommand {
     /// All programs
     #[command(after_help = "Example:\n  vivat program list")]
+    #[command(visible_alias = "ls")]
     List,
     /// One program: parameters with types and defaults, formats, an example
     #[command(after_help = "Example:\n  vivat program show word-count")]

@@ -10,7 +10,7 @@ mod cluster_init;
 mod cluster_join;
 mod cluster_masters;
 mod cluster_snapshot;
-mod completion;
+pub mod completion;
 mod config_view;
 mod confirm;
 mod data;
@@ -32,6 +32,7 @@ mod run_as;
 mod screen;
 mod service;
 mod share;
+mod spreadsheet;
 mod sql;
 mod submit;
 mod table_file;
@@ -87,5 +88,6 @@ pub async fn dispatch(app: &App, command: Command, given: &FlagSources<'_>) -> R
             ConfigCommand::View { origin, only } => config_view::view(app, origin, only, given),
         },
         Command::Completion { shell } => completion::completion(app, shell),
+        Command::Man { directory } => crate::help::write_man_pages(&directory),
     }
 }

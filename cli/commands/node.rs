@@ -318,6 +318,7 @@ fn show(app: &App, node: &NodeView) -> Result<(), Failure> {
         ("epoch", worker.epoch.0.to_string()),
         ("address", worker.address.clone()),
         ("pid", worker.pid.to_string()),
+        ("host name", form::host_name(node).to_owned()),
         ("host", node.host.0.clone()),
         ("vivat", release(worker)),
         ("busy", format!("{} of {} slots", worker.busy, worker.slots)),
@@ -370,7 +371,10 @@ fn standing(node: &NodeView) -> String {
 pub fn lost_since(node: &NodeView) -> String {
     node.lost_for_ms.map_or_else(String::new, |for_ms| {
         let ago = TimeSpan(Duration::from_millis(for_ms));
-        format!("since {ago}")
+        format!(
+            "since {}",
+            node.lost_at_ms.map_or_else(|| ago.to_string(), form::clock)
+        )
     })
 }
 
@@ -417,11 +421,8 @@ fn list(app: &App, nodes: &[NodeView]) -> Result<(), Failure> {
 
 fn row(node: &NodeView, wide: bool) -> Vec<comfy_table::Cell> {
     let worker = &node.worker;
-    let heard = match (worker.last_heartbeat_ms, node.lost_for_ms) {
-        (_, Some(for_ms)) => {
-            let ago = TimeSpan(Duration::from_millis(for_ms));
-            format!("{} {ago} ago: {}", worker.state.word(), worker.reason)
-        }
+    let heard = match (worker.last_heartbeat_ms, form::loss(node)) {
+        (_, Some(loss)) => format!("{} {loss}", worker.state.word()),
         (Some(ms), None) => format!("{ms} ms ago"),
         (None, None) => "-".to_owned(),
     };

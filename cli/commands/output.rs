@@ -11,6 +11,7 @@ use crate::failure::Failure;
 
 /// The file that marks a complete result.
 const SUCCESS: &str = "_SUCCESS";
+pub const BUFFER_BYTES: usize = 256 * 1024;
 
 /// Prints the parts of a finished job, in the order of their numbers.
 ///
@@ -18,10 +19,14 @@ const SUCCESS: &str = "_SUCCESS";
 ///
 /// Exit 3 if the result is not on this machine, or not complete.
 pub fn print_parts(directory: &Path) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
+    let mut out = crate::terminal::stdout()?;
     for part in parts(directory)? {
-        let mut file = File::open(&part).map_err(|error| Failure::file("read", &part, &error))?;
-        io::copy(&mut file, &mut out).map_err(|error| Failure::output(&error))?;
+        let file = File::open(&part).map_err(|error| Failure::file("read", &part, &error))?;
+        io::copy(
+            &mut io::BufReader::with_capacity(BUFFER_BYTES, file),
+            &mut out,
+        )
+        .map_err(|error| Failure::output(&error))?;
     }
     out.flush().map_err(|error| Failure::output(&error))
 }
@@ -36,7 +41,7 @@ pub async fn print_objects(url: &str) -> Result<(), Failure> {
     let result = ObjectResult::open(url)
         .await
         .map_err(|cause| Failure::from(&cause))?;
-    let mut out = io::stdout().lock();
+    let mut out = crate::terminal::stdout()?;
     let copied = result.copy(|bytes| out.write_all(bytes)).await;
     match copied.and_then(|()| out.flush().map_err(ReadError::Write)) {
         Ok(()) => Ok(()),

@@ -12,8 +12,8 @@ use vivat_shared::view::JobView;
 
 use super::fit::fit_to_cluster;
 use crate::app::App;
-use crate::args::FlagSources;
 use crate::args::job::RunArgs;
+use crate::args::{FlagSources, ProgressChoice};
 use crate::commands::job::{end_of, rounds_table, summary};
 use crate::commands::run_as::Written;
 use crate::commands::submit::{bring_and_submit, is_far, leave_names, submit_draft};
@@ -219,10 +219,7 @@ impl Run<'_> {
         let (submitted, fetched) =
             bring_and_submit(self.app, self.client, draft, true, true).await?;
         let job = self.follow(submitted.job, interrupt).await?;
-        if self.app.print.is_json() {
-            let form = form::job_of(self.client, &job).await;
-            self.app.json(&form)?;
-        }
+        self.print_json(draft, &job).await?;
         self.check_end(draft, &job).await?;
         leave_names(self.client, draft).await;
         self.app.note(&summary(&job));
@@ -243,6 +240,30 @@ impl Run<'_> {
             }
         }
         self.check_inputs(draft, &job).await
+    }
+
+    /// Prints the job if JSON is wanted. It names no place that is deleted when this command ends.
+    async fn print_json(&self, draft: &Draft, job: &JobView) -> Result<(), Failure> {
+        if !self.app.print.is_json() {
+            return Ok(());
+        }
+        let mut job = job.clone();
+        if draft.output.is_none() || draft.is_interim {
+            let file = draft.final_file.clone().map(|it| (it.display, it.path));
+            (job.output, job.output_path) = file.unwrap_or_default();
+        }
+        // Programs read failures and progress from standard error, and expect only JSON beside
+        // them.
+        let is_whole =
+            check_success(&job).is_ok() && matches!(failed_inputs::counts(&job), [.., 0]);
+        if job.output.is_empty()
+            && is_whole
+            && !self.app.quiet
+            && self.app.progress != ProgressChoice::Json
+        {
+            crate::app::note("the result was not kept: -o json prints the job. Add --output DEST");
+        }
+        self.app.json(&form::job_of(self.client, &job).await)
     }
 
     /// Returns a failure if the job has no result. Its failed inputs may be the reason.
@@ -276,10 +297,7 @@ impl Run<'_> {
             () = interrupt.wait() => return Err(self.interrupted_early()),
         };
         let job = self.follow(submitted.job, interrupt).await?;
-        if self.app.print.is_json() {
-            let form = form::job_of(self.client, &job).await;
-            self.app.json(&form)?;
-        }
+        self.print_json(draft, &job).await?;
         self.check_end(draft, &job).await?;
         // The summary goes first: what follows may be long, or end at a closed pipe.
         self.app.note(&summary(&job));

@@ -48,8 +48,12 @@ impl Written {
             .steps
             .last_mut()
             .filter(|step| crate::query::runs_as_query(step));
-        let is_written = query.is_some();
-        if let Some((query, name)) = query.zip(format.to_possible_value()) {
+        let of_parts = match format {
+            ResultFormat::Spreadsheet => ResultFormat::Csv,
+            other => other,
+        };
+        let is_written = query.is_some() && of_parts == format;
+        if let Some((query, name)) = query.zip(of_parts.to_possible_value()) {
             let name = name.get_name().to_owned();
             query.parameters.insert(PARTS_FORMAT.to_owned(), name);
         }
@@ -84,6 +88,7 @@ impl Written {
         let scratch = table_file::scratch()?;
         draft.output = Some(local_output(scratch.path().join("result"))?);
         draft.is_interim = true;
+        draft.final_file = file.clone();
         Ok(Some(Self {
             // A query writes the format itself, so its bytes are copied as those of CSV are.
             format: if is_written {

@@ -50,7 +50,7 @@ impl Screen {
                 }
             });
         }
-        app.data(ENTER)?;
+        app.styled(ENTER)?;
         Ok(screen)
     }
 
@@ -60,7 +60,7 @@ impl Screen {
     ///
     /// If standard output cannot be written.
     pub fn show(&self, app: &App, text: &str) -> Result<(), Failure> {
-        app.data(&format!("{ANEW}{}", fitting(text)))
+        app.styled(&format!("{ANEW}{}", fitting(text)))
     }
 
     /// Waits until somebody presses `q`. Cancel-safe.

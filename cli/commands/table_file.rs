@@ -5,7 +5,6 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Write};
-use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
 use tempfile::{Builder, TempDir};
@@ -71,7 +70,9 @@ pub fn scratch() -> Result<TempDir, Failure> {
 ///
 /// If the system refuses.
 pub fn scratch_in(directory: &Path) -> Result<TempDir, Failure> {
-    let scratch = Builder::new().prefix("vivat-result-").tempdir_in(directory);
+    let scratch = Builder::new()
+        .prefix(crate::paths::RESULT_PREFIX)
+        .tempdir_in(directory);
     scratch.map_err(|error| Failure::failed(format!("cannot make a temporary directory: {error}")))
 }
 
@@ -81,9 +82,14 @@ pub fn scratch_in(directory: &Path) -> Result<TempDir, Failure> {
 ///
 /// Those of [`write`].
 pub async fn print(app: &App, parts: Vec<PathBuf>, format: ResultFormat) -> Result<(), Failure> {
-    let out = io::stdout().as_fd().try_clone_to_owned();
-    let out = out.map_err(|error| Failure::output(&error))?;
-    write(app, parts, format, File::from(out), Failure::output).await
+    write(
+        app,
+        parts,
+        format,
+        crate::terminal::stdout()?,
+        Failure::output,
+    )
+    .await
 }
 
 /// Writes the table to an open file. `path` is for error messages.
@@ -113,7 +119,7 @@ async fn write(
     app: &App,
     parts: Vec<PathBuf>,
     format: ResultFormat,
-    file: File,
+    file: impl Write + Send + 'static,
     failed: impl Fn(&io::Error) -> Failure + Send + 'static,
 ) -> Result<(), Failure> {
     let mut interrupt = Interrupt::new()?;
@@ -139,10 +145,10 @@ async fn write(
 fn write_now(
     parts: &[PathBuf],
     format: ResultFormat,
-    file: File,
+    file: impl Write + Send + 'static,
     failed: impl Fn(&io::Error) -> Failure,
 ) -> Result<Counters, Failure> {
-    let mut out = BufWriter::new(file);
+    let mut out = BufWriter::with_capacity(super::output::BUFFER_BYTES, file);
     let converted = match format {
         ResultFormat::Csv => {
             for part in parts {
@@ -150,6 +156,10 @@ fn write_now(
                 io::copy(&mut part?, &mut out).map_err(|error| failed(&error))?;
             }
             out.flush().map_err(|error| failed(&error))?;
+            return Ok(Counters::new());
+        }
+        ResultFormat::Spreadsheet => {
+            super::spreadsheet::convert(parts, out, failed)?;
             return Ok(Counters::new());
         }
         ResultFormat::Jsonl => vivat_table::convert(parts, "jsonl", out),

@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use jiff::Zoned;
 use vivat_client::{ClientOptions, ClusterView, JobPage, LeaderClient, NodeView};
-use vivat_shared::job_query::JobQuery;
 use vivat_shared::shown::{shown, thousands};
 use vivat_shared::view::JobView;
 
 use crate::app::App;
 use crate::args::ui::TopArgs;
-use crate::cluster::{look, why_no_leader};
+use crate::cluster::{look, running_first, why_no_leader};
 use crate::commands::screen::Screen;
 use crate::failure::Failure;
 use crate::form;
@@ -85,10 +84,7 @@ impl Look {
     /// slow. Only the JSON shows those counts.
     async fn take(client: &LeaderClient, limit: u32, brief: bool) -> Result<Self, Failure> {
         let cluster = look(client).await?;
-        let newest = JobQuery {
-            limit: limit.max(1),
-            ..JobQuery::default()
-        };
+
         let none = JobPage {
             jobs: Vec::new(),
             matching: 0,
@@ -103,7 +99,7 @@ impl Look {
         };
         // Only a leader knows workers and jobs. Without one, the first line says so.
         let (nodes, jobs) = match cluster.leader_seat {
-            Some(_) => tokio::join!(workers, client.find_jobs(&newest)),
+            Some(_) => tokio::join!(workers, running_first(client, limit.max(1))),
             None => (Ok(Vec::new()), Ok(none)),
         };
         let mut nodes = nodes?;
@@ -180,12 +176,8 @@ impl Look {
 fn of_node(node: &NodeView) -> String {
     let worker = &node.worker;
     let busy = format!("{}/{}", worker.busy, worker.slots);
-    let remark = match node.lost_for_ms {
-        Some(for_ms) => {
-            let ago = TimeSpan(Duration::from_millis(for_ms));
-            let state = worker.state.word();
-            format!("{state} {ago} ago: {}", shown(&worker.reason))
-        }
+    let remark = match form::loss(node) {
+        Some(loss) => format!("{} {}", worker.state.word(), shown(&loss)),
         None => node.held_by.map_or("", |limit| limit.word()).to_owned(),
     };
     format!(

@@ -40,7 +40,7 @@ pub async fn value(app: &App, command: ValueCommand) -> Result<(), Failure> {
                     "is_text": std::str::from_utf8(&value.bytes).is_ok(),
                 }));
             }
-            let mut out = io::stdout().lock();
+            let mut out = crate::terminal::stdout()?;
             out.write_all(&value.bytes)
                 .and_then(|()| out.flush())
                 .map_err(|error| Failure::output(&error))

@@ -72,7 +72,7 @@ impl Address {
     /// Returns true if the page belongs to a section like `/jobs`.
     pub fn is_in(&self, section: &str) -> bool {
         match section {
-            "/" => self.path == "/",
+            "/" => self.path == "/" || self.path.starts_with("/workers/"),
             _ => self.path.starts_with(section),
         }
     }

@@ -12,12 +12,14 @@ use vivat_shared::view::WorkerLimit;
 use super::Page;
 use super::address::Address;
 use super::frame::{heads, state, table, text};
+use super::overview::Overview;
 use super::part::{Part, from};
 use super::site::Site;
-use crate::cluster::{level, look, why_no_leader, why_not_following};
+use crate::cluster::{level, look, why_not_following};
 use crate::failure::Failure;
 use crate::form;
 use crate::quantity::{ByteSize, TimeSpan};
+use crate::worker_names::label_of;
 
 /// Workers on one page.
 const WORKERS_MAX: usize = 1_000;
@@ -39,19 +41,26 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
         Some(_) => site.nodes().await,
         None => Arc::default(),
     };
+    let overview = Overview::fetch(site, &view, &nodes).await;
     Ok(Page {
         title: "Cluster".to_owned(),
         command: "vivat cluster status; vivat node list".to_owned(),
         body: html! {
-            h1 { "Cluster" }
-            (summary(&view))
-            h2 { "Masters" }
+            (overview.verdict(&view))
             (masters(&view))
-            h2 { "Workers" }
+            @if view.leader_seat.is_some() { (overview.work(&view, &nodes)) }
+            h2 #workers { "Workers" }
             @if nodes.is_empty() { (no_workers(&view)) }
-            @else { (workers(&nodes, first, address)) }
+            @else {
+                p.quiet {
+                    (view.workers_live) " live, " (view.workers_draining) " draining, "
+                    (view.workers_stopped) " stopped, " (view.workers_lost) " lost"
+                }
+                (workers(&nodes, first, address))
+            }
             h2 { "Recent elections" }
             (elections(&view.elections))
+            p.quiet { "Cluster " span.id { (view.cluster_id) } ", level " (level(&view)) }
         },
         is_live: true,
         json: Box::new(move || {
@@ -62,32 +71,6 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
     })
 }
 
-fn summary(view: &ClusterView) -> Markup {
-    html! {
-        @match view.leader_seat {
-            Some(seat) => p { "Master " strong { (seat.0) } " leads in term " (view.term) "." },
-            None => p.warning role="alert" {
-                strong { "No master leads" } ": " (why_no_leader(view).unwrap_or_default()) "."
-            },
-        }
-        dl {
-            dt { "Jobs" }
-            dd {
-                a href="/jobs?state=queued" { (view.jobs_queued) " queued" } ", "
-                a href="/jobs?state=running" { (view.jobs_running) " running" } ", "
-                (thousands(view.jobs_finished.into())) " finished"
-            }
-            dt { "Workers" }
-            dd {
-                (view.workers_live) " live, " (view.workers_draining) " draining, "
-                (view.workers_stopped) " stopped, " (view.workers_lost) " lost"
-            }
-            dt { "Id" } dd { (view.cluster_id) }
-            dt { "Level" } dd { (level(view)) }
-        }
-    }
-}
-
 fn masters(view: &ClusterView) -> Markup {
     let newest = view
         .masters
@@ -95,32 +78,19 @@ fn masters(view: &ClusterView) -> Markup {
         .map(|master| master.last_log_index)
         .max();
     let newest = newest.unwrap_or(0);
-    let names = [
-        "Seat",
-        "Role",
-        "Follows",
-        "Entries behind",
-        "Address",
-        "Version",
-    ];
-    let rows = html! {
-        @for master in &view.masters {
-            tr {
-                th scope="row" { (master.seat.0) }
-                td { (state(&master.role)) @if !master.votes { " (no vote)" } }
-                td { (follows(master)) }
-                td.number {
-                    @if master.reachable {
-                        (thousands(newest.saturating_sub(master.applied_index)))
-                    } @else { "–" }
+    html! {
+        section #masters .row aria-label="Masters" {
+            @for master in &view.masters {
+                div.card {
+                    div.ends { strong { "Master " (master.seat.0) } (state(&master.role)) }
+                    div.ends.quiet {
+                        span { (text(&master.client_address)) } span { (text(&master.version)) }
+                    }
+                    @if !master.votes { p { "It has no vote." } }
+                    @if view.leader_seat.is_some() { (lag(master, newest)) }
                 }
-                td { (text(&master.client_address)) }
-                td { (text(&master.version)) }
             }
         }
-    };
-    html! {
-        (table("Masters", &heads(&names), &rows))
         @for change in &view.seat_changes {
             p {
                 "Seat " (change.seat.0) ": "
@@ -134,14 +104,15 @@ fn masters(view: &ClusterView) -> Markup {
     }
 }
 
-fn follows(master: &MasterView) -> Markup {
+fn lag(master: &MasterView, newest: u64) -> Markup {
+    let behind = newest.saturating_sub(master.applied_index);
     html! {
-        @match &master.not_following {
-            Some(lag) => {
-                "not for " (span(lag.for_ms)) ": " (text(&why_not_following(master, &lag.reason)))
-            },
-            None if master.reachable => "yes",
-            None => "does not answer",
+        @if let Some(lag) = &master.not_following {
+            p {
+                "It has not followed for " (span(lag.for_ms)) ": "
+                (text(&why_not_following(master, &lag.reason))) "."
+                @if master.reachable { " It is " (thousands(behind)) " entries behind." }
+            }
         }
     }
 }
@@ -168,15 +139,13 @@ fn no_workers(view: &ClusterView) -> Markup {
 /// Shows one page of workers, starting at position `first`.
 fn workers(nodes: &[NodeView], first: usize, address: &Address) -> Markup {
     let names = [
-        "Machine",
-        "Id",
+        "Worker",
         "State",
-        "Slots busy",
+        ">Slots busy",
+        "Host",
         "Last heard",
-        "Score",
         "Held back by",
-        "Blocks",
-        "Address",
+        ">Datasets",
         "Labels",
     ];
     let until = nodes.len().min(first.saturating_add(WORKERS_MAX));
@@ -196,37 +165,32 @@ fn workers(nodes: &[NodeView], first: usize, address: &Address) -> Markup {
 
 fn worker(node: &NodeView) -> Markup {
     let worker = &node.worker;
-    let name = match node.name.as_str() {
-        "" => worker.worker_id.to_string(),
-        name => name.to_owned(),
-    };
+
     html! {
         tr {
-            th scope="row" { (text(&name)) }
-            td { (worker.worker_id) }
+            th scope="row" {
+                a href={ "/workers/" (worker.worker_id) } { (text(&label_of(node))) }
+            }
             td {
                 (state(worker.state.word()))
-                @if let Some(for_ms) = node.lost_for_ms {
-                    " " (ago(for_ms)) ": " (text(&worker.reason))
-                }
                 @if node.drain.may_go { ", can be stopped" }
             }
             td.number { (worker.busy) " of " (worker.slots) }
-            td.number {
-                @match (worker.last_heartbeat_ms, node.lost_for_ms) {
+            td { (text(form::host_name(node))) }
+            td.prose[node.lost_for_ms.is_some()] {
+                @match (worker.last_heartbeat_ms, form::loss(node)) {
+                    (_, Some(loss)) => { (worker.state.word()) " " (text(&loss)) },
                     (Some(..HEARD_NOW_MS), None) => "now",
                     (Some(ms), None) => (ago(ms)),
                     _ => "–",
                 }
             }
-            td.number { (thousands(worker.score)) }
             td { (node.held_by.map_or("", WorkerLimit::word)) }
             td.number {
                 @if node.drain.disk_bytes > 0 {
                     (ByteSize(node.drain.disk_used_bytes)) " of " (ByteSize(node.drain.disk_bytes))
                 }
             }
-            td { (text(&worker.address)) }
             td { (text(&form::labels(node))) }
         }
     }
@@ -237,8 +201,8 @@ fn elections(elections: &[Election]) -> Markup {
         @for election in elections {
             tr {
                 th scope="row" { (election.term) }
-                td { "seat " (election.seat.0) }
-                td { (ago(election.ago_ms)) }
+                td { "Master " (election.seat.0) }
+                td { (election.at_ms.map_or_else(|| ago(election.ago_ms), form::clock)) }
             }
         }
     };
@@ -275,6 +239,7 @@ mod tests {
             held_by: None,
             name: format!("machine-{id}"),
             lost_for_ms: None,
+            lost_at_ms: None,
         }
     }
 
@@ -288,8 +253,8 @@ mod tests {
     fn many_workers_are_shown_in_parts_that_say_so() {
         let (first, second) = (shown(10, 0), shown(10, 1_000));
         assert!(first.contains("1–1,000 of 1,001") && first.contains("/?from=1000"));
-        assert!(first.contains("machine-999<") && !first.contains("machine-1000<"));
-        assert!(second.contains("1,001–1,001 of 1,001") && second.contains("machine-1000<"));
+        assert!(first.contains("machine-999 ") && !first.contains("machine-1000 "));
+        assert!(second.contains("1,001–1,001 of 1,001") && second.contains("machine-1000 "));
     }
 
     #[test]

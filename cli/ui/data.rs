@@ -15,7 +15,7 @@ use super::part::{Part, from};
 use super::site::Site;
 use crate::failure::Failure;
 use crate::form;
-use crate::form::data::{block, copy_of, dataset as dataset_json, missing_copies, route};
+use crate::form::data::{block, copy_of, count, dataset as dataset_json, missing_copies, route};
 use crate::quantity::ByteSize;
 use crate::worker_names::{self, WorkerNames};
 
@@ -23,15 +23,15 @@ use crate::worker_names::{self, WorkerNames};
 const DATASETS_MAX: usize = 1_000;
 const COLUMNS: [&str; 8] = [
     "Name",
-    "Size",
-    "Files",
-    "Blocks",
+    ">Size",
+    ">Files",
+    ">Blocks",
     "Copies",
     "Age",
     "Written by",
     "Owner",
 ];
-const COPY_COLUMNS: [&str; 5] = ["Block", "Dataset", "Size", "From", "To"];
+const COPY_COLUMNS: [&str; 5] = ["Block", "Dataset", ">Size", "From", "To"];
 /// Blocks on the page of a dataset.
 const BLOCKS_MAX: u32 = 500;
 
@@ -153,11 +153,11 @@ pub async fn dataset(site: &Site, address: &Address, name: &str) -> Result<Page,
         body: html! {
             h1 { (text(name)) }
             p {
-                (ByteSize(view.bytes)) " in " (thousands(view.files)) " files and "
-                (thousands(blocks.total.into())) " blocks. Copies wanted: " (copies(&view)) "."
+                (ByteSize(view.bytes)) " in " (count(view.files, "file")) " and "
+                (count(blocks.total.into(), "block")) ". Copies wanted: " (copies(&view)) "."
             }
             (part.links(address))
-            (table("Blocks", &heads(&["Block", "Size", "Workers"]), &html! {
+            (table("Blocks", &heads(&["Block", ">Size", "Workers"]), &html! {
                 @for found in &blocks.items {
                     tr {
                         th scope="row" { (found.summary.id) }

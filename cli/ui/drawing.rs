@@ -5,16 +5,13 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use vivat_client::NodeView;
 use vivat_shared::activity::{JobSummary, WorkerActivity};
 use vivat_shared::ids::WorkerId;
 use vivat_shared::shown::thousands;
 use vivat_shared::view::JobView;
 
-use super::site::Site;
 use crate::chart::{self, Drawing, Scale, WIDTH, axis, begin, change_of_leader, line, worker_name};
-use crate::failure::Failure;
-use crate::timeline::all_runs;
+use crate::timeline::Shown;
 
 /// Maximum number of attempts that are drawn as bars.
 const BARS_MAX: u32 = 1_200;
@@ -30,26 +27,24 @@ pub fn is_summed_up(summary: &JobSummary) -> bool {
 }
 
 /// Draws the timeline of a job as a part of a page.
-pub async fn of(
-    site: &Site,
+pub fn of(
     job: &JobView,
     summary: &JobSummary,
-    nodes: &[NodeView],
+    shown: &Shown,
     names: &BTreeMap<WorkerId, String>,
-) -> Result<String, Failure> {
+) -> String {
     let title = job.job_id.to_string();
     if is_summed_up(summary) {
-        return Ok(curves(&title, summary, names));
+        return curves(&title, summary, names);
     }
-    let shown = all_runs(site.client(), job.job_id, nodes).await?;
-    Ok(chart::svg(&Drawing {
+    chart::svg(&Drawing {
         title: &title,
         runs: &shown.runs,
         leaders: &shown.leaders,
         end_ms: summary.end_ms.max(shown.end_ms),
         names,
         alone: false,
-    }))
+    })
 }
 
 /// Draws a curve for each worker.
@@ -81,6 +76,11 @@ fn curves(title: &str, summary: &JobSummary, names: &BTreeMap<WorkerId, String>)
     for worker in workers {
         worker_name(&mut text, worker.worker, names, top + CURVE - 4);
         line(&mut text, &curve(&scale, worker, top));
+        text.extend(
+            worker
+                .lost_ms
+                .map(|at_ms| chart::loss_of_worker(&scale, at_ms, top, CURVE)),
+        );
         top += CURVE + GAP;
     }
     for change in &summary.leaders {
@@ -135,6 +135,7 @@ mod tests {
             };
             let began_ms = index / 100 * 100;
             AttemptSpan {
+                time: Default::default(),
                 attempt: AttemptId { task, number: 1 },
                 worker: WorkerId(index % 100),
                 began_ms,

@@ -30,6 +30,7 @@ pub fn whole(address: &Address, page: &Page) -> Markup {
                 a.skip href="#main" { "Skip to the content" }
                 header {
                     nav aria-label="Sections" {
+                        a.brand href="/" { "Vivat" }
                         @for (section, name) in SECTIONS {
                             @let is_here = address.is_in(section).then_some("page");
                             a href=(section) aria-current=[is_here] { (name) }
@@ -104,13 +105,23 @@ pub fn lines(label: &str, text: &str) -> Markup {
     html! { pre tabindex="0" role="group" aria-label=(label) { (text) } }
 }
 
-/// Returns the head of a table.
+/// Returns the head of a table. `>` before a name aligns it with numbers, to the right.
 pub fn heads(names: &[&str]) -> Markup {
     html! {
         thead {
             tr {
-                @for name in names { th scope="col" { (name) } }
+                @for name in names {
+                    @match name.strip_prefix('>') {
+                        Some(name) => th.number scope="col" { (name) },
+                        None => th scope="col" { (name) },
+                    }
+                }
             }
         }
     }
+}
+
+/// Returns a part of a page under a heading.
+pub fn card(title: &str, content: &Markup) -> Markup {
+    html! { section.card { h2 { (title) } (content) } }
 }

@@ -7,26 +7,28 @@ use maud::{Markup, PreEscaped, html};
 use serde_json::{Value, json};
 use vivat_client::Explanation;
 use vivat_shared::activity::JobSummary;
-use vivat_shared::attempt::counters::settled;
+use vivat_shared::attempt::counters::{group_of, settled};
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::{AttemptId, JobId, WorkerId};
 use vivat_shared::job::JobSpec;
 use vivat_shared::logs::LogEntry;
 use vivat_shared::shown::{shown_lines, thousands};
 use vivat_shared::timeline::AttemptEnd;
-use vivat_shared::view::{JobState, JobView, TaskCounts, WaitReason};
+use vivat_shared::view::{JobState, JobView, WaitReason};
 
+use super::address::Address;
 use super::cluster::span;
 use super::frame::{heads, lines, state, table, text};
 use super::result::{self, Beginning};
 use super::site::Site;
-use super::{Page, drawing};
-use crate::failed_inputs;
+use super::{Page, drawing, overview, steps, tasks};
+
 use crate::failure::Failure;
 use crate::quantity::ByteSize;
-use crate::stages;
+
+use crate::timeline::{Shown, all_runs};
 use crate::worker_names::{self, WorkerNames};
-use crate::{curve, form, job_text, passed_over, timeline, unrecognised};
+use crate::{curve, failed_inputs, form, job_text, passed_over, stages, timeline, unrecognised};
 
 /// Maximum number of failed attempts shown with the tail of their log.
 const FAILURES_MAX: usize = 20;
@@ -34,6 +36,7 @@ const FAILURES_MAX: usize = 20;
 const LINKS_MAX: usize = 100;
 /// Maximum number of partitions shown.
 const PARTITIONS_MAX: usize = 32;
+const SLOWEST_IN_JSON: usize = 10;
 
 /// Everything that the page shows.
 pub struct Facts {
@@ -43,7 +46,9 @@ pub struct Facts {
     pub summary: Arc<JobSummary>,
     logs: Arc<Vec<LogEntry>>,
     /// Names of workers.
-    names: WorkerNames,
+    pub names: WorkerNames,
+    /// All attempts, or the slowest if there are many.
+    pub attempts: Shown,
     result: Option<Beginning>,
     failed: Vec<FailedInput>,
     drawing: String,
@@ -71,7 +76,11 @@ impl Facts {
         );
         let summary = summary?;
         let names = worker_names::of(&nodes);
-        let drawing = drawing::of(site, &job, &summary, &nodes, &names).await?;
+        let attempts = match drawing::is_summed_up(&summary) {
+            true => Shown::slowest(&summary),
+            false => all_runs(client, id, &nodes).await?,
+        };
+        let drawing = drawing::of(&job, &summary, &attempts, &names);
         // A page that is drawn every second must not read all logs. Without them, it has the count.
         let failed = match job.state.is_final() {
             true => failed_inputs::list(client, &job).await.unwrap_or_default(),
@@ -79,7 +88,7 @@ impl Facts {
         };
         let succeeded = job.state == JobState::Succeeded;
         let result = match succeeded {
-            true => result::of(client, &job).await,
+            true => result::of(client, &job, spec.as_ref()).await,
             false => None,
         };
         Ok(Self {
@@ -91,6 +100,7 @@ impl Facts {
             summary,
             names,
             result,
+            attempts,
             drawing,
             is_served: true,
         })
@@ -98,15 +108,12 @@ impl Facts {
 }
 
 /// Makes the page.
-pub async fn page(site: &Site, id: JobId) -> Result<Page, Failure> {
+pub async fn page(site: &Site, address: &Address, id: JobId) -> Result<Page, Failure> {
     let facts = Facts::of(site, id).await?;
     Ok(Page {
         title: title(&facts.job),
         command: format!("vivat job show {id}"),
-        body: html! {
-            (body(&facts))
-            p { a href={ "/jobs/" (id) "/replay" } { "Replay: what ran where at each moment" } }
-        },
+        body: body(&facts, Some(address)),
         is_live: !facts.job.state.is_final(),
         json: Box::new(move || json(&facts)),
     })
@@ -119,8 +126,8 @@ pub fn title(job: &JobView) -> String {
 fn json(facts: &Facts) -> Value {
     let mut json = form::job(&facts.job, &facts.names);
     let summary = &facts.summary;
-    let slowest = summary.slowest.iter();
-    let slowest = slowest.map(|run| timeline::row(run, summary.end_ms, &facts.names));
+    let slowest = summary.slowest.iter().take(SLOWEST_IN_JSON);
+    let slowest = slowest.map(|run| timeline::row(run, &facts.attempts, &facts.names));
     json["slowest"] = slowest.collect();
     json["median_ms"] = json!(summary.median_ms);
     json["partition_bytes"] = json!(summary.partition_bytes);
@@ -133,24 +140,35 @@ fn json(facts: &Facts) -> Value {
 }
 
 /// Returns the content that the page and the report file share.
-pub fn body(facts: &Facts) -> Markup {
+pub fn body(facts: &Facts, address: Option<&Address>) -> Markup {
     let job = &facts.job;
     html! {
-        h1 { (job.job_id) ": " (text(&job.name)) }
-        (progress(facts))
+        h1 { span.id { (job.job_id) } " " (text(&job.name)) " " (state(job.state.word())) }
+        (headline(job))
         @if let Some(why) = &facts.explanation { (waiting(why, &facts.names)) }
         (failure(facts))
+        (steps::picture(job, facts.spec.as_ref()))
+        (progress(facts))
         (left_out(facts))
-        (submitted(facts))
+        @if let Some(result) = &facts.result { (result.markup(job.job_id)) }
+        (rounds(job))
         h2 { "Timeline" }
         (covered(facts))
-        div.wide tabindex="0" role="region" aria-label="Timeline" { (PreEscaped(&facts.drawing)) }
-        (slowest(facts))
-        (partitions(facts))
-        (rounds(job))
+        @if facts.summary.attempts > 0 {
+            div.wide tabindex="0" role="region" aria-label="Timeline" {
+                (PreEscaped(&facts.drawing))
+            }
+        }
+        @if facts.is_served {
+            p { a href={ "/jobs/" (job.job_id) "/replay" } { "Replay: what ran where, and when" } }
+        }
+        (steps::durations(job, &facts.summary))
+        (tasks::attempts(facts, address))
         (logs(facts))
-        (beginning(facts))
-        (counters(job))
+        div.row {
+            section { (submitted(facts)) (partitions(facts)) }
+            section { (counters(job)) }
+        }
     }
 }
 
@@ -176,31 +194,28 @@ fn covered(facts: &Facts) -> Markup {
     }
 }
 
-fn progress(facts: &Facts) -> Markup {
-    let job = &facts.job;
-    let waiting = &job.waiting_on_workers;
-    let phases = [
-        ("Maps", &job.map, waiting.maps),
-        ("Reduces", &job.reduce, waiting.reduces),
-    ];
+fn headline(job: &JobView) -> Markup {
     html! {
-        p {
-            (state(job.state.word()))
+        p.quiet {
+            "Submitted " (form::clock(job.submitted_at_ms))
+            @if !job.submission.submitted_by.is_empty() {
+                " by " (text(&job.submission.submitted_by))
+            }
             @if !job.phase.is_empty() { ", phase " (job.phase) }
             @if job.programs.len() > 1 { ", step " (job.step + 1) " of " (job.programs.len()) }
             @if stages::has_stages(job, job.step) {
                 @if let Some(stage) = stages::current(job) { ", " (stage) }
             } @else if job.round > 0 || job.rounds.len() > 1 { ", round " (job.round + 1) }
-            ", submitted " (form::time(job.submitted_at_ms))
-            @if !job.submission.submitted_by.is_empty() {
-                " by " (text(&job.submission.submitted_by))
-            }
+            @if let Some(pace) = overview::pace(job) { ", " (pace) }
             @if let Some(took) = form::took(job) { ", took " (crate::quantity::TimeSpan(took)) }
         }
+    }
+}
+
+fn progress(facts: &Facts) -> Markup {
+    let job = &facts.job;
+    html! {
         dl {
-            @for (name, counts, waiting) in phases {
-                dt { (name) } dd { (tasks(name, counts, waiting)) }
-            }
             dt { "Attempts" }
             dd {
                 (thousands(job.attempts.started)) " started, "
@@ -214,8 +229,6 @@ fn progress(facts: &Facts) -> Markup {
                     "; the last retry " (start)
                 }
             }
-            dt { "Input" } dd { (ByteSize(job.input_bytes)) }
-            dt { "Output" } dd { (text(&job.output)) }
             @for status in &job.statuses {
                 dt { (running(facts, status.attempt)) " on " (worker(status.worker, &facts.names)) }
                 dd { (text(&status.text)) }
@@ -226,18 +239,10 @@ fn progress(facts: &Facts) -> Markup {
 }
 
 /// Returns a running attempt, with a link to its log.
-fn running(facts: &Facts, attempt: AttemptId) -> Markup {
+pub fn running(facts: &Facts, attempt: AttemptId) -> Markup {
     html! {
-        @if facts.is_served { a href={ "/attempts/" (attempt) } { (attempt) } }
+        @if facts.is_served { a.id href={ "/attempts/" (attempt) } { (attempt) } }
         @else { (attempt) }
-    }
-}
-
-fn tasks(name: &str, counts: &TaskCounts, waiting: u32) -> Markup {
-    html! {
-        progress aria-label=(name) max=(counts.total.max(1)) value=(counts.completed) {}
-        " " (thousands(counts.completed.into())) " of " (thousands(counts.total.into()))
-        @if counts.running > 0 { ", " (form::granted(counts.running, waiting)) }
     }
 }
 
@@ -259,7 +264,7 @@ fn failure(facts: &Facts) -> Markup {
     });
     html! {
         @if let Some(failure) = &job.failure {
-            section.warning aria-label="Failure" {
+            section.failure aria-label="Failure" {
                 p { (text(&described.unwrap_or_default())) }
                 @if !failure.output_tail.trim_end().is_empty() {
                     (lines("End of the attempt's output", &shown_lines(&failure.output_tail)))
@@ -303,32 +308,6 @@ fn submitted(facts: &Facts) -> Markup {
                 summary { "As a job file" }
                 (lines("Job file", &shown_lines(&job_text::job_file(spec, &job.submission))))
             }
-        }
-    }
-}
-
-fn slowest(facts: &Facts) -> Markup {
-    let summary = &facts.summary;
-    let rows = html! {
-        @for run in &summary.slowest {
-            tr {
-                th scope="row" {
-                    @if run.span.end.is_none() { (running(facts, run.span.attempt)) }
-                    @else { (run.span.attempt) }
-                }
-                td { (worker(run.span.worker, &facts.names)) }
-                td.number { (span(run.waited_ms(summary.end_ms).into())) }
-                td.number { (span(run.ran_ms(summary.end_ms).into())) }
-                td { (state(timeline::result(run))) }
-            }
-        }
-    };
-    let heads = heads(&["Attempt", "Worker", "Waited", "Ran", "Result"]);
-    html! {
-        @if !summary.slowest.is_empty() {
-            h2 { "Slowest attempts" }
-            p { "Half of all attempts ran for " (span(summary.median_ms.into())) " or less." }
-            (table("Slowest attempts", &heads, &rows))
         }
     }
 }
@@ -419,8 +398,8 @@ fn logs(facts: &Facts) -> Markup {
                     (lines("End of the log", &shown_lines(&entry.tail)))
                 }
             }
-            p {
-                "Whole logs: "
+            details {
+                summary { "Whole logs" }
                 @let linked = if facts.is_served { LINKS_MAX } else { 0 };
                 @for entry in facts.logs.iter().take(linked) {
                     a href={ "/attempts/" (entry.attempt) } { (entry.attempt.task.kind) "-"
@@ -437,31 +416,29 @@ fn logs(facts: &Facts) -> Markup {
     }
 }
 
-fn beginning(facts: &Facts) -> Markup {
-    html! {
-        @if let Some(result) = &facts.result {
-            h2 { "First lines of the result" }
-            (lines("First lines of the result", &shown_lines(&result.lines)))
-            p { "All of it: " code { "vivat job output " (facts.job.job_id) } }
-        }
-    }
-}
-
 fn counters(job: &JobView) -> Markup {
     let rows = html! {
         @for (name, sum) in settled(&job.counters) {
-            tr { th scope="row" { (text(&name)) } td.number { (counter(sum)) } }
+            tr { th scope="row" { (text(&name)) } td.number { (counter(&name, sum)) } }
         }
     };
     html! {
-        h2 { "Counters" }
-        (table("Counters", &heads(&["Counter", "Sum"]), &rows))
+        @if !job.counters.is_empty() {
+            h2 { "Counters" }
+            (table("Counters", &heads(&["Counter", ">Sum"]), &rows))
+        }
     }
 }
 
 /// Formats the sum of a counter, which may be negative.
-fn counter(sum: i128) -> String {
-    u64::try_from(sum).map_or_else(|_| sum.to_string(), thousands)
+fn counter(name: &str, sum: i128) -> String {
+    match (u64::try_from(sum), name.rsplit('.').next()) {
+        (Err(_), _) => sum.to_string(),
+        (Ok(sum), Some("bytes")) => ByteSize(sum).to_string(),
+        // A user's counter that ends like this may well count a country.
+        (Ok(sum), Some("us")) if group_of(name).is_none() => span(sum / 1_000).to_string(),
+        (Ok(sum), _) => thousands(sum),
+    }
 }
 
 fn left_out(facts: &Facts) -> Markup {

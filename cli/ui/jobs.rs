@@ -58,8 +58,10 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
             h1 { "Jobs" }
             (filters(address))
             (pages(address, &found, from))
-            (table("Jobs", &heads, &html! { @for job in &found.jobs { (row(job)) } }))
-            (pages(address, &found, from))
+            @if !found.jobs.is_empty() {
+                (table("Jobs", &heads, &html! { @for job in &found.jobs { (row(job)) } }))
+            }
+            @if found.matching > PAGE { (pages(address, &found, from)) }
         },
         is_live: true,
         json: Box::new(move || {
@@ -187,7 +189,8 @@ fn head(address: &Address, name: &str, by: JobOrder, order: JobOrder, ascending:
     // Two columns sort by submission, but only one column may be marked as sorted.
     let sorted = sorted.filter(|_| name != COLUMNS[0].0);
     let link = address.with(&[("sort", by.word()), ("ascending", turned), ("from", "")]);
-    html! { th scope="col" aria-sort=[sorted] { a href=(link) { (name) } } }
+    let is_number = matches!(by, JobOrder::Maps | JobOrder::Reduces | JobOrder::Duration);
+    html! { th.number[is_number] scope="col" aria-sort=[sorted] { a href=(link) { (name) } } }
 }
 
 fn row(job: &JobView) -> Markup {

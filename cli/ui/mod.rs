@@ -19,6 +19,7 @@ mod job;
 mod jobs;
 mod listen;
 mod live;
+mod overview;
 mod part;
 mod peer;
 mod recent;
@@ -27,6 +28,10 @@ pub mod report;
 mod result;
 mod route;
 mod site;
+mod steps;
+mod tasks;
+mod usage;
+mod worker;
 
 use axum::Router;
 use axum::extract::{Request, State};

@@ -30,9 +30,14 @@ impl Part {
     pub fn links(&self, address: &Address) -> Markup {
         let (shown, all) = (&self.shown, self.all);
         let before = shown.start.saturating_sub(self.step);
-        let link = |from: usize| match from {
-            0 => address.with(&[("from", "")]),
-            from => address.with(&[("from", &from.to_string())]),
+        // The browser stays at a list whose heading has this id.
+        let link = |from: usize| {
+            let from = if from == 0 {
+                String::new()
+            } else {
+                from.to_string()
+            };
+            format!("{}#{}", address.with(&[("from", &from)]), self.what)
         };
         html! {
             @if shown.len() < all {

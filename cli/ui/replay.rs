@@ -22,9 +22,9 @@ use crate::failure::Failure;
 use crate::timeline;
 use crate::worker_names::{self, WorkerNames, label};
 
-const WORKER_COLUMNS: [&str; 3] = ["Worker", "Running", "Waiting"];
-const COLUMNS: [&str; 5] = ["Attempt", "Then", "Granted", "Ended", "What became of it"];
-const MISHAP_COLUMNS: [&str; 4] = ["Attempt", "Worker", "Ended", "How"];
+const WORKER_COLUMNS: [&str; 3] = ["Worker", ">Running", ">Waiting"];
+const COLUMNS: [&str; 5] = ["Attempt", "Then", ">Granted", ">Ended", "What became of it"];
+const MISHAP_COLUMNS: [&str; 4] = ["Attempt", "Worker", ">Ended", "How"];
 /// Maximum number of workers shown, the busiest first.
 const WORKERS_MAX: usize = 200;
 /// Maximum number of failed, lost or killed attempts shown, the latest first.
@@ -291,6 +291,7 @@ mod tests {
                 _ => AttemptEnd::Accepted,
             };
             attempts.push(&AttemptSpan {
+                time: Default::default(),
                 attempt: AttemptId { task, number: 1 },
                 worker: WorkerId(index % 10_000),
                 began_ms: 0,

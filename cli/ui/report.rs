@@ -36,7 +36,7 @@ pub async fn report(client: &LeaderClient, job: JobId) -> Result<String, Failure
             }
             body.report {
                 main {
-                    (body(&facts))
+                    (body(&facts, None))
                     footer { "Written " (made) " by " code { "vivat job report " (job) } }
                 }
             }

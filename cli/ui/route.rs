@@ -5,7 +5,7 @@ use vivat_shared::ids::{AttemptId, JobId};
 
 use super::address::Address;
 use super::site::Site;
-use super::{Page, attempt, cluster, data, job, jobs, replay};
+use super::{Page, attempt, cluster, data, job, jobs, replay, worker};
 use crate::args::job::parse_job;
 use crate::failure::Failure;
 
@@ -20,7 +20,8 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
     match parts[..] {
         [] => cluster::page(site, address).await,
         ["jobs"] => jobs::page(site, address).await,
-        ["jobs", job] => job::page(site, parsed(job)?).await,
+        ["jobs", job] => job::page(site, address, parsed(job)?).await,
+        ["workers", name] => worker::page(site, name).await,
         ["jobs", job, "replay"] => replay::page(site, address, parsed(job)?).await,
         ["attempts", attempt] => attempt::page(site, parsed_attempt(attempt)?).await,
         ["data"] => data::page(site, address).await,

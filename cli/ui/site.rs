@@ -26,7 +26,7 @@ const PULSE_DEADLINE: Duration = Duration::from_millis(600);
 /// Number of time buckets in a job's summary.
 const COLUMNS: u32 = 120;
 /// How many of a job's slowest attempts are shown.
-const SLOWEST: u32 = 10;
+const SLOWEST: u32 = 100;
 /// How long an answer is cached. A changing page is rendered once a second.
 const SHARED_FOR: Duration = Duration::from_millis(900);
 /// How long a failure is cached, so that queued callers do not each repeat the request.

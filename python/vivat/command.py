@@ -105,7 +105,7 @@ class Command:
         """Returns an error that speaks of keywords instead of flags."""
         if wrong := re.match(r"unexpected argument '--([\w-]+)", error.message):
             command = words[: 2 if words[0] in ("job", "data") else 1]
-            flags = re.findall(r"(?m)^ +(?:-\w, )?--([a-z-]+)", self.text(*command, "--help"))
+            flags = re.findall(r"(?m)^ +(?:-\w, )?--([a-z-]+)", self.text("help", *command))
             known = [flag.replace("-", "_") for flag in flags]
             return unknown_keyword(wrong[1].replace("-", "_"), [*known, *_KEYWORDS])
         flag = re.compile(r"'--([a-z-]+)(?: <|\[=)[^']*'")

@@ -1,10 +1,9 @@
 //! When attempts ran, which slots ran them, and how busy a job kept its workers.
 //!
-//! The log has two times for each attempt: when it was granted, and when its result was accepted.
-//! Workers are granted work in advance, so an attempt first waits for a slot. A slot runs one
-//! attempt at a time, and the attempts of a job begin in the order in which they were granted. So
-//! the time at which an attempt began to run can be derived from the end times of earlier attempts.
-//! If other jobs used the same slots, their share counts as running time.
+//! Workers report how long each map and reduce waited and ran. There is no report of an attempt
+//! that still runs, was lost or killed, or ran on a worker older than release 0.3.0. Its start is
+//! estimated: a slot runs one attempt at a time, in the order of their grants. If other jobs used
+//! the same slots, their share counts as running time in such an estimate.
 
 mod moment;
 mod summary;
@@ -12,7 +11,7 @@ mod summary;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use crate::ids::{RoundId, TaskKind, WorkerId};
+use crate::ids::{RoundId, TaskId, TaskKind, WorkerId};
 use crate::timeline::{AttemptEnd, AttemptSpan, LeaderChange};
 
 pub use moment::{HeldAttempts, JobMoment};
@@ -34,8 +33,17 @@ impl AttemptRun {
     #[must_use]
     pub fn ran_ms(&self, now_ms: u32) -> u32 {
         let end_ms = self.span.ended_ms.unwrap_or(now_ms);
-        self.ran_from_ms
-            .map_or(0, |from| end_ms.saturating_sub(from))
+        let estimate = self
+            .ran_from_ms
+            .map_or(0, |from| end_ms.saturating_sub(from));
+        self.span.time.ran_ms().unwrap_or(estimate)
+    }
+
+    /// Returns when it left its slot, which may be long before a leader had its report.
+    #[must_use]
+    pub fn ran_until_ms(&self, now_ms: u32) -> u32 {
+        let from_ms = self.ran_from_ms.unwrap_or(self.span.began_ms);
+        from_ms.saturating_add(self.ran_ms(now_ms))
     }
 
     /// Returns true if it had begun to run by then. It may have ended already.
@@ -88,12 +96,26 @@ fn ready_ms(span: &AttemptSpan, maps_done: &BTreeMap<RoundId, u32>) -> u32 {
     match span.attempt.task.kind {
         TaskKind::Reduce => {
             let done = maps_done.get(&span.attempt.task.round).copied();
-            span.began_ms.max(done.unwrap_or(0))
+            measured_start_ms(span).unwrap_or(span.began_ms.max(done.unwrap_or(0)))
         }
         TaskKind::Plan | TaskKind::Map | TaskKind::Close | TaskKind::Commit | TaskKind::Notify => {
             span.began_ms
         }
     }
+}
+
+/// Returns when an attempt began to run, if its worker has reported that.
+fn measured_start_ms(span: &AttemptSpan) -> Option<u32> {
+    // The log's clock may stand still while there is no leader, and a worker's does not.
+    let latest_ms = span
+        .ended_ms?
+        .saturating_sub(span.time.ran_ms()?)
+        .max(span.began_ms);
+    Some(
+        span.began_ms
+            .saturating_add(span.time.waited_ms())
+            .min(latest_ms),
+    )
 }
 
 /// Returns when the last map of each round was accepted, or `u32::MAX` if one is still running.
@@ -135,6 +157,15 @@ fn place(
         return waits;
     };
     let Reverse((free_ms, slot)) = *first;
+    if let Some(from_ms) = measured_start_ms(span) {
+        let run = AttemptRun {
+            ran_from_ms: Some(from_ms),
+            slot: Some(slot),
+            ..waits
+        };
+        *first = Reverse((free_ms.max(run.ran_until_ms(u32::MAX)), slot));
+        return run;
+    }
     let from_ms = free_ms.max(ready_ms);
     let end_ms = span.ended_ms.unwrap_or(u32::MAX);
     let ran = match span.end {
@@ -166,6 +197,21 @@ pub struct WorkerActivity {
     /// How much of its slots the job used, in thousandths. There is one number for each equal time
     /// bucket.
     pub busy: Vec<u32>,
+    /// When it was last lost with an attempt of the job.
+    pub lost_ms: Option<u32>,
+}
+
+/// How long the accepted maps or reduces of a step ran.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Durations {
+    /// The step, from 0.
+    pub step: u32,
+    /// True for maps.
+    pub are_maps: bool,
+    /// How many there are.
+    pub attempts: u32,
+    /// The shortest, the three quartiles and the longest, in milliseconds.
+    pub quartiles_ms: Vec<u32>,
 }
 
 /// A summary of a job's timeline. Its size does not grow with the number of tasks.
@@ -188,6 +234,10 @@ pub struct JobSummary {
     pub leaders: Vec<LeaderChange>,
     /// What the job did at one moment, if the request named one.
     pub moment: Option<JobMoment>,
+    /// In the order in which they ran.
+    pub durations: Vec<Durations>,
+    /// What the tasks in `slowest` read, as far as that is known.
+    pub inputs: BTreeMap<TaskId, String>,
 }
 
 impl JobSummary {
@@ -214,6 +264,7 @@ mod tests {
 
     fn span(attempt: &str, worker: u32, began_ms: u32, ended_ms: Option<u32>) -> AttemptSpan {
         AttemptSpan {
+            time: Default::default(),
             attempt: attempt.parse().unwrap(),
             worker: WorkerId(worker),
             began_ms,
@@ -271,6 +322,24 @@ mod tests {
         let runs = runs(&spans, &BTreeMap::new());
         let expected = [(Some(0), None), (Some(5), Some(0)), (Some(90), Some(0))];
         assert_eq!(times(&runs)[..3], expected);
+    }
+
+    #[test]
+    fn measured_times_replace_estimates() {
+        let measured = |span, waited, ran| AttemptSpan {
+            time: crate::run_time::RunTime::from_ms(waited, ran),
+            ..span
+        };
+        let spans = [
+            measured(span("job-1.0.0.reduce-0.1", 1, 0, Some(70)), 5, 60),
+            // It ran again after the reduce, and waited behind another job.
+            measured(span("job-1.0.0.map-0.2", 1, 80, Some(105)), 20, 2),
+        ];
+        let runs = runs(&spans, &BTreeMap::new());
+        let times = Vec::from_iter(runs.iter().map(|it| (it.ran_from_ms, it.ran_ms(105))));
+        assert_eq!(times, [(Some(5), 60), (Some(100), 2)]);
+        let summary = JobSummary::of(&spans, &BTreeMap::new(), 105, 1, 1);
+        assert_eq!(summary.durations[1].quartiles_ms, [60; 5]);
     }
 
     #[test]

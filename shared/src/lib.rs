@@ -28,6 +28,7 @@ pub mod plan;
 pub mod quantity;
 pub mod reading;
 pub mod resources;
+pub mod run_time;
 pub mod settings;
 pub mod sharing;
 pub mod shown;

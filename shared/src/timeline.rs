@@ -1,8 +1,11 @@
 //! Which worker ran which attempt, and when.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{AttemptId, Seat, WorkerId};
+use crate::ids::{AttemptId, Seat, TaskId, WorkerId};
+use crate::run_time::RunTime;
 
 /// How an attempt ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,8 +52,10 @@ pub struct Election {
     pub term: u64,
     /// The master that led.
     pub seat: Seat,
-    /// Milliseconds since it began to lead, measured on the cluster's age.
+    /// Milliseconds since it began to lead.
     pub ago_ms: u64,
+    /// When it began, in milliseconds since 1970, if that is known.
+    pub at_ms: Option<u64>,
 }
 
 /// The attempts of a job, and the leaders during that time.
@@ -60,6 +65,8 @@ pub struct Timeline {
     pub attempts: Vec<AttemptSpan>,
     /// In order. Excludes the leader that accepted the submission.
     pub leaders: Vec<LeaderChange>,
+    /// What tasks read, as far as that is known.
+    pub inputs: BTreeMap<TaskId, String>,
 }
 
 /// One attempt of a job. Times are milliseconds since the job's submission, measured on the
@@ -76,4 +83,7 @@ pub struct AttemptSpan {
     pub ended_ms: Option<u32>,
     /// How it ended; `None` while it runs.
     pub end: Option<AttemptEnd>,
+    /// What its worker measured.
+    #[serde(default)]
+    pub time: RunTime,
 }

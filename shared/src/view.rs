@@ -13,6 +13,8 @@ use crate::submission::Submission;
 
 /// The worker label that names its release. Workers of 0.1.0 don't have it.
 pub const RELEASE_LABEL: &str = "vivat";
+/// The label that has the host name of a worker's machine.
+pub const HOST_NAME_LABEL: &str = "vivat.host";
 
 /// A job's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

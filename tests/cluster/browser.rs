@@ -154,3 +154,41 @@ fn open_page_of_a_large_job_survives_its_leader_in_a_browser() {
     eprintln!("banner after {told_after:?}, live {live_after:?} after the next leader was seen");
     cluster.vivat(&["job", "cancel", &job]);
 }
+
+#[test]
+fn links_lead_through_all_pages_and_each_fits_a_phone() {
+    let cluster = Cluster::start(Shape {
+        masters: 1,
+        workers: 1,
+        slots: 1,
+    });
+    fs::write(cluster.path("a.csv"), "city,n\nOslo,1\nRome,2\n").unwrap();
+    cluster.run(&["sql", "select * from 'a.csv'", "--output=vivat://cities"]);
+    let job = cluster.submit_line(&["submit", "exec", "a.csv", "-pmapper=sleep 1000"]);
+    cluster.await_job(&job, "its map runs", |job| job.map("running") > 0);
+    let ui = Ui::start(&cluster);
+    let Some(mut browser) = Browser::open(&cluster, &format!("http://{}/data", ui.address)) else {
+        return;
+    };
+    let phone = json!({"width": 390, "height": 800, "deviceScaleFactor": 1, "mobile": false});
+    browser.ask("Emulation.setDeviceMetricsOverride", phone);
+    for (link, place, text) in [
+        ("a.brand", ".verdict", "All is well"),
+        ("a[href^='/workers/']", ".card a.id", "job-2.0.0.map-0.1"),
+        ("a[href='/jobs']", "h1", "Jobs"),
+        (
+            "a[href='/jobs/job-1']",
+            "[aria-label^='First rows'] td",
+            "Oslo",
+        ),
+        ("a[href*='sort=input']", "th[aria-sort]", "Input"),
+        ("a[href$=replay]", "h1", "after"),
+    ] {
+        browser.await_true(&format!("!!document.querySelector({link:?})"));
+        browser.value(&format!("document.querySelector({link:?}).click()"));
+        browser.await_true(&format!(
+            "document.querySelector({place:?})?.innerText.includes({text:?})"
+        ));
+        browser.await_true("document.documentElement.scrollWidth <= 390");
+    }
+}

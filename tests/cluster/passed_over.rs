@@ -42,7 +42,7 @@ fn command_that_runs_a_job_says_what_was_skipped_unless_it_is_to_be_quiet() {
     );
     let (_, message) = run(&["-q"]);
     assert_eq!(message, "");
-    let (output, message) = run(&["-o=json"]);
+    let (output, message) = run(&["-o=json", "--output=sums"]);
     assert_eq!(message, "");
     assert_told(&parse(&output)["passed_over"]);
 }

@@ -51,7 +51,7 @@ fn examples_of_the_manual_run_as_they_stand() {
     let lines = blocks("```sh\n").flat_map(|block| block.split("vivat sql ").skip(1));
     let of_readme = readme
         .lines()
-        .filter_map(|it| it.strip_prefix("vivat sql "));
+        .filter_map(|it| it.strip_prefix("$ vivat sql "));
     let answers = lines
         .chain(of_readme)
         .map(|it| text(stdout(&format!("vivat sql {it}"))));

@@ -19,7 +19,7 @@ fn run(job: &str, container: &str, directory: &Path, variables: &[(&str, &str)])
     let (_, pod) = pods.find(|(maker, _)| *maker == job).expect("the job");
     let mut all = containers(pod);
     let container = all.find(|it| it["name"] == container).expect("it");
-    let own = container["env"].as_array().expect("variables").iter();
+    let own = container["env"].as_array().into_iter().flatten();
     let own = own.map(|it| (text(&it["name"]), text(&it["value"])));
     let script = text(&container["args"][0]);
     let mut command = Command::new("/bin/sh");

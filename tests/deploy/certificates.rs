@@ -48,7 +48,7 @@ fn secrets_of_cert_manager_are_those_that_pods_read_in_a_form_that_they_understa
     let admin = &rendered.one("Certificate", "vivat-admin")["spec"];
     for (certificate, maker, directory) in [
         (authority, "vivat-master", "/authority"),
-        (admin, "vivat-party", "/admin"),
+        (admin, "vivat-relay", "/admin"),
         (admin, "vivat-ui", "/admin"),
     ] {
         let read = mounted(&rendered, maker, directory);

@@ -4,6 +4,7 @@
 use std::fs;
 
 use rustix::system::sysinfo;
+use vivat_proto::v1::MachineLoad;
 
 /// The file in which a container finds its memory limit.
 const CGROUP_MEMORY: &str = "/sys/fs/cgroup/memory.max";
@@ -18,6 +19,31 @@ pub(crate) fn memory_bytes() -> u64 {
     let own = fs::read_to_string(CGROUP_MEMORY).ok();
     let own = own.and_then(|text| text.trim().parse().ok());
     own.map_or(all, |own: u64| own.min(all))
+}
+
+/// Returns the load of the whole machine.
+pub(crate) fn machine_load() -> Option<MachineLoad> {
+    let (times, memory) = (
+        fs::read_to_string("/proc/stat").ok()?,
+        fs::read_to_string("/proc/meminfo").ok()?,
+    );
+    // Later numbers are parts of the first eight. The fourth and fifth are idle time.
+    let ticks: Vec<u64> = times
+        .split_whitespace()
+        .skip(1)
+        .take(8)
+        .map_while(|it| it.parse().ok())
+        .collect();
+    let bytes = |name| {
+        let kib = memory.split_once(name)?.1.split_whitespace().next()?;
+        kib.parse::<u64>().ok()?.checked_mul(1_024)
+    };
+    Some(MachineLoad {
+        ticks: ticks.iter().sum(),
+        idle_ticks: ticks.get(3..5)?.iter().sum(),
+        memory_bytes: bytes("MemTotal:")?,
+        memory_available_bytes: bytes("MemAvailable:")?,
+    })
 }
 
 /// Lowers the priority of a slot's thread. Heartbeats, transfers of segments and a master on the

@@ -11,3 +11,8 @@ pub(crate) fn memory_bytes() -> u64 {
 /// Does nothing. Here a priority applies to the whole process, which must answer the leader in
 /// time.
 pub(crate) fn yield_to_others() {}
+
+/// Returns nothing, because there is no portable way to find out.
+pub(crate) fn machine_load() -> Option<vivat_proto::v1::MachineLoad> {
+    None
+}

@@ -9,10 +9,11 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use vivat_client::{ClientOptions, LeaderClient};
 use vivat_ground::{Ground, Threads, Transport};
-use vivat_shared::features;
+
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
 use vivat_shared::limits::SLOTS_MAX;
 use vivat_shared::resources::RESOURCES_LABEL;
+use vivat_shared::{features, view::HOST_NAME_LABEL};
 use vivat_store::{ScrubDriver, Store};
 
 use crate::blocks::{BlockRuntime, BlockServer, Blocks};
@@ -268,6 +269,11 @@ fn introduction(
     mut labels: std::collections::BTreeMap<String, String>,
 ) -> Introduction {
     features::announce(&mut labels);
+    let host_name = rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned();
+    labels.insert(HOST_NAME_LABEL.to_owned(), host_name);
     Introduction {
         uid: dir.uid().to_owned(),
         address: address.to_owned(),

@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -52,11 +51,7 @@ pub(super) async fn open(client: &LeaderClient, name: &str) -> Result<Fetched, F
 /// Prints the files, one after the other.
 pub async fn cat(app: &App, name: &str) -> Result<(), Failure> {
     let fetched = open(&app.client()?, name).await?;
-    let out = io::stdout()
-        .as_fd()
-        .try_clone_to_owned()
-        .map_err(|error| Failure::output(&error))?;
-    let mut out = File::from(out);
+    let mut out = crate::terminal::stdout()?;
     let runtime = Handle::current();
     let printing = tokio::task::spawn_blocking(move || {
         let Fetched {

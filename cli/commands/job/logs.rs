@@ -1,7 +1,6 @@
 //! `vivat job logs`: prints what attempts wrote to standard error, even on workers that are gone.
 //! Running attempts and attempts without a stored log are listed last.
 
-use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -11,7 +10,7 @@ use vivat_client::data::Workers;
 use vivat_client::{LeaderClient, NodeView};
 use vivat_shared::ids::{AttemptId, JobId};
 use vivat_shared::logs::LogEntry;
-use vivat_shared::shown::{shown, shown_lines};
+use vivat_shared::shown::shown;
 use vivat_shared::timeline::AttemptEnd;
 
 use crate::app::App;
@@ -84,14 +83,14 @@ pub async fn logs(app: &App, client: &LeaderClient, args: LogsArgs) -> Result<()
         if !printed.ends_with('\n') {
             printed.push('\n');
         }
-        print(app, &printed)?;
+        app.data(&printed)?;
     }
     let so_far = written_so_far(client, &workers, job, &unlogged, &nodes).await;
     for (attempt, so_far) in unlogged.iter().zip(&so_far) {
         if app.print.is_json() {
             objects.push(object_without_log(attempt, so_far, &names));
         } else {
-            print(app, &without_log(attempt, so_far, &names))?;
+            app.data(&without_log(attempt, so_far, &names))?;
         }
     }
     if app.print.is_json() {
@@ -127,15 +126,6 @@ fn head(entry: &LogEntry, names: &WorkerNames) -> String {
     }
     head.push_str(" <==\n");
     head
-}
-
-/// Prints a log. On a terminal, escapes control characters, so that a log cannot change colours or
-/// move the cursor. A pipe gets the text unchanged.
-fn print(app: &App, text: &str) -> Result<(), Failure> {
-    match io::stdout().is_terminal() {
-        true => app.data(&shown_lines(text)),
-        false => app.data(text),
-    }
 }
 
 /// Returns the tail of each running attempt's log, and an empty text for ended attempts.

@@ -26,7 +26,7 @@ pub async fn timeline(
     if let Some(count) = slowest {
         let summary = client.summarize_job(job, 1, count).await?;
         let names = worker_names::ask(client).await;
-        return print(app, &summary.slowest, summary.end_ms, &names);
+        return print(app, &Shown::slowest(&summary), &names);
     }
     let nodes = client.list_workers().await?;
     let names = worker_names::of(&nodes);
@@ -36,7 +36,7 @@ pub async fn timeline(
     }
     let order = |run: &AttemptRun| (run.span.began_ms, run.span.attempt);
     shown.runs.sort_by_key(order);
-    print(app, &shown.runs, shown.end_ms, &names)?;
+    print(app, &shown, &names)?;
     if !app.print.is_json() {
         for change in shown.leaders {
             let (at, seat, term) = (seconds(change.at_ms), change.seat.0, change.term);
@@ -68,36 +68,44 @@ fn draw(
 }
 
 /// Prints attempts in the given order.
-fn print(app: &App, runs: &[AttemptRun], end_ms: u32, names: &WorkerNames) -> Result<(), Failure> {
+fn print(app: &App, shown: &Shown, names: &WorkerNames) -> Result<(), Failure> {
     match app.print {
         Print::Json | Print::Ndjson => {
-            let rows: Vec<Value> = runs.iter().map(|run| row(run, end_ms, names)).collect();
+            let rows: Vec<Value> = shown
+                .runs
+                .iter()
+                .map(|run| row(run, shown, names))
+                .collect();
             app.json_list(&rows)
         }
         Print::Name => {
-            let names = runs.iter().map(|run| format!("{}\n", run.span.attempt));
+            let names = shown
+                .runs
+                .iter()
+                .map(|run| format!("{}\n", run.span.attempt));
             app.data(&names.collect::<String>())
         }
-        Print::Table | Print::Wide => table(app, runs, end_ms, names),
+        Print::Table | Print::Wide => table(app, shown, names),
     }
 }
 
-fn table(app: &App, runs: &[AttemptRun], end_ms: u32, names: &WorkerNames) -> Result<(), Failure> {
+fn table(app: &App, shown: &Shown, names: &WorkerNames) -> Result<(), Failure> {
     let heads = [
-        "TASK", "ATTEMPT", "WORKER", "START", "WAITED", "RAN", "END", "RESULT",
+        "TASK", "ATTEMPT", "WORKER", "START", "WAITED", "RAN", "END", "RESULT", "INPUT",
     ];
     let mut sheet = Sheet::new(app, &heads);
-    for run in runs {
+    for run in &shown.runs {
         let span = &run.span;
         sheet.row([
             text(span.attempt.task),
             number(span.attempt.number),
             text(label(span.worker, names)),
             number(seconds(span.began_ms)),
-            number(seconds(run.waited_ms(end_ms))),
-            number(seconds(run.ran_ms(end_ms))),
+            number(seconds(run.waited_ms(shown.end_ms))),
+            number(shown.ran(run)),
             number(span.ended_ms.map_or_else(String::new, seconds)),
             text(result(run)),
+            text(shown.input(run)),
         ]);
     }
     sheet.print(

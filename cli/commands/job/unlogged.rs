@@ -101,6 +101,7 @@ mod tests {
 
     fn run(attempt: &str, end: Option<AttemptEnd>, ran_from_ms: Option<u32>) -> AttemptRun {
         let span = AttemptSpan {
+            time: Default::default(),
             attempt: attempt.parse().unwrap(),
             worker: WorkerId(1),
             began_ms: 1,

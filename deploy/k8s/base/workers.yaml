@@ -22,8 +22,8 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # When it is asked to end, it takes nothing new, hands back what has not begun, and finishes
-      # what ends soon.
+      # When it is asked to end, it hands over what jobs still need, because the next pod may be
+      # slow to start.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -50,8 +50,14 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            # After a restart, the pod's name leads to its former address for up to half a minute.
+            # Masters would take its segments for lost meanwhile.
             - name: VIVAT_WORKER_ADVERTISE
-              value: $(POD_NAME).vivat-workers
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
+            - name: VIVAT_WORKER_LEAVE_WITHIN
+              value: 45s
             - name: VIVAT_CONFIG
               value: /etc/vivat/worker.toml
             # At its first start it gets an identity, which stays on its disk.
@@ -126,7 +132,7 @@ spec:
           requests:
             storage: 50Gi
 ---
-# Names for the workers: masters, clients and other workers fetch from each of them.
+# The set needs a Service, and Prometheus finds the workers by it.
 apiVersion: v1
 kind: Service
 metadata:

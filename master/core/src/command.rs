@@ -22,6 +22,7 @@ use vivat_shared::ids::{
 };
 use vivat_shared::job::{HostIdentity, JobSpec, SpecError};
 use vivat_shared::joining::{JoinRefusal, TokenId};
+use vivat_shared::run_time::RunReport;
 use vivat_shared::size_code::SizeCode;
 use vivat_shared::submission::Submission;
 
@@ -193,6 +194,9 @@ pub enum Command {
         worker: WorkerEpoch,
         /// The outcome.
         outcome: Outcome,
+        /// For the timeline.
+        #[serde(skip)]
+        run: RunReport,
     },
     /// Reports that a reduce can't fetch a segment. The segment becomes suspected.
     ReportFetchFailure {

@@ -26,6 +26,7 @@
 //! | 2 | 0.3.0 | a draining worker hands over segments and the blocks of unfinished outputs |
 //! | 2 | 0.3.0 | the plan of a step may append stages |
 //! | 2 | 0.3.0 | steps without a shuffle, whose results may be files with names of their own |
+//! | 2 | 0.3.0 | the timeline has every attempt, with its input and measured times |
 //!
 //! The level rises through the log, after every master said that it can read the next one. It never
 //! falls. Until it rises, any master can go back to the previous release. A master that meets a
@@ -91,6 +92,8 @@ impl Level {
 
     /// The plan of a step may append stages.
     pub const STAGES: Self = Self(2);
+    /// The timeline has every attempt, with its input and measured times. Clock times are kept.
+    pub const WHOLE_TIMELINE: Self = Self(2);
     /// The newest level that this program reads and writes.
     pub const NEWEST: Self = Self(2);
 

@@ -93,8 +93,14 @@ pub const BACKUP_SLOTS_PERCENT: u64 = 10;
 pub const TIMELINE_ROWS_MAX: u32 = 200_000;
 /// Changes of the leader that are remembered for the timelines of jobs.
 pub const LEADER_CHANGES_MAX: usize = 256;
-/// Timeline rows for failed, lost and killed attempts in one round. The earliest are kept.
+/// Timeline rows for failed, lost, killed and repeated attempts in a round. The earliest are kept.
 pub const MISHAPS_MAX: usize = 1_000;
+/// How many more of these rows a round has for each of its tasks.
+pub const MISHAPS_OF_TASK_MAX: usize = 4;
+/// Tasks whose input the timeline names, over all jobs. The newest are kept.
+pub const TASK_INPUTS_MAX: usize = 10_000;
+/// Bytes of such a name. Its end is kept.
+pub const TASK_INPUT_BYTES_MAX: usize = 120;
 /// Metrics of all remembered rounds of one job, at 16 bytes each in the memory of every master.
 /// Small, because a thousand ended jobs are kept.
 pub const METRICS_KEPT_MAX: usize = 16_384;

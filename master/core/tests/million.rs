@@ -181,6 +181,7 @@ fn finish(attempt: AttemptId, worker: WorkerEpoch, outcome: Outcome) -> Command 
         attempt,
         worker,
         outcome,
+        run: Default::default(),
     }
 }
 

@@ -355,3 +355,9 @@ fn snapshot_of_a_later_release_is_refused_with_the_version_that_reads_it() {
     assert!(matches!(refused, SnapshotError::Newer { found: 11, .. }));
     assert!(refused.to_string().contains("vivat 9.8.7"), "{refused}");
 }
+
+#[test]
+fn snapshot_of_format_10_without_the_fields_that_were_added_later_is_read_whole() {
+    let bytes = bytes_of(include_str!("golden/snapshot-v10-without-clock.hex"));
+    assert_eq!(encode(&decode(&bytes).unwrap()), bytes);
+}

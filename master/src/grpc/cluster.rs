@@ -64,9 +64,14 @@ impl ClusterService for Services {
             .raft
             .read(|state| (worker_counts(state), view::job_counts(state)));
         let age_ms = self.raft.age_ms(own.term);
-        let elections = self
+        let mut elections = self
             .raft
             .read(|state| view::elections(state, age_ms, ELECTIONS_MAX));
+        for it in &mut elections {
+            it.ago_ms = it
+                .at_ms
+                .map_or(it.ago_ms, |at_ms| self.raft.since_ms(at_ms));
+        }
         Ok(Response::new(v1::GetClusterStatusResponse {
             cluster_id: self.cluster.to_string(),
             leader_seat: leading.map(|member| member.seat.0),
@@ -109,6 +114,8 @@ impl ClusterService for Services {
                         let host = known.map(|worker| worker.info.host.0.clone());
                         let name = known.and_then(|worker| worker.name.as_ref());
                         let lost_age_ms = known.and_then(Worker::lost_age_ms);
+                        let lost_at_ms = lost_age_ms.and_then(|it| view::clock_time_ms(state, it));
+                        let by_age_ms = lost_age_ms.map(|it| age_ms.saturating_sub(it));
                         view.last_heartbeat_ms = silences
                             .get(&view.worker_id)
                             .map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX));
@@ -124,7 +131,8 @@ impl ClusterService for Services {
                             disk_used_bytes: disk.map_or(0, |disk| disk.used),
                             held_by: limit.map_or("", |limit| limit.word()).to_owned(),
                             name: name.map_or_else(String::new, Name::to_string),
-                            lost_for_ms: lost_age_ms.map(|at_ms| age_ms.saturating_sub(at_ms)),
+                            lost_for_ms: lost_at_ms.map(|it| self.raft.since_ms(it)).or(by_age_ms),
+                            lost_at_ms,
                             ..worker_to_wire(view, host.unwrap_or_default())
                         }
                     })
@@ -133,6 +141,25 @@ impl ClusterService for Services {
             .await
             .map_err(|error| self.status(error))?;
         Ok(Response::new(v1::ListWorkersResponse { workers }))
+    }
+
+    async fn get_usage(
+        &self,
+        request: Request<v1::GetUsageRequest>,
+    ) -> Result<Response<v1::GetUsageResponse>, Status> {
+        let (caller, request) = opened(request)?;
+        let leader = self.leader()?;
+        Ok(Response::new(match request.worker {
+            None => leader.usage.cluster(),
+            Some(worker) => self.raft.read(|state| {
+                let may_see = |job| {
+                    state
+                        .job(job)
+                        .is_some_and(|job| state.may_see(&caller, job))
+                };
+                leader.usage.worker(WorkerId(worker), may_see)
+            }),
+        }))
     }
 
     async fn list_credits(

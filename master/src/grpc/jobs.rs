@@ -12,6 +12,7 @@ use vivat_core::apply::not_yours;
 use vivat_core::command::{Command, Rejection, Reply, ShareCommand};
 use vivat_core::view::JobMark;
 use vivat_core::{LivenessView, State, view};
+use vivat_proto::convert::timeline::inputs_to_wire;
 use vivat_proto::convert::view::shared_from_wire;
 use vivat_proto::error::required;
 use vivat_proto::v1;
@@ -253,6 +254,7 @@ impl JobService for Services {
             false => self.raft.read(|state| view::leaders(state, job)),
         };
         Ok(Response::new(v1::GetTimelineResponse {
+            inputs: inputs_to_wire(self.raft.read(|state| view::inputs(state, spans.iter()))),
             spans: spans.into_iter().map(Into::into).collect(),
             more,
             leaders: leaders.into_iter().map(Into::into).collect(),

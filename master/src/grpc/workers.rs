@@ -12,14 +12,16 @@ use vivat_core::JobFiles;
 use vivat_core::command::{Command, HeldSegments, Reply, WorkerInfo};
 use vivat_proto::convert::attempt::{assignments_to_wire, chunk_from_wire};
 use vivat_proto::convert::outcome::{report_from_wire, sizes_from_wire};
+use vivat_proto::convert::timeline::time_from_wire;
 use vivat_proto::error::{WireError, required};
-use vivat_proto::v1;
-use vivat_proto::v1::worker_service_server::WorkerService;
+
+use vivat_proto::v1::{self, worker_service_server::WorkerService};
 use vivat_shared::attempt::{AttemptFailure, FetchFailure, Outcome};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::features::Features;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, WorkerEpoch};
 use vivat_shared::job::HostIdentity;
+use vivat_shared::run_time::RunReport;
 use vivat_shared::view::WorkerLimit;
 
 use super::jobs::unexpected;
@@ -158,14 +160,18 @@ impl WorkerService for Services {
             let jobs = files.iter().filter(|(_, files)| *files == wanted);
             jobs.map(|(job, _)| job.0).collect()
         };
-        if request.disk_bytes > 0 {
-            leader.note_disk(
-                worker.worker,
-                DiskFigures {
-                    bytes: request.disk_bytes,
-                    used: request.disk_used_bytes,
-                },
-            );
+        let disk = DiskFigures {
+            bytes: request.disk_bytes,
+            used: request.disk_used_bytes,
+        };
+        leader.usage.note(
+            worker.worker,
+            progress.into_keys().collect(),
+            request.machine,
+            &disk,
+        );
+        if disk.bytes > 0 {
+            leader.note_disk(worker.worker, disk);
         }
         leader.note_limit(worker.worker, WorkerLimit::read(&request.held_by));
         let common = self.common_answer.get(|| self.answer_to_all());
@@ -235,9 +241,13 @@ impl WorkerService for Services {
         let worker = self.calling_worker(&caller, request.worker)?;
         let mut reports = Vec::with_capacity(request.reports.len());
         let mut verdicts = Vec::with_capacity(request.reports.len());
-        for report in request.reports {
+        for mut report in request.reports {
+            let run = RunReport {
+                time: time_from_wire(report.waited_ms, report.ran_ms),
+                input: std::mem::take(&mut report.input),
+            };
             match read_report(worker, report) {
-                Ok(report) => reports.push(report),
+                Ok((attempt, outcome)) => reports.push((attempt, outcome, run)),
                 Err(refused) => verdicts.push(refused),
             }
         }

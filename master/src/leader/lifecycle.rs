@@ -221,6 +221,7 @@ impl Lifecycle {
             searches: Searches::default(),
             summaries: Arc::new(Summaries::new()),
             storing: Storing::default(),
+            usage: super::usage::UsageHistory::new(),
         });
         leader.run_part(pump.run(leader.closed.clone()));
         leader.run_part(reactions::run(Arc::clone(&leader), events));

@@ -35,6 +35,7 @@ mod stored_jobs;
 mod submit;
 mod summaries;
 mod take_back;
+mod usage;
 mod watch;
 mod worker_calls;
 mod worker_queues;
@@ -141,6 +142,7 @@ pub struct Leader {
     searches: Searches,
     summaries: Arc<Summaries>,
     storing: Storing,
+    pub(crate) usage: usage::UsageHistory,
 }
 
 impl Leader {

@@ -10,6 +10,7 @@ use vivat_shared::attempt::{AttemptFailure, ClosedBroadcast, Outcome};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::ReplicatedBlock;
 use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
+use vivat_shared::run_time::RunReport;
 
 use super::Leader;
 use super::ahead::Ahead;
@@ -35,20 +36,25 @@ impl Leader {
     pub async fn report(
         &self,
         worker: WorkerEpoch,
-        reports: Vec<(AttemptId, Outcome)>,
+        reports: Vec<(AttemptId, Outcome, RunReport)>,
     ) -> Result<Vec<Verdict>, LeaderError> {
         self.hear(worker)?;
         let mut verdicts = Vec::with_capacity(reports.len());
         let mut attempts = Vec::with_capacity(reports.len());
         let mut commands = Vec::with_capacity(reports.len());
-        for (attempt, outcome) in reports {
+        for (attempt, outcome, run) in reports {
             if self.is_sealed(worker, attempt) {
                 let accepted = true;
                 verdicts.push(Verdict { attempt, accepted });
                 continue;
             }
             attempts.push(attempt);
-            commands.push(within_an_entry(attempt, worker, self.readable(outcome)));
+            commands.push(within_an_entry(
+                attempt,
+                worker,
+                self.readable(outcome),
+                run,
+            ));
         }
         for command in &commands {
             if let Command::FinishAttempt { outcome, .. } = command {
@@ -104,7 +110,14 @@ impl Leader {
         if self.is_sealed(worker, attempt) {
             return Ok(());
         }
-        let seal = seal.map(|outcome| within_an_entry(attempt, worker, self.readable(outcome)));
+        let seal = seal.map(|outcome| {
+            within_an_entry(
+                attempt,
+                worker,
+                self.readable(outcome),
+                RunReport::default(),
+            )
+        });
         let commands = std::iter::once(piece).chain(seal).collect();
         let mut replies = self.propose(commands).await?;
         replies.truncate(1);
@@ -158,18 +171,25 @@ fn first_blocks(outcome: &Outcome) -> impl Iterator<Item = &ReplicatedBlock> {
 /// Returns the command for a report. If an outcome is too large for a log entry, the attempt counts
 /// as failed. If it were refused instead, the worker would repeat it for ever, with all other
 /// reports of the same call.
-fn within_an_entry(attempt: AttemptId, worker: WorkerEpoch, outcome: Outcome) -> Command {
-    let command = |outcome| Command::FinishAttempt {
+fn within_an_entry(
+    attempt: AttemptId,
+    worker: WorkerEpoch,
+    outcome: Outcome,
+    run: RunReport,
+) -> Command {
+    let command = |outcome, run| Command::FinishAttempt {
         attempt,
         worker,
         outcome,
+        run,
     };
-    let reported = command(outcome);
+    let reported = command(outcome, run);
     match proposer::size_of(&reported) {
         Ok(_) => reported,
-        Err(error) => command(broken(format!(
-            "the report of its outcome is too large: {error}"
-        ))),
+        Err(error) => command(
+            broken(format!("the report of its outcome is too large: {error}")),
+            RunReport::default(),
+        ),
     }
 }
 

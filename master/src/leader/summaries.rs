@@ -224,11 +224,13 @@ fn make(raft: &raft::Handle, key: SummaryKey, age_ms: u64) -> Option<Made> {
     let mut sizes = PartitionSizes::default();
     while raft.read(|state| sizes.read_more(state, key.job)) {}
     let end_ms = facts.end_ms.unwrap_or_else(|| attempts.last_end_ms());
-    let summary = JobSummary {
+    let mut summary = JobSummary {
         partition_bytes: sizes.into_bytes(),
         leaders: facts.leaders,
         ..attempts.summary_at(&facts.slots, end_ms, key.columns, key.slowest, key.at_ms)
     };
+    summary.inputs =
+        raft.read(|state| view::inputs(state, summary.slowest.iter().map(|run| &run.span)));
     Some(Made {
         mark,
         summary: Arc::new(summary),

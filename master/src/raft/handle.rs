@@ -154,6 +154,11 @@ pub(super) fn role(metrics: &RaftMetrics<TypeConfig>) -> Role {
 }
 
 impl Handle {
+    /// Returns the milliseconds since a clock time.
+    pub(crate) fn since_ms(&self, at_ms: u64) -> u64 {
+        self.inner.ground.clock.now_ms().saturating_sub(at_ms)
+    }
+
     /// Proposes one batch and waits until it is applied on this replica.
     ///
     /// If `term` is given, nothing is written unless this replica leads in that term.

@@ -149,6 +149,7 @@ async fn report_that_cannot_be_read_fails_its_attempt_and_holds_up_no_other() {
     let without_outcome = v1::Report {
         attempt: Some(maps[0].into()),
         outcome: None,
+        ..v1::Report::default()
     };
     let of_nothing = v1::Report {
         attempt: None,

@@ -199,6 +199,7 @@ pub fn report_to_wire(attempt: AttemptId, outcome: Outcome) -> v1::Report {
     v1::Report {
         attempt: Some(attempt.into()),
         outcome: Some(outcome),
+        ..v1::Report::default()
     }
 }
 

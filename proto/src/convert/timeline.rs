@@ -1,7 +1,12 @@
 //! Converts timelines of jobs.
 
-use vivat_shared::activity::{AttemptRun, HeldAttempts, JobMoment, JobSummary, WorkerActivity};
-use vivat_shared::ids::{Seat, WorkerId};
+use std::collections::BTreeMap;
+
+use vivat_shared::activity::{
+    AttemptRun, Durations, HeldAttempts, JobMoment, JobSummary, WorkerActivity,
+};
+use vivat_shared::ids::{AttemptId, Seat, TaskId, WorkerId};
+use vivat_shared::run_time::RunTime;
 use vivat_shared::timeline::{AttemptEnd, AttemptSpan, Election, LeaderChange};
 
 use crate::error::{WireError, collect, required};
@@ -27,6 +32,56 @@ pub(super) fn end_from_wire(end: i32) -> Option<AttemptEnd> {
         Ok(v1::AttemptEnd::Lost) => Some(AttemptEnd::Lost),
         Ok(v1::AttemptEnd::Failed) | Err(_) => Some(AttemptEnd::Failed),
     }
+}
+
+impl From<Durations> for v1::Durations {
+    fn from(it: Durations) -> Self {
+        Self {
+            step: it.step,
+            are_maps: it.are_maps,
+            attempts: it.attempts,
+            quartiles_ms: it.quartiles_ms,
+        }
+    }
+}
+
+impl From<v1::Durations> for Durations {
+    fn from(it: v1::Durations) -> Self {
+        Self {
+            step: it.step,
+            are_maps: it.are_maps,
+            attempts: it.attempts,
+            quartiles_ms: it.quartiles_ms,
+        }
+    }
+}
+
+/// Reads what a worker measured.
+#[must_use]
+pub fn time_from_wire(waited_ms: u32, ran_ms: Option<u32>) -> RunTime {
+    ran_ms.map_or_else(RunTime::default, |ran_ms| {
+        RunTime::from_ms(waited_ms, ran_ms)
+    })
+}
+
+/// Writes the inputs of tasks.
+#[must_use]
+pub fn inputs_to_wire<M: FromIterator<(String, String)>>(inputs: BTreeMap<TaskId, String>) -> M {
+    inputs
+        .into_iter()
+        .map(|(task, input)| (task.to_string(), input))
+        .collect()
+}
+
+/// Reads the inputs of tasks. Leaves out tasks of kinds that this release does not know.
+pub fn inputs_from_wire(
+    inputs: impl IntoIterator<Item = (String, String)>,
+) -> BTreeMap<TaskId, String> {
+    let first_attempt = |task| format!("{task}.1").parse::<AttemptId>().ok();
+    inputs
+        .into_iter()
+        .filter_map(|(task, input)| Some((first_attempt(task)?.task, input)))
+        .collect()
 }
 
 impl From<LeaderChange> for v1::LeaderChange {
@@ -57,6 +112,8 @@ impl From<AttemptSpan> for v1::AttemptSpan {
             began_ms: span.began_ms,
             ended_ms: span.ended_ms,
             end: end_to_wire(span.end).into(),
+            waited_ms: span.time.waited_ms(),
+            ran_ms: span.time.ran_ms(),
         }
     }
 }
@@ -72,6 +129,7 @@ impl TryFrom<v1::AttemptSpan> for AttemptSpan {
             began_ms: span.began_ms,
             ended_ms: span.ended_ms,
             end,
+            time: time_from_wire(span.waited_ms, span.ran_ms),
         })
     }
 }
@@ -82,6 +140,7 @@ impl From<Election> for v1::Election {
             term: election.term,
             seat: election.seat.0,
             ago_ms: election.ago_ms,
+            at_ms: election.at_ms,
         }
     }
 }
@@ -92,6 +151,7 @@ impl From<v1::Election> for Election {
             term: election.term,
             seat: Seat(election.seat),
             ago_ms: election.ago_ms,
+            at_ms: election.at_ms,
         }
     }
 }
@@ -125,6 +185,7 @@ impl From<WorkerActivity> for v1::WorkerActivity {
             attempts: activity.attempts,
             longest_ms: activity.longest_ms,
             busy: activity.busy,
+            lost_ms: activity.lost_ms,
         }
     }
 }
@@ -136,6 +197,7 @@ impl From<v1::WorkerActivity> for WorkerActivity {
             attempts: activity.attempts,
             longest_ms: activity.longest_ms,
             busy: activity.busy,
+            lost_ms: activity.lost_ms,
         }
     }
 }
@@ -203,6 +265,8 @@ impl From<JobSummary> for v1::SummarizeJobResponse {
             partition_bytes: summary.partition_bytes,
             leaders: summary.leaders.into_iter().map(Into::into).collect(),
             moment: summary.moment.map(Into::into),
+            durations: summary.durations.into_iter().map(Into::into).collect(),
+            inputs: inputs_to_wire(summary.inputs),
         }
     }
 }
@@ -220,6 +284,8 @@ impl TryFrom<v1::SummarizeJobResponse> for JobSummary {
             partition_bytes: summary.partition_bytes,
             leaders: summary.leaders.into_iter().map(Into::into).collect(),
             moment: summary.moment.map(JobMoment::try_from).transpose()?,
+            durations: summary.durations.into_iter().map(Into::into).collect(),
+            inputs: inputs_from_wire(summary.inputs),
         })
     }
 }
@@ -230,8 +296,10 @@ mod tests {
 
     #[test]
     fn attempt_with_an_end_of_a_newer_kind_does_not_count_as_running() {
-        let attempt: vivat_shared::ids::AttemptId = "job-1.0.0.map-0.1".parse().unwrap();
+        let attempt: AttemptId = "job-1.0.0.map-0.1".parse().unwrap();
         let span = |end| v1::AttemptSpan {
+            waited_ms: 0,
+            ran_ms: None,
             attempt: Some(attempt.into()),
             end,
             ..v1::AttemptSpan::default()

@@ -49,6 +49,7 @@ pub const RULES: &[(&str, &[Rule])] = &[
         &[
             ("GetClusterStatus", &[Reader, Worker, Master]),
             ("ListWorkers", &[Reader]),
+            ("GetUsage", &[Reader]),
             ("TransferLeader", &[Admin]),
             ("CommitNoop", &[Admin]),
             ("DrainWorker", &[Admin]),

@@ -134,6 +134,8 @@ pub struct NodeView {
     pub name: String,
     /// Milliseconds since it was lost or stopped; `None` if it is connected.
     pub lost_for_ms: Option<u64>,
+    /// When it was lost, in milliseconds since 1970, if that is known.
+    pub lost_at_ms: Option<u64>,
 }
 
 /// What a worker still has that others may need.
@@ -205,6 +207,23 @@ impl LeaderClient {
     /// The same as [`LeaderClient::call`].
     pub async fn list_workers_briefly(&self) -> Result<Vec<NodeView>, ClientError> {
         self.workers(v1::ListWorkersRequest { brief: true }).await
+    }
+
+    /// Returns how busy a worker was in the last minutes, or all workers together.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`LeaderClient::call`]. Leaders before release 0.3.0 refuse.
+    pub async fn usage(
+        &self,
+        worker: Option<WorkerId>,
+    ) -> Result<v1::GetUsageResponse, ClientError> {
+        let worker = worker.map(|it| it.0);
+        self.call_leader(|channel, timeout| async move {
+            let request = timed(v1::GetUsageRequest { worker }, timeout);
+            crate::cluster_service(channel).get_usage(request).await
+        })
+        .await
     }
 
     async fn workers(&self, message: v1::ListWorkersRequest) -> Result<Vec<NodeView>, ClientError> {
@@ -513,6 +532,7 @@ fn node_view(worker: v1::Worker) -> Result<NodeView, ClientError> {
     let host = HostIdentity(worker.host.clone());
     let held_by = WorkerLimit::read(&worker.held_by);
     let (name, lost_for_ms) = (worker.name.clone(), worker.lost_for_ms);
+    let lost_at_ms = worker.lost_at_ms;
     let drain = DrainView {
         attempts_held: worker.attempts_held,
         blocks_only_here: worker.blocks_only_here,
@@ -529,5 +549,6 @@ fn node_view(worker: v1::Worker) -> Result<NodeView, ClientError> {
         held_by,
         name,
         lost_for_ms,
+        lost_at_ms,
     })
 }

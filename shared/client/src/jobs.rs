@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tonic::Request;
+use vivat_proto::convert::timeline::inputs_from_wire;
 use vivat_proto::v1;
 use vivat_shared::activity::{JobMoment, JobSummary};
 use vivat_shared::ids::JobId;
@@ -406,7 +407,7 @@ impl LeaderClient {
     /// The same as [`LeaderClient::call`]. The leader may refuse with `UnknownJob`.
     pub async fn timeline(&self, job: JobId) -> Result<Timeline, ClientError> {
         // Deduplicate by attempt, because positions shift between pages while the job runs.
-        let mut spans = BTreeMap::new();
+        let (mut spans, mut inputs) = (BTreeMap::new(), BTreeMap::new());
         let mut from = 0_u32;
         loop {
             let answer = self
@@ -422,6 +423,7 @@ impl LeaderClient {
                 })
                 .await?;
             let count = answer.spans.len();
+            inputs.extend(inputs_from_wire(answer.inputs));
             for span in answer.spans {
                 let span = AttemptSpan::try_from(span).map_err(ClientError::bad_answer)?;
                 spans.insert(span.attempt, span);
@@ -429,6 +431,7 @@ impl LeaderClient {
             if !answer.more || count == 0 {
                 return Ok(Timeline {
                     attempts: spans.into_values().collect(),
+                    inputs,
                     leaders: answer.leaders.into_iter().map(Into::into).collect(),
                 });
             }

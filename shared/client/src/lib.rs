@@ -32,6 +32,7 @@ pub use jobs::{Explanation, JobPage, Submitted, UnstoredJobs};
 pub use leader::LeaderClient;
 pub use leadership::LeaderView;
 pub use options::ClientOptions;
+pub use vivat_proto::v1::{GetUsageResponse as Usage, UsageSample};
 pub use watch::{JobChange, JobWatch};
 
 use tonic::transport::Channel;

@@ -128,6 +128,7 @@ mod tests {
 
     fn span(attempt: &str, began_ms: u32, end: Option<(u32, AttemptEnd)>) -> AttemptSpan {
         AttemptSpan {
+            time: Default::default(),
             attempt: attempt.parse().unwrap(),
             worker: WorkerId(1),
             began_ms,

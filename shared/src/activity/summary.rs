@@ -1,15 +1,17 @@
 //! Summarises the attempts of a job.
 //!
-//! A job may have millions of attempts. So each takes only 20 bytes here. Attempts are assigned to
+//! A job may have millions of attempts. So each takes only 24 bytes here. Attempts are assigned to
 //! slots one worker at a time, and only the data that the summary needs is kept.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::{
-    AttemptRun, JobMoment, JobSummary, WorkerActivity, free_slots, maps_done, place, ready_ms,
+    AttemptRun, Durations, JobMoment, JobSummary, WorkerActivity, free_slots, maps_done, place,
+    ready_ms,
 };
 use crate::ids::{AttemptId, RoundId, TaskId, TaskKind, WorkerId};
+use crate::run_time::RunTime;
 use crate::timeline::{AttemptEnd, AttemptSpan};
 
 /// How many extra attempts `Slowest` collects before it drops the quickest.
@@ -38,6 +40,7 @@ struct Row {
     number: u16,
     kind: TaskKind,
     end: Option<AttemptEnd>,
+    time: RunTime,
 }
 
 impl Row {
@@ -56,6 +59,7 @@ impl Row {
             began_ms: self.began_ms,
             ended_ms: self.end.map(|_| self.ended_ms),
             end: self.end,
+            time: self.time,
         }
     }
 }
@@ -84,6 +88,7 @@ impl AttemptTimes {
             number,
             kind: task.kind,
             end: span.end,
+            time: span.time,
         });
     }
 
@@ -148,6 +153,7 @@ impl AttemptTimes {
         } = self;
         rows_of.sort_unstable_by_key(|(worker, _)| *worker);
         let mut times: Vec<u32> = Vec::new();
+        let mut accepted: BTreeMap<(u16, TaskKind), Vec<u32>> = BTreeMap::new();
         let mut slow = Slowest::new(slowest, end_ms);
         let mut workers = Vec::with_capacity(rows_of.len());
         for (worker, mut rows) in rows_of {
@@ -168,11 +174,16 @@ impl AttemptTimes {
                 }
                 if run.slot.is_some() {
                     times.push(run.ran_ms(end_ms));
+                    if span.end == Some(AttemptEnd::Accepted) {
+                        let phase = (span.attempt.task.round.step, row.kind);
+                        accepted.entry(phase).or_default().push(run.ran_ms(end_ms));
+                    }
                     usage.add(&run);
                     slow.add(run);
                 }
             }
-            workers.push(usage.of(worker, slots));
+            let lost = rows.iter().filter(|row| row.end == Some(AttemptEnd::Lost));
+            workers.push(usage.of(worker, slots, lost.map(|row| row.ended_ms).max()));
         }
         JobSummary {
             end_ms,
@@ -183,7 +194,21 @@ impl AttemptTimes {
             partition_bytes: Vec::new(),
             leaders: Vec::new(),
             moment: moment.map(JobMoment::finished),
+            durations: accepted.into_iter().map(durations).collect(),
+            inputs: BTreeMap::new(),
         }
+    }
+}
+
+fn durations(((step, kind), mut times): ((u16, TaskKind), Vec<u32>)) -> Durations {
+    times.sort_unstable();
+    Durations {
+        step: step.into(),
+        are_maps: kind == TaskKind::Map,
+        attempts: u32::try_from(times.len()).unwrap_or(u32::MAX),
+        quartiles_ms: (0..=4)
+            .map(|quarter| times[((times.len() - 1) * quarter + 2) / 4])
+            .collect(),
     }
 }
 
@@ -265,7 +290,7 @@ impl Usage {
         };
         self.attempts += 1;
         self.longest_ms = self.longest_ms.max(run.ran_ms(self.end_ms));
-        let until_ms = run.span.ended_ms.unwrap_or(self.end_ms).min(self.end_ms);
+        let until_ms = run.ran_until_ms(self.end_ms).min(self.end_ms);
         let until_ms = u64::from(until_ms);
         let mut at_ms = u64::from(from_ms);
         while at_ms < until_ms {
@@ -281,13 +306,14 @@ impl Usage {
         }
     }
 
-    fn of(self, worker: WorkerId, slots: u32) -> WorkerActivity {
+    fn of(self, worker: WorkerId, slots: u32, lost_ms: Option<u32>) -> WorkerActivity {
         let room_ms = self.width_ms * u64::from(slots.max(1));
         let share = |used: u64| u32::try_from((used * 1_000 / room_ms).min(1_000)).unwrap_or(1_000);
         WorkerActivity {
             worker,
             attempts: self.attempts,
             longest_ms: self.longest_ms,
+            lost_ms,
             busy: self.used_ms.into_iter().map(share).collect(),
         }
     }
@@ -323,6 +349,7 @@ mod tests {
                 _ => Some(AttemptEnd::Accepted),
             };
             AttemptSpan {
+                time: Default::default(),
                 attempt: AttemptId { task, number: 1 },
                 worker: WorkerId(number % 3),
                 began_ms,
@@ -358,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn attempt_takes_20_bytes_until_it_is_summarised() {
-        assert_eq!(size_of::<Row>(), 20);
+    fn attempt_takes_24_bytes_until_it_is_summarised() {
+        assert_eq!(size_of::<Row>(), 24);
     }
 }

@@ -107,6 +107,7 @@ fn finish(text: &str, number: u32, outcome: Outcome) -> Command {
         attempt: attempt(text),
         worker: worker(number),
         outcome,
+        run: Default::default(),
     }
 }
 

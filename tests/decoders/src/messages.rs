@@ -39,7 +39,7 @@ pub const DETAILS: Target = Target::new("error_details", details, detail_values)
 type Check = fn(&[u8]);
 
 /// First the messages with a domain type, then those that are read field by field.
-const CHECKS: [Check; 147] = [
+const CHECKS: [Check; 152] = [
     |bytes| both::<v1::JobSpec, JobSpec>(bytes),
     |bytes| both::<v1::Job, JobView>(bytes),
     |bytes| both::<v1::JobFailure, JobFailure>(bytes),
@@ -187,6 +187,11 @@ const CHECKS: [Check; 147] = [
     message::<v1::CopySegmentsResponse>,
     message::<v1::LeaveRequest>,
     message::<v1::LeaveResponse>,
+    message::<v1::GetUsageRequest>,
+    message::<v1::GetUsageResponse>,
+    message::<v1::UsageSample>,
+    message::<v1::MachineLoad>,
+    message::<v1::Durations>,
 ];
 
 fn conversions(bytes: &[u8]) {

@@ -37,6 +37,8 @@ pub(crate) struct Grant {
     pub(crate) progress: Progress,
     pub(crate) status: Arc<StatusLine>,
     pub(crate) log_end: Arc<LogEnd>,
+    /// What the attempt reads, if masters cannot know that.
+    pub(crate) input: StatusLine,
     /// Stops the thread that runs it.
     pub(crate) cancel: CancelFlag,
     /// Stops the tasks that fetch its segments.

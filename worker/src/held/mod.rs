@@ -26,6 +26,7 @@ use vivat_shared::attempt::{Outcome, Work};
 use vivat_shared::ids::{AttemptId, BlockId, JobId};
 use vivat_shared::logs::running_log_block;
 use vivat_shared::resources::Allocation;
+use vivat_shared::run_time::{RunReport, RunTime};
 
 use crate::fetched::Fetched;
 pub(crate) use grant::{Grant, LOG_END_BYTES_MAX, LogEnd, Room, SlotKind, StatusLine, Tickets};
@@ -60,6 +61,8 @@ pub(crate) struct Taken {
 struct Entry {
     grant: Arc<Grant>,
     phase: Phase,
+    arrived: Instant,
+    time: RunTime,
 }
 
 /// The set of granted attempts.
@@ -188,7 +191,15 @@ impl Held {
                 }
             };
             self.waits.add(attempt, &phase);
-            self.entries.insert(attempt, Entry { grant, phase });
+            self.entries.insert(
+                attempt,
+                Entry {
+                    grant,
+                    phase,
+                    arrived: Instant::now(),
+                    time: RunTime::default(),
+                },
+            );
         }
         if self.resting {
             // The pull that brought these grants was sent before the worker began to rest.
@@ -264,6 +275,7 @@ impl Held {
         let Some(entry) = self.entries.get_mut(&attempt) else {
             return false;
         };
+        entry.time = RunTime::new(taken.began - entry.arrived, taken.began.elapsed());
         if outcome.is_result() {
             self.sums.results += 1;
         } else {
@@ -357,6 +369,16 @@ impl Held {
             .take(count_max)
             .filter_map(|attempt| Some((*attempt, self.outcome(*attempt)?.clone())))
             .collect()
+    }
+
+    /// Returns what the timeline needs to know of a finished attempt.
+    pub(crate) fn run_report(&self, attempt: AttemptId) -> RunReport {
+        self.entries
+            .get(&attempt)
+            .map_or_else(RunReport::default, |entry| RunReport {
+                time: entry.time,
+                input: entry.grant.input.get(),
+            })
     }
 
     fn outcome(&self, attempt: AttemptId) -> Option<&Outcome> {

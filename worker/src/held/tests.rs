@@ -76,6 +76,7 @@ fn grant(text: &str) -> Arc<Grant> {
         progress: Progress::default(),
         status: Arc::default(),
         log_end: Arc::default(),
+        input: Default::default(),
         cancel: CancelFlag::default(),
         stopped: CancellationToken::new(),
     })

@@ -115,6 +115,7 @@ impl Session {
             shut_out_version: self.shut_out.version(),
             held_by: held_by.map_or("", WorkerLimit::word).to_owned(),
             workers_need_tickets: self.blocks.needs_tickets(),
+            machine: crate::system::machine_load(),
         }
     }
 

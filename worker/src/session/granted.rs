@@ -135,6 +135,7 @@ impl Told {
             progress: Progress::default(),
             status: Arc::default(),
             log_end: Arc::default(),
+            input: Default::default(),
             cancel: CancelFlag::default(),
             stopped: CancellationToken::new(),
         })

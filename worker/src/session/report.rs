@@ -13,13 +13,29 @@ use vivat_proto::v1;
 use vivat_shared::ids::AttemptId;
 
 use super::{CALL_TIMEOUT, PAUSE_AFTER_REFUSAL, Registration, Session, SessionEnd, after_error};
-use crate::held::Grant;
+use crate::held::{Grant, Held};
 
 /// With 4,096 partitions and 128 counters a report has about 8 KiB, so this many stay below the
 /// limit of a message.
 const REPORTS_PER_CALL_MAX: usize = 512;
 /// The longest time that reports of short attempts are held back.
 const GATHER: Duration = Duration::from_millis(16);
+
+fn wire_reports(held: &Held) -> Vec<v1::Report> {
+    let to_wire = |(attempt, outcome)| {
+        let run = held.run_report(attempt);
+        v1::Report {
+            waited_ms: run.time.waited_ms(),
+            ran_ms: run.time.ran_ms(),
+            input: run.input,
+            ..report_to_wire(attempt, outcome)
+        }
+    };
+    held.reports(REPORTS_PER_CALL_MAX)
+        .into_iter()
+        .map(to_wire)
+        .collect()
+}
 
 impl Session {
     pub(super) async fn report(
@@ -29,19 +45,14 @@ impl Session {
         loop {
             // After this time the reports are sent anyway.
             let _over = tokio::time::timeout(GATHER, self.attempts.gathered()).await;
-            let batch = self
-                .attempts
-                .look(|held| held.reports(REPORTS_PER_CALL_MAX));
+            let batch = self.attempts.look(wire_reports);
             if batch.is_empty() {
                 self.attempts.report_added().await;
                 continue;
             }
             let request = v1::ReportOutcomesRequest {
                 worker: Some(registration.worker.into()),
-                reports: batch
-                    .into_iter()
-                    .map(|(attempt, outcome)| report_to_wire(attempt, outcome))
-                    .collect(),
+                reports: batch,
             };
             if point("report-send").is_err() {
                 continue;

@@ -12,6 +12,7 @@ use vivat_shared::limits::{
     LOSSES_MAX, OUTPUT_TAIL_BYTES_MAX, SKIPPED_BYTES_MAX, SKIPPED_RECORDS_MAX,
     SKIPPED_TEXT_BYTES_MAX,
 };
+use vivat_shared::run_time::RunReport;
 use vivat_shared::size_code::SizeCode;
 use vivat_shared::stage;
 use vivat_shared::timeline::AttemptEnd;
@@ -20,7 +21,7 @@ use super::Context;
 use super::append_blocks::known_holders;
 use super::effects::{
     LogOf, Lost, accept, charge_loss, end_job, end_work, fail_job, has_lost_input, input_of,
-    keep_first, keep_log, plan_again, release, reset_reduces, supersedes, use_findings,
+    keep_first, keep_log, note_run, plan_again, release, reset_reduces, supersedes, use_findings,
 };
 use super::failed_inputs::{check_first_inputs, lists_failed_inputs};
 use super::finish_close::{CloseResult, check_blocks, finish_close};
@@ -36,12 +37,14 @@ pub(super) fn apply(
     attempt: AttemptId,
     worker: WorkerEpoch,
     outcome: &Outcome,
+    run: &RunReport,
 ) -> Result<Reply, Rejection> {
     if context.state.is_telling(attempt, worker) {
         return Ok(finish_notice(context, attempt, worker, outcome));
     }
     context.state.check_live(attempt, worker)?;
     keep_log_of(context, attempt, worker, outcome);
+    note_run(context.state, attempt, run);
     // An outcome that contradicts its task is a bug in the worker. It counts as a failure, because
     // nothing else would ever end the attempt.
     if let Err(cause) = take(context, attempt, worker, outcome) {
@@ -53,6 +56,7 @@ pub(super) fn apply(
         };
         fail(context, attempt, worker, &failure);
     }
+    context.state.timeline.reported = None;
     Ok(Reply::Done)
 }
 
@@ -195,7 +199,7 @@ fn finish_map(
         return Err(contradiction("a map needs one segment for each partition"));
     }
     round.set_sizes(attempt.task.index, segments);
-    round.ran_on.remove(&attempt.task.index);
+
     let supersedes = supersedes(context.state, attempt.task, digest);
     accept(context, attempt, worker, counters);
     context.events.push(Event::SegmentsLocated {

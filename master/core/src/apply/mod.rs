@@ -158,6 +158,9 @@ pub fn apply(state: &mut State, index: u64, proposal: &Proposal) -> Applied {
         replies,
         events: context.events,
     };
+    if state.level >= Level::WHOLE_TIMELINE {
+        state.timeline.clock.note(state.age_ms, state.now_ms);
+    }
     state.seal(index, &applied);
     applied
 }
@@ -217,7 +220,8 @@ fn dispatch(context: &mut Context<'_>, command: &Command) -> Result<Reply, Rejec
             attempt,
             worker,
             outcome,
-        } => finish_attempt::apply(context, *attempt, *worker, outcome),
+            run,
+        } => finish_attempt::apply(context, *attempt, *worker, outcome, run),
         Command::ReportFetchFailure { worker, failure } => {
             report_fetch_failure::apply(context, *worker, failure)
         }

@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{MapDigest, Outcome, PlanFindings};
 use vivat_shared::passed_over::PassedOver;
+use vivat_shared::run_time::RunReport;
 
 use super::Command;
 
@@ -20,13 +21,14 @@ pub(super) enum Added {
     PlanFindings(PlanFindings),
     /// Of the skipped record at this position.
     PassedOver(usize, PassedOver),
+    Run(RunReport),
 }
 
 impl Command {
     /// Returns the added fields that do not have their default.
     pub(super) fn added(&self) -> impl Iterator<Item = Added> {
         let mut added = Vec::new();
-        let Self::FinishAttempt { outcome, .. } = self else {
+        let Self::FinishAttempt { outcome, run, .. } = self else {
             return added.into_iter();
         };
         if let Outcome::Mapped {
@@ -42,15 +44,17 @@ impl Command {
         {
             added.push(Added::PlanFindings(*findings));
         }
+        added.extend(run.time.is_measured().then(|| Added::Run(run.clone())));
         added.into_iter()
     }
 
     /// Sets an added field. Returns `None` if this command has no such field.
     pub(super) fn set(&mut self, added: Added) -> Option<()> {
-        let Self::FinishAttempt { outcome, .. } = self else {
+        let Self::FinishAttempt { outcome, run, .. } = self else {
             return None;
         };
         match (added, outcome) {
+            (Added::Run(value), _) => *run = value,
             (Added::MapDigest(value), Outcome::Mapped { digest, .. }) => *digest = value,
             (Added::PlanFindings(value), Outcome::Planned { findings, .. }) => *findings = value,
             (Added::PassedOver(at, reason), Outcome::Mapped { skipped, .. }) => {

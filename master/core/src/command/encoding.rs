@@ -162,6 +162,7 @@ mod tests {
                 skipped: Vec::new(),
                 log: None,
             },
+            run: Default::default(),
         }
     }
 

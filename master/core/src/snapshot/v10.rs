@@ -8,14 +8,18 @@
 //! only where it does not have its default, so older snapshots of this format stay valid.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use vivat_shared::ids::{JobId, WorkerId};
+use vivat_shared::ids::{JobId, TaskId, WorkerId};
 use vivat_shared::passed_over::PassedOver;
+use vivat_shared::run_time::RunTime;
 
 use super::v9;
+use crate::state::clock::ClockMarks;
+use crate::state::timeline::Span;
+use crate::state::times::RunTimes;
 use crate::state::{Job, Repeats, Reuse, Stages, State};
 
 pub(super) const VERSION: u32 = 10;
@@ -32,14 +36,41 @@ enum Added<'s> {
     /// Of the job's skipped record at this position.
     PassedOver(JobId, usize, PassedOver),
     Stages(JobId, Cow<'s, Stages>),
+    RunTimes(JobId, Cow<'s, RunTimes>),
+    MishapTimes(JobId, Vec<RunTime>),
+    /// Of all rows of finished rounds.
+    RowTimes(Vec<RunTime>),
+    TaskInputs(Cow<'s, VecDeque<(TaskId, String)>>),
+    Clock(Cow<'s, ClockMarks>),
 }
 
 /// Appends version and body to `bytes`.
 pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.extend(VERSION.to_le_bytes());
-    let added: Vec<Added<'_>> = state.jobs().flat_map(of_job).collect();
+    let mut added: Vec<Added<'_>> = state.jobs().flat_map(of_job).collect();
+    let timeline = &state.timeline;
+    added.extend(times(timeline.all_rows()).map(Added::RowTimes));
+    if !timeline.inputs.is_empty() {
+        added.push(Added::TaskInputs(Cow::Borrowed(&timeline.inputs)));
+    }
+    if timeline.clock != ClockMarks::default() {
+        added.push(Added::Clock(Cow::Borrowed(&timeline.clock)));
+    }
     postcard::to_extend(&added, v9::encode_body(state, bytes))
         .expect("the state is integers, strings, sequences of known length and enums")
+}
+
+/// Returns the times of rows, unless none was measured.
+fn times<'s>(rows: impl Iterator<Item = &'s Span>) -> Option<Vec<RunTime>> {
+    let times: Vec<RunTime> = rows.map(|row| row.time).collect();
+    times.iter().any(|time| time.is_measured()).then_some(times)
+}
+
+fn set_times<'s>(mut rows: impl Iterator<Item = &'s mut Span>, times: Vec<RunTime>) -> Option<()> {
+    for time in times {
+        rows.next()?.time = time;
+    }
+    Some(())
 }
 
 fn of_job(job: &Job) -> Vec<Added<'_>> {
@@ -55,6 +86,12 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
     let stages = job.active().map(|active| &active.stages);
     if let Some(stages) = stages.filter(|stages| **stages != Stages::default()) {
         added.push(Added::Stages(id, Cow::Borrowed(stages)));
+    }
+    if let Some(active) = job.active() {
+        if active.run_times != RunTimes::default() {
+            added.push(Added::RunTimes(id, Cow::Borrowed(&active.run_times)));
+        }
+        added.extend(times(active.mishaps.iter()).map(|times| Added::MishapTimes(id, times)));
     }
     if job.reduce_resets > 0 {
         added.push(Added::ReduceResets(id, job.reduce_resets));
@@ -81,6 +118,13 @@ pub(super) fn decode(body: &[u8]) -> Result<(State, &[u8]), postcard::Error> {
 /// Sets an added field. Returns `None` if the state has no place for it.
 fn set(state: &mut State, added: Added<'_>) -> Option<()> {
     match added {
+        Added::RunTimes(id, times) => job(state, id)?.active_mut()?.run_times = times.into_owned(),
+        Added::MishapTimes(id, times) => {
+            set_times(job(state, id)?.active_mut()?.mishaps.iter_mut(), times)?;
+        }
+        Added::RowTimes(times) => set_times(state.timeline.all_rows_mut(), times)?,
+        Added::TaskInputs(inputs) => state.timeline.inputs = inputs.into_owned(),
+        Added::Clock(clock) => state.timeline.clock = clock.into_owned(),
         Added::Repeats(id, repeats) => {
             job(state, id)?.active_mut()?.round_mut().repeats = repeats.into_owned();
         }

@@ -44,6 +44,7 @@ use super::round::Round;
 use super::stages::Stages;
 use super::tasks::TaskTable;
 use super::timeline::Span;
+use super::times::RunTimes;
 
 /// What an active job is doing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,6 +119,8 @@ pub struct Active {
     pub running: u32,
     /// Attempts of the current round that ended without a result. Only the earliest are kept.
     pub(crate) mishaps: Vec<Span>,
+    #[serde(skip)]
+    pub(crate) run_times: RunTimes,
     /// The cluster's age at the last grant of a map to a worker that has the map's block. Before
     /// such a grant, the age when the maps began.
     pub local_age_ms: u64,
@@ -241,6 +244,7 @@ impl Active {
             replaces: None,
             running: 0,
             mishaps: Vec::new(),
+            run_times: RunTimes::default(),
             local_age_ms: 0,
             before: SumsBefore::default(),
             numbers_from,

@@ -7,6 +7,7 @@
 
 mod admission;
 mod chain;
+pub(crate) mod clock;
 mod column;
 mod credit;
 mod dataset;
@@ -29,7 +30,7 @@ mod stages;
 mod tasks;
 mod throughput;
 pub(crate) mod timeline;
-mod times;
+pub(crate) mod times;
 mod value;
 mod worker;
 

@@ -82,6 +82,7 @@ fn stripped(active: &Active) -> Active {
     let mut kept = active.clone();
     kept.running = 0;
     kept.mishaps.clear();
+    kept.run_times = Default::default();
     let round = kept.round_mut();
     let Round {
         plan, maps, sizes, ..

@@ -343,12 +343,12 @@ impl TaskTable {
         self.times.granted_at(index, number)
     }
 
-    /// Returns the accepted attempt of a completed task, and when it began and ended. Leaves out an
-    /// attempt from before a retry.
+    /// Returns a task's last accepted attempt, also if its output was lost, and when it began and
+    /// ended. Leaves out an attempt from before a retry.
     pub(crate) fn accepted_times(&self, index: u32) -> Option<(Running, u32, u32)> {
         let (began, ended) = self.times.of(index)?;
-        let accepted = self.accepted(index).filter(|it| it.number > self.from)?;
-        Some((accepted, began, ended))
+        (self.accepted[index as usize] > self.from)
+            .then(|| (self.last_accepted(index), began, ended))
     }
 
     /// Returns the median duration of the accepted attempts, in milliseconds.

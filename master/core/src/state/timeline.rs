@@ -2,8 +2,8 @@
 //! The oldest are dropped when there are too many.
 //!
 //! The current round keeps its times in the columns of its task tables. Attempts that failed, were
-//! killed or were lost are in a separate, bounded list. When the round is over, both become rows
-//! here and the tables are dropped.
+//! killed, lost or repeated are in a separate, bounded list. When the round is over, both become
+//! rows here and the tables are dropped.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -11,10 +11,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::ids::{AttemptId, JobId, RoundId, Seat, TaskId, TaskKind, WorkerId};
+use vivat_shared::run_time::RunTime;
 use vivat_shared::timeline::{AttemptEnd, AttemptSpan, Election, LeaderChange};
 
+use super::clock::ClockMarks;
 use super::job::{Active, Job};
-use crate::limits::{LEADER_CHANGES_MAX, TIMELINE_ROWS_MAX};
+use crate::limits::{LEADER_CHANGES_MAX, TASK_INPUT_BYTES_MAX, TASK_INPUTS_MAX, TIMELINE_ROWS_MAX};
 
 /// One attempt that ended. Times are milliseconds since the job's submission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,9 +28,16 @@ pub(crate) struct Span {
     pub began_ms: u32,
     pub ended_ms: u32,
     pub end: AttemptEnd,
+    #[serde(skip)]
+    pub time: RunTime,
 }
 
 impl Span {
+    pub(crate) fn has_lost_output(self, active: &Active) -> bool {
+        let table = active.table(self.in_round(active.round().id).attempt.task);
+        self.end == AttemptEnd::Accepted && table.and_then(|it| it.accepted(self.index)).is_none()
+    }
+
     fn in_round(self, round: RoundId) -> AttemptSpan {
         let task = TaskId {
             round,
@@ -44,6 +53,7 @@ impl Span {
             began_ms: self.began_ms,
             ended_ms: Some(self.ended_ms),
             end: Some(self.end),
+            time: self.time,
         }
     }
 }
@@ -63,6 +73,14 @@ pub(crate) struct Timeline {
     /// The leaders' terms, each as the cluster's age when it began, its number and the leader's
     /// seat.
     leaders: VecDeque<(u64, u64, Seat)>,
+    #[serde(skip)]
+    pub(crate) clock: ClockMarks,
+    /// What the newest tasks read. A round's plan knows that only until the round ends.
+    #[serde(skip)]
+    pub(crate) inputs: VecDeque<(TaskId, String)>,
+    /// The time of the attempt that the current command ends. Empty between commands.
+    #[serde(skip)]
+    pub(crate) reported: Option<(AttemptId, RunTime)>,
 }
 
 impl Timeline {
@@ -76,6 +94,27 @@ impl Timeline {
         {
             self.rows -= count(&oldest.spans);
         }
+    }
+
+    pub(crate) fn keep_input(&mut self, task: TaskId, input: &str) {
+        if input.is_empty() {
+            return;
+        }
+        if self.inputs.len() >= TASK_INPUTS_MAX {
+            self.inputs.pop_front();
+        }
+        self.inputs.push_back((task, shortened(input)));
+    }
+
+    /// Returns the rows of all finished rounds.
+    pub(crate) fn all_rows(&self) -> impl Iterator<Item = &Span> {
+        self.rounds.iter().flat_map(|kept| &kept.spans)
+    }
+
+    pub(crate) fn all_rows_mut(&mut self) -> impl Iterator<Item = &mut Span> {
+        self.rounds
+            .iter_mut()
+            .flat_map(|kept| &mut Arc::make_mut(kept).spans)
     }
 
     /// Records that a leader's term began.
@@ -115,12 +154,14 @@ impl Timeline {
             term,
             seat,
             ago_ms: age_ms.saturating_sub(began_age_ms),
+            at_ms: self.clock.latest_ms(began_age_ms),
         })
     }
 
     /// Removes the rows of a forgotten job.
     pub(crate) fn forget(&mut self, job: JobId) {
         self.rounds.retain(|kept| kept.round.job != job);
+        self.inputs.retain(|(task, _)| task.round.job != job);
         self.rows = self.rounds.iter().map(|kept| count(&kept.spans)).sum();
     }
 
@@ -152,6 +193,33 @@ impl Timeline {
     }
 }
 
+fn shortened(input: &str) -> String {
+    match input.len().saturating_sub(TASK_INPUT_BYTES_MAX) {
+        0 => input.to_owned(),
+        beyond => format!(
+            "…{}",
+            &input[input.ceil_char_boundary(beyond + '…'.len_utf8())..]
+        ),
+    }
+}
+
+/// Says what a map of the current round reads.
+pub(crate) fn planned_input(active: &Active, task: TaskId) -> Option<String> {
+    let round = active.round();
+    let plan = round
+        .plan
+        .as_ref()
+        .filter(|_| task.kind == TaskKind::Map && task.round == round.id)?;
+    let split = plan.splits.get(task.index as usize)?;
+    let file = plan.files.get(split.file as usize)?;
+    let (name, end) = (&file.display, split.offset.saturating_add(split.bytes));
+    Some(shortened(&match split.offset {
+        _ if end > file.bytes => format!("{name} and the next files"),
+        0 if end == file.bytes => name.clone(),
+        offset => format!("{name} bytes {offset}..{end}"),
+    }))
+}
+
 fn count(spans: &[Span]) -> u32 {
     u32::try_from(spans.len()).unwrap_or(u32::MAX)
 }
@@ -173,7 +241,7 @@ pub(crate) fn ended_spans(active: &Active) -> impl Iterator<Item = Span> + '_ {
 }
 
 /// Returns the accepted attempts of some tasks of the current round.
-fn accepted_spans(
+pub(crate) fn accepted_spans(
     active: &Active,
     kind: TaskKind,
     tasks: Range<u32>,
@@ -197,6 +265,7 @@ fn accepted_spans(
             began_ms,
             ended_ms,
             end: AttemptEnd::Accepted,
+            time: active.run_times.get(kind, index),
         })
     })
 }
@@ -232,6 +301,7 @@ pub(crate) fn running_spans(active: &Active) -> impl Iterator<Item = AttemptSpan
             began_ms: began_ms.unwrap_or(0),
             ended_ms: None,
             end: None,
+            time: RunTime::default(),
         }
     })
 }

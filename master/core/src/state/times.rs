@@ -7,7 +7,40 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use vivat_shared::ids::{TaskId, TaskKind};
+use vivat_shared::run_time::RunTime;
 use vivat_shared::size_code::SizeCode;
+
+/// What workers measured of the accepted attempts of a round. A column exists once it has a value.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(crate) struct RunTimes(BTreeMap<TaskKind, Vec<RunTime>>);
+
+impl RunTimes {
+    /// Sets the time of one of `tasks` tasks.
+    pub(crate) fn set(&mut self, task: TaskId, tasks: u32, time: RunTime) {
+        if time.is_measured() {
+            self.0
+                .entry(task.kind)
+                .or_default()
+                .resize(tasks as usize, RunTime::default());
+        }
+        if let Some(kept) = self
+            .0
+            .get_mut(&task.kind)
+            .and_then(|it| it.get_mut(task.index as usize))
+        {
+            *kept = time;
+        }
+    }
+
+    pub(crate) fn get(&self, kind: TaskKind, index: u32) -> RunTime {
+        let column = self.0.get(&kind);
+        column
+            .and_then(|it| it.get(index as usize))
+            .copied()
+            .unwrap_or_default()
+    }
+}
 
 /// Times by task.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -22,7 +22,9 @@ pub use attempts::{AttemptReader, Step, running};
 pub use find::{JobsFound, TextSearch, find_jobs};
 pub use mark::JobMark;
 pub use tasks_waiting::tasks_waiting;
-pub use timeline::{PartitionSizes, TimelineFacts, elections, facts, leaders, timeline};
+pub use timeline::{
+    PartitionSizes, TimelineFacts, clock_time_ms, elections, facts, inputs, leaders, timeline,
+};
 pub use waiting::{explain, wait_reason};
 pub use worker_queues::waiting_on_workers;
 

@@ -1,11 +1,12 @@
 //! Lists which worker ran which attempt of a job, and when.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use vivat_shared::ids::{JobId, RoundId, WorkerId};
+use vivat_shared::ids::{JobId, RoundId, TaskId, WorkerId};
 use vivat_shared::size_code::SizeCode;
 use vivat_shared::timeline::{AttemptSpan, Election, LeaderChange};
 
+use crate::state::timeline::planned_input;
 use crate::state::{Job, State};
 
 /// How many segments are added up at once. That takes about a millisecond.
@@ -112,4 +113,31 @@ impl PartitionSizes {
 #[must_use]
 pub fn elections(state: &State, age_ms: u64, limit: usize) -> Vec<Election> {
     state.timeline.elections(age_ms).take(limit).collect()
+}
+
+/// Returns when the cluster reached an age, in milliseconds since 1970, if that is known.
+#[must_use]
+pub fn clock_time_ms(state: &State, age_ms: u64) -> Option<u64> {
+    state.timeline.clock.earliest_ms(age_ms)
+}
+
+/// Says what the tasks of some attempts read, as far as that is known.
+pub fn inputs<'a>(
+    state: &State,
+    spans: impl Iterator<Item = &'a AttemptSpan>,
+) -> BTreeMap<TaskId, String> {
+    let tasks: BTreeSet<TaskId> = spans.map(|span| span.attempt.task).collect();
+    let kept = state
+        .timeline
+        .inputs
+        .iter()
+        .filter(|it| tasks.contains(&it.0))
+        .cloned();
+    let planned = |task: &TaskId| {
+        Some((
+            *task,
+            planned_input(state.job(task.round.job)?.active()?, *task)?,
+        ))
+    };
+    kept.chain(tasks.iter().filter_map(planned)).collect()
 }

@@ -33,6 +33,7 @@ impl World {
             attempt,
             worker,
             outcome,
+            run: Default::default(),
         };
         // A repeated report is accepted once (S2), and a stale one never (S4).
         let replies = self.propose(vec![report.clone(), report]).replies;

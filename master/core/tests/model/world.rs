@@ -542,6 +542,7 @@ impl World {
                     attempt,
                     worker,
                     outcome,
+                    run: Default::default(),
                 });
             }
         }

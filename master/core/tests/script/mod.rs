@@ -282,6 +282,7 @@ impl Runner {
             attempt,
             worker,
             outcome,
+            run: Default::default(),
         };
         match words.at(0) {
             "chunk" => Command::AppendPlan {

@@ -439,6 +439,13 @@ impl ClusterService for Service {
         Ok(Response::new(RemoveWorkerResponse {}))
     }
 
+    async fn get_usage(
+        &self,
+        _request: Request<GetUsageRequest>,
+    ) -> Result<Response<GetUsageResponse>, Status> {
+        Err(Status::unimplemented("no test asks"))
+    }
+
     async fn list_credits(
         &self,
         _request: Request<ListCreditsRequest>,

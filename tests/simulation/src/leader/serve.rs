@@ -277,6 +277,7 @@ fn to_propose(body: Request) -> (Question, Vec<Command>) {
                 attempt,
                 worker,
                 outcome,
+                run: Default::default(),
             };
             let commands = reports.into_iter().map(finish).collect();
             return (Question::Report { worker, attempts }, commands);

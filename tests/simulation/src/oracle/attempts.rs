@@ -257,6 +257,7 @@ fn outcome_of(command: &Command, of: AttemptId, by: WorkerEpoch) -> Option<&Outc
             attempt,
             worker,
             outcome,
+            ..
         } if *attempt == of && *worker == by => Some(outcome),
         Command::FinishAttempt { .. }
         | Command::OpenTerm { .. }

@@ -63,6 +63,15 @@ pub(super) fn keeps_records(step: &StepSpec) -> bool {
     names_results(step) || task_settings::has(step, KEEP_GOING)
 }
 
+/// Says what a task reads, for the timeline.
+fn describe(items: &[Item]) -> String {
+    match items {
+        [] => String::new(),
+        [only] => only.input.file.display.clone(),
+        [first, others @ ..] => format!("{} and {} more", first.input.file.display, others.len()),
+    }
+}
+
 fn unreadable(error: impl std::fmt::Display) -> Fault {
     let detail = format!("the list of a task's inputs: {error}");
     FailureCause::Internal { detail }.into()

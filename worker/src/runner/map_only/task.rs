@@ -97,6 +97,7 @@ impl Runner {
         }
         let items = unpack(task.plan.tasks.get(number).copied().unwrap_or_default())?;
         let items: Vec<Item> = postcard::from_bytes(&items).map_err(unreadable)?;
+        grant.input.set(&super::describe(&items));
         match task.run(&items, &mut writer) {
             Ok(report) => point("stage-done").map(|()| Ok(report)).map_err(unusable),
             Err(_) if grant.cancel.is_cancelled() => Err(Fault::Stopped),

@@ -8,7 +8,7 @@ use vivat_shared::timeline::AttemptEnd;
 
 use super::credit::give_credit;
 use super::end_job;
-use super::history::{note_mishap, note_pace};
+use super::history::{note_accepted, note_mishap, note_pace};
 use super::reading::replace_earlier;
 use super::repeats::note_counters;
 use crate::apply::Context;
@@ -49,6 +49,7 @@ pub(in crate::apply) fn accept(
     counters: &Counters,
 ) {
     note_pace(context.state, attempt, worker);
+    note_accepted(context.state, attempt);
     give_credit(context.state, attempt, worker, counters);
     stop_other(context, attempt);
     context.state.unlink(attempt, worker);

@@ -2,15 +2,61 @@
 
 use vivat_shared::attempt::Counters;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind, WorkerEpoch};
+use vivat_shared::run_time::{RunReport, RunTime};
 use vivat_shared::timeline::AttemptEnd;
 
 use super::credit::give_credit;
-use crate::limits::{MISHAPS_MAX, TIMELINE_ROWS_MAX};
-use crate::state::State;
-use crate::state::timeline::{Span, ended_spans};
+use crate::level::Level;
+use crate::limits::{MISHAPS_MAX, MISHAPS_OF_TASK_MAX, TIMELINE_ROWS_MAX};
+use crate::state::timeline::{Span, accepted_spans, ended_spans, planned_input};
+use crate::state::{Active, Job, State};
 
 /// Maximum number of rows of one round.
 const ROWS_MAX: usize = TIMELINE_ROWS_MAX as usize;
+
+/// Takes what the worker says about the attempt that the current command ends.
+pub(in crate::apply) fn note_run(state: &mut State, attempt: AttemptId, run: &RunReport) {
+    if state.level < Level::WHOLE_TIMELINE || !run.time.is_measured() {
+        return;
+    }
+    state.timeline.reported = Some((attempt, run.time));
+    let active = state.job(attempt.job()).and_then(Job::active);
+    let planned = active.and_then(|active| planned_input(active, attempt.task));
+    state
+        .timeline
+        .keep_input(attempt.task, planned.as_ref().unwrap_or(&run.input));
+}
+
+fn reported_time(state: &State, attempt: AttemptId) -> RunTime {
+    let reported = state.timeline.reported.filter(|it| it.0 == attempt);
+    reported.map_or_else(RunTime::default, |it| it.1)
+}
+
+fn mishaps_max(active: &Active, level: Level) -> usize {
+    if level < Level::WHOLE_TIMELINE {
+        return MISHAPS_MAX;
+    }
+    let tasks = active.round().maps.len() as usize + active.round().reduces.len() as usize;
+    ROWS_MAX.min(MISHAPS_MAX + MISHAPS_OF_TASK_MAX * tasks)
+}
+
+/// Records an attempt that is about to be accepted. If its task was accepted before, that attempt
+/// must leave the task's columns.
+pub(in crate::apply) fn note_accepted(state: &mut State, attempt: AttemptId) {
+    let (time, level, task) = (reported_time(state, attempt), state.level, attempt.task);
+    let Some(active) = state.active_mut(attempt.job()) else {
+        return;
+    };
+    if level >= Level::WHOLE_TIMELINE && active.mishaps.len() < mishaps_max(active, level) {
+        let earlier = accepted_spans(active, task.kind, task.index..task.index + 1).next();
+        active.mishaps.extend(earlier);
+    }
+    if task.kind == TaskKind::Map {
+        active.round_mut().ran_on.remove(&task.index);
+    }
+    let tasks = active.table(task).map_or(0, |table| table.len());
+    active.run_times.set(task, tasks, time);
+}
 
 /// Records an attempt that ended without a result. Must be called while it is still granted.
 pub(in crate::apply) fn note_mishap(
@@ -20,6 +66,7 @@ pub(in crate::apply) fn note_mishap(
     end: AttemptEnd,
 ) {
     give_credit(state, attempt, worker, &Counters::new());
+    let (time, level) = (reported_time(state, attempt), state.level);
     let age_ms = state.age_ms;
     let Some(job) = state.job_mut(attempt.job()) else {
         return;
@@ -33,7 +80,7 @@ pub(in crate::apply) fn note_mishap(
         .table(task)
         .and_then(|table| table.granted_at_ms(task.index, number));
     if let Some(began_ms) = began_ms
-        && active.mishaps.len() < MISHAPS_MAX
+        && active.mishaps.len() < mishaps_max(active, level)
     {
         active.mishaps.push(Span {
             kind: task.kind,
@@ -43,6 +90,7 @@ pub(in crate::apply) fn note_mishap(
             began_ms,
             ended_ms,
             end,
+            time,
         });
     }
 }
@@ -50,14 +98,18 @@ pub(in crate::apply) fn note_mishap(
 /// Turns the attempts of the current round into rows of the timeline. Called before its tables are
 /// dropped.
 pub(in crate::apply) fn keep_rows(state: &mut State, job: JobId) {
+    let is_whole = state.level >= Level::WHOLE_TIMELINE;
     let Some(active) = state.active_mut(job) else {
         return;
     };
     let round = active.round().id;
+    // Older masters forget attempts whose output was lost, and all must have the same rows.
+    let rows = || ended_spans(active).filter(|span| is_whole || !span.has_lost_output(active));
     // If the round has too many rows, the first ones are dropped.
-    let beyond = ended_spans(active).count().saturating_sub(ROWS_MAX);
-    let spans: Vec<Span> = ended_spans(active).skip(beyond).collect();
+    let beyond = rows().count().saturating_sub(ROWS_MAX);
+    let spans: Vec<Span> = rows().skip(beyond).collect();
     active.mishaps.clear();
+    active.run_times = Default::default();
     let highest = active.highest_number();
     state.timeline.keep(round, spans);
     if let Some(job) = state.job_mut(job) {

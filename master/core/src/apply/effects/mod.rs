@@ -19,6 +19,7 @@ pub(super) use attempts::{
     Lost, accept, charge_loss, crash_failure, input_of, lose_map, release, revoke,
 };
 pub(super) use ending::end_job;
+pub(super) use history::note_run;
 pub(super) use logs::{LogOf, forget_kept, keep_log};
 pub(super) use notices::{Told, drop_notice, end_try};
 pub(super) use output::{finish_output, lose_outputs, output_name, release_dataset};

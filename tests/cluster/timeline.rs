@@ -1,0 +1,92 @@
+//! The timeline has every attempt, with the time that it really ran.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use serde_json::Value;
+
+use crate::harness::{Cluster, Extras, Shape, Ui, parse};
+
+/// The first attempt of the last map never ends, so it needs a backup.
+const MAPPER: &str = r#"-pmapper=read line; echo $line; sleep 1
+    case $mapreduce_task_attempt_id in *map-9.1) sleep 1000;; esac"#;
+
+fn timeline(cluster: &Cluster, job: &str) -> Vec<Value> {
+    serde_json::from_slice(&cluster.run(&["job", "timeline", job, "-o=json"])).expect("a list")
+}
+
+fn is_done(row: &&Value) -> bool {
+    row["kind"] == "map" && row["result"] == "accepted"
+}
+
+#[test]
+fn no_attempt_is_forgotten_when_a_worker_and_the_leader_die() {
+    let shape = Shape {
+        masters: 3,
+        workers: 3,
+        slots: 1,
+    };
+    let mut cluster = Cluster::start_with(shape, &Extras::short_lease());
+    fs::create_dir(cluster.path("in")).unwrap();
+    for number in 0..10 {
+        fs::write(
+            cluster.path(&format!("in/{number}.txt")),
+            format!("{number}\n"),
+        )
+        .unwrap();
+    }
+    let (job, held) = cluster.amid_reduces(|| {
+        cluster.submit_line(&[
+            "submit",
+            "exec",
+            "in",
+            "-pshell=true",
+            MAPPER,
+            "-preducer=cat",
+            "--split-size=2",
+            "--reducers=64",
+            "--output=out",
+        ])
+    });
+    let before = timeline(&cluster, &job);
+    let victim = before.iter().find(is_done).unwrap()["worker_name"]
+        .as_str()
+        .unwrap();
+    let killed_at = jiff::Timestamp::now();
+    cluster.kill_worker(victim.trim_start_matches("worker-").parse().unwrap());
+    cluster.await_status("a lost worker", |it| it.workers_lost() == 1);
+    let kill = cluster.kill_leader();
+    cluster.await_other_leader(kill);
+    held.release();
+    let ended = cluster.await_success(&job);
+
+    let rows = timeline(&cluster, &job);
+    let ids: BTreeSet<String> = rows
+        .iter()
+        .map(|it| format!("{}.{}", it["task"], it["attempt"]))
+        .collect();
+    assert_eq!(ids.len() as u64, ended.attempts("started"), "{rows:#?}");
+    assert!(ended.attempts("killed") > 0 && ended.attempts("reruns_of_completed") > 0);
+    for row in before.iter().filter(is_done) {
+        assert!(rows.contains(row), "{row}");
+    }
+    for row in rows.iter().filter(is_done) {
+        let number = row["task"].as_str().unwrap().rsplit('-').next().unwrap();
+        assert_eq!(row["input"], format!("in/{number}.txt"));
+        assert!(
+            row["measured"] == true && row["ran_ms"].as_u64().unwrap() >= 1_000,
+            "{row}"
+        );
+    }
+    let node = parse(&cluster.vivat(&["node", "show", victim, "-o=json"]));
+    let lost_at: jiff::Timestamp = node["lost_at"].as_str().unwrap().parse().unwrap();
+    assert!(
+        (killed_at..ended.finished_at()).contains(&lost_at),
+        "{node}"
+    );
+    let page = Ui::start(&cluster).page(&format!("/jobs/{job}"));
+    assert!(
+        page.contains(" leads<title>") && page.contains("worker lost"),
+        "{page}"
+    );
+}
