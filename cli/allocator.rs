@@ -13,7 +13,7 @@ const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
 ///
 /// Returns only if [`PURGE_DELAY`] is already set, or if `exec` fails. The worker then keeps its
 /// current setting.
-pub fn give_back_soon(arguments: &[OsString]) {
+pub fn restart_with_short_purge_delay(arguments: &[OsString]) {
     if std::env::var_os(PURGE_DELAY).is_some() {
         return;
     }

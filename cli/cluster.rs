@@ -12,7 +12,7 @@ use crate::failure::Failure;
 const ASKED_FOR_MAX: Duration = Duration::from_secs(1);
 
 /// Returns the cluster as any master sees it.
-pub async fn look(client: &LeaderClient) -> Result<ClusterView, Failure> {
+pub async fn status(client: &LeaderClient) -> Result<ClusterView, Failure> {
     let mut view = client.cluster_status().await.map_err(no_master)?;
     view.masters.sort_by_key(|master| master.seat);
     Ok(view)

@@ -238,7 +238,7 @@ fn start_worker(
     config.scrub_bytes_per_second = 0;
     // When the worker is stopped, the job has ended or was abandoned.
     config.shutdown_grace = Duration::ZERO;
-    config.ground.transport = members.transport(Role::Worker)?;
+    config.environment.transport = members.transport(Role::Worker)?;
     Worker::start(config).map_err(|error| no_start(&error))
 }
 

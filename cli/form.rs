@@ -120,7 +120,7 @@ pub async fn names_in(client: &LeaderClient, views: &[JobView]) -> WorkerNames {
     let failed_on = |view: &JobView| view.failure.as_ref().and_then(|failure| failure.worker);
     let names_one = |view: &JobView| !view.statuses.is_empty() || failed_on(view).is_some();
     match views.iter().any(names_one) {
-        true => worker_names::ask(client).await,
+        true => worker_names::fetch(client).await,
         false => WorkerNames::new(),
     }
 }

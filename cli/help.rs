@@ -33,7 +33,7 @@ const SETTINGS: &str =
     "Every flag can also be set as VIVAT_<COMMAND>_<FLAG>, or in the config file.";
 
 /// Returns help in our layout if `error` is help, and any other error as it is.
-pub fn laid_out(error: clap::Error, grammar: Command, arguments: &[OsString]) -> clap::Error {
+pub fn with_layout(error: clap::Error, grammar: Command, arguments: &[OsString]) -> clap::Error {
     let is_short = match error.kind() {
         ErrorKind::DisplayHelp => arguments.iter().any(|it| it == "--help" || it == "-h"),
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => true,
@@ -164,7 +164,7 @@ mod tests {
             .iter()
             .map(Into::into)
             .collect();
-        let help = laid_out(
+        let help = with_layout(
             clap::Error::new(ErrorKind::DisplayHelp),
             Cli::command(),
             &arguments,

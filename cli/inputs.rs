@@ -9,11 +9,11 @@ use vivat_shared::shown::shown;
 use vivat_shared::submission::{Submission, SubmittedStep};
 use vivat_worker::is_marker;
 
-use crate::args::job::WhatArgs;
+use crate::args::job::ProgramArgs;
 use crate::failure::Failure;
 use crate::job_file::JobFile;
 use crate::joining::host_name;
-use crate::paths::{Place, PlaceKind};
+use crate::paths::{Location, LocationKind};
 use crate::piped::{self, Piped};
 
 /// Returns the inputs as typed: those of the command line, or else those of the job file.
@@ -21,7 +21,7 @@ use crate::piped::{self, Piped};
 /// # Errors
 ///
 /// Exit 2 if none is named.
-pub fn typed(what: WhatArgs, file: &JobFile) -> Result<Vec<String>, Failure> {
+pub fn typed(what: ProgramArgs, file: &JobFile) -> Result<Vec<String>, Failure> {
     let typed: Vec<String> = what.inputs.into_iter().chain(what.more_inputs).collect();
     let chosen = if typed.is_empty() {
         file.input.clone().list()
@@ -76,19 +76,19 @@ fn without_markers(typed: Vec<String>) -> Vec<String> {
 /// # Errors
 ///
 /// Exit 2 if something is not an input.
-pub fn places(typed: &[String], directory: &Path) -> Result<Vec<Place>, Failure> {
+pub fn locations(typed: &[String], directory: &Path) -> Result<Vec<Location>, Failure> {
     if typed.iter().filter(|typed| *typed == piped::TYPED).count() > 1 {
         return Err(Failure::usage("input `-` is named twice")
             .hint("standard input can be read once: name it once"));
     }
     let place = |typed: &String| match typed.as_str() {
-        piped::TYPED => Ok(Place {
-            kind: PlaceKind::Files,
+        piped::TYPED => Ok(Location {
+            kind: LocationKind::Files,
             path: piped::TYPED.to_owned(),
             display: piped::TYPED.to_owned(),
             everyone: false,
         }),
-        typed => Place::parse(typed, "input", directory),
+        typed => Location::parse(typed, "input", directory),
     };
     typed.iter().map(place).collect()
 }
@@ -98,9 +98,9 @@ pub fn places(typed: &[String], directory: &Path) -> Result<Vec<Place>, Failure>
 /// # Errors
 ///
 /// Those of [`Piped::take`].
-pub fn take_piped(places: &mut [Place]) -> Result<Vec<Piped>, Failure> {
+pub fn take_piped(places: &mut [Location]) -> Result<Vec<Piped>, Failure> {
     let mut taken = Vec::new();
-    let here = |place: &&mut Place| place.kind == PlaceKind::Files && !place.everyone;
+    let here = |place: &&mut Location| place.kind == LocationKind::Files && !place.everyone;
     for place in places.iter_mut().filter(here) {
         let piped = match place.path.as_str() {
             piped::TYPED => Some(Piped::take()?),
@@ -176,8 +176,8 @@ mod tests {
     #[test]
     fn standard_input_is_named_once() {
         let typed = ["-", "a.txt", "-"].map(str::to_owned);
-        assert_eq!(places(&typed, Path::new("/")).unwrap_err().exit, 2);
-        let found = places(&typed[..2], Path::new("/")).unwrap();
+        assert_eq!(locations(&typed, Path::new("/")).unwrap_err().exit, 2);
+        let found = locations(&typed[..2], Path::new("/")).unwrap();
         assert_eq!(found[0].display, "-");
         assert_eq!(found[1].path, "/a.txt");
     }

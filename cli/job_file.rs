@@ -46,7 +46,7 @@ impl JobFile {
     }
 
     /// Returns the file of a job that runs one program and sets nothing.
-    pub fn of_program(program: &str) -> Self {
+    pub fn for_program(program: &str) -> Self {
         let step = StepFile {
             name: None,
             program: program.to_owned(),

@@ -267,7 +267,7 @@ mod tests {
 
     use super::*;
     use crate::args::{Cli, Command, FlagSources};
-    use crate::paths::Place;
+    use crate::paths::Location;
     use crate::spec::Draft;
 
     fn drafted(words: &[&str], directory: &Path) -> (JobSpec, Submission) {
@@ -280,7 +280,7 @@ mod tests {
         let host = vivat_shared::job::HostIdentity("here".to_owned());
         let output = match &draft.output {
             Some(output) => output.clone(),
-            None => Place::parse("/out", "output", directory).unwrap(),
+            None => Location::parse("/out", "output", directory).unwrap(),
         };
         let spec = draft.spec(output.output(&host), &host).unwrap();
         (spec, draft.typed)

@@ -37,8 +37,8 @@ impl Invitation {
     /// Exit 2 when it is neither. The error never contains the token.
     pub fn read(typed: &str, password_file: Option<&Path>) -> Result<Self, Failure> {
         let typed = match typed.strip_prefix('@') {
-            Some(path) => line(Path::new(path))?,
-            None if typed == "-" => line(Path::new("-"))?,
+            Some(path) => read_first_line(Path::new(path))?,
+            None if typed == "-" => read_first_line(Path::new("-"))?,
             None => typed.to_owned(),
         };
         let Some(password_file) = password_file else {
@@ -58,7 +58,7 @@ impl Invitation {
             .collect::<Result<_, _>>();
         Ok(Self::Password {
             masters: masters.map_err(Failure::usage)?,
-            password: line(password_file)?.into_bytes(),
+            password: read_first_line(password_file)?.into_bytes(),
         })
     }
 
@@ -105,7 +105,7 @@ impl Invitation {
 /// # Errors
 ///
 /// The last failure, or exit 130 after a signal.
-pub async fn patiently<T>(
+pub async fn retry_for<T>(
     time_max: Duration,
     step: impl AsyncFn() -> Result<T, Failure>,
 ) -> Result<T, Failure> {
@@ -145,7 +145,7 @@ fn refused(error: JoinError) -> Failure {
 /// # Errors
 ///
 /// When it cannot be read or is empty.
-pub fn line(path: &Path) -> Result<String, Failure> {
+pub fn read_first_line(path: &Path) -> Result<String, Failure> {
     let mut text = String::new();
     let read = match path == Path::new("-") {
         true => std::io::stdin()

@@ -191,7 +191,7 @@ fn run_command() -> ExitCode {
     match parse(&arguments) {
         Ok(invocation) => {
             if matches!(invocation.cli.command, args::Command::Worker(_)) {
-                allocator::give_back_soon(&arguments);
+                allocator::restart_with_short_purge_delay(&arguments);
             }
             // Queries fill large hash tables with new memory, and this process may run them.
             system::allow_huge_pages(matches!(invocation.cli.command, args::Command::Sql(_)));
@@ -232,7 +232,7 @@ fn parse(arguments: &[OsString]) -> Result<Invocation, Parsed> {
         .try_get_matches_from_mut(arguments)
         .map_err(|error| {
             let grammar = config::inject(environment::name_all(Cli::command()), &config);
-            explain(&help::laid_out(error, grammar, arguments), arguments)
+            explain(&help::with_layout(error, grammar, arguments), arguments)
         })?;
     let cli = Cli::from_arg_matches(&matches).map_err(|error| explain(&error, arguments))?;
     let (path, innermost) = innermost(&matches);
@@ -267,7 +267,7 @@ fn run(invocation: Invocation) -> ExitCode {
         let result = runtime.block_on(async {
             match commands::dispatch(&app, cli.command, &given).await {
                 Ok(()) => Ok(()),
-                Err(failure) => Err(worker_names::told(&app, failure).await),
+                Err(failure) => Err(worker_names::name_workers(&app, failure).await),
             }
         });
         // What still runs on blocking threads ends with the process.

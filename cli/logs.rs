@@ -44,7 +44,7 @@ pub struct RunningLogs {
 
 impl RunningLogs {
     /// Prepares to ask these workers. Returns `None` if the leader gives no ticket.
-    pub async fn of(
+    pub async fn open(
         client: &LeaderClient,
         workers: &Workers,
         job: JobId,

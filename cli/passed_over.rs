@@ -48,12 +48,12 @@ pub struct Remark {
     count: u64,
     /// How many records were read, if each was read only once.
     of: Option<u64>,
-    place: Option<Place>,
+    place: Option<RecordPosition>,
 }
 
 /// Where one of the records is.
 #[derive(Debug, PartialEq, Eq)]
-struct Place {
+struct RecordPosition {
     record: SkippedRecord,
     /// Whether it is certainly the first one.
     is_first: bool,
@@ -120,14 +120,14 @@ fn records(job: &JobView, kind: Kind) -> Option<u64> {
 }
 
 /// Returns the place that comes first in the order of the inputs.
-fn first(job: &JobView, kind: Kind, until: Instant) -> Option<Place> {
+fn first(job: &JobView, kind: Kind, until: Instant) -> Option<RecordPosition> {
     let inputs = &job.submission.inputs;
     let records = job.skipped.iter().filter(|record| is_of(record, kind));
     let first = records.min_by_key(|record| {
         let name = record.display.as_str();
         (rank(inputs, name), name, record.offset)
     })?;
-    Some(Place {
+    Some(RecordPosition {
         record: first.clone(),
         is_first: job.skipped.len() < SKIPPED_RECORDS_MAX,
         line: line_of(&first.display, first.offset, until),
@@ -244,7 +244,7 @@ impl Remark {
     }
 }
 
-impl std::fmt::Display for Place {
+impl std::fmt::Display for RecordPosition {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let name = shown(&self.record.display);
         match (self.line, self.record.offset) {

@@ -8,7 +8,7 @@ use vivat_shared::job::StepSpec;
 use vivat_shared::limits::NAME_BYTES_MAX;
 
 use crate::failure::Failure;
-use crate::paths::{Place, PlaceKind};
+use crate::paths::{Location, LocationKind};
 use crate::programs;
 
 /// The only part of a single-part result, such as a model.
@@ -19,9 +19,9 @@ const FIRST_PART: &str = "part-00000";
 /// # Errors
 ///
 /// Exit 3 or 6 if a file of this machine cannot be read.
-pub fn bring(
+pub fn attach(
     steps: &mut [StepSpec],
-    files: &mut Vec<(String, Place)>,
+    files: &mut Vec<(String, Location)>,
     directory: &Path,
 ) -> Result<(), Failure> {
     for step in steps.iter_mut() {
@@ -30,7 +30,7 @@ pub fn bring(
             let Some(typed) = typed.filter(|typed| !typed.is_empty()) else {
                 continue;
             };
-            let place = whole(Place::parse(typed, "file of a parameter", directory)?)?;
+            let place = whole(Location::parse(typed, "file of a parameter", directory)?)?;
             *typed = named(place, files);
         }
     }
@@ -40,15 +40,15 @@ pub fn bring(
 /// Adds the scripts that commands name, and the modules that these scripts find beside them.
 fn bring_scripts(
     steps: &mut [StepSpec],
-    files: &mut Vec<(String, Place)>,
+    files: &mut Vec<(String, Location)>,
     directory: &Path,
 ) -> Result<(), Failure> {
     let known = files.iter();
     let known = known.map(|(name, place)| (name.clone(), PathBuf::from(&place.path)));
     let mut all: Vec<(String, PathBuf)> = known.collect();
-    vivat_programs::exec::bring_scripts(steps, &mut all, directory);
+    vivat_programs::exec::attach_scripts(steps, &mut all, directory);
     for (name, path) in all.drain(files.len()..) {
-        let place = Place::parse(&path.to_string_lossy(), "side file", directory)?;
+        let place = Location::parse(&path.to_string_lossy(), "side file", directory)?;
         files.push((name, place));
     }
     Ok(())
@@ -59,7 +59,7 @@ fn bring_scripts(
 /// # Errors
 ///
 /// Exit 3 if a program does not exist.
-pub fn on_the_spot(step: &StepSpec, files: &[(String, Place)]) -> Result<StepSpec, Failure> {
+pub fn with_local_paths(step: &StepSpec, files: &[(String, Location)]) -> Result<StepSpec, Failure> {
     let mut step = step.clone();
     for name in names(&step)? {
         if let Some(value) = step.parameters.get_mut(name)
@@ -79,8 +79,8 @@ fn names(step: &StepSpec) -> Result<Vec<&'static str>, Failure> {
 
 /// Checks that a file of this machine can be read. If the place is a result with one part, returns
 /// that part.
-fn whole(mut place: Place) -> Result<Place, Failure> {
-    if place.kind != PlaceKind::Files || place.everyone {
+fn whole(mut place: Location) -> Result<Location, Failure> {
+    if place.kind != LocationKind::Files || place.everyone {
         return Ok(place);
     }
     let path = Path::new(&place.path);
@@ -98,7 +98,7 @@ fn whole(mut place: Place) -> Result<Place, Failure> {
 
 /// Adds a file to the side files if it is new, and returns its name there: the file name, with a
 /// number in front if that is taken.
-fn named(place: Place, files: &mut Vec<(String, Place)>) -> String {
+fn named(place: Location, files: &mut Vec<(String, Location)>) -> String {
     if let Some((name, _)) = files.iter().find(|(_, other)| other.path == place.path) {
         return name.clone();
     }
@@ -144,18 +144,18 @@ mod tests {
             step("mlp-predict", &[("model", "b")]),
         ];
         let mut files = Vec::new();
-        bring(&mut steps, &mut files, here).unwrap();
+        attach(&mut steps, &mut files, here).unwrap();
         let names: Vec<&str> = files.iter().map(|(name, _)| name.as_str()).collect();
         // Parameters come in the order in which the program lists them.
         assert_eq!(names, ["rows.txt", "2-rows.txt", FIRST_PART]);
         assert_eq!(steps[0].parameters["validate"], "rows.txt");
         assert_eq!(steps[0].parameters["init"], "2-rows.txt");
         assert_eq!(steps[1].parameters["validate"], "rows.txt");
-        let back = on_the_spot(&steps[2], &files).unwrap();
+        let back = with_local_paths(&steps[2], &files).unwrap();
         let part = here.join("b").join(FIRST_PART);
         assert_eq!(back.parameters["model"], part.to_string_lossy());
         let mut missing = [step("mlp-predict", &[("model", "nowhere")])];
-        let refused = bring(&mut missing, &mut files, here).unwrap_err();
+        let refused = attach(&mut missing, &mut files, here).unwrap_err();
         assert_eq!(refused.exit, 3);
     }
 }

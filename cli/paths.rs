@@ -26,7 +26,7 @@ pub fn is_temporary_result(path: &str) -> bool {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PlaceKind {
+pub enum LocationKind {
     /// Files, or a directory for output.
     Files,
     Dataset,
@@ -35,8 +35,8 @@ pub enum PlaceKind {
 
 /// A path as typed, and what it stands for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
-    pub kind: PlaceKind,
+pub struct Location {
+    pub kind: LocationKind,
     /// The absolute path, or the text as typed if it is not a path.
     pub path: String,
     /// As typed.
@@ -45,7 +45,7 @@ pub struct Place {
     pub everyone: bool,
 }
 
-impl Place {
+impl Location {
     /// Resolves what was typed against a directory.
     ///
     /// # Errors
@@ -64,14 +64,14 @@ impl Place {
                 );
             }
             return Ok(Self {
-                kind: PlaceKind::Files,
+                kind: LocationKind::Files,
                 path: tidy(&decoded(path), typed)?,
                 display: typed.to_owned(),
                 everyone: true,
             });
         }
         if let Some((scheme, _)) = typed.split_once("://") {
-            let url = usual_url(typed);
+            let url = canonical_url(typed);
             let elsewhere = |kind, display| Self {
                 kind,
                 path: url.to_string(),
@@ -80,12 +80,12 @@ impl Place {
             };
             return match typed {
                 _ if typed.starts_with(dataset::SCHEME) => {
-                    Ok(elsewhere(PlaceKind::Dataset, typed.to_owned()))
+                    Ok(elsewhere(LocationKind::Dataset, typed.to_owned()))
                 }
                 _ if is_url(&url) => match vivat_worker::display_url(&url) {
                     Ok(display) => {
                         let rest = display.split_once("://").map_or("", |(_, rest)| rest);
-                        Ok(elsewhere(PlaceKind::Url, format!("{scheme}://{rest}")))
+                        Ok(elsewhere(LocationKind::Url, format!("{scheme}://{rest}")))
                     }
                     // The URL is not repeated, because it may contain credentials.
                     Err(reason) => Err(Failure::usage(format!("the URL of the {what}: {reason}"))),
@@ -106,7 +106,7 @@ impl Place {
             );
         }
         Ok(Self {
-            kind: PlaceKind::Files,
+            kind: LocationKind::Files,
             path: tidy(&directory.join(typed), typed)?,
             display: typed.to_owned(),
             everyone: false,
@@ -133,21 +133,21 @@ impl Place {
     /// Returns the place as a job's output.
     pub fn output(self, host: &HostIdentity) -> OutputLocation {
         match self.kind {
-            PlaceKind::Files => OutputLocation::Directory {
+            LocationKind::Files => OutputLocation::Directory {
                 visibility: self.visibility(host),
                 path: self.path,
                 display: self.display,
             },
-            PlaceKind::Dataset => OutputLocation::Dataset {
+            LocationKind::Dataset => OutputLocation::Dataset {
                 name: Some(self.path.trim_start_matches(dataset::SCHEME).to_owned()),
             },
-            PlaceKind::Url => OutputLocation::Objects { url: self.path },
+            LocationKind::Url => OutputLocation::Objects { url: self.path },
         }
     }
 }
 
 /// Returns a URL with the usual name of its scheme: Hadoop has three names for S3.
-pub fn usual_url(typed: &str) -> Cow<'_, str> {
+pub fn canonical_url(typed: &str) -> Cow<'_, str> {
     let other = ["s3a://", "s3n://"];
     let rest = other.iter().find_map(|scheme| typed.strip_prefix(scheme));
     rest.map_or(Cow::Borrowed(typed), |rest| {
@@ -190,7 +190,7 @@ fn tidy(path: &Path, typed: &str) -> Result<String, Failure> {
 /// # Errors
 ///
 /// If it no longer exists.
-pub fn here() -> Result<PathBuf, Failure> {
+pub fn current_dir() -> Result<PathBuf, Failure> {
     std::env::current_dir()
         .map_err(|error| Failure::failed(format!("cannot tell the current directory: {error}")))
 }
@@ -199,8 +199,8 @@ pub fn here() -> Result<PathBuf, Failure> {
 mod tests {
     use super::*;
 
-    fn parse(typed: &str) -> Result<Place, Failure> {
-        Place::parse(typed, "input", Path::new("/home/ada"))
+    fn parse(typed: &str) -> Result<Location, Failure> {
+        Location::parse(typed, "input", Path::new("/home/ada"))
     }
 
     #[test]
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn datasets_and_urls_are_the_workers_business() {
         let place = parse("vivat://words 2016").unwrap();
-        assert_eq!((place.kind, place.everyone), (PlaceKind::Dataset, true));
+        assert_eq!((place.kind, place.everyone), (LocationKind::Dataset, true));
         let output = place.output(&HostIdentity("here".to_owned()));
         assert_eq!(
             output,
@@ -240,7 +240,7 @@ mod tests {
             }
         );
         let place = parse("s3://bucket/logs/*.txt").unwrap();
-        assert_eq!((place.kind, place.everyone), (PlaceKind::Url, true));
+        assert_eq!((place.kind, place.everyone), (LocationKind::Url, true));
         assert_eq!(place.display, place.path);
         for typed in ["s3a://bucket/x", "s3n://bucket/x"] {
             let place = parse(typed).unwrap();

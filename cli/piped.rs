@@ -60,7 +60,7 @@ impl Piped {
                     .hint("... | vivat run PROGRAM -, or name the files"),
             );
         }
-        let piped = Self::of(&mut input.lock())?;
+        let piped = Self::from_reader(&mut input.lock())?;
         if piped.path().metadata().is_ok_and(|it| it.len() == 0) {
             crate::app::note(EMPTY);
         }
@@ -78,7 +78,7 @@ impl Piped {
             return Ok(None);
         }
         let pipe = File::open(path).map_err(|error| Failure::file("read", path, &error));
-        Self::of(&mut pipe?).map(Some)
+        Self::from_reader(&mut pipe?).map(Some)
     }
 
     /// Makes an input without any bytes.
@@ -87,10 +87,10 @@ impl Piped {
     ///
     /// If its file cannot be made.
     pub fn empty() -> Result<Self, Failure> {
-        Self::of(&mut io::empty())
+        Self::from_reader(&mut io::empty())
     }
 
-    fn of(input: &mut impl Read) -> Result<Self, Failure> {
+    fn from_reader(input: &mut impl Read) -> Result<Self, Failure> {
         let directory = std::env::temp_dir();
         let failed = |error: &io::Error| {
             let hint = "piped data is first copied there; TMPDIR sets another directory";
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn what_was_piped_is_a_file_until_nobody_wants_it() {
         let text = b"boat\n".repeat(100_000);
-        let piped = Piped::of(&mut text.as_slice()).unwrap();
+        let piped = Piped::from_reader(&mut text.as_slice()).unwrap();
         let other = piped.clone();
         let path = piped.path().to_owned();
         drop(piped);

@@ -48,9 +48,9 @@ pub fn runs_as_query(step: &StepSpec) -> bool {
 }
 
 /// Returns the step that runs a program over typed tables as a query, if it can.
-pub fn of_program(step: &StepSpec, parameters: &Parameters) -> Option<StepSpec> {
+pub fn as_query(step: &StepSpec, parameters: &Parameters) -> Option<StepSpec> {
     let reads_input = step.input == StepInput::Job;
-    Question::of(parameters).ok()?.filter(|_| reads_input)?;
+    Question::from_parameters(parameters).ok()?.filter(|_| reads_input)?;
     let mut query = StepSpec {
         reducers: 0,
         ..step.clone()

@@ -11,7 +11,7 @@ use vivat_worker::other_table_format;
 use crate::args::reading::ReadingArgs;
 use crate::args::settings::JobArgs;
 use crate::failure::Failure;
-use crate::paths::{Place, PlaceKind};
+use crate::paths::{Location, LocationKind};
 
 /// How many inputs of a join are opened to compare their formats.
 const LOOKED_MAX: usize = 16;
@@ -28,11 +28,11 @@ pub fn reading_of(parameters: &mut BTreeMap<String, String>) -> Result<Reading, 
 
 /// Detects the format of a local table if the user names none. Remote files are assumed to be CSV.
 /// If that is wrong, the reader's error says which format to name.
-pub fn table_format(inputs: &[Place], typed: &ReadingArgs) -> TableFormat {
+pub fn table_format(inputs: &[Location], typed: &ReadingArgs) -> TableFormat {
     let says_csv = typed.reading(TableFormat::Csv).says_csv() || typed.skip_lines.is_some();
     let first = inputs
         .first()
-        .filter(|place| place.kind == PlaceKind::Files && !says_csv);
+        .filter(|place| place.kind == LocationKind::Files && !says_csv);
     let first = first.map(|place| place.clone().input(&host::identity()));
     let found = first.and_then(|pattern| other_table_format(&pattern));
     found.unwrap_or(TableFormat::Csv)
@@ -40,7 +40,7 @@ pub fn table_format(inputs: &[Place], typed: &ReadingArgs) -> TableFormat {
 
 /// Returns true if programs over these tables run as queries: the tables have types, or a join has
 /// several formats.
-pub fn is_typed(inputs: &[Place], steps: &[StepSpec], flags: &JobArgs, reading: &Reading) -> bool {
+pub fn is_typed(inputs: &[Location], steps: &[StepSpec], flags: &JobArgs, reading: &Reading) -> bool {
     let has_types =
         |format: &TableFormat| matches!(format, TableFormat::Parquet | TableFormat::JsonLines);
     let mut formats = vec![reading.table];
@@ -48,7 +48,7 @@ pub fn is_typed(inputs: &[Place], steps: &[StepSpec], flags: &JobArgs, reading: 
     if !is_named && steps.iter().any(|step| step.program == "join") {
         // A shell may have listed thousands of files. One with each suffix is enough.
         let mut suffixes = BTreeSet::new();
-        let local = inputs.iter().filter(|it| it.kind == PlaceKind::Files);
+        let local = inputs.iter().filter(|it| it.kind == LocationKind::Files);
         let some = local.filter(|it| {
             inputs.len() <= LOOKED_MAX || suffixes.insert(Path::new(&it.path).extension())
         });

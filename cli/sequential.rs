@@ -17,7 +17,7 @@ use vivat_shared::task_settings::is_map_only;
 use crate::app::App;
 use crate::failure::Failure;
 use crate::path_params;
-use crate::paths::{Place, PlaceKind};
+use crate::paths::{Location, LocationKind};
 use crate::programs;
 use crate::spec::{self, Draft};
 
@@ -30,7 +30,7 @@ pub fn run(app: &App, draft: &Draft) -> Result<(), Failure> {
     }
     let side_files = draft.side_files.iter().map(|(_, place)| place);
     let mut places = draft.inputs.iter().chain(&draft.output).chain(side_files);
-    if let Some(place) = places.find(|place| place.kind != PlaceKind::Files) {
+    if let Some(place) = places.find(|place| place.kind != LocationKind::Files) {
         return Err(Failure::usage(format!(
             "--sequential reads and writes files only, and `{}` is not a file",
             place.display
@@ -40,7 +40,7 @@ pub fn run(app: &App, draft: &Draft) -> Result<(), Failure> {
     let steps = steps
         .filter(|(_, step)| is_whole(step))
         .map(|(number, step)| {
-            let step = path_params::on_the_spot(step, &draft.side_files)?;
+            let step = path_params::with_local_paths(step, &draft.side_files)?;
             Ok::<_, Failure>((number, step))
         });
     let steps: Vec<(usize, StepSpec)> = steps.collect::<Result<_, _>>()?;
@@ -152,7 +152,7 @@ fn inputs(draft: &Draft, copies: &Path) -> Result<Vec<OracleInput>, Failure> {
 }
 
 /// Returns the files that a plan of the job would list.
-fn expand(places: &[Place]) -> Result<Vec<InputFile>, Failure> {
+fn expand(places: &[Location]) -> Result<Vec<InputFile>, Failure> {
     let host = host::identity();
     let patterns: Vec<_> = places
         .iter()
@@ -174,14 +174,14 @@ mod tests {
             fs::write(books.join(name), name).unwrap();
         }
         for (typed, first) in [("*.txt", "a.txt"), ("./*.txt", "./a.txt")] {
-            let place = Place::parse(typed, "input", &books).unwrap();
+            let place = Location::parse(typed, "input", &books).unwrap();
             let inputs = expand(&[place]).unwrap();
             assert_eq!(inputs.len(), 2, "{typed}");
             assert_eq!(inputs[0].display, first);
         }
-        let nothing = Place::parse("*.json", "input", &books).unwrap();
+        let nothing = Location::parse("*.json", "input", &books).unwrap();
         assert_eq!(expand(&[nothing]).unwrap_err().exit, 3);
-        let itself = Place::parse(".", "input", &books).unwrap();
+        let itself = Location::parse(".", "input", &books).unwrap();
         let inputs = expand(&[itself]).unwrap();
         let shown: Vec<&str> = inputs.iter().map(|input| input.display.as_str()).collect();
         assert_eq!(shown, ["./a.csv", "./a.txt", "./b.txt"]);

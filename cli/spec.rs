@@ -15,29 +15,29 @@ use vivat_shared::submission::Submission;
 use vivat_worker::Sharing;
 
 use crate::args::FlagSources;
-use crate::args::job::{WhatArgs, job_file};
+use crate::args::job::{ProgramArgs, job_file};
 use crate::args::reading::FormatArg;
 use crate::args::settings::{JobArgs, Param};
 use crate::failure::Failure;
 use crate::inputs;
 use crate::job_file::{self, JobFile, StepFile};
 use crate::path_params;
-use crate::paths::Place;
+use crate::paths::Location;
 use crate::piped::Piped;
 use crate::programs;
 use crate::quantity::{ByteSize, TimeSpan};
 use crate::reading::{check_reading, check_values, is_typed, reading_of, table_format};
 use crate::{query, task_flags};
 
-type SideFiles = Vec<(String, Place)>;
+type SideFiles = Vec<(String, Location)>;
 
 /// A job as the user asked for it. Only the place of its output may be missing.
 #[derive(Debug, Clone)]
 pub struct Draft {
     /// Inputs, resolved.
-    pub inputs: Vec<Place>,
+    pub inputs: Vec<Location>,
     /// Output, resolved, when one is named.
-    pub output: Option<Place>,
+    pub output: Option<Location>,
     /// How bytes become records.
     pub format: InputFormat,
     /// The steps that are submitted. One user step may expand into several.
@@ -51,7 +51,7 @@ pub struct Draft {
     /// Whether the output is a temporary directory that this process reads and removes.
     pub is_interim: bool,
     /// The file that this process makes of such an output.
-    pub final_file: Option<Place>,
+    pub final_file: Option<Location>,
     /// The dataset with the names of its inputs, if they are stored separately.
     pub names: Option<String>,
     /// The steps and side files with which programs over typed tables read rows of text. `None` if
@@ -87,7 +87,7 @@ impl Draft {
     /// Exit 2 for wrong usage and parameters, 3 for an unknown program or a job
     /// file that is not there.
     pub fn new(
-        what: WhatArgs,
+        what: ProgramArgs,
         args: &JobArgs,
         given: &FlagSources<'_>,
         directory: &Path,
@@ -95,7 +95,7 @@ impl Draft {
         let (what, module) = what.with_module();
         let file = match job_file(&what.program) {
             Some(path) => job_file::load(&path)?,
-            None => JobFile::of_program(&what.program),
+            None => JobFile::for_program(&what.program),
         };
         let mut settings = file.settings(given)?;
         let params: Vec<Param> = args.params.iter().cloned().chain(module).collect();
@@ -109,9 +109,9 @@ impl Draft {
             is_asked || !settings.keep_going && !steps.iter().any(query::is_each);
         let typed_inputs = typed_inputs?;
         let submission = inputs::submission(&steps, &typed_inputs);
-        let mut inputs = inputs::places(&typed_inputs, directory)?;
+        let mut inputs = inputs::locations(&typed_inputs, directory)?;
         let output = settings.output.as_deref();
-        let output = output.map(|typed| Place::parse(typed, "output", directory));
+        let output = output.map(|typed| Location::parse(typed, "output", directory));
         let output = output.transpose()?;
         let FormatArg {
             input: format,
@@ -125,7 +125,7 @@ impl Draft {
         let [of_text, of_types] = expanded.map(|expanded| {
             let (mut expanded, mut side_files) = (expanded?, side_files.clone());
             task_flags::apply(&mut expanded, &settings)?;
-            path_params::bring(&mut expanded, &mut side_files, directory)?;
+            path_params::attach(&mut expanded, &mut side_files, directory)?;
             Ok::<_, Failure>((expanded, side_files))
         });
         let (mut of_text, mut of_types) = (of_text?, of_types?);
@@ -262,7 +262,7 @@ fn side_files(
     let typed = args.side_files.iter();
     all.extend(typed.map(|file| (file.name.clone(), file.path.clone())));
     let place =
-        |(name, typed): (_, String)| Ok((name, Place::parse(&typed, "side file", directory)?));
+        |(name, typed): (_, String)| Ok((name, Location::parse(&typed, "side file", directory)?));
     all.into_iter().map(place).collect()
 }
 
@@ -290,19 +290,19 @@ fn check_flags(
 /// Returns a program's parameters, checked and with defaults. Builds the program, because some
 /// checks happen only there.
 pub fn parameters(step: &StepSpec) -> Result<Parameters, Failure> {
-    made(step).map(|(parameters, _)| parameters)
+    build_program(step).map(|(parameters, _)| parameters)
 }
 
 /// Returns whether small input files may share a task or a mapper. `slots` is the number of slots
 /// that can run the step's maps.
 pub fn sharing(step: &StepSpec, format: InputFormat, slots: u32) -> Sharing {
-    made(step).map_or(Sharing::Nothing, |(_, program)| {
-        Sharing::of(program.as_ref(), step.format(format), slots)
+    build_program(step).map_or(Sharing::Nothing, |(_, program)| {
+        Sharing::for_program(program.as_ref(), step.format(format), slots)
     })
 }
 
 /// Checks the parameters of a step, and builds its program.
-pub fn made(step: &StepSpec) -> Result<(Parameters, Box<dyn Executable>), Failure> {
+pub fn build_program(step: &StepSpec) -> Result<(Parameters, Box<dyn Executable>), Failure> {
     let entry = programs::find(&step.program)?;
     let refused = |error: ParameterError| Failure::from(&error.cause());
     let mut parameters = step.parameters.clone();
@@ -353,7 +353,7 @@ fn steps(
             };
             task_flags::check_reducers(&step)?;
             let format = settings.format.map_or(InputFormat::Text, |it| it.input);
-            let (_, executable) = made(&vivat_programs::with_format(&step, format))?;
+            let (_, executable) = build_program(&vivat_programs::with_format(&step, format))?;
             if step.closes && !executable.closes() {
                 let number = position + 1;
                 return Err(Failure::usage(format!(
@@ -443,7 +443,7 @@ fn expand(
         let expanded = vivat_programs::expand(step, format);
         let expanded = expanded.map_err(|error| Failure::from(&error.cause()))?;
         let query = match is_typed && read == InputFormat::Csv {
-            true => query::of_program(step, &parameters(step)?),
+            true => query::as_query(step, &parameters(step)?),
             false => None,
         };
         let expanded = query.map_or(expanded, |query| vec![query]);
@@ -485,7 +485,7 @@ fn notify(typed: &str) -> Result<Notify, Failure> {
 fn input_format(
     steps: &[StepSpec],
     settings: &JobArgs,
-    inputs: &[Place],
+    inputs: &[Location],
 ) -> Result<FormatArg, Failure> {
     Ok(match settings.format {
         Some(format) => accepted(steps, format)?,
@@ -548,9 +548,9 @@ fn first(steps: &[StepSpec]) -> Result<&'static ProgramEntry, Failure> {
 }
 
 /// Returns a directory of this machine as a place for output.
-pub fn local_output(path: PathBuf) -> Result<Place, Failure> {
+pub fn local_output(path: PathBuf) -> Result<Location, Failure> {
     let typed = path.to_string_lossy().into_owned();
-    Place::parse(&typed, "output", Path::new("/"))
+    Location::parse(&typed, "output", Path::new("/"))
 }
 
 #[cfg(test)]

@@ -153,7 +153,7 @@ async fn describe(
     if !nodes.iter().any(|node| node.worker.state.is_connected()) {
         return Err(Failure::failed("no worker is connected to store them"));
     }
-    let names = worker_names::of(&nodes);
+    let names = worker_names::from_nodes(&nodes);
     let (mut lines, mut ends) = (Vec::new(), BTreeMap::new());
     for job in jobs {
         if lines.len() >= BYTES_MAX {

@@ -9,11 +9,11 @@ use crate::failure::Failure;
 
 /// Columns and rows.
 #[derive(Debug)]
-pub struct Sheet {
+pub struct TextTable {
     table: Table,
 }
 
-impl Sheet {
+impl TextTable {
     /// Creates a table with these column headings.
     pub fn new(app: &App, heads: &[&str]) -> Self {
         let mut table = Table::new();

@@ -20,7 +20,7 @@ const WAITING: &str = "waiting";
 const LIVE_MAX: u32 = 1_000;
 
 /// What is printed or drawn.
-pub struct Shown {
+pub struct Attempts {
     /// Sorted by worker.
     pub runs: Vec<AttemptRun>,
     /// Masters that became leader while the job ran.
@@ -31,7 +31,7 @@ pub struct Shown {
     pub inputs: BTreeMap<TaskId, String>,
 }
 
-impl Shown {
+impl Attempts {
     /// Takes the slowest attempts of a summary, in their order.
     pub fn slowest(summary: &JobSummary) -> Self {
         Self {
@@ -61,7 +61,7 @@ pub async fn all_runs(
     client: &LeaderClient,
     job: JobId,
     nodes: &[NodeView],
-) -> Result<Shown, Failure> {
+) -> Result<Attempts, Failure> {
     let timeline = client.timeline(job).await?;
     let known = timeline.attempts.iter();
     let known = known.map(|span| span.ended_ms.unwrap_or(span.began_ms));
@@ -70,7 +70,7 @@ pub async fn all_runs(
         // Running attempts extend to the current time, which only the leader knows.
         end_ms = end_ms.max(client.summarize_job(job, 1, 1).await?.end_ms);
     }
-    Ok(Shown {
+    Ok(Attempts {
         runs: runs(&timeline.attempts, &slots(nodes)),
         leaders: timeline.leaders,
         inputs: timeline.inputs,
@@ -98,7 +98,7 @@ fn slots(nodes: &[NodeView]) -> BTreeMap<WorkerId, u32> {
 }
 
 /// Returns an attempt as JSON.
-pub fn row(run: &AttemptRun, shown: &Shown, names: &WorkerNames) -> Value {
+pub fn row(run: &AttemptRun, shown: &Attempts, names: &WorkerNames) -> Value {
     let span = &run.span;
     json!({
         "task": span.attempt.task.to_string(),

@@ -19,7 +19,7 @@ const DIRS_MAX: u32 = 1024;
 
 /// A directory that was taken. It is free again when this is dropped.
 #[derive(Debug)]
-pub struct Taken {
+pub struct LockedDir {
     _lock: FileLock,
 }
 
@@ -29,7 +29,7 @@ pub struct Taken {
 /// # Errors
 ///
 /// Returns an error if a directory cannot be created, or if all are taken.
-pub fn take(dir: &Path, all: &Path) -> io::Result<Option<Taken>> {
+pub fn take(dir: &Path, all: &Path) -> io::Result<Option<LockedDir>> {
     let before = fs::read_link(dir).ok();
     if before.is_none() && dir.exists() {
         return Ok(None);
@@ -41,7 +41,7 @@ pub fn take(dir: &Path, all: &Path) -> io::Result<Option<Taken>> {
             if before.as_ref() != Some(&chosen) {
                 link(&chosen, dir)?;
             }
-            return Ok(Some(Taken { _lock: lock }));
+            return Ok(Some(LockedDir { _lock: lock }));
         }
     }
     Err(io::Error::other(format!(

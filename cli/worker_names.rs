@@ -25,7 +25,7 @@ const LISTING_WORKERS: [&str; 3] = ["no-worker", "block-unreachable", "block-los
 pub type WorkerNames = BTreeMap<WorkerId, String>;
 
 /// Returns the names of the workers that have one.
-pub fn of(nodes: &[NodeView]) -> WorkerNames {
+pub fn from_nodes(nodes: &[NodeView]) -> WorkerNames {
     let named = nodes.iter().filter(|node| !node.name.is_empty());
     let named = named.map(|node| (node.worker.worker_id, node.name.clone()));
     named.collect()
@@ -33,10 +33,10 @@ pub fn of(nodes: &[NodeView]) -> WorkerNames {
 
 /// Asks the cluster for the names. Returns none if it does not answer soon, because an answer with
 /// ids is better than none.
-pub async fn ask(client: &LeaderClient) -> WorkerNames {
+pub async fn fetch(client: &LeaderClient) -> WorkerNames {
     let asked = tokio::time::timeout(ASKED_FOR_MAX, client.list_workers_briefly());
     match asked.await {
-        Ok(Ok(nodes)) => of(&nodes),
+        Ok(Ok(nodes)) => from_nodes(&nodes),
         Ok(Err(_)) | Err(_) => WorkerNames::new(),
     }
 }
@@ -52,7 +52,7 @@ pub fn label(worker: WorkerId, names: &WorkerNames) -> String {
 
 /// Like [`label`], for an entry in the list of workers.
 pub fn label_of(node: &NodeView) -> String {
-    label(node.worker.worker_id, &of(std::slice::from_ref(node)))
+    label(node.worker.worker_id, &from_nodes(std::slice::from_ref(node)))
 }
 
 /// Splits a message from the masters into words, and parses those that are worker ids. Text between
@@ -111,13 +111,13 @@ pub fn in_failure(text: &str, worker: Option<WorkerId>, names: &WorkerNames) -> 
 }
 
 /// Adds workers' names to a command's failure: inside the message, or in a separate field for JSON.
-pub async fn told(app: &App, mut failure: Failure) -> Failure {
+pub async fn name_workers(app: &App, mut failure: Failure) -> Failure {
     let lists_workers = LISTING_WORKERS.contains(&failure.code);
     if !lists_workers && failure.worker.is_none() {
         return failure;
     }
     let names = match app.client() {
-        Ok(client) => ask(&client).await,
+        Ok(client) => fetch(&client).await,
         // An embedded cluster has already shut down with its job.
         Err(_) => WorkerNames::new(),
     };

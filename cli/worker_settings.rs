@@ -31,7 +31,7 @@ const READS_BYTES_MAX: usize = 2_048;
 const LABELS_BYTES_MAX: usize = 16 * 1024 - 512;
 
 /// Adds the labels for a worker's settings. `memory_bytes` is for all its slots.
-pub fn tell(config: &mut WorkerConfig, memory_bytes: u64) {
+pub fn publish(config: &mut WorkerConfig, memory_bytes: u64) {
     let commands = &config.commands;
     let own_limit = commands.memory_bytes;
     let command_memory = own_limit.unwrap_or_else(|| command_memory_bytes(config.slots));
@@ -56,7 +56,7 @@ pub fn tell(config: &mut WorkerConfig, memory_bytes: u64) {
 /// Returns true if a worker lets jobs open all these files, judging by their paths alone.
 pub fn opens(node: &NodeView, files: &[PathBuf]) -> bool {
     let label = node.worker.labels.get(OPEN_FILES_LABEL);
-    let open = OpenFiles::of_label(label.map(String::as_str));
+    let open = OpenFiles::from_label(label.map(String::as_str));
     files.iter().all(|path| open.have(path))
 }
 
@@ -97,7 +97,7 @@ pub fn check_length(config: &WorkerConfig) -> Result<(), Failure> {
 struct Settings<'a>(&'a BTreeMap<String, String>);
 
 impl<'a> Settings<'a> {
-    fn of(node: &'a NodeView) -> Self {
+    fn from_node(node: &'a NodeView) -> Self {
         Self(&node.worker.labels)
     }
 
@@ -111,7 +111,7 @@ impl<'a> Settings<'a> {
 
     /// Returns the paths of a list, or `None` without the label.
     fn paths(&self, label: &str) -> Option<Vec<String>> {
-        let paths = OpenFiles::of_label(Some(self.text(label)?));
+        let paths = OpenFiles::from_label(Some(self.text(label)?));
         let paths = paths.paths().iter();
         Some(paths.map(|path| path.display().to_string()).collect())
     }
@@ -125,7 +125,7 @@ impl<'a> Settings<'a> {
 /// Returns the settings for scripts. Null means no limit, or that the worker does not report the
 /// setting.
 pub fn json(node: &NodeView) -> Value {
-    let settings = Settings::of(node);
+    let settings = Settings::from_node(node);
     json!({
         "programs": settings.programs(),
         "files": settings.paths(OPEN_FILES_LABEL),
@@ -142,7 +142,7 @@ pub fn json(node: &NodeView) -> Value {
 
 /// Returns the settings for people: names and values.
 pub fn lines(node: &NodeView) -> Vec<(&'static str, String)> {
-    let settings = Settings::of(node);
+    let settings = Settings::from_node(node);
     let programs = settings.programs();
     let programs = programs.map_or_else(|| "all".to_owned(), |only| only.join(", "));
     let files = match settings.text(OPEN_FILES_LABEL) {
@@ -226,7 +226,7 @@ mod tests {
         config.hours = Some("22:00-07:00".parse().unwrap());
         config.commands.memory_bytes = Some(1024 * 1024);
         config.commands.reads = vec!["/srv/models".into()];
-        tell(&mut config, 2 * 1024 * 1024);
+        publish(&mut config, 2 * 1024 * 1024);
         let node = node(config.labels);
         let told = json(&node);
         assert_eq!(told["hours"], "22:00-07:00");
@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn settings_that_masters_would_refuse_are_refused_with_the_name_of_the_longest() {
         let mut config = WorkerConfig::new("/w".into(), Vec::new());
-        tell(&mut config, 1);
+        publish(&mut config, 1);
         assert!(check_length(&config).is_ok());
         let networks = "10.0.0.0/24,".repeat(2_000);
         config.labels.insert(NETWORKS_LABEL.to_owned(), networks);

@@ -140,7 +140,7 @@ pub struct InitArgs {
 pub struct ReplaceArgs {
     /// The seat; add HOST:PORT if the new master has a different Raft address
     #[arg(value_name = "SEAT[=HOST:PORT]")]
-    pub place: Place,
+    pub place: SeatAddress,
     /// Replace the master even if it still answers; its data can then no longer be used
     #[arg(long)]
     pub although_it_answers: bool,
@@ -223,14 +223,14 @@ pub struct WaitArgs {
 
 /// A seat, and its master's Raft address if one is given.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct SeatAddress {
     /// The seat.
     pub seat: Seat,
     /// `HOST:PORT`.
     pub address: Option<String>,
 }
 
-impl std::str::FromStr for Place {
+impl std::str::FromStr for SeatAddress {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {

@@ -28,7 +28,7 @@ use crate::quantity::{Moment, TimeSpan};
 pub struct RunArgs {
     /// Program and inputs, or a job file.
     #[command(flatten)]
-    pub what: WhatArgs,
+    pub what: ProgramArgs,
     /// Run the program's simple reference version: one thread, no cluster
     #[arg(long)]
     pub sequential: bool,
@@ -64,7 +64,7 @@ pub enum ResultFormat {
 pub struct SubmitArgs {
     /// Program and inputs, or a job file.
     #[command(flatten)]
-    pub what: WhatArgs,
+    pub what: ProgramArgs,
     /// Wait until the job ends; the exit code gives its outcome
     #[arg(long)]
     pub wait: bool,
@@ -75,7 +75,7 @@ pub struct SubmitArgs {
 
 /// Program and inputs, or a job file.
 #[derive(Debug, Args)]
-pub struct WhatArgs {
+pub struct ProgramArgs {
     /// A program (`vivat program list`), or a job file that ends in .toml
     #[arg(value_name = "PROGRAM|JOB.toml")]
     pub program: String,
@@ -90,7 +90,7 @@ pub struct WhatArgs {
     pub more_inputs: Vec<String>,
 }
 
-impl WhatArgs {
+impl ProgramArgs {
     /// Returns the arguments unchanged, unless `--wasm` names a module. In that case the first word
     /// becomes an input, the program becomes `wasm`, and the module is returned as its parameter.
     #[must_use]
@@ -296,7 +296,7 @@ pub struct PlanArgs {
     pub stdout: Option<String>,
     /// Program and inputs, or a job file.
     #[command(flatten)]
-    pub what: WhatArgs,
+    pub what: ProgramArgs,
     /// How it would run.
     #[command(flatten)]
     pub job: JobArgs,

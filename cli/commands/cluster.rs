@@ -10,11 +10,11 @@ use super::{
 use crate::app::App;
 use crate::args::Print;
 use crate::args::cluster::{ClusterCommand, IdentityCommand};
-use crate::cluster::{level, look, not_stored, unstored, why_no_leader, why_not_following};
+use crate::cluster::{level, status, not_stored, unstored, why_no_leader, why_not_following};
 use crate::control_socket::{self, Question};
 use crate::failure::Failure;
 use crate::form;
-use crate::table::{Sheet, number, state, text};
+use crate::table::{TextTable, number, state, text};
 
 /// Runs the command.
 pub async fn cluster(app: &App, command: ClusterCommand) -> Result<(), Failure> {
@@ -36,7 +36,7 @@ pub async fn cluster(app: &App, command: ClusterCommand) -> Result<(), Failure> 
         }
         ClusterCommand::Status => {
             let client = app.client()?;
-            let view = look(&client).await?;
+            let view = status(&client).await?;
             status(app, &view)?;
             // Skip this extra call for scripts: they poll often, and the metrics have the same
             // data.
@@ -78,7 +78,7 @@ pub async fn cluster(app: &App, command: ClusterCommand) -> Result<(), Failure> 
 }
 
 async fn view(app: &App) -> Result<ClusterView, Failure> {
-    look(&app.client()?).await
+    status(&app.client()?).await
 }
 
 fn status(app: &App, view: &ClusterView) -> Result<(), Failure> {
@@ -148,7 +148,7 @@ fn members(app: &App, view: &ClusterView) -> Result<(), Failure> {
             "VERSION", "NODE", "PID", "RAFT", "HTTP", "PURGED", "HASH AT", "HASH",
         ]);
     }
-    let mut sheet = Sheet::new(app, &heads);
+    let mut sheet = TextTable::new(app, &heads);
     for master in &view.masters {
         sheet.row(row(master, wide));
     }

@@ -17,9 +17,9 @@ use crate::args::admission::{PartyCommand, TokenArgs, TokenCommand};
 use crate::failure::Failure;
 use crate::form;
 use crate::identity::unusable;
-use crate::joining::line;
+use crate::joining::read_first_line;
 use crate::quantity::TimeSpan;
-use crate::table::{Sheet, number, text};
+use crate::table::{TextTable, number, text};
 
 /// `vivat cluster token ...`
 pub async fn token(app: &App, command: TokenCommand) -> Result<(), Failure> {
@@ -87,7 +87,7 @@ async fn create(app: &App, client: &LeaderClient, args: &TokenArgs) -> Result<()
     ));
     if let Some(name) = args.id.clone() {
         let sort = role.into();
-        cluster_identity::tell_valid_keys(app, client, &Principal { sort, name }).await;
+        cluster_identity::note_valid_keys(app, client, &Principal { sort, name }).await;
     }
     Ok(())
 }
@@ -104,7 +104,7 @@ fn list_tokens(app: &App, tokens: &[TokenView]) -> Result<(), Failure> {
         }
         Print::Table | Print::Wide => {}
     }
-    let mut sheet = Sheet::new(
+    let mut sheet = TextTable::new(
         app,
         &["TOKEN", "ROLE", "FOR", "USES LEFT", "LASTS", "STATE", "AGE"],
     );
@@ -164,7 +164,7 @@ pub async fn party(app: &App, command: PartyCommand) -> Result<(), Failure> {
                     _ => Ok(()),
                 }
             };
-            crate::joining::patiently(std::time::Duration::from_secs(600), begin).await
+            crate::joining::retry_for(std::time::Duration::from_secs(600), begin).await
         }
         PartyCommand::Clear => {
             client.clear_party().await?;
@@ -193,7 +193,7 @@ async fn set_party(
     password_file: &Path,
     invited: &[Name],
 ) -> Result<(), Failure> {
-    let password = line(password_file)?;
+    let password = read_first_line(password_file)?;
     let salt: [u8; 16] = rand::random();
     let key = PasswordKey::derive(password.as_bytes(), &salt).map_err(|error| unusable(&error))?;
     client.set_party(&salt, &key, invited).await?;

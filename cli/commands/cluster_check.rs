@@ -19,7 +19,7 @@ use crate::app::App;
 use crate::args::Print;
 use crate::failure::{Failure, exit};
 use crate::form;
-use crate::table::{Sheet, number, state, text};
+use crate::table::{TextTable, number, state, text};
 
 /// Maximum number of retries while the masters share no index, which happens during writes.
 pub const LOOKS_MAX: u32 = 10;
@@ -114,7 +114,7 @@ fn print(app: &App, view: &ClusterView, index: u64, equal: bool) -> Result<(), F
         Print::Json | Print::Ndjson => app.json(&comparison(view, index, equal)),
         Print::Name => app.data(if equal { "equal\n" } else { "different\n" }),
         Print::Table | Print::Wide => {
-            let mut sheet = Sheet::new(app, &["SEAT", "ROLE", "APPLIED", "HASH AT", "HASH"]);
+            let mut sheet = TextTable::new(app, &["SEAT", "ROLE", "APPLIED", "HASH AT", "HASH"]);
             for master in &view.masters {
                 sheet.row([
                     number(master.seat.0),

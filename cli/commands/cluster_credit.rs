@@ -14,7 +14,7 @@ use crate::app::App;
 use crate::args::Print;
 use crate::failure::Failure;
 use crate::quantity::{ByteSize, TimeSpan};
-use crate::table::{Sheet, number, state, text};
+use crate::table::{TextTable, number, state, text};
 
 /// The credit of one name: what its worker gave, and what its client used.
 #[derive(Debug, Default)]
@@ -120,7 +120,7 @@ pub async fn list(app: &App) -> Result<(), Failure> {
         "BYTES GIVEN",
         "BYTES USED",
     ];
-    let mut sheet = Sheet::new(app, &heads);
+    let mut sheet = TextTable::new(app, &heads);
     let time = |ms| number(TimeSpan(Duration::from_millis(ms)));
     for balance in &balances {
         sheet.row([

@@ -17,7 +17,7 @@ use crate::args::Print;
 use crate::args::admission::{AllowArgs, RevokeArgs};
 use crate::failure::Failure;
 use crate::form;
-use crate::table::{Sheet, text};
+use crate::table::{TextTable, text};
 
 /// Number of digits of a key that are shown. That is enough to tell the keys of a member apart.
 const KEY_DIGITS_SHOWN: usize = 16;
@@ -46,7 +46,7 @@ pub async fn list(app: &App) -> Result<(), Failure> {
         "KEY AGE",
         "LAST USED",
     ];
-    let mut sheet = Sheet::new(app, &heads);
+    let mut sheet = TextTable::new(app, &heads);
     for member in &members {
         if member.keys.is_empty() {
             sheet.row(row(member, None));
@@ -219,15 +219,15 @@ async fn keys_of(client: &LeaderClient, who: &Principal) -> Result<Vec<KeyView>,
 }
 
 /// Says which keys of a member stay valid when it gets another one.
-pub async fn tell_valid_keys(app: &App, client: &LeaderClient, who: &Principal) {
+pub async fn note_valid_keys(app: &App, client: &LeaderClient, who: &Principal) {
     // Ignore errors: the command has succeeded, and this is only a remark.
     let keys = keys_of(client, who).await.unwrap_or_default();
     let valid = keys.iter().filter(|key| !key.revoked).map(|key| key.key);
-    tell_other_keys(app, who, &valid.collect::<Vec<_>>());
+    note_other_keys(app, who, &valid.collect::<Vec<_>>());
 }
 
 /// Says that a member still has these older keys, and how to revoke them.
-pub fn tell_other_keys(app: &App, who: &Principal, keys: &[Digest]) {
+pub fn note_other_keys(app: &App, who: &Principal, keys: &[Digest]) {
     if keys.is_empty() {
         return;
     }

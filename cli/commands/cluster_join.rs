@@ -12,7 +12,7 @@ use vivat_shared::caller::Principal;
 use vivat_shared::identity::{Access, Identity, Role};
 use vivat_shared::joining::Digest;
 
-use super::cluster_identity::tell_other_keys;
+use super::cluster_identity::note_other_keys;
 use crate::app::App;
 use crate::args::admission::JoinArgs;
 use crate::config::{self, Context};
@@ -90,7 +90,7 @@ async fn join_as_client(
         "\n{} knows the cluster as `{name}`:\n\n  vivat cluster status --context {name}",
         config_file.display()
     ));
-    tell_other_keys(app, &Principal::from(identity), &other_keys);
+    note_other_keys(app, &Principal::from(identity), &other_keys);
     Ok(())
 }
 

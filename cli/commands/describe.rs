@@ -19,10 +19,10 @@ use crate::commands::data;
 use crate::commands::job::quoted;
 use crate::failure::Failure;
 use crate::inputs;
-use crate::paths::{self, Place, PlaceKind};
+use crate::paths::{self, Location, LocationKind};
 use crate::quantity::ByteSize;
 use crate::reading::check_reading;
-use crate::table::{Sheet, number, text};
+use crate::table::{TextTable, number, text};
 
 /// How much of a dataset is fetched. This is more than is inspected, so the reader never hits the
 /// end of a truncated compressed file.
@@ -31,7 +31,7 @@ const FETCHED_BYTES: u64 = 80 * 1024 * 1024;
 const EXAMPLE_CHARACTERS: usize = 30;
 
 /// The description of an input, and its name.
-struct Found {
+struct DescribedInput {
     /// The input as it was typed, or the first file of this group if the input has several groups.
     name: String,
     /// Whether a job can use `name` to read only these files.
@@ -39,19 +39,19 @@ struct Found {
     files: DescribedFiles,
 }
 
-impl Found {
+impl DescribedInput {
     /// Names the groups of files that were found at a place.
-    fn at(place: &Place, groups: Vec<DescribedFiles>) -> Vec<Self> {
+    fn at(place: &Location, groups: Vec<DescribedFiles>) -> Vec<Self> {
         let is_whole = groups.len() == 1;
         // The query of a URL is not shown, because it may contain credentials.
-        let has_query = place.kind == PlaceKind::Url && place.path.contains('?');
+        let has_query = place.kind == LocationKind::Url && place.path.contains('?');
         let named = groups.into_iter().map(|files| Self {
             name: match is_whole {
                 true => place.display.clone(),
                 false => files.first.clone(),
             },
             // Jobs read datasets as a whole.
-            is_input: (is_whole || place.kind != PlaceKind::Dataset) && !has_query,
+            is_input: (is_whole || place.kind != LocationKind::Dataset) && !has_query,
             files,
         });
         named.collect()
@@ -64,12 +64,12 @@ pub async fn describe(app: &App, args: DescribeArgs) -> Result<(), Failure> {
     let reading = args.reading.reading(table);
     let flags = flags(&args.reading);
     check_reading(&reading, InputFormat::Csv)?;
-    let mut places = inputs::places(&args.inputs, &paths::here()?)?;
+    let mut places = inputs::locations(&args.inputs, &paths::current_dir()?)?;
     let _piped = inputs::take_piped(&mut places)?;
     let mut found = Vec::new();
     for place in places {
         let groups = of_place(app, place.clone(), &reading).await?;
-        found.extend(Found::at(&place, groups));
+        found.extend(DescribedInput::at(&place, groups));
     }
     match app.print {
         Print::Json | Print::Ndjson => {
@@ -95,13 +95,13 @@ pub async fn describe(app: &App, args: DescribeArgs) -> Result<(), Failure> {
 
 async fn of_place(
     app: &App,
-    place: Place,
+    place: Location,
     reading: &Reading,
 ) -> Result<Vec<DescribedFiles>, Failure> {
-    if place.kind == PlaceKind::Dataset {
+    if place.kind == LocationKind::Dataset {
         return of_dataset(app, &place, reading).await;
     }
-    let is_url = place.kind == PlaceKind::Url;
+    let is_url = place.kind == LocationKind::Url;
     of_pattern(place.input(&host::identity()), is_url, reading).await
 }
 
@@ -123,7 +123,7 @@ async fn of_pattern(
 /// Fetches the beginning of a dataset, and describes that.
 async fn of_dataset(
     app: &App,
-    place: &Place,
+    place: &Location,
     reading: &Reading,
 ) -> Result<Vec<DescribedFiles>, Failure> {
     let name = place.path.trim_start_matches(vivat_shared::dataset::SCHEME);
@@ -164,7 +164,7 @@ fn missing(files: &DescribedFiles, column: &ColumnDescription) -> f64 {
     column.missing as f64 / files.description.records.seen.max(1) as f64
 }
 
-fn form(found: &Found) -> Value {
+fn form(found: &DescribedInput) -> Value {
     let files = &found.files;
     let description = &files.description;
     let columns = description.columns.iter().map(|column| {
@@ -204,7 +204,7 @@ fn flags(typed: &ReadingArgs) -> String {
     settings.iter().filter_map(flag).collect()
 }
 
-fn print(app: &App, found: &Found, flags: &str) -> Result<(), Failure> {
+fn print(app: &App, found: &DescribedInput, flags: &str) -> Result<(), Failure> {
     let files = &found.files;
     let description = &files.description;
     let mut lines = vec![("format", format_of(files).to_owned())];
@@ -258,7 +258,7 @@ fn print(app: &App, found: &Found, flags: &str) -> Result<(), Failure> {
         return Ok(());
     }
     app.data("\n")?;
-    let mut sheet = Sheet::new(app, &["COLUMN", "TYPE", "MISSING", "EXAMPLES"]);
+    let mut sheet = TextTable::new(app, &["COLUMN", "TYPE", "MISSING", "EXAMPLES"]);
     for column in &description.columns {
         let examples = column.examples.iter().map(|example| shortened(example));
         sheet.row([
@@ -298,7 +298,7 @@ fn shortened(example: &str) -> String {
 
 /// Returns a command that groups the rows by the first text column without missing values, or else
 /// by the first column.
-fn next_line(found: &Found, flags: &str) -> String {
+fn next_line(found: &DescribedInput, flags: &str) -> String {
     let files = &found.files;
     let columns = &files.description.columns;
     let is_text = |column: &&ColumnDescription| {

@@ -11,7 +11,7 @@ use super::submit::submit_as;
 use crate::app::App;
 use crate::args::FlagSources;
 use crate::args::each::EachArgs;
-use crate::args::job::{PlanArgs, WhatArgs};
+use crate::args::job::{PlanArgs, ProgramArgs};
 use crate::args::settings::Param;
 use crate::failure::Failure;
 use crate::follow::check_success;
@@ -31,13 +31,13 @@ pub async fn each(app: &App, mut args: EachArgs, given: &FlagSources<'_>) -> Res
         ));
     }
     add_parameters(&mut args.job.params, &args.command, args.stdout);
-    let what = WhatArgs {
+    let what = ProgramArgs {
         program: EACH_PROGRAM.to_owned(),
         wasm: None,
         inputs: args.inputs,
         more_inputs: Vec::new(),
     };
-    let mut draft = Draft::new(what, &args.job, given, &paths::here()?)?;
+    let mut draft = Draft::new(what, &args.job, given, &paths::current_dir()?)?;
     fit_to_cluster(app, &mut draft).await?;
     match args.detach {
         true => submit_as(app, draft, false, None).await,

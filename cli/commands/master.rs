@@ -13,7 +13,7 @@ use vivat_identity::files::AUTHORITY_FILE;
 use vivat_master::Level;
 use vivat_master::config::{Listen, MasterConfig, Retention};
 use vivat_master::disk::Directory;
-use vivat_master::process::{Fatal, Master, Oversight, StartError};
+use vivat_master::process::{Fatal, Master, HealthHandle, StartError};
 use vivat_master::raft::{FatalReason, RaftLimits, Timing};
 use vivat_shared::ids::Seat;
 
@@ -57,7 +57,7 @@ pub async fn master(_app: &App, args: MasterArgs) -> Result<(), Failure> {
     };
     let mut master = started.map_err(refused)?;
     // This is the only place that sets it.
-    let _first = oversight.set(master.oversight());
+    let _first = oversight.set(master.health());
     // Dropping this set stops the background tasks.
     let mut beside = JoinSet::new();
     if let Some(store) = store {
@@ -85,7 +85,7 @@ pub async fn master(_app: &App, args: MasterArgs) -> Result<(), Failure> {
 async fn open_socket(
     dir: PathBuf,
     taken: Arc<Notify>,
-    master: Arc<OnceLock<Oversight>>,
+    master: Arc<OnceLock<HealthHandle>>,
 ) -> Option<ControlSocket> {
     taken.notified().await;
     control_socket::open(&dir, move |question| match master.get() {
@@ -107,7 +107,7 @@ fn answer_early(question: Question) -> control_socket::Answer {
 }
 
 /// Answers a question that comes through the socket in the master's directory.
-async fn answer(master: Oversight, question: Question) -> control_socket::Answer {
+async fn answer(master: HealthHandle, question: Question) -> control_socket::Answer {
     let sound = |problem: Option<&str>| match problem {
         Some(problem) => Err(problem.to_owned()),
         None => Ok("ok".to_owned()),

@@ -18,7 +18,7 @@ use crate::failure::{Failure, exit};
 use crate::form;
 use crate::quantity::{ByteSize, TimeSpan};
 use crate::signals::Interrupt;
-use crate::table::{Sheet, number, state, text};
+use crate::table::{TextTable, number, state, text};
 use crate::worker_names::{IDENTITY_PREFIX, find, label_of, namesake};
 use crate::worker_settings;
 
@@ -412,7 +412,7 @@ fn list(app: &App, nodes: &[NodeView]) -> Result<(), Failure> {
     if wide {
         heads.extend(["EPOCH", "PID", "SCORE", "DISK", "LABELS", "REASON"]);
     }
-    let mut sheet = Sheet::new(app, &heads);
+    let mut sheet = TextTable::new(app, &heads);
     for node in nodes {
         sheet.row(row(node, wide));
     }

@@ -7,7 +7,7 @@ use crate::app::App;
 use crate::args::{Print, ProgramCommand};
 use crate::failure::Failure;
 use crate::programs;
-use crate::table::{Sheet, text};
+use crate::table::{TextTable, text};
 
 /// Runs the command.
 pub fn program(app: &App, command: ProgramCommand) -> Result<(), Failure> {
@@ -31,7 +31,7 @@ fn list(app: &App) -> Result<(), Failure> {
             app.data(&names)
         }
         Print::Table | Print::Wide => {
-            let mut sheet = Sheet::new(app, &["PROGRAM", "FORMATS", "WHAT IT DOES"]);
+            let mut sheet = TextTable::new(app, &["PROGRAM", "FORMATS", "WHAT IT DOES"]);
             for entry in catalogue() {
                 sheet.row([
                     text(entry.name),
@@ -57,7 +57,7 @@ fn show(app: &App, entry: &ProgramEntry) -> Result<(), Failure> {
         formats(entry).join(", "),
         entry.example
     ))?;
-    let mut sheet = Sheet::new(app, &["PARAMETER", "DEFAULT", "TAKES", "MEANING"]);
+    let mut sheet = TextTable::new(app, &["PARAMETER", "DEFAULT", "TAKES", "MEANING"]);
     for parameter in entry.parameters {
         sheet.row([
             text(parameter.name),

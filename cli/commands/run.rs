@@ -15,15 +15,15 @@ use crate::app::App;
 use crate::args::job::RunArgs;
 use crate::args::{FlagSources, ProgressChoice};
 use crate::commands::job::{end_of, rounds_table, summary};
-use crate::commands::run_as::Written;
-use crate::commands::submit::{bring_and_submit, is_far, leave_names, submit_draft};
-use crate::commands::ui::{Beside, beside};
+use crate::commands::run_as::ResultFile;
+use crate::commands::submit::{upload_and_submit, needs_upload, leave_names, submit_draft};
+use crate::commands::ui::{PageServer, serve_in_background};
 use crate::commands::{data, output, table_file, upload};
 use crate::embedded::Embedded;
 
 use crate::failure::{Failure, exit};
 use crate::follow::{Ended, check_success, follow};
-use crate::paths::{self, Place, PlaceKind};
+use crate::paths::{self, Location, LocationKind};
 use crate::progress::Progress;
 use crate::quantity::TimeSpan;
 use crate::signals::Interrupt;
@@ -35,14 +35,14 @@ pub type OnEnd<'a> = dyn Fn(&JobView) -> Result<(), Failure> + 'a;
 
 /// Runs the command.
 pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    let mut draft = Draft::new(args.what, &args.job, given, &paths::here()?)?;
+    let mut draft = Draft::new(args.what, &args.job, given, &paths::current_dir()?)?;
     if args.sequential {
         draft.use_text_programs();
 
         return sequential::run(app, &draft);
     }
     fit_to_cluster(app, &mut draft).await?;
-    let written = Written::take(&mut draft, args.output_format)?;
+    let written = ResultFile::redirect(&mut draft, args.output_format)?;
     if let Some(advice) = draft.advice() {
         app.note(&advice);
     }
@@ -100,8 +100,8 @@ async fn run_watched(
         let scratch = std::env::temp_dir();
         let result = draft.output.is_none().then_some(scratch.as_path());
         let files: Vec<&Path> = draft.files_of_this_host().chain(result).collect();
-        let is_far = tokio::select! {
-            is_far = is_far(&client, &files) => is_far?,
+        let needs_upload = tokio::select! {
+            needs_upload = needs_upload(&client, &files) => needs_upload?,
             () = interrupt.wait() => return Err(interrupted("the job")),
         };
         let run = Run {
@@ -112,7 +112,7 @@ async fn run_watched(
             ended,
         };
         let page = page(app, &client, ui).await?;
-        let result = match is_far {
+        let result = match needs_upload {
             true => run.run_far(&mut draft, &mut interrupt).await,
             false => run.run(&draft, &mut interrupt).await,
         };
@@ -143,15 +143,15 @@ async fn run_watched(
 }
 
 /// Serves the pages if they are wanted.
-async fn page(app: &App, client: &LeaderClient, ui: bool) -> Result<Option<Beside>, Failure> {
+async fn page(app: &App, client: &LeaderClient, ui: bool) -> Result<Option<PageServer>, Failure> {
     match ui {
-        true => Ok(Some(beside(app, client).await?)),
+        true => Ok(Some(serve_in_background(app, client).await?)),
         false => Ok(None),
     }
 }
 
 /// Keeps serving the pages until Ctrl-C, if standard error is a terminal.
-async fn keep(app: &App, page: Option<Beside>, interrupt: &mut Interrupt) {
+async fn keep(app: &App, page: Option<PageServer>, interrupt: &mut Interrupt) {
     if page.is_some() && io::stderr().is_terminal() {
         app.note("the page stays until Ctrl-C");
         interrupt.wait().await;
@@ -161,7 +161,7 @@ async fn keep(app: &App, page: Option<Beside>, interrupt: &mut Interrupt) {
 /// Refuses datasets. A cluster inside this process starts empty, and its data ends with it.
 fn check_embedded(draft: &Draft) -> Result<(), Failure> {
     let mut places = draft.inputs.iter().chain(&draft.output);
-    match places.find(|place| place.kind == PlaceKind::Dataset) {
+    match places.find(|place| place.kind == LocationKind::Dataset) {
         Some(place) => Err(Failure::usage(format!(
             "`{}` is a dataset of a cluster, but no cluster is named",
             place.display
@@ -217,7 +217,7 @@ impl Run<'_> {
     /// `data get` handle Ctrl-C themselves.
     async fn run_far(&self, draft: &mut Draft, interrupt: &mut Interrupt) -> Result<(), Failure> {
         let (submitted, fetched) =
-            bring_and_submit(self.app, self.client, draft, true, true).await?;
+            upload_and_submit(self.app, self.client, draft, true, true).await?;
         let job = self.follow(submitted.job, interrupt).await?;
         self.print_json(draft, &job).await?;
         self.check_end(draft, &job).await?;
@@ -287,7 +287,7 @@ impl Run<'_> {
     async fn run_into(
         &self,
         draft: &Draft,
-        output: Place,
+        output: Location,
         interrupt: &mut Interrupt,
     ) -> Result<(), Failure> {
         let host = host::identity();

@@ -18,29 +18,29 @@ use crate::args::job::ResultFormat;
 use crate::commands::output;
 use crate::commands::table_file;
 use crate::failure::Failure;
-use crate::paths::{Place, PlaceKind};
+use crate::paths::{Location, LocationKind};
 use crate::query::{NoTable, no_table};
 use crate::spec::{Draft, local_output};
 
 /// Where the result of a job goes, and in which format.
 #[derive(Debug)]
-pub struct Written {
+pub struct ResultFile {
     format: ResultFormat,
     /// The file, or standard output.
-    file: Option<Place>,
+    file: Option<Location>,
     /// A file that exists is replaced.
     overwrites: bool,
     scratch: TempDir,
 }
 
-impl Written {
+impl ResultFile {
     /// Redirects the job's output to a temporary directory if the result must be converted.
     ///
     /// # Errors
     ///
     /// Exit 2 if the result is not a table, or does not go to a file of this machine; 4 if the file
     /// exists.
-    pub fn take(draft: &mut Draft, format: Option<ResultFormat>) -> Result<Option<Self>, Failure> {
+    pub fn redirect(draft: &mut Draft, format: Option<ResultFormat>) -> Result<Option<Self>, Failure> {
         let Some(format) = format else {
             return Ok(None);
         };
@@ -59,14 +59,14 @@ impl Written {
         }
         // Jobs already write CSV. It needs converting only to make a single file.
         let output = draft.output.as_ref();
-        let is_file = output.is_some_and(|place| place.kind == PlaceKind::Files);
+        let is_file = output.is_some_and(|place| place.kind == LocationKind::Files);
         if format == ResultFormat::Csv && !is_file {
             return Ok(None);
         }
         check_table(draft)?;
         let file = draft.output.take();
         match &file {
-            Some(place) if place.kind != PlaceKind::Files => {
+            Some(place) if place.kind != LocationKind::Files => {
                 return Err(Failure::usage(format!(
                     "--output-format writes a file of this machine, not {}",
                     place.display

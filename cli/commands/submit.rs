@@ -11,11 +11,11 @@ use crate::args::FlagSources;
 use crate::args::Print;
 use crate::args::job::SubmitArgs;
 use crate::commands::job::{summary, wait_for};
-use crate::commands::upload::{self, Brought, Uploads};
+use crate::commands::upload::{self, UploadScope, Uploads};
 use crate::failure::Failure;
 use crate::form;
 use crate::input_names::{self, Names};
-use crate::paths::{self, Place};
+use crate::paths::{self, Location};
 use crate::piped;
 use crate::quantity::TimeSpan;
 use crate::spec::Draft;
@@ -28,7 +28,7 @@ use vivat_shared::job::{JobSpec, OutputLocation};
 
 /// Submits, and waits when asked to.
 pub async fn submit(app: &App, args: SubmitArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    let mut draft = Draft::new(args.what, &args.job, given, &paths::here()?)?;
+    let mut draft = Draft::new(args.what, &args.job, given, &paths::current_dir()?)?;
     fit_to_cluster(app, &mut draft).await?;
     submit_as(app, draft, args.wait, args.job.timeout).await
 }
@@ -47,8 +47,8 @@ pub async fn submit_as(
     let client = app.client()?;
     let is_file = |path: &&Path| !piped::is_piped(path);
     let files: Vec<&Path> = draft.files_of_this_host().filter(is_file).collect();
-    let is_far = is_far(&client, &files).await?;
-    let (submitted, fetched) = bring_and_submit(app, &client, &mut draft, is_far, waits).await?;
+    let needs_upload = needs_upload(&client, &files).await?;
+    let (submitted, fetched) = upload_and_submit(app, &client, &mut draft, needs_upload, waits).await?;
     if !submitted.created {
         app.note(&format!(
             "{} was submitted before with this key",
@@ -84,24 +84,24 @@ pub async fn submit_as(
     ended
 }
 
-/// Copies local files to the cluster if `is_far`, and submits the job. Also returns the output's
+/// Copies local files to the cluster if `needs_upload`, and submits the job. Also returns the output's
 /// place if it is local and no worker can write there: the caller must fetch the result when the
 /// job is done.
 ///
 /// # Errors
 ///
-/// Those of [`check_fetched`], [`Uploads::bring`] and [`submit_draft`].
-pub async fn bring_and_submit(
+/// Those of [`check_fetched`], [`Uploads::upload`] and [`submit_draft`].
+pub async fn upload_and_submit(
     app: &App,
     client: &LeaderClient,
     draft: &mut Draft,
-    is_far: bool,
+    needs_upload: bool,
     waits: bool,
-) -> Result<(Submitted, Option<Place>), Failure> {
+) -> Result<(Submitted, Option<Location>), Failure> {
     let host = host::identity();
     let output = draft.output.clone();
     let (output, fetched) = match output {
-        Some(place) if is_far && !place.everyone => {
+        Some(place) if needs_upload && !place.everyone => {
             if draft.reuses() {
                 return Err(Failure::usage(format!(
                     "--reuse: no worker can read `{}`",
@@ -115,8 +115,8 @@ pub async fn bring_and_submit(
         Some(place) => (place.output(&host), None),
         None => (OutputLocation::Dataset { name: None }, None),
     };
-    let brought = if is_far { Brought::All } else { Brought::Piped };
-    let uploads = Uploads::bring(app, client, draft, brought).await?;
+    let brought = if needs_upload { UploadScope::All } else { UploadScope::Piped };
+    let uploads = Uploads::upload(app, client, draft, brought).await?;
     let submitted = match draft.spec(output, &host) {
         Ok(spec) => submit_with_names(client, draft, &spec, NamesStay::ForRetries).await,
         Err(failure) => Err(failure),
@@ -199,7 +199,7 @@ async fn leave(client: &LeaderClient, names: &str) {
 /// # Errors
 ///
 /// If there is no leader.
-pub async fn is_far(client: &LeaderClient, files: &[&Path]) -> Result<bool, Failure> {
+pub async fn needs_upload(client: &LeaderClient, files: &[&Path]) -> Result<bool, Failure> {
     if files.is_empty() {
         return Ok(false);
     }
@@ -211,7 +211,7 @@ pub async fn is_far(client: &LeaderClient, files: &[&Path]) -> Result<bool, Fail
     let any_live = nodes.iter().any(|node| node.worker.state.is_connected());
     let any_here = nodes.iter().any(|node| {
         let label = node.worker.labels.get(OPEN_FILES_LABEL);
-        let open = OpenFiles::of_label(label.map(String::as_str));
+        let open = OpenFiles::from_label(label.map(String::as_str));
         let is_here = node.host == host && node.worker.state.is_connected();
         is_here && files.iter().all(|path| open.have(path))
     });
@@ -223,7 +223,7 @@ pub async fn is_far(client: &LeaderClient, files: &[&Path]) -> Result<bool, Fail
 /// # Errors
 ///
 /// Exit 2 if the command does not wait for the job, 4 if the output exists.
-fn check_fetched(place: &Place, waits: bool) -> Result<(), Failure> {
+fn check_fetched(place: &Location, waits: bool) -> Result<(), Failure> {
     if !waits {
         return Err(Failure::usage(format!(
             "no worker can write to `{}`, and this command does not wait to fetch the result",

@@ -12,7 +12,7 @@ use vivat_shared::view::JobView;
 
 use crate::app::App;
 use crate::args::ui::TopArgs;
-use crate::cluster::{look, running_first, why_no_leader};
+use crate::cluster::{status, running_first, why_no_leader};
 use crate::commands::screen::Screen;
 use crate::failure::Failure;
 use crate::form;
@@ -49,7 +49,7 @@ pub async fn top(app: &App, args: &TopArgs) -> Result<(), Failure> {
         let text = tokio::select! {
             () = interrupt.wait() => return Ok(()),
             () = screen.quit() => return Ok(()),
-            look = Look::take(&client, args.jobs, true) => match look {
+            look = Frame::take(&client, args.jobs, true) => match look {
                 Ok(look) => look.text(),
                 Err(failure) => failure.message,
             },
@@ -59,9 +59,9 @@ pub async fn top(app: &App, args: &TopArgs) -> Result<(), Failure> {
 }
 
 async fn once(app: &App, client: &LeaderClient, jobs: u32) -> Result<(), Failure> {
-    let look = Look::take(client, jobs, false).await?;
+    let look = Frame::take(client, jobs, false).await?;
     if app.print.is_json() {
-        let names = worker_names::of(&look.nodes);
+        let names = worker_names::from_nodes(&look.nodes);
         let jobs = look.jobs.jobs.iter().map(|job| form::job(job, &names));
         return app.json(&serde_json::json!({
             "cluster": form::cluster(&look.cluster),
@@ -73,17 +73,17 @@ async fn once(app: &App, client: &LeaderClient, jobs: u32) -> Result<(), Failure
 }
 
 /// The state of the cluster at one moment.
-struct Look {
+struct Frame {
     cluster: ClusterView,
     nodes: Vec<NodeView>,
     jobs: JobPage,
 }
 
-impl Look {
+impl Frame {
     /// Queries the cluster. `brief` skips counting each worker's blocks and segments, which is
     /// slow. Only the JSON shows those counts.
     async fn take(client: &LeaderClient, limit: u32, brief: bool) -> Result<Self, Failure> {
-        let cluster = look(client).await?;
+        let cluster = status(client).await?;
 
         let none = JobPage {
             jobs: Vec::new(),

@@ -47,12 +47,12 @@ fn tell_password(app: &App, ui: &Ui) {
 /// # Errors
 ///
 /// If there is no free port.
-pub async fn beside(app: &App, client: &LeaderClient) -> Result<Beside, Failure> {
+pub async fn serve_in_background(app: &App, client: &LeaderClient) -> Result<PageServer, Failure> {
     let ui = Ui::start(client, &UiArgs::default()).await?;
     let address = ui.address();
     app.note(&format!("the page is at {address}"));
     open(&address);
-    Ok(Beside(tokio::spawn(async move {
+    Ok(PageServer(tokio::spawn(async move {
         if let Err(failure) = ui.serve().await {
             crate::app::note(&failure.message);
         }
@@ -61,9 +61,9 @@ pub async fn beside(app: &App, client: &LeaderClient) -> Result<Beside, Failure>
 
 /// Pages that are served until this is dropped.
 #[derive(Debug)]
-pub struct Beside(tokio::task::JoinHandle<()>);
+pub struct PageServer(tokio::task::JoinHandle<()>);
 
-impl Drop for Beside {
+impl Drop for PageServer {
     fn drop(&mut self) {
         self.0.abort();
     }

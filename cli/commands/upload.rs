@@ -20,7 +20,7 @@ use crate::args::Print;
 use crate::args::data::PutArgs;
 use crate::commands::data::{self, Origin, Source, Sources};
 use crate::failure::Failure;
-use crate::paths::{Place, PlaceKind};
+use crate::paths::{Location, LocationKind};
 use crate::piped;
 use crate::quantity::ByteSize;
 use crate::query;
@@ -31,15 +31,15 @@ const CUT_ANYWHERE: InputFormat = InputFormat::Fixed(1);
 
 /// Which files of this machine are copied to the workers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Brought {
+pub enum UploadScope {
     /// All files, because no worker can read them here.
     All,
     /// Only piped data, because its copy is removed when this command ends.
     Piped,
 }
 
-impl Brought {
-    fn has(self, place: &Place) -> bool {
+impl UploadScope {
+    fn has(self, place: &Location) -> bool {
         let is_wanted = self == Self::All || piped::is_piped(Path::new(&place.path));
         is_wanted && !place.everyone
     }
@@ -58,11 +58,11 @@ impl Uploads {
     /// # Errors
     ///
     /// Those of `data put`. What was already copied is removed.
-    pub async fn bring(
+    pub async fn upload(
         app: &App,
         client: &LeaderClient,
         draft: &mut Draft,
-        brought: Brought,
+        brought: UploadScope,
     ) -> Result<Self, Failure> {
         let mut uploads = Self::default();
         let done = uploads.bring_all(app, draft, brought).await;
@@ -77,7 +77,7 @@ impl Uploads {
         &mut self,
         app: &App,
         draft: &mut Draft,
-        brought: Brought,
+        brought: UploadScope,
     ) -> Result<(), Failure> {
         // The same key gives the datasets the same names, and so makes the same job.
         let key = match &draft.key {
@@ -93,7 +93,7 @@ impl Uploads {
             draft.format
         };
         let go_together =
-            |one: &Place, next: &Place| !are_tables && brought.has(one) == brought.has(next);
+            |one: &Location, next: &Location| !are_tables && brought.has(one) == brought.has(next);
         for places in typed.chunk_by(go_together) {
             if !brought.has(&places[0]) {
                 draft.inputs.extend_from_slice(places);
@@ -122,7 +122,7 @@ impl Uploads {
         key: u64,
         load: Load,
         format: InputFormat,
-    ) -> Result<Place, Failure> {
+    ) -> Result<Location, Failure> {
         let name = format!("upload-{key:016x}-{}", self.names.len());
         let args = PutArgs {
             name: name.clone(),
@@ -142,8 +142,8 @@ impl Uploads {
             ..app.clone()
         };
         data::put_sources(&aside, args, sources).await?;
-        let place = Place {
-            kind: PlaceKind::Dataset,
+        let place = Location {
+            kind: LocationKind::Dataset,
             path: format!("{SCHEME}{name}"),
             display: load.display,
             everyone: true,
@@ -194,7 +194,7 @@ impl Load {
         }
     }
 
-    fn side_file(place: &Place) -> Result<Self, Failure> {
+    fn side_file(place: &Location) -> Result<Self, Failure> {
         let path = Path::new(&place.path);
         match path.metadata() {
             Ok(metadata) if metadata.is_dir() => Err(Failure::usage(format!(
@@ -213,7 +213,7 @@ impl Load {
 
 /// Lists the files at the places, grouped into few datasets. For `each`, a file's name in its
 /// dataset is the one below which its results go.
-async fn loads(places: &[Place], are_tables: bool, is_each: bool) -> Result<Vec<Load>, Failure> {
+async fn loads(places: &[Location], are_tables: bool, is_each: bool) -> Result<Vec<Load>, Failure> {
     let host = host::identity();
     let patterns = places.iter().map(|place| place.clone().input(&host));
     let patterns: Vec<_> = patterns.collect();
@@ -299,7 +299,7 @@ pub async fn fetch(
     app: &App,
     client: &LeaderClient,
     result: &str,
-    place: &Place,
+    place: &Location,
 ) -> Result<(), Failure> {
     let name = result.trim_start_matches(SCHEME);
     let directory = Path::new(&place.path);

@@ -18,7 +18,7 @@ use crate::args::data::ValueCommand;
 use crate::failure::Failure;
 use crate::form;
 use crate::quantity::ByteSize;
-use crate::table::{Sheet, number, text};
+use crate::table::{TextTable, number, text};
 
 /// Runs the command.
 pub async fn value(app: &App, command: ValueCommand) -> Result<(), Failure> {
@@ -142,7 +142,7 @@ fn list(app: &App, values: &[ValueView]) -> Result<(), Failure> {
         }
         Print::Table | Print::Wide => {}
     }
-    let mut sheet = Sheet::new(app, &["NAME", "VERSION", "SIZE", "AGE"]);
+    let mut sheet = TextTable::new(app, &["NAME", "VERSION", "SIZE", "AGE"]);
     for value in values {
         sheet.row([
             text(&value.name),

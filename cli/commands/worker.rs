@@ -17,7 +17,7 @@ use crate::args::process::WorkerArgs;
 use crate::control_socket::{self, Question};
 use crate::failure::{Failure, chain, exit};
 use crate::identity::{self, unusable};
-use crate::joining::{Invitation, host_name, own_address, patiently};
+use crate::joining::{Invitation, host_name, own_address, retry_for};
 use crate::parent;
 use crate::quantity::TimeSpan;
 use crate::signals::Interrupt;
@@ -133,7 +133,7 @@ async fn join(args: &WorkerArgs) -> Result<Option<Vec<String>>, Failure> {
     }
     let joined = match joining.join_within {
         Some(TimeSpan(time_max)) => {
-            patiently(time_max, async || invitation.join(&identity).await).await?
+            retry_for(time_max, async || invitation.join(&identity).await).await?
         }
         None => invitation.join(&identity).await?,
     };
@@ -196,7 +196,7 @@ async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
     if identity.exists() {
         let transport = identity::transport(&identity)?;
         identity::renew(&transport, identity, config.cluster.clone());
-        config.ground.transport = transport;
+        config.environment.transport = transport;
     }
     config.slots = slots;
     config.slot_memory_bytes = usize::try_from(slot_bytes).unwrap_or(usize::MAX);
@@ -224,7 +224,7 @@ async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
     crate::sandbox::set(&mut config, args.commands).await?;
     config.hours = args.hours;
     config.bandwidth_bytes_per_second = args.bandwidth.map(|bytes| bytes.0);
-    worker_settings::tell(&mut config, args.memory.0);
+    worker_settings::publish(&mut config, args.memory.0);
     worker_settings::check_length(&config)?;
     config.fail_after = args.fail_after;
     config.load_probability = args.load_probability;

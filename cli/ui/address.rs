@@ -20,7 +20,7 @@ pub struct Address {
 
 impl Address {
     /// Reads an address. Empty parameters count as missing, because forms send all their fields.
-    pub fn of(uri: &Uri) -> Self {
+    pub fn from_uri(uri: &Uri) -> Self {
         let query = parse(uri.query().unwrap_or_default().as_bytes());
         let query = query.into_owned().filter(|(_, value)| !value.is_empty());
         Self {
@@ -65,7 +65,7 @@ impl Address {
     }
 
     /// Returns the address of the page's JSON.
-    pub fn of_json(&self) -> String {
+    pub fn json_link(&self) -> String {
         self.with(&[(FORMAT, JSON)])
     }
 
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     fn address(text: &str) -> Address {
-        Address::of(&text.parse().unwrap())
+        Address::from_uri(&text.parse().unwrap())
     }
 
     #[test]
@@ -101,7 +101,7 @@ mod tests {
             "/jobs?from=100&text=a%26b+c"
         );
         assert!(!address.wants_json());
-        assert!(Address::of(&address.of_json().parse().unwrap()).wants_json());
+        assert!(Address::from_uri(&address.json_link().parse().unwrap()).wants_json());
     }
 
     #[test]

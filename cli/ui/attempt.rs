@@ -35,7 +35,7 @@ pub async fn page(site: &Site, attempt: AttemptId) -> Result<Page, Failure> {
     };
     let (content, problem) = read(site, &entry).await?;
     let from = content.floor_char_boundary(content.len().saturating_sub(SHOWN_BYTES_MAX));
-    let names = worker_names::of(&site.nodes().await);
+    let names = worker_names::from_nodes(&site.nodes().await);
     Ok(Page {
         title: attempt.to_string(),
         command,
@@ -134,7 +134,7 @@ impl Running {
         })?;
         let nodes = site.nodes().await;
         let workers = Workers::of(client).await?;
-        let log = match logs::RunningLogs::of(client, &workers, id, &nodes).await {
+        let log = match logs::RunningLogs::open(client, &workers, id, &nodes).await {
             Some(logs) => logs.end(&span).await,
             None => None,
         };
@@ -142,7 +142,7 @@ impl Running {
         let status = statuses.find(|status| status.attempt == attempt);
         Ok(Self {
             worker: span.worker,
-            names: worker_names::of(&nodes),
+            names: worker_names::from_nodes(&nodes),
             status: status.map(|status| status.text),
             log,
         })

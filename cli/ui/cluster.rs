@@ -13,9 +13,9 @@ use super::Page;
 use super::address::Address;
 use super::frame::{heads, state, table, text};
 use super::overview::Overview;
-use super::part::{Part, from};
+use super::part::{Pagination, from};
 use super::site::Site;
-use crate::cluster::{level, look, why_not_following};
+use crate::cluster::{level, status, why_not_following};
 use crate::failure::Failure;
 use crate::form;
 use crate::quantity::{ByteSize, TimeSpan};
@@ -30,7 +30,7 @@ const HEARD_NOW_MS: u64 = 3_000;
 /// Makes the page.
 pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
     let first = from(address)? as usize;
-    let view = look(site.client()).await?;
+    let view = status(site.client()).await?;
     // Only a leader knows the workers.
     let nodes = match view.leader_seat {
         // The JSON also lists what is still needed from each worker, which is slow to compute.
@@ -149,7 +149,7 @@ fn workers(nodes: &[NodeView], first: usize, address: &Address) -> Markup {
         "Labels",
     ];
     let until = nodes.len().min(first.saturating_add(WORKERS_MAX));
-    let part = Part {
+    let part = Pagination {
         shown: first..until,
         all: nodes.len(),
         step: WORKERS_MAX,
@@ -245,7 +245,7 @@ mod tests {
 
     fn shown(heard_ms: u64, from: usize) -> String {
         let nodes: Vec<NodeView> = (0..1_001).map(|id| node(id, heard_ms)).collect();
-        let address = Address::of(&"/".parse().unwrap());
+        let address = Address::from_uri(&"/".parse().unwrap());
         workers(&nodes, from, &address).into_string()
     }
 

@@ -11,7 +11,7 @@ use super::Page;
 use super::address::{Address, encoded};
 use super::frame::{heads, table, text};
 use super::job::worker;
-use super::part::{Part, from};
+use super::part::{Pagination, from};
 use super::site::Site;
 use crate::failure::Failure;
 use crate::form;
@@ -44,11 +44,11 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
     };
     let short: u64 = datasets.iter().map(|it| u64::from(it.short_blocks)).sum();
     let lost: u64 = datasets.iter().map(|it| u64::from(it.lost_blocks)).sum();
-    let names = worker_names::of(&site.nodes().await);
+    let names = worker_names::from_nodes(&site.nodes().await);
     let from = from(address)? as usize;
     let until = datasets.len().min(from.saturating_add(DATASETS_MAX));
     let shown = datasets.get(from..until).unwrap_or(&[]);
-    let part = Part {
+    let part = Pagination {
         shown: from..until,
         all: datasets.len(),
         step: DATASETS_MAX,
@@ -140,8 +140,8 @@ pub async fn dataset(site: &Site, address: &Address, name: &str) -> Result<Page,
     let (client, first) = (site.client(), from(address)?);
     let (view, _) = client.get_dataset(name).await?;
     let blocks = client.list_blocks(view.id, first, BLOCKS_MAX).await?;
-    let names = worker_names::of(&site.nodes().await);
-    let part = Part {
+    let names = worker_names::from_nodes(&site.nodes().await);
+    let part = Pagination {
         shown: first as usize..(first as usize).saturating_add(blocks.items.len()),
         all: blocks.total as usize,
         step: BLOCKS_MAX as usize,

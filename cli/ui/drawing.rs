@@ -11,7 +11,7 @@ use vivat_shared::shown::thousands;
 use vivat_shared::view::JobView;
 
 use crate::chart::{self, Drawing, Scale, WIDTH, axis, begin, change_of_leader, line, worker_name};
-use crate::timeline::Shown;
+use crate::timeline::Attempts;
 
 /// Maximum number of attempts that are drawn as bars.
 const BARS_MAX: u32 = 1_200;
@@ -27,10 +27,10 @@ pub fn is_summed_up(summary: &JobSummary) -> bool {
 }
 
 /// Draws the timeline of a job as a part of a page.
-pub fn of(
+pub fn timeline(
     job: &JobView,
     summary: &JobSummary,
-    shown: &Shown,
+    shown: &Attempts,
     names: &BTreeMap<WorkerId, String>,
 ) -> String {
     let title = job.job_id.to_string();

@@ -52,7 +52,7 @@ pub fn content(address: &Address, page: &Page) -> Markup {
             @if !page.command.is_empty() {
                 "In a terminal: " code { (text(&page.command)) } " · "
             }
-            a href=(address.of_json()) aria-label="This page as JSON" { "as JSON" }
+            a href=(address.json_link()) aria-label="This page as JSON" { "as JSON" }
         }
     }
 }

@@ -47,7 +47,7 @@ impl Guard {
 
     fn with(names: &[String], password: Option<&str>, at: SocketAddr) -> Self {
         let own = crate::joining::host_name();
-        let names = Names::of(names.iter().chain([&own]).map(String::as_str));
+        let names = Names::from_addresses(names.iter().chain([&own]).map(String::as_str));
         let access = match password {
             Some(password) => {
                 let pair = STANDARD.encode(format!("{USER}:{password}"));

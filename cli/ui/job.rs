@@ -19,14 +19,14 @@ use vivat_shared::view::{JobState, JobView, WaitReason};
 use super::address::Address;
 use super::cluster::span;
 use super::frame::{heads, lines, state, table, text};
-use super::result::{self, Beginning};
+use super::result::{self, ResultPreview};
 use super::site::Site;
 use super::{Page, drawing, overview, steps, tasks};
 
 use crate::failure::Failure;
 use crate::quantity::ByteSize;
 
-use crate::timeline::{Shown, all_runs};
+use crate::timeline::{Attempts, all_runs};
 use crate::worker_names::{self, WorkerNames};
 use crate::{curve, failed_inputs, form, job_text, passed_over, stages, timeline, unrecognised};
 
@@ -48,8 +48,8 @@ pub struct Facts {
     /// Names of workers.
     pub names: WorkerNames,
     /// All attempts, or the slowest if there are many.
-    pub attempts: Shown,
-    result: Option<Beginning>,
+    pub attempts: Attempts,
+    result: Option<ResultPreview>,
     failed: Vec<FailedInput>,
     drawing: String,
     /// False for a report file, which has no other pages to link to.
@@ -58,7 +58,7 @@ pub struct Facts {
 
 impl Facts {
     /// Fetches the facts from the cluster.
-    pub async fn of(site: &Site, id: JobId) -> Result<Self, Failure> {
+    pub async fn fetch(site: &Site, id: JobId) -> Result<Self, Failure> {
         let client = site.client();
         let (job, spec) = client.get_submitted_job(id).await?;
         let waits = !job.state.is_final() && !job.reason.is_empty();
@@ -75,12 +75,12 @@ impl Facts {
             site.logs(id),
         );
         let summary = summary?;
-        let names = worker_names::of(&nodes);
+        let names = worker_names::from_nodes(&nodes);
         let attempts = match drawing::is_summed_up(&summary) {
-            true => Shown::slowest(&summary),
+            true => Attempts::slowest(&summary),
             false => all_runs(client, id, &nodes).await?,
         };
-        let drawing = drawing::of(&job, &summary, &attempts, &names);
+        let drawing = drawing::timeline(&job, &summary, &attempts, &names);
         // A page that is drawn every second must not read all logs. Without them, it has the count.
         let failed = match job.state.is_final() {
             true => failed_inputs::list(client, &job).await.unwrap_or_default(),
@@ -88,7 +88,7 @@ impl Facts {
         };
         let succeeded = job.state == JobState::Succeeded;
         let result = match succeeded {
-            true => result::of(client, &job, spec.as_ref()).await,
+            true => result::preview(client, &job, spec.as_ref()).await,
             false => None,
         };
         Ok(Self {
@@ -109,7 +109,7 @@ impl Facts {
 
 /// Makes the page.
 pub async fn page(site: &Site, address: &Address, id: JobId) -> Result<Page, Failure> {
-    let facts = Facts::of(site, id).await?;
+    let facts = Facts::fetch(site, id).await?;
     Ok(Page {
         title: title(&facts.job),
         command: format!("vivat job show {id}"),

@@ -43,7 +43,7 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
     let found = site.client().find_jobs(&asked.query()).await?;
     // The table names no workers.
     let names = match address.wants_json() {
-        true => worker_names::of(&site.nodes().await),
+        true => worker_names::from_nodes(&site.nodes().await),
         false => WorkerNames::new(),
     };
     let heads = html! {

@@ -95,7 +95,7 @@ pub async fn stream(State(live): State<Live>, Query(wanted): Query<Wanted>) -> R
     let Ok(uri) = wanted.page.parse::<Uri>() else {
         return StatusCode::BAD_REQUEST.into_response();
     };
-    let updates = Updates::new(&live, Address::of(&uri));
+    let updates = Updates::new(&live, Address::from_uri(&uri));
     let events = stream::unfold(updates, |mut updates| async move {
         let event = updates.next().await?;
         Some((Ok::<_, Infallible>(event), updates))
@@ -107,7 +107,7 @@ pub async fn stream(State(live): State<Live>, Query(wanted): Query<Wanted>) -> R
 
 /// The content of a page.
 #[derive(Clone)]
-struct Made {
+struct Rendered {
     /// When the cluster was asked.
     at: Instant,
     /// The same `Arc` as before if nothing has changed.
@@ -116,7 +116,7 @@ struct Made {
 
 /// A page that has viewers.
 struct Watched {
-    made: watch::Receiver<Option<Made>>,
+    made: watch::Receiver<Option<Rendered>>,
     calls: Arc<Calls>,
     making: JoinHandle<()>,
 }
@@ -153,7 +153,7 @@ impl Watched {
 async fn keep_making(
     live: Live,
     address: Address,
-    made: watch::Sender<Option<Made>>,
+    made: watch::Sender<Option<Rendered>>,
     calls: Arc<Calls>,
 ) {
     let mut decisions = Decisions::new(live.site.applied_index());
@@ -188,7 +188,7 @@ async fn keep_making(
                 let same = last.filter(|last| **last == *text);
                 unchanged = if same.is_some() { unchanged + 1 } else { 0 };
                 let text = same.unwrap_or_else(|| text.into());
-                *made = Some(Made { at, text });
+                *made = Some(Rendered { at, text });
             });
         }
         tokio::select! {
@@ -239,7 +239,7 @@ struct Updates {
     leader: watch::Receiver<LeaderView>,
     _pulse: Arc<Pulse>,
     page: Arc<Watched>,
-    made: watch::Receiver<Option<Made>>,
+    made: watch::Receiver<Option<Rendered>>,
     /// Older content is not sent.
     not_before: Instant,
     /// The content that was sent last.
@@ -334,7 +334,7 @@ mod tests {
 
     use super::*;
 
-    async fn next(page: &Watched) -> Made {
+    async fn next(page: &Watched) -> Rendered {
         let mut made = page.made.clone();
         let made = made.wait_for(Option::is_some).await;
         let made = made.expect("the task runs").clone();
@@ -346,7 +346,7 @@ mod tests {
         // This page asks the cluster nothing.
         let client = LeaderClient::new(Vec::new(), ClientOptions::default());
         let live = Live::new(&Site::new(&client));
-        let address = |path: &str| Address::of(&path.parse().expect("a path"));
+        let address = |path: &str| Address::from_uri(&path.parse().expect("a path"));
         let (one, other) = (live.watch(address("/no")), live.watch(address("/no")));
         assert!(Arc::ptr_eq(&one, &other));
         assert_eq!(live.open(), 1);
@@ -411,8 +411,8 @@ mod tests {
     async fn new_viewer_does_not_interrupt_a_page_that_is_being_made() {
         let client = LeaderClient::new(Vec::new(), ClientOptions::default());
         let live = Live::new(&Site::new(&client));
-        let address = Address::of(&"/jobs".parse().expect("a path"));
-        let old = Made {
+        let address = Address::from_uri(&"/jobs".parse().expect("a path"));
+        let old = Rendered {
             at: Instant::now(),
             text: "old".into(),
         };

@@ -131,7 +131,7 @@ async fn answer(State(site): State<Site>, request: Request) -> Response {
     if request.method() != Method::GET {
         return StatusCode::METHOD_NOT_ALLOWED.into_response();
     }
-    let address = Address::of(request.uri());
+    let address = Address::from_uri(request.uri());
     if address.get("download").is_some() {
         return match route::download(&site, &address).await {
             Ok(response) => response,

@@ -15,7 +15,7 @@ pub fn from(address: &Address) -> Result<u32, Failure> {
 }
 
 /// A part of a long list.
-pub struct Part {
+pub struct Pagination {
     pub shown: Range<usize>,
     /// Length of the whole list.
     pub all: usize,
@@ -24,7 +24,7 @@ pub struct Part {
     pub what: &'static str,
 }
 
-impl Part {
+impl Pagination {
     /// Says which part this is, with links to the parts before and after it. Returns nothing if the
     /// whole list is shown.
     pub fn links(&self, address: &Address) -> Markup {

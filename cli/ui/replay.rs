@@ -49,7 +49,7 @@ pub async fn page(site: &Site, address: &Address, job: JobId) -> Result<Page, Fa
         job,
         unknown: started.saturating_sub(summary.attempts.into()),
         then,
-        names: worker_names::of(&site.nodes().await),
+        names: worker_names::from_nodes(&site.nodes().await),
         summary,
     };
     Ok(Page {

@@ -20,7 +20,7 @@ const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'";
 ///
 /// If a request to the cluster fails.
 pub async fn report(client: &LeaderClient, job: JobId) -> Result<String, Failure> {
-    let mut facts = Facts::of(&Site::new(client), job).await?;
+    let mut facts = Facts::fetch(&Site::new(client), job).await?;
     facts.is_served = false;
     let now = jiff::Timestamp::now().as_millisecond();
     let made = form::time(u64::try_from(now).unwrap_or(0));

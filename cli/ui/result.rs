@@ -31,7 +31,7 @@ const PARQUET_MAGIC: &[u8] = b"PAR1";
 const MANIFEST: &str = "_manifest.json";
 
 /// What is known of a result.
-pub struct Beginning {
+pub struct ResultPreview {
     /// Its first bytes.
     bytes: Vec<u8>,
     /// Its first rows, if it is a table.
@@ -44,7 +44,7 @@ pub struct Beginning {
 
 /// Returns the beginning of a result; `None` if it is elsewhere or cannot be read. A page is useful
 /// without it.
-pub async fn of(client: &LeaderClient, job: &JobView, spec: Option<&JobSpec>) -> Option<Beginning> {
+pub async fn preview(client: &LeaderClient, job: &JobView, spec: Option<&JobSpec>) -> Option<ResultPreview> {
     let mut found = read(client, job).await?;
     if job
         .programs
@@ -62,7 +62,7 @@ pub async fn of(client: &LeaderClient, job: &JobView, spec: Option<&JobSpec>) ->
     Some(found)
 }
 
-impl Beginning {
+impl ResultPreview {
     pub fn markup(&self, job: JobId) -> Markup {
         html! {
             h2 { "Result" }
@@ -132,7 +132,7 @@ fn first_rows(bytes: &[u8]) -> Option<Preview> {
     })
 }
 
-async fn read(client: &LeaderClient, job: &JobView) -> Option<Beginning> {
+async fn read(client: &LeaderClient, job: &JobView) -> Option<ResultPreview> {
     if let Some(name) = job.output.strip_prefix(SCHEME) {
         return of_dataset(client, name).await;
     }
@@ -141,7 +141,7 @@ async fn read(client: &LeaderClient, job: &JobView) -> Option<Beginning> {
     reading.await.ok()?
 }
 
-async fn of_dataset(client: &LeaderClient, name: &str) -> Option<Beginning> {
+async fn of_dataset(client: &LeaderClient, name: &str) -> Option<ResultPreview> {
     let (view, files) = client.get_dataset(name).await.ok()?;
     let workers = Workers::of(client).await.ok()?;
     let mut reader = DatasetReader::open(client, &workers, &view).await.ok()?;
@@ -164,11 +164,11 @@ async fn of_dataset(client: &LeaderClient, name: &str) -> Option<Beginning> {
     let table = tokio::task::spawn_blocking(move || {
         let (part, file) = (part?, tempfile::NamedTempFile::new().ok()?);
         std::fs::write(&file, part)
-            .and_then(|()| Preview::of_parquet(file.path(), LINES_MAX))
+            .and_then(|()| Preview::from_parquet(file.path(), LINES_MAX))
             .ok()
     });
     let files = files.into_iter();
-    Some(Beginning {
+    Some(ResultPreview {
         bytes,
         table: table.await.ok()?,
         unreadable: None,
@@ -180,11 +180,11 @@ async fn of_dataset(client: &LeaderClient, name: &str) -> Option<Beginning> {
 #[derive(Deserialize)]
 struct Manifest {
     job_id: String,
-    parts: Vec<Part>,
+    parts: Vec<ManifestPart>,
 }
 
 #[derive(Deserialize)]
-struct Part {
+struct ManifestPart {
     name: String,
     bytes: u64,
 }
@@ -193,12 +193,12 @@ struct Part {
 fn listed(directory: &Path, job: JobId) -> Option<Manifest> {
     let files = std::fs::read_dir(directory).ok()?.flatten();
     let part = |it: std::fs::DirEntry| {
-        Some(Part {
+        Some(ManifestPart {
             name: it.file_name().into_string().ok()?,
             bytes: it.metadata().ok()?.len(),
         })
     };
-    let (mut parts, others): (Vec<Part>, Vec<Part>) = files
+    let (mut parts, others): (Vec<ManifestPart>, Vec<ManifestPart>) = files
         .filter_map(part)
         .partition(|it| it.name.starts_with("part-"));
     parts.sort_by(|one, other| one.name.cmp(&other.name));
@@ -212,7 +212,7 @@ fn listed(directory: &Path, job: JobId) -> Option<Manifest> {
 }
 
 /// Reads a directory, if it is on this machine and this job wrote it.
-fn of_directory(directory: &Path, job: JobId) -> Option<Beginning> {
+fn of_directory(directory: &Path, job: JobId) -> Option<ResultPreview> {
     let manifest = match std::fs::read(directory.join(MANIFEST)) {
         Ok(bytes) => serde_json::from_slice(&bytes).ok()?,
         Err(_) => listed(directory, job)?,
@@ -228,13 +228,13 @@ fn of_directory(directory: &Path, job: JobId) -> Option<Beginning> {
         let file = File::open(directory.join(name)).ok()?;
         file.take(left).read_to_end(&mut bytes).ok()?;
         if bytes.starts_with(PARQUET_MAGIC) && table.is_none() {
-            table = Preview::of_parquet(&directory.join(name), LINES_MAX)
+            table = Preview::from_parquet(&directory.join(name), LINES_MAX)
                 .ok()
                 .filter(|it| it.total > 0);
         }
     }
     let parts = manifest.parts.into_iter();
-    Some(Beginning {
+    Some(ResultPreview {
         bytes,
         table,
         unreadable: None,

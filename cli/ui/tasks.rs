@@ -7,7 +7,7 @@ use super::address::Address;
 use super::drawing::is_summed_up;
 use super::frame::{state, table, text};
 use super::job::{Facts, running, worker};
-use super::part::{Part, from};
+use super::part::{Pagination, from};
 use crate::timeline::{result, seconds};
 
 const ROWS_MAX: usize = 15;
@@ -45,7 +45,7 @@ pub fn attempts(facts: &Facts, address: Option<&Address>) -> Markup {
     let first = runs
         .len()
         .min(address.and_then(|it| from(it).ok()).unwrap_or(0) as usize);
-    let part = Part {
+    let part = Pagination {
         shown: first..runs.len().min(first + ROWS_MAX),
         all: runs.len(),
         step: ROWS_MAX,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use vivat_core::duties::Retention;
-use vivat_ground::{Ground, Listener};
+use vivat_ground::{Environment, Listener};
 use vivat_identity::{Authority, Validity};
 use vivat_shared::ids::Seat;
 
@@ -84,7 +84,7 @@ pub struct MasterConfig {
     /// for clusters that end with their process.
     pub disk: Option<Arc<dyn Disk>>,
     /// Network, threads and wall clock.
-    pub ground: Ground,
+    pub environment: Environment,
 }
 
 impl MasterConfig {
@@ -111,7 +111,7 @@ impl MasterConfig {
             replace_lost_after: None,
             client_priority_max: 100,
             disk: None,
-            ground: Ground::default(),
+            environment: Environment::default(),
         }
     }
 

@@ -33,7 +33,7 @@ struct StragglerLabel {
 }
 
 impl StragglerLabel {
-    fn of(seat: Seat, straggler: &Straggler) -> Self {
+    fn new(seat: Seat, straggler: &Straggler) -> Self {
         Self {
             seat: seat.0,
             reason: straggler.reason.word(),
@@ -192,7 +192,7 @@ impl InSeconds {
         for (seat, straggler) in &snapshot.stragglers {
             let for_seconds = Duration::from_millis(straggler.for_ms).as_secs_f64();
             self.not_following
-                .get_or_create(&StragglerLabel::of(*seat, straggler))
+                .get_or_create(&StragglerLabel::new(*seat, straggler))
                 .set(for_seconds);
         }
     }
@@ -437,7 +437,7 @@ impl Metrics {
         self.not_following.clear();
         for (seat, straggler) in &snapshot.stragglers {
             self.not_following
-                .get_or_create(&StragglerLabel::of(*seat, straggler))
+                .get_or_create(&StragglerLabel::new(*seat, straggler))
                 .set(straggler.for_ms);
         }
         self.in_seconds.set(snapshot);

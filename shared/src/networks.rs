@@ -149,7 +149,7 @@ impl Networks {
     /// Reads the label that [`fmt::Display`] writes. Returns all networks if there is no label, or
     /// if only a newer release can read the label.
     #[must_use]
-    pub fn of_label(label: Option<&str>) -> Self {
+    pub fn from_label(label: Option<&str>) -> Self {
         let read = |text: &str| {
             let lists = text.split(SEPARATOR).map(str::parse::<Self>);
             lists.collect::<Result<Self, String>>().ok()
@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn url_is_closed_if_it_names_a_closed_address_or_if_no_network_is_open() {
-        let some = Networks::of_label(Some("public,10.1.0.0/16"));
+        let some = Networks::from_label(Some("public,10.1.0.0/16"));
         for (url, may_have) in [
             ("http://10.1.2.3/a", true),
             ("http://10.2.0.1:8080/a", false),
@@ -304,10 +304,10 @@ mod tests {
             ("s3://10.2.0.1/a", true),
         ] {
             assert_eq!(some.may_have(url), may_have, "{url}");
-            assert!(Networks::of_label(None).may_have(url), "{url}");
-            assert!(!Networks::of_label(Some("none")).may_have(url), "{url}");
+            assert!(Networks::from_label(None).may_have(url), "{url}");
+            assert!(!Networks::from_label(Some("none")).may_have(url), "{url}");
         }
-        assert!(Networks::of_label(Some("a later form")).are_all());
+        assert!(Networks::from_label(Some("a later form")).are_all());
     }
 
     #[test]

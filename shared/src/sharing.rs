@@ -28,7 +28,7 @@ enum Clients {
 
 impl Clients {
     /// Reads a list of names. Returns `None` if it is empty.
-    fn of(names: BTreeSet<Name>) -> Option<Self> {
+    fn from_names(names: BTreeSet<Name>) -> Option<Self> {
         if names.iter().any(|name| name.as_str() == ALL) {
             return Some(Self::All);
         }
@@ -70,8 +70,8 @@ impl SharedWith {
     pub fn of(readers: BTreeSet<Name>, changers: BTreeSet<Name>) -> Option<Self> {
         let readers = readers.into_iter().chain(changers.iter().cloned());
         Some(Self {
-            readers: Clients::of(readers.collect())?,
-            changers: Clients::of(changers),
+            readers: Clients::from_names(readers.collect())?,
+            changers: Clients::from_names(changers),
         })
     }
 

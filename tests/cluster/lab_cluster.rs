@@ -42,7 +42,7 @@ fn process_with_the_variables_of_the_lab_is_a_worker() {
         let mut config = WorkerConfig::new(PathBuf::from(dir), masters);
         let identity = Keyring::load(&config.dir.join(IDENTITY_FILE));
         let identity = identity.expect("the lab gave it one");
-        config.ground.transport = Transport::default().secured(identity);
+        config.environment.transport = Transport::default().secured(identity);
         config.catalogue = catalogue();
         if let Ok(slots) = env::var(SLOTS_VARIABLE) {
             config.slots = slots.parse().expect("a number of slots");

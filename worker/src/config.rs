@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use vivat_engine::SegmentCompression;
-use vivat_ground::{Ground, Listener};
+use vivat_ground::{Environment, Listener};
 use vivat_programs::ProgramEntry;
 use vivat_shared::commands::CommandRules;
 use vivat_shared::files::OpenFiles;
@@ -105,7 +105,7 @@ pub struct WorkerConfig {
     pub shutdown_grace: Duration,
     /// Network, threads and clock. If the worker may not start threads, attempts run in tokio
     /// tasks, each after the delay that [`WorkerConfig::pace`] returns.
-    pub ground: Ground,
+    pub environment: Environment,
     /// In simulations, where the work itself takes no time: how long an attempt takes.
     pub pace: fn() -> Duration,
 }
@@ -182,7 +182,7 @@ impl WorkerConfig {
             hours: None,
             bandwidth_bytes_per_second: None,
             shutdown_grace: Duration::from_secs(5),
-            ground: Ground::default(),
+            environment: Environment::default(),
             pace: || Duration::ZERO,
         }
     }

@@ -52,9 +52,9 @@ pub use rules::command_memory_bytes;
 pub use sink::objects::{ObjectResult, ReadError};
 pub use source::history::refuse as refuse_history;
 pub use source::{
-    Cutting, DescribedFiles, GLOB_CHARACTERS, InputPreview, Preview, Sharing, Standing, UrlFile,
+    Cutting, DescribedFiles, GLOB_CHARACTERS, InputPreview, Preview, Sharing, ExistingOutput, UrlFile,
     UrlReader, alternatives, describe_files, describe_url, list_inputs, other_table_format,
-    preview, readable, standing,
+    preview, readable, existing_output,
 };
 pub use start_error::StartError;
 pub use vivat_engine::disk::is_full as is_disk_full;

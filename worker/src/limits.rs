@@ -37,14 +37,14 @@ pub(crate) struct Shortages {
 }
 
 /// Takes the limits from a worker's settings, and applies the bandwidth limit to its connections.
-pub(crate) fn of(config: &mut WorkerConfig) -> Limits {
+pub(crate) fn from_config(config: &mut WorkerConfig) -> Limits {
     let throttle = config.bandwidth_bytes_per_second.map(Throttle::new);
-    let transport = std::mem::take(&mut config.ground.transport);
-    config.ground.transport = transport.throttled(throttle.clone());
+    let transport = std::mem::take(&mut config.environment.transport);
+    config.environment.transport = transport.throttled(throttle.clone());
     Limits {
         hours: config.hours.take(),
         throttle,
-        clock: config.ground.clock.clone(),
+        clock: config.environment.clock.clone(),
         looked_at: Mutex::new(Instant::now()),
     }
 }
@@ -61,7 +61,7 @@ impl Limits {
             .hours
             .as_ref()
             .is_some_and(|hours| !hours.are_on(&self.clock));
-        if attempts.look(|held| held.is_resting()) != rests {
+        if attempts.read(|held| held.is_resting()) != rests {
             tracing::info!(rests, "the owner's hours begin or end");
             attempts.change(|held| held.rest(rests));
         }
@@ -77,7 +77,7 @@ impl Limits {
         } else if shortages.memory {
             Some(WorkerLimit::Memory)
         } else {
-            let waits = attempts.look(|held| held.waits_for_slots());
+            let waits = attempts.read(|held| held.waits_for_slots());
             waits.then_some(WorkerLimit::Cores)
         }
     }

@@ -83,9 +83,9 @@ pub(crate) async fn serve(
         .max_decoding_message_size(blocks::MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let still = shut_out.clone();
-    let incoming = incoming.attended(move |holder| still.judge(Some(holder)).is_ok());
+    let incoming = incoming.attended(move |holder| still.check(Some(holder)).is_ok());
     let judge = move |path: &str, caller: Option<&Holder>| {
-        shut_out.judge(caller)?;
+        shut_out.check(caller)?;
         vivat_proto::rules::judge(path, caller.map(|holder| &holder.identity))
     };
     let serving = Server::builder()

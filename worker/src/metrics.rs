@@ -60,7 +60,7 @@ pub(crate) fn listen(
     };
     let incoming = listener.incoming().map_err(StartError::Socket)?;
     let shut_out = shut_out.clone();
-    let incoming = incoming.attended(move |holder| shut_out.judge(Some(holder)).is_ok());
+    let incoming = incoming.attended(move |holder| shut_out.check(Some(holder)).is_ok());
     Ok(Arriving::new(incoming))
 }
 
@@ -89,7 +89,7 @@ async fn render(State(facts): State<Facts>) -> Response {
 fn registry(facts: &Facts) -> Registry {
     let mut registry = Registry::with_prefix("vivat_worker");
     let look = |held: &Held| (held.ids().len(), held.running().len(), held.sums());
-    let (held, running, sums) = facts.attempts.look(look);
+    let (held, running, sums) = facts.attempts.read(look);
     let usage = facts.blocks.usage();
     let is_registered = facts.registered.borrow().is_some();
     let gauges = [

@@ -11,7 +11,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-use crate::held::{Held, Room, SlotKind, Taken};
+use crate::held::{Held, Room, SlotKind, StartedAttempt};
 
 /// The shared set.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ impl SharedAttempts {
     }
 
     /// Reads the set.
-    pub(crate) fn look<T>(&self, look: impl FnOnce(&Held) -> T) -> T {
+    pub(crate) fn read<T>(&self, look: impl FnOnce(&Held) -> T) -> T {
         look(&self.lock().held)
     }
 
@@ -131,7 +131,7 @@ impl SharedAttempts {
 
     /// Blocks a slot's thread until there is an attempt for it. Returns `None` when the worker
     /// ends. `before_wait` runs once, if there is no attempt yet.
-    pub(crate) fn next(&self, kind: SlotKind, before_wait: impl FnOnce()) -> Option<Taken> {
+    pub(crate) fn next(&self, kind: SlotKind, before_wait: impl FnOnce()) -> Option<StartedAttempt> {
         let mut before_wait = Some(before_wait);
         let mut state = self.lock();
         loop {
@@ -162,7 +162,7 @@ impl SharedAttempts {
 
     /// Like [`Self::next`], for a slot that runs as an async task instead of a thread. Returns
     /// `None` when the worker ends.
-    pub(crate) async fn taken(&self, kind: SlotKind) -> Option<Taken> {
+    pub(crate) async fn taken(&self, kind: SlotKind) -> Option<StartedAttempt> {
         loop {
             let changed = self.changed.notified();
             tokio::pin!(changed);
@@ -176,7 +176,7 @@ impl SharedAttempts {
     }
 
     /// Returns `None` if there is no attempt yet, and `Some(None)` if the worker ends.
-    fn try_next(&self, kind: SlotKind) -> Option<Option<Taken>> {
+    fn try_next(&self, kind: SlotKind) -> Option<Option<StartedAttempt>> {
         let mut state = self.lock();
         if state.ended {
             return Some(None);
@@ -232,7 +232,7 @@ impl SharedAttempts {
             tokio::pin!(changed);
             // Registered before looking, so that no change in between is missed.
             changed.as_mut().enable();
-            if self.look(&reached) {
+            if self.read(&reached) {
                 return;
             }
             changed.await;
@@ -300,7 +300,7 @@ mod tests {
     #[tokio::test]
     async fn pull_is_given_up_when_room_grows_while_it_waits() {
         let attempts = SharedAttempts::new(1);
-        let asked = attempts.look(Held::room);
+        let asked = attempts.read(Held::room);
         let wait = attempts.outgrown(asked);
         tokio::pin!(wait);
         assert!(futures_util::poll!(wait.as_mut()).is_pending());

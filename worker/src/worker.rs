@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use vivat_client::{ClientOptions, LeaderClient};
-use vivat_ground::{Ground, Threads, Transport};
+use vivat_ground::{Environment, Threads, Transport};
 
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
 use vivat_shared::limits::SLOTS_MAX;
@@ -85,7 +85,7 @@ impl Worker {
         let (runtime, rules) = (Handle::current(), Arc::new(config.rules()));
         let dir = open_dir(&config)?;
         let (blocks, scrub) = open_blocks(&config, &dir, &runtime)?;
-        let transport = &config.ground.transport;
+        let transport = &config.environment.transport;
         let (fetch, engine) = config.memory_bytes();
         let (cells, crashed) = dir.running().map_err(StartError::Dir)?;
         let (incoming, address) = listen(config.listen, config.advertise_host, transport)?;
@@ -118,7 +118,7 @@ impl Worker {
             load: Load::new(config.load_probability),
         }));
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-        let threads = start_slots(&runner, &config.ground, config.slots, config.pace, &tasks)?;
+        let threads = start_slots(&runner, &config.environment, config.slots, config.pace, &tasks)?;
         let (registered, watched) = watch::channel(None);
         let shut_out = ShutOut::default();
         if let Some(address) = config.metrics {
@@ -286,7 +286,7 @@ fn introduction(
 /// Checks the settings and takes the owner's limits from them.
 fn limits(config: &mut WorkerConfig) -> Result<crate::limits::Limits, StartError> {
     check(config)?;
-    Ok(crate::limits::of(config))
+    Ok(crate::limits::from_config(config))
 }
 
 /// The connection to the leader has no bandwidth limit, so that a heartbeat is never delayed by
@@ -302,7 +302,7 @@ fn leader(cluster: Vec<String>, transport: &Transport) -> LeaderClient {
 fn open_dir(config: &WorkerConfig) -> Result<Arc<WorkerDir>, StartError> {
     let dir = WorkerDir::open(&config.dir, config.temporary.as_deref());
     let dir = dir.map_err(StartError::Dir)?;
-    Ok(Arc::new(dir.on(config.ground.threads)))
+    Ok(Arc::new(dir.on(config.environment.threads)))
 }
 
 /// Opens the store. The background check runs only if the worker may have threads of its own.
@@ -312,9 +312,9 @@ fn open_blocks(
     runtime: &Handle,
 ) -> Result<(Blocks, Option<ScrubDriver>), StartError> {
     let runtime_of_blocks = BlockRuntime {
-        threads: config.ground.threads,
+        threads: config.environment.threads,
         runtime: runtime.clone(),
-        transport: config.ground.transport.clone(),
+        transport: config.environment.transport.clone(),
     };
     let path = config.dir.join(STORE_DIR);
     let failed = |source| {
@@ -331,7 +331,7 @@ fn open_blocks(
     dir.empty_scratch().map_err(StartError::Dir)?;
     let blocks = Blocks::new(opened, config.disk_bytes, runtime_of_blocks).map_err(failed)?;
     let is_paused = vivat_failpoint::setting(SCRUB_PAUSE_SET_BY_TESTS, 0) > 0;
-    let scrub = match config.ground.threads {
+    let scrub = match config.environment.threads {
         Threads::Own if config.scrub_bytes_per_second > 0 && !is_paused => {
             let store = blocks.store().clone();
             let driver = ScrubDriver::start(store, config.scrub_bytes_per_second);
@@ -345,12 +345,12 @@ fn open_blocks(
 /// Starts the slots. Returns their threads; slots that are tasks have none.
 fn start_slots(
     runner: &Arc<Runner>,
-    ground: &Ground,
+    environment: &Environment,
     count: u32,
     pace: fn() -> Duration,
     tasks: &TaskTracker,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
-    match ground.threads {
+    match environment.threads {
         Threads::Own => runner.start(count).map_err(StartError::Thread),
         Threads::Callers => {
             for (kind, cell) in slots(count) {
@@ -405,7 +405,7 @@ async fn run(
     let _stop_others = stop.clone().drop_guard();
     let blocks = session.blocks.clone();
     tokio::select! {
-        never = blocks.delete_doomed() => match never {},
+        never = blocks.delete_pending() => match never {},
         error = session.run(crashed) => {
             // The receiver is gone if nobody waits for the end of the worker.
             let _unheard = session_error.send(error);

@@ -7,7 +7,7 @@ use crate::args::Print;
 use crate::failure::{Failure, exit};
 use crate::form::data as form;
 use crate::quantity::ByteSize;
-use crate::table::{Sheet, text};
+use crate::table::{TextTable, text};
 use crate::worker_names::{self, WorkerNames, label};
 
 /// Runs the command.
@@ -15,7 +15,7 @@ pub async fn check(app: &App, name: Option<&str>) -> Result<(), Failure> {
     let client = app.client()?;
     let workers = Workers::of(&client).await?;
     let audit = audit(&client, &workers, name).await?;
-    print(app, &audit, &worker_names::ask(&client).await)?;
+    print(app, &audit, &worker_names::fetch(&client).await)?;
     check_audit(&audit)
 }
 
@@ -23,7 +23,7 @@ fn print(app: &App, audit: &Audit, names: &WorkerNames) -> Result<(), Failure> {
     if app.print.is_json() {
         return app.json(&form::audit(audit, names));
     }
-    let mut sheet = Sheet::new(app, &["PROBLEM", "DATASET", "BLOCK", "WORKER", "MORE"]);
+    let mut sheet = TextTable::new(app, &["PROBLEM", "DATASET", "BLOCK", "WORKER", "MORE"]);
     for difference in &audit.differences {
         let shown = |value: Option<String>| text(value.unwrap_or_else(|| "-".to_owned()));
         sheet.row([

@@ -15,7 +15,7 @@ use vivat_client::data::{DatasetReader, DatasetView, Workers};
 use vivat_shared::dataset::{DatasetFile, Shape, is_contained};
 use vivat_shared::shown::shown;
 
-use super::transfer::{Standing, Transfer};
+use super::transfer::{Transferred, Transfer};
 use crate::app::App;
 use crate::failure::{Failure, exit};
 use crate::form::data as form;
@@ -89,7 +89,7 @@ pub async fn get(app: &App, name: &str, dest: &Path) -> Result<(), Failure> {
 
 /// Like [`get`], but does not print where the dataset is.
 pub(super) async fn fetch(app: &App, name: &str, dest: &Path) -> Result<DatasetView, Failure> {
-    let beside = Beside::new(dest)?;
+    let beside = StagedPath::new(dest)?;
     let client = app.client()?;
     let mut interrupt = Interrupt::new()?;
     let fetched = tokio::select! {
@@ -120,7 +120,7 @@ pub(super) async fn fetch(app: &App, name: &str, dest: &Path) -> Result<DatasetV
                 break Err(given_up(name));
             }
             _ = ticks.tick() => {
-                let standing = Standing {
+                let standing = Transferred {
                     bytes: watch.written.load(Ordering::Relaxed),
                     total: Some(view.bytes),
                     blocks: 0,
@@ -132,7 +132,7 @@ pub(super) async fn fetch(app: &App, name: &str, dest: &Path) -> Result<DatasetV
     };
     transfer.finish();
     outcome?;
-    beside.appear()?;
+    beside.commit()?;
     Ok(view)
 }
 
@@ -344,13 +344,13 @@ impl<'a> Checked<'a> {
 
 /// A temporary path beside the destination. It is renamed to the destination when it is complete,
 /// and removed if it never is.
-pub(super) struct Beside {
+pub(super) struct StagedPath {
     pub(super) temporary: PathBuf,
     dest: PathBuf,
     has_appeared: bool,
 }
 
-impl Beside {
+impl StagedPath {
     pub(super) fn new(dest: &Path) -> Result<Self, Failure> {
         let name = dest
             .file_name()
@@ -399,7 +399,7 @@ impl Beside {
         }
     }
 
-    pub(super) fn appear(mut self) -> Result<(), Failure> {
+    pub(super) fn commit(mut self) -> Result<(), Failure> {
         match renameat_with(
             CWD,
             &self.temporary,
@@ -424,7 +424,7 @@ impl Beside {
     }
 }
 
-impl Drop for Beside {
+impl Drop for StagedPath {
     fn drop(&mut self) {
         if self.has_appeared {
             return;

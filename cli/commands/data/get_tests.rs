@@ -69,20 +69,20 @@ fn name_that_leads_elsewhere_is_an_error() {
 fn what_is_not_whole_leaves_nothing_and_what_exists_stays() {
     let directory = tempfile::tempdir().unwrap();
     let dest = directory.path().join("out");
-    let beside = Beside::new(&dest).unwrap();
+    let beside = StagedPath::new(&dest).unwrap();
     fs::create_dir(&beside.temporary).unwrap();
     fs::write(beside.temporary.join("a"), "1").unwrap();
     drop(beside);
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
 
-    let beside = Beside::new(&dest).unwrap();
+    let beside = StagedPath::new(&dest).unwrap();
     fs::write(&beside.temporary, "new").unwrap();
     fs::write(&dest, "old").unwrap();
-    assert_eq!(beside.appear().unwrap_err().exit, 4);
+    assert_eq!(beside.commit().unwrap_err().exit, 4);
     assert_eq!(fs::read_to_string(&dest).unwrap(), "old");
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     assert_eq!(
-        Beside::new(&dest).err().map(|failure| failure.exit),
+        StagedPath::new(&dest).err().map(|failure| failure.exit),
         Some(4)
     );
 }
@@ -91,10 +91,10 @@ fn what_is_not_whole_leaves_nothing_and_what_exists_stays() {
 fn directories_on_the_way_are_made_when_there_is_something_to_write() {
     let directory = tempfile::tempdir().unwrap();
     let dest = directory.path().join("here/and/there");
-    let beside = Beside::new(&dest).unwrap();
+    let beside = StagedPath::new(&dest).unwrap();
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
     beside.make_parent().unwrap();
     fs::write(&beside.temporary, "new").unwrap();
-    beside.appear().unwrap();
+    beside.commit().unwrap();
     assert_eq!(fs::read_to_string(&dest).unwrap(), "new");
 }

@@ -29,7 +29,7 @@ use crate::commands::share;
 use crate::failure::Failure;
 use crate::form::{age, data as form};
 use crate::quantity::ByteSize;
-use crate::table::{Sheet, number, text};
+use crate::table::{TextTable, number, text};
 use crate::worker_names::{self, WorkerNames};
 
 /// Runs the command.
@@ -51,7 +51,7 @@ pub async fn data(app: &App, command: DataCommand) -> Result<(), Failure> {
             // The list names workers only for copies that are being made.
             let names = match datasets.iter().all(|it| it.copying.is_empty()) {
                 true => WorkerNames::new(),
-                false => worker_names::ask(&client).await,
+                false => worker_names::fetch(&client).await,
             };
             list(app, &datasets, &names)
         }
@@ -67,7 +67,7 @@ pub async fn data(app: &App, command: DataCommand) -> Result<(), Failure> {
                 app,
                 &blocks,
                 &view.copying,
-                &worker_names::ask(&client).await,
+                &worker_names::fetch(&client).await,
             )
         }
         DataCommand::Check { name } => check::check(app, name.as_deref()).await,
@@ -95,7 +95,7 @@ fn list(app: &App, datasets: &[DatasetView], names: &WorkerNames) -> Result<(), 
     if wide {
         heads.extend(["ID", "FORMAT", "SHAPE", "JOB", "SHARED WITH"]);
     }
-    let mut sheet = Sheet::new(app, &heads);
+    let mut sheet = TextTable::new(app, &heads);
     for dataset in datasets {
         sheet.row(row(dataset, wide));
     }
@@ -179,7 +179,7 @@ fn places(
         }
         Print::Table | Print::Wide => {}
     }
-    let mut sheet = Sheet::new(app, &["BLOCK", "BYTES", "CHECKSUM", "WORKERS"]);
+    let mut sheet = TextTable::new(app, &["BLOCK", "BYTES", "CHECKSUM", "WORKERS"]);
     for block in blocks {
         let mut workers = form::workers(block, names);
         let lost = form::lost_workers(block, names);

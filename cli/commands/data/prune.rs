@@ -15,7 +15,7 @@ pub async fn prune(app: &App, yes: bool) -> Result<(), Failure> {
     let client = app.client()?;
     let workers = Workers::of(&client).await?;
     let found = find_forgotten(&client, &workers).await?;
-    let names = worker_names::ask(&client).await;
+    let names = worker_names::fetch(&client).await;
     let what = form::held_copies(&found.copies, &names);
     if let Some(until) = found.until.filter(|_| !found.copies.is_empty()) {
         let question = format!(

@@ -14,7 +14,7 @@ use vivat_shared::limits::INPUT_FILES_MAX;
 
 use super::cutting::{Cut, Cutting, Watch};
 use super::sources::{self, Sources};
-use super::transfer::{Standing, Transfer};
+use super::transfer::{Transferred, Transfer};
 use crate::app::{App, note};
 use crate::args::Print;
 use crate::args::data::PutArgs;
@@ -214,9 +214,9 @@ impl Putting<'_> {
 const LIST_BYTES_MIN: u64 = 1024 * 1024;
 
 /// Counts only bytes that were sent. Bytes that were merely read may still be lost.
-fn standing(progress: &SendProgress, watch: &Watch, total: Option<u64>) -> Standing {
+fn standing(progress: &SendProgress, watch: &Watch, total: Option<u64>) -> Transferred {
     let read = watch.read.load(Ordering::Relaxed);
-    Standing {
+    Transferred {
         bytes: progress.bytes().min(read),
         total,
         blocks: progress.blocks(),

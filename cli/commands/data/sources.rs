@@ -18,7 +18,7 @@ use vivat_shared::shown::shown;
 use vivat_worker::{GLOB_CHARACTERS, UrlFile};
 
 use crate::failure::Failure;
-use crate::paths::{Place, usual_url};
+use crate::paths::{Location, canonical_url};
 
 /// How deep directories may be nested. Only a loop of mounts goes deeper.
 const DEPTH_MAX: usize = 200;
@@ -98,7 +98,7 @@ impl Sources {
 ///
 /// Exit 3 if a source does not exist, 6 if it cannot be read, 2 if it is not a valid source.
 pub fn find(typed: &[OsString]) -> Result<Sources, Failure> {
-    let mut found = Found {
+    let mut found = SourceFinder {
         files: Vec::new(),
         remarks: Vec::new(),
         is_alone: typed.len() == 1,
@@ -124,14 +124,14 @@ enum Kind {
     Several,
 }
 
-struct Found {
+struct SourceFinder {
     files: Vec<Source>,
     remarks: Vec<String>,
     /// True if only one source was typed. Then names need no prefix that tells sources apart.
     is_alone: bool,
 }
 
-impl Found {
+impl SourceFinder {
     fn add(&mut self, typed: &OsStr) -> Result<Kind, Failure> {
         if typed.is_empty() {
             return Err(Failure::usage("a source is empty"));
@@ -152,7 +152,7 @@ impl Found {
         }
         let of_url = match typed.to_str() {
             Some(text) if text.starts_with("file://") => {
-                Some(Place::parse(text, "source", Path::new("/"))?.path)
+                Some(Location::parse(text, "source", Path::new("/"))?.path)
             }
             Some(_) | None => None,
         };
@@ -181,7 +181,7 @@ impl Found {
         let Some(pattern) = path.to_str() else {
             return Err(Failure::file("read", path, missing));
         };
-        let url = usual_url(pattern);
+        let url = canonical_url(pattern);
         if is_url(&url) {
             return self.add_url(&url);
         }

@@ -10,7 +10,7 @@ use vivat_client::data::DatasetView;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_shared::shown::shown;
 
-use super::get::{Beside, fetch};
+use super::get::{StagedPath, fetch};
 use crate::app::App;
 use crate::args::job::ResultFormat;
 use crate::commands::{output, table_file};
@@ -26,14 +26,14 @@ pub async fn get_table(
     let client = app.client()?;
     let (view, _) = client.get_dataset(name).await?;
     check_table(&client, &view).await?;
-    let beside = Beside::new(dest)?;
+    let beside = StagedPath::new(dest)?;
     beside.make_parent()?;
     let scratch = table_file::scratch()?;
     let parts = fetch_parts(app, name, scratch.path()).await?;
     let file = File::create_new(&beside.temporary);
     let file = file.map_err(|error| Failure::file("write", dest, &error))?;
     table_file::write_to(app, parts, format, file, dest).await?;
-    beside.appear()?;
+    beside.commit()?;
     let dest = dest.to_string_lossy();
     app.note(&format!("{name}: fetched to {}", shown(&dest)));
     Ok(())

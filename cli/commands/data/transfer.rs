@@ -25,7 +25,7 @@ enum Form {
 
 /// How far a transfer is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Standing {
+pub struct Transferred {
     /// Bytes done.
     pub bytes: u64,
     /// Total bytes, if known.
@@ -40,7 +40,7 @@ pub struct Transfer {
     form: Form,
     name: String,
     rate: Rate,
-    told: Option<(Instant, Standing)>,
+    told: Option<(Instant, Transferred)>,
     gap_told: bool,
 }
 
@@ -65,7 +65,7 @@ impl Transfer {
     }
 
     /// Updates the progress. `gap` is how long there has been no leader.
-    pub fn tick(&mut self, standing: Standing, gap: Option<Duration>) {
+    pub fn tick(&mut self, standing: Transferred, gap: Option<Duration>) {
         self.rate.add(standing.bytes, Instant::now());
         let gap = gap.filter(|gap| *gap >= GAP_SHOWN);
         let mut text = self.describe(standing);
@@ -101,7 +101,7 @@ impl Transfer {
         }
     }
 
-    fn describe(&self, standing: Standing) -> String {
+    fn describe(&self, standing: Transferred) -> String {
         let mut text = ByteSize(standing.bytes).to_string();
         if let Some(total) = standing.total {
             text.push_str(&format!(" of {}", ByteSize(total)));
@@ -121,7 +121,7 @@ impl Transfer {
     }
 }
 
-fn position(standing: Standing) -> u64 {
+fn position(standing: Transferred) -> u64 {
     match standing.total {
         None | Some(0) => 0,
         Some(total) => {

@@ -142,7 +142,7 @@ impl Child {
     }
 
     /// Returns the end of its log, for an error message.
-    pub fn last_words(&self) -> String {
+    pub fn log_tail(&self) -> String {
         super::log_tail(&self.log)
     }
 

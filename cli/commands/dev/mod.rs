@@ -23,11 +23,11 @@ use vivat_shared::view::WorkerState;
 
 use crate::app::{App, note};
 use crate::args::process::DevArgs;
-use crate::commands::ui::{Beside, beside};
+use crate::commands::ui::{PageServer, serve_in_background};
 use crate::failure::{Failure, exit};
 use crate::identity;
 use crate::signals::Interrupt;
-use crate::table::{Sheet, number, text};
+use crate::table::{TextTable, number, text};
 
 use child::{Child, Role};
 use layout::Layout;
@@ -134,7 +134,7 @@ impl DevCluster<'_> {
         let mut told_slow = false;
         let mut ready = false;
         // Held until the cluster ends.
-        let mut _page: Option<Beside> = None;
+        let mut _page: Option<PageServer> = None;
         let mut polls = tokio::time::interval(READY_POLL);
         polls.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -154,7 +154,7 @@ impl DevCluster<'_> {
                     if ready {
                         self.announce(layout)?;
                         if self.ui {
-                            _page = Some(beside(self.app, &client).await?);
+                            _page = Some(serve_in_background(self.app, &client).await?);
                         }
                     }
                 }
@@ -183,7 +183,7 @@ impl DevCluster<'_> {
             return Err(Failure::conflict(format!(
                 "{} could not start: {}",
                 child.name,
-                child.last_words()
+                child.log_tail()
             )));
         }
         if self.restart {
@@ -268,7 +268,7 @@ impl DevCluster<'_> {
         let identity = layout.admin().to_string_lossy().into_owned();
         let identity = shlex::try_quote(&identity)
             .map_err(|_| Failure::usage("--dir cannot be written in a shell"))?;
-        let mut sheet = Sheet::new(self.app, &["ROLE", "ID", "PID", "ADDRESSES"]);
+        let mut sheet = TextTable::new(self.app, &["ROLE", "ID", "PID", "ADDRESSES"]);
         for child in &self.children {
             let addresses = match child.addresses.as_slice() {
                 [client, raft, http] => format!("{client}  raft {raft}  http {http}"),

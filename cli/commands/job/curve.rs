@@ -12,7 +12,7 @@ use crate::args::Print;
 use crate::curve::{names, readable, svg};
 use crate::failure::Failure;
 use crate::quantity::TimeSpan;
-use crate::table::{Sheet, number, text};
+use crate::table::{TextTable, number, text};
 
 /// Prints or draws the metrics.
 pub fn curve(app: &App, job: &JobView, svg: Option<PathBuf>) -> Result<(), Failure> {
@@ -59,7 +59,7 @@ pub fn table(app: &App, job: &JobView) -> Result<(), Failure> {
         .chain(names.iter().map(|name| shown(name).to_uppercase()))
         .collect();
     let heads: Vec<&str> = heads.iter().map(String::as_str).collect();
-    let mut sheet = Sheet::new(app, &heads);
+    let mut sheet = TextTable::new(app, &heads);
     for round in &job.rounds {
         let took = TimeSpan(Duration::from_millis(round.elapsed_ms));
         let metric = |name: &&str| {

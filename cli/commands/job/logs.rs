@@ -67,7 +67,7 @@ pub async fn logs(app: &App, client: &LeaderClient, args: LogsArgs) -> Result<()
         return app.data(&names.map(|name| format!("{name}\n")).collect::<String>());
     }
     let workers = Workers::of(client).await?;
-    let names = worker_names::of(&nodes);
+    let names = worker_names::from_nodes(&nodes);
     let mut objects = Vec::new();
     for entry in &entries {
         let (text, problem) = text(client, &workers, entry, args.tail).await;
@@ -140,7 +140,7 @@ async fn written_so_far(
     if !attempts.iter().any(is_running) {
         return vec![String::new(); attempts.len()];
     }
-    let Some(logs) = RunningLogs::of(client, workers, job, nodes).await else {
+    let Some(logs) = RunningLogs::open(client, workers, job, nodes).await else {
         return vec![String::new(); attempts.len()];
     };
     let logs = &logs;

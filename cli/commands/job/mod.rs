@@ -26,7 +26,7 @@ use crate::args::job::JobCommand;
 use crate::args::{FlagSources, Print};
 use crate::commands::share;
 use crate::failure::Failure;
-use crate::table::{Sheet, number, text};
+use crate::table::{TextTable, number, text};
 use crate::worker_names::{self, WorkerNames};
 
 pub use curve::table as rounds_table;
@@ -71,7 +71,7 @@ async fn why(app: &App, client: &LeaderClient, job: JobId) -> Result<(), Failure
         let workers = worker_names::mentioned(explanation.lines.iter().map(String::as_str));
         let names = match workers.is_empty() {
             true => WorkerNames::new(),
-            false => worker_names::ask(client).await,
+            false => worker_names::fetch(client).await,
         };
         return app.json(&json!({
             "job_id": job.to_string(),
@@ -84,7 +84,7 @@ async fn why(app: &App, client: &LeaderClient, job: JobId) -> Result<(), Failure
         let state = client.get_job(job).await?.state;
         return app.data(&format!("{job} is not waiting{}\n", ended(job, state)));
     }
-    let names = worker_names::ask(client).await;
+    let names = worker_names::fetch(client).await;
     app.data(&waiting(job, &explanation, &names))
 }
 
@@ -130,7 +130,7 @@ async fn counters(app: &App, client: &LeaderClient, job: JobId) -> Result<(), Fa
         }
         Print::Table | Print::Wide => {}
     }
-    let mut sheet = Sheet::new(app, &["COUNTER", "SUM"]);
+    let mut sheet = TextTable::new(app, &["COUNTER", "SUM"]);
     for (name, sum) in &sums {
         sheet.row([text(name), number(sum)]);
     }

@@ -11,7 +11,7 @@ use vivat_shared::dataset::SCHEME;
 use vivat_shared::job::{JobSpec, OutputLocation, StepInput};
 use vivat_shared::shown::shown;
 use vivat_shared::task_settings::{self, REUSE, is_map_only};
-use vivat_worker::{Cutting, InputPreview, Preview, Sharing, Standing, UrlFile, preview, standing};
+use vivat_worker::{Cutting, InputPreview, Preview, Sharing, ExistingOutput, UrlFile, preview, existing_output};
 
 use super::plan_reuse::Reuse;
 use super::plan_workers::Workers;
@@ -33,7 +33,7 @@ const INPUTS_TOLD_MAX: usize = 64;
 /// Prints the plan.
 pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
     crate::commands::each::take_command(&mut args)?;
-    let draft = Draft::new(args.what, &args.job, given, &paths::here()?)?;
+    let draft = Draft::new(args.what, &args.job, given, &paths::current_dir()?)?;
     let client = match &app.cluster {
         Some(_) => Some(app.client()?),
         None => None,
@@ -46,24 +46,24 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
     )?;
     let (workers, slots) = match &client {
         Some(client) => {
-            let workers = Workers::of(client, &draft).await?;
+            let workers = Workers::fetch(client, &draft).await?;
             let slots = workers.slots();
             (workers, slots)
         }
         None => (Workers::default(), embedded::slots()),
     };
     let inputs = inputs(&spec, client.as_ref(), slots).await?;
-    let fate = match &draft.output {
-        Some(_) => fate(&spec, client.as_ref()).await?,
-        None => Fate::Unnamed,
+    let action = match &draft.output {
+        Some(_) => action(&spec, client.as_ref()).await?,
+        None => OutputAction::Unnamed,
     };
     let found = Plan {
-        reuse: Reuse::find(&draft, &spec, client.as_ref(), workers.is_far).await?,
+        reuse: Reuse::find(&draft, &spec, client.as_ref(), workers.needs_upload).await?,
         spec,
         inputs,
         workers,
         embedded: client.is_none(),
-        fate,
+        action,
     };
     match app.print {
         Print::Json | Print::Ndjson => app.json(&found.form()),
@@ -104,7 +104,7 @@ async fn inputs(
 
 /// What happens to something that already exists at the output's place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum OutputAction {
     /// No output is named.
     Unnamed,
     /// Nothing is there.
@@ -115,7 +115,7 @@ enum Fate {
     Refused { by_overwrite: bool },
 }
 
-impl Fate {
+impl OutputAction {
     fn word(self) -> &'static str {
         match self {
             Self::Unnamed => "none",
@@ -143,14 +143,14 @@ impl Fate {
     }
 }
 
-async fn fate(spec: &JobSpec, client: Option<&LeaderClient>) -> Result<Fate, Failure> {
+async fn action(spec: &JobSpec, client: Option<&LeaderClient>) -> Result<OutputAction, Failure> {
     let there = match (&spec.output, client) {
-        (OutputLocation::Directory { path, .. }, _) => match standing(Path::new(path)) {
-            Standing::Free => None,
-            Standing::Output => Some(size_of(Path::new(path))),
-            Standing::Other => {
+        (OutputLocation::Directory { path, .. }, _) => match existing_output(Path::new(path)) {
+            ExistingOutput::Free => None,
+            ExistingOutput::Output => Some(size_of(Path::new(path))),
+            ExistingOutput::Other => {
                 let by_overwrite = spec.overwrite;
-                return Ok(Fate::Refused { by_overwrite });
+                return Ok(OutputAction::Refused { by_overwrite });
             }
         },
         (OutputLocation::Dataset { name: Some(name) }, Some(client)) => dataset(client, name)
@@ -160,9 +160,9 @@ async fn fate(spec: &JobSpec, client: Option<&LeaderClient>) -> Result<Fate, Fai
         (OutputLocation::Objects { url }, _) => objects(url).await?,
     };
     Ok(match there {
-        None => Fate::Created,
-        Some((files, bytes)) if spec.overwrite => Fate::Replaced { files, bytes },
-        Some(_) => Fate::Refused {
+        None => OutputAction::Created,
+        Some((files, bytes)) if spec.overwrite => OutputAction::Replaced { files, bytes },
+        Some(_) => OutputAction::Refused {
             by_overwrite: false,
         },
     })
@@ -215,7 +215,7 @@ struct Plan {
     /// `run` would start a cluster of its own.
     embedded: bool,
     reuse: Option<Reuse>,
-    fate: Fate,
+    action: OutputAction,
 }
 
 impl Plan {
@@ -262,9 +262,9 @@ impl Plan {
                 "reason": unfit,
             })
         });
-        let replaced = match self.fate {
-            Fate::Replaced { files, bytes } => json!({"files": files, "bytes": bytes}),
-            Fate::Unnamed | Fate::Created | Fate::Refused { .. } => Value::Null,
+        let replaced = match self.action {
+            OutputAction::Replaced { files, bytes } => json!({"files": files, "bytes": bytes}),
+            OutputAction::Unnamed | OutputAction::Created | OutputAction::Refused { .. } => Value::Null,
         };
         json!({
             "name": spec.name,
@@ -282,9 +282,9 @@ impl Plan {
             "workers": workers.collect::<Vec<_>>(),
             "slots": self.workers.slots(),
             "embedded": self.embedded,
-            "brought_over": self.workers.is_far,
+            "brought_over": self.workers.needs_upload,
             "output": self.named_output(),
-            "output_fate": self.fate.word(),
+            "output_fate": self.action.word(),
             "replaced": replaced,
             "reuse": self.reuse.as_ref().map(Reuse::form),
         })
@@ -310,7 +310,7 @@ impl Plan {
         if spec.inputs.len() > 1 {
             let inputs = spec.inputs.iter().zip(&self.inputs.patterns);
             for (input, found) in inputs.take(INPUTS_TOLD_MAX) {
-                lines.push(("", format!("{}: {}", shown(&input.display), of(*found))));
+                lines.push(("", format!("{}: {}", shown(&input.display), preview_text(*found))));
             }
             let more = spec.inputs.len().saturating_sub(INPUTS_TOLD_MAX);
             if more > 0 {
@@ -359,7 +359,7 @@ impl Plan {
         }
         let output = self.named_output();
         let output = output.map_or_else(|| "not named".to_owned(), |it| shown(&it).into_owned());
-        lines.push(("output", format!("{output}: {}", self.fate.text())));
+        lines.push(("output", format!("{output}: {}", self.action.text())));
         let mut text = String::new();
         for (head, value) in lines {
             let _infallible = writeln!(text, "{head:<10}{value}");
@@ -368,7 +368,7 @@ impl Plan {
     }
 
     fn input_text(&self, sum: Preview) -> String {
-        let mut text = of(sum);
+        let mut text = preview_text(sum);
         if let Some(hint) = self.spec.size_hint_bytes {
             let _infallible = write!(text, "; expected {}", ByteSize(hint));
         }
@@ -386,14 +386,14 @@ impl Plan {
             1 => format!("1 fits, {slots}"),
             _ => format!("{fit} fit, {slots}"),
         };
-        if self.workers.is_far {
+        if self.workers.needs_upload {
             text.push_str("; the files of this machine are copied to the cluster first");
         }
         text
     }
 }
 
-fn of(found: Preview) -> String {
+fn preview_text(found: Preview) -> String {
     let (files, splits) = (
         counted(found.files, "file"),
         counted(u64::from(found.splits), "split"),

@@ -9,9 +9,9 @@ use vivat_worker::{Reason, preview_reuse};
 
 use crate::commands::fit::replaced_dataset;
 use crate::failure::Failure;
-use crate::paths::PlaceKind;
+use crate::paths::LocationKind;
 use crate::quantity::counted;
-use crate::spec::{Draft, made};
+use crate::spec::{Draft, build_program};
 
 /// Each reason with its field in JSON and its words. The last two let no input run.
 const REASONS: [(Reason, &str, &str); 8] = [
@@ -47,13 +47,13 @@ impl Reuse {
         draft: &Draft,
         spec: &JobSpec,
         client: Option<&LeaderClient>,
-        is_far: bool,
+        needs_upload: bool,
     ) -> Result<Option<Self>, Failure> {
-        let is_copied = is_far && draft.inputs.iter().any(|place| !place.everyone);
+        let is_copied = needs_upload && draft.inputs.iter().any(|place| !place.everyone);
         let is_fetched = draft
             .side_files
             .iter()
-            .any(|it| it.1.kind != PlaceKind::Files);
+            .any(|it| it.1.kind != LocationKind::Files);
         if !draft.reuses() || is_copied || is_fetched {
             return Ok(None);
         }
@@ -61,7 +61,7 @@ impl Reuse {
             Some(client) => replaced_dataset(client, draft).await?,
             None => None,
         };
-        let counts = preview_reuse(spec.clone(), made(&spec.steps[0])?.1, client, replaced).await;
+        let counts = preview_reuse(spec.clone(), build_program(&spec.steps[0])?.1, client, replaced).await;
         Ok(Some(Self(counts.map_err(|cause| Failure::from(&cause))?)))
     }
 

@@ -7,7 +7,7 @@ use vivat_shared::job::StepSpec;
 use vivat_shared::resources::Resources;
 use vivat_shared::view::WorkerState;
 
-use crate::commands::submit::is_far;
+use crate::commands::submit::needs_upload;
 use crate::failure::Failure;
 use crate::spec::Draft;
 use crate::worker_settings::{opens, runs};
@@ -17,18 +17,18 @@ use crate::worker_settings::{opens, runs};
 pub struct Workers {
     pub nodes: Vec<NodeView>,
     /// The job's local files are copied to the cluster first, so any worker can run it.
-    pub is_far: bool,
+    pub needs_upload: bool,
     /// The job's local files.
     files: Vec<PathBuf>,
     steps: Vec<StepSpec>,
 }
 
 impl Workers {
-    pub async fn of(client: &LeaderClient, draft: &Draft) -> Result<Self, Failure> {
+    pub async fn fetch(client: &LeaderClient, draft: &Draft) -> Result<Self, Failure> {
         let files: Vec<&Path> = draft.files_of_this_host().collect();
         Ok(Self {
             nodes: client.list_workers().await?,
-            is_far: is_far(client, &files).await?,
+            needs_upload: needs_upload(client, &files).await?,
             files: files.into_iter().map(Path::to_owned).collect(),
             steps: draft.steps.clone(),
         })
@@ -42,7 +42,7 @@ impl Workers {
             WorkerState::Draining => Some("draining"),
             WorkerState::Live => {
                 let has = Resources::from_labels(&node.worker.labels);
-                let reads_here = !self.files.is_empty() && !self.is_far;
+                let reads_here = !self.files.is_empty() && !self.needs_upload;
                 if reads_here && node.host != host::identity() {
                     Some("it does not see the paths of this machine")
                 } else if reads_here && !opens(node, &self.files) {

@@ -22,7 +22,7 @@ use crate::job_text;
 use crate::passed_over;
 use crate::quantity::{ByteSize, TimeSpan, counted};
 use crate::stages;
-use crate::table::{Sheet, number, state, text};
+use crate::table::{TextTable, number, state, text};
 use crate::unrecognised;
 use crate::worker_names::{WorkerNames, in_failure, label};
 
@@ -81,7 +81,7 @@ fn print_list(app: &App, page: &JobPage) -> Result<(), Failure> {
     }
     // This column comes last, so that the positions of the others stay the same for scripts.
     heads.push("GRANTED");
-    let mut sheet = Sheet::new(app, &heads);
+    let mut sheet = TextTable::new(app, &heads);
     for job in jobs {
         sheet.row(row(job, wide));
     }

@@ -11,8 +11,8 @@ use crate::app::App;
 use crate::args::Print;
 use crate::chart::{self, Drawing};
 use crate::failure::Failure;
-use crate::table::{Sheet, number, text};
-use crate::timeline::{Shown, all_runs, result, row, seconds};
+use crate::table::{TextTable, number, text};
+use crate::timeline::{Attempts, all_runs, result, row, seconds};
 use crate::worker_names::{self, WorkerNames, label};
 
 /// Prints the timeline, or draws it into a file. With `slowest`, prints only that many attempts.
@@ -25,11 +25,11 @@ pub async fn timeline(
 ) -> Result<(), Failure> {
     if let Some(count) = slowest {
         let summary = client.summarize_job(job, 1, count).await?;
-        let names = worker_names::ask(client).await;
-        return print(app, &Shown::slowest(&summary), &names);
+        let names = worker_names::fetch(client).await;
+        return print(app, &Attempts::slowest(&summary), &names);
     }
     let nodes = client.list_workers().await?;
-    let names = worker_names::of(&nodes);
+    let names = worker_names::from_nodes(&nodes);
     let mut shown = all_runs(client, job, &nodes).await?;
     if let Some(path) = svg {
         return draw(app, job, &shown, &names, &path);
@@ -49,7 +49,7 @@ pub async fn timeline(
 fn draw(
     app: &App,
     job: JobId,
-    shown: &Shown,
+    shown: &Attempts,
     names: &WorkerNames,
     path: &Path,
 ) -> Result<(), Failure> {
@@ -68,7 +68,7 @@ fn draw(
 }
 
 /// Prints attempts in the given order.
-fn print(app: &App, shown: &Shown, names: &WorkerNames) -> Result<(), Failure> {
+fn print(app: &App, shown: &Attempts, names: &WorkerNames) -> Result<(), Failure> {
     match app.print {
         Print::Json | Print::Ndjson => {
             let rows: Vec<Value> = shown
@@ -89,11 +89,11 @@ fn print(app: &App, shown: &Shown, names: &WorkerNames) -> Result<(), Failure> {
     }
 }
 
-fn table(app: &App, shown: &Shown, names: &WorkerNames) -> Result<(), Failure> {
+fn table(app: &App, shown: &Attempts, names: &WorkerNames) -> Result<(), Failure> {
     let heads = [
         "TASK", "ATTEMPT", "WORKER", "START", "WAITED", "RAN", "END", "RESULT", "INPUT",
     ];
-    let mut sheet = Sheet::new(app, &heads);
+    let mut sheet = TextTable::new(app, &heads);
     for run in &shown.runs {
         let span = &run.span;
         sheet.row([

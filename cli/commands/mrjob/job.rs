@@ -240,7 +240,7 @@ fn environment(job: &Description, step: &Step, near: bool) -> BTreeMap<String, S
 
 /// Makes a search path absolute, so that it works in another directory.
 fn absolute(search: String) -> String {
-    let Ok(here) = paths::here() else {
+    let Ok(here) = paths::current_dir() else {
         return search;
     };
     let parts = search.split(':').map(|part| here.join(part));

@@ -16,7 +16,7 @@ use vivat_shared::view::{JobState, JobView};
 
 use crate::app::App;
 use crate::args::FlagSources;
-use crate::args::job::WhatArgs;
+use crate::args::job::ProgramArgs;
 use crate::args::mrjob::MrjobArgs;
 use crate::failure::Failure;
 use crate::follow::check_success;
@@ -29,7 +29,7 @@ use printing::Printing;
 
 /// Runs the command.
 pub async fn mrjob(app: &App, mut args: MrjobArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    let here = paths::here()?;
+    let here = paths::current_dir()?;
     let scratch = tempfile::Builder::new()
         .prefix("vivat-mrjob-")
         .tempdir()
@@ -64,7 +64,7 @@ pub async fn mrjob(app: &App, mut args: MrjobArgs, given: &FlagSources<'_>) -> R
     let draft = draft(&text, &args, given, scratch.path(), &here)?;
     let steps = draft.steps.len();
     let told = |job: &JobView| told(app, job, steps);
-    let printing = Printing::of(description.cat_output, draft.output.as_ref());
+    let printing = Printing::new(description.cat_output, draft.output.as_ref());
     let timeout = args.job.timeout;
     let result = printing
         .run(app, draft, timeout, scratch.path(), &told)
@@ -85,7 +85,7 @@ fn draft(
 ) -> Result<Draft, Failure> {
     let path = scratch.join("job.toml");
     std::fs::write(&path, &text.toml).map_err(|error| Failure::file("write", &path, &error))?;
-    let what = WhatArgs {
+    let what = ProgramArgs {
         program: path.to_string_lossy().into_owned(),
         wasm: None,
         inputs: Vec::new(),

@@ -10,7 +10,7 @@ use crate::commands::job::summary;
 use crate::commands::run::{OnEnd, run_draft};
 use crate::commands::{data, output};
 use crate::failure::Failure;
-use crate::paths::{Place, PlaceKind};
+use crate::paths::{Location, LocationKind};
 use crate::quantity::TimeSpan;
 use crate::spec::{Draft, local_output};
 
@@ -22,12 +22,12 @@ pub enum Printing {
     /// No output is named, and the result is not printed.
     Nothing,
     /// An output is named, and the result is printed too.
-    Also(Place),
+    Also(Location),
 }
 
 impl Printing {
     /// Decides by the flags: `wanted` is true for `--cat-output`, false for `--no-output`.
-    pub fn of(wanted: Option<bool>, output: Option<&Place>) -> Self {
+    pub fn new(wanted: Option<bool>, output: Option<&Location>) -> Self {
         match (wanted, output) {
             (Some(false), None) => Self::Nothing,
             (Some(true), Some(output)) => Self::Also(output.clone()),
@@ -76,10 +76,10 @@ impl Printing {
     }
 }
 
-async fn print(app: &App, output: &Place) -> Result<(), Failure> {
+async fn print(app: &App, output: &Location) -> Result<(), Failure> {
     match output.kind {
-        PlaceKind::Files => output::print_parts(Path::new(&output.path)),
-        PlaceKind::Dataset => data::cat(app, output.path.trim_start_matches(SCHEME)).await,
-        PlaceKind::Url => output::print_objects(&output.path).await,
+        LocationKind::Files => output::print_parts(Path::new(&output.path)),
+        LocationKind::Dataset => data::cat(app, output.path.trim_start_matches(SCHEME)).await,
+        LocationKind::Url => output::print_objects(&output.path).await,
     }
 }

@@ -13,11 +13,11 @@ use vivat_table::{
 
 use crate::app::App;
 use crate::args::FlagSources;
-use crate::args::job::WhatArgs;
+use crate::args::job::ProgramArgs;
 use crate::args::settings::Param;
 use crate::args::sql::SqlArgs;
 use crate::commands::run::run_draft;
-use crate::commands::run_as::Written;
+use crate::commands::run_as::ResultFile;
 use crate::commands::{output, submit, table_file};
 use crate::failure::Failure;
 use crate::follow::check_success;
@@ -130,7 +130,7 @@ impl Session<'_> {
         if args.detach {
             return submit::submit_as(app, draft, false, None).await;
         }
-        let written = Written::take(&mut draft, args.output_format)?;
+        let written = ResultFile::redirect(&mut draft, args.output_format)?;
         let scratch = is_shown.then(table_file::scratch).transpose()?;
         let result = scratch.as_ref().map(|it| it.path().join("result"));
         if let Some(result) = &result {
@@ -161,12 +161,12 @@ impl Session<'_> {
             key: key.to_owned(),
             value,
         }));
-        let what = WhatArgs {
+        let what = ProgramArgs {
             program: ENTRY.name.to_owned(),
             wasm: None,
             inputs: query.inputs,
             more_inputs: Vec::new(),
         };
-        Draft::new(what, &job, self.given, &paths::here()?)
+        Draft::new(what, &job, self.given, &paths::current_dir()?)
     }
 }

@@ -9,7 +9,7 @@ use vivat_table::Preview;
 
 use crate::app::App;
 use crate::failure::Failure;
-use crate::table::{self, Sheet};
+use crate::table::{self, TextTable};
 
 /// More rows than this help nobody in a terminal.
 const ROWS_MAX: usize = 1_000;
@@ -23,10 +23,10 @@ pub fn result(app: &App, parts: &[PathBuf]) -> Result<(), Failure> {
     let [part] = parts else {
         return Err(Failure::failed("the result of a query must have one part"));
     };
-    let preview = Preview::of_parquet(part, ROWS_MAX);
+    let preview = Preview::from_parquet(part, ROWS_MAX);
     let preview = preview.map_err(|error| Failure::file("read", part, &error))?;
     let names: Vec<_> = preview.columns.iter().map(|it| shown(&it.0)).collect();
-    let mut sheet = Sheet::new(app, &names.iter().map(|it| &**it).collect::<Vec<_>>());
+    let mut sheet = TextTable::new(app, &names.iter().map(|it| &**it).collect::<Vec<_>>());
     for row in &preview.rows {
         let cells = row.iter().map(|value| match value {
             Some(text) => Cell::new(shown(text)),
@@ -60,7 +60,7 @@ pub fn tables(app: &App, tables: &[(String, String)]) -> Result<(), Failure> {
         let tables = tables.map(|(name, input)| json!({"name": name, "input": input}));
         return app.json_list(&tables.collect::<Vec<_>>());
     }
-    let mut sheet = Sheet::new(app, &["NAME", "INPUT"]);
+    let mut sheet = TextTable::new(app, &["NAME", "INPUT"]);
     for (name, input) in tables {
         sheet.row([table::text(name), table::text(input)]);
     }

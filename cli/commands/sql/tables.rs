@@ -8,7 +8,7 @@ use vivat_table::Catalog;
 
 use crate::args::sql::SqlArgs;
 use crate::failure::Failure;
-use crate::paths::{self, Place, PlaceKind};
+use crate::paths::{self, Location, LocationKind};
 
 /// Returns the named tables. `--table` wins over a file of `--tables`.
 ///
@@ -18,10 +18,10 @@ use crate::paths::{self, Place, PlaceKind};
 pub fn catalog(args: &SqlArgs) -> Result<Catalog, Failure> {
     let mut catalog = Catalog::default();
     if let Some(typed) = &args.tables {
-        let place = Place::parse(typed, "folder of tables", &paths::here()?)?;
+        let place = Location::parse(typed, "folder of tables", &paths::current_dir()?)?;
         let typed = typed.trim_end_matches('/');
         match place.kind {
-            PlaceKind::Files => {
+            LocationKind::Files => {
                 for (name, entries) in entries(Path::new(&place.path))? {
                     // Files of one name, like `sales.1.csv` and `sales.2.csv`, are one table.
                     match entries.as_slice() {
@@ -31,8 +31,8 @@ pub fn catalog(args: &SqlArgs) -> Result<Catalog, Failure> {
                 }
             }
             // Only the workers may have the credentials to list it.
-            PlaceKind::Url => catalog.look_in(typed),
-            PlaceKind::Dataset => {
+            LocationKind::Url => catalog.look_in(typed),
+            LocationKind::Dataset => {
                 return Err(Failure::usage("--tables takes a folder, not a dataset")
                     .hint(format!("a dataset is one table: --table NAME={typed}")));
             }

@@ -28,7 +28,7 @@ use vivat_shared::submission::Submission;
 
 use crate::level::Level;
 
-pub use admission::{AdmissionCommand, Party, Shown, Verifier};
+pub use admission::{AdmissionCommand, Party, JoinProof, Verifier};
 pub use batch::Batch;
 pub use data::{DataCommand, DatasetSeal};
 pub use event::Event;

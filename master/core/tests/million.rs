@@ -332,7 +332,7 @@ fn clone_of_a_large_job_shares_its_tasks_until_one_is_written() {
 fn mark_of_a_job_changes_when_something_is_written_to_the_job_and_not_before() {
     let mut state = State::new();
     let worker = begin(&mut state);
-    let mark = |state: &State| JobMark::of(state, JobId(1)).unwrap();
+    let mark = |state: &State| JobMark::new(state, JobId(1)).unwrap();
     let submitted = mark(&state);
     propose(&mut state, Vec::new());
     assert_eq!(mark(&state), submitted);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
-use vivat_core::command::{AdmissionCommand, Party, Rejection, Reply, Shown, Verifier};
+use vivat_core::command::{AdmissionCommand, Party, Rejection, Reply, JoinProof, Verifier};
 use vivat_core::state::{Member, MemberKey, Token};
 use vivat_core::{Level, State};
 use vivat_identity::party::PasswordKey;
@@ -38,7 +38,7 @@ impl EnrolmentService for Services {
     ) -> Result<Response<v1::JoinClusterResponse>, Status> {
         let request = self.let_in(request)?.into_inner();
         let applicant = applicant(request.applicant)?;
-        let shown = Shown::Token {
+        let shown = JoinProof::Token {
             token: TokenId(request.token),
             secret: sha256(&request.secret),
         };
@@ -96,7 +96,7 @@ impl EnrolmentService for Services {
         if !common.is_proven(vivat_identity::party::Side::Joiner, &proven, &request.proof) {
             return Err(self.not_admitted(JoinRefusal::WrongPassword, Some(&applicant.identity)));
         }
-        let credentials = self.join(Shown::Password, &applicant).await?;
+        let credentials = self.join(JoinProof::Password, &applicant).await?;
         let proof = common.prove(
             vivat_identity::party::Side::Master,
             &credentials.certificate,
@@ -328,7 +328,7 @@ impl Services {
     }
 
     /// Admits an applicant under its name, and issues a certificate for it.
-    async fn join(&self, shown: Shown, applicant: &Applicant) -> Result<v1::Credentials, Status> {
+    async fn join(&self, shown: JoinProof, applicant: &Applicant) -> Result<v1::Credentials, Status> {
         self.authority()?;
         let leader = self.leader()?;
         let (identity, key) = (&applicant.identity, applicant.key);
@@ -373,12 +373,12 @@ impl Services {
     fn replacement(
         &self,
         refusal: JoinRefusal,
-        shown: Shown,
+        shown: JoinProof,
         applicant: &Applicant,
     ) -> Option<AdmissionCommand> {
         let after = self.enrolment.replace_lost_after?;
         let is_meant = refusal == JoinRefusal::NameTaken
-            && shown == Shown::Password
+            && shown == JoinProof::Password
             && applicant.identity.role == Role::Worker
             && self.raft.level() >= Level::REPLACED_WORKERS;
         is_meant.then(|| AdmissionCommand::ReplaceLost {

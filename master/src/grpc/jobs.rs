@@ -268,7 +268,7 @@ impl JobService for Services {
         let (caller, request) = opened(request)?;
         let job = JobId(request.job);
         let mark = self
-            .read_job(&caller, job, |state, _| JobMark::of(state, job))
+            .read_job(&caller, job, |state, _| JobMark::new(state, job))
             .await?;
         let key = SummaryKey {
             job,

@@ -38,7 +38,7 @@ impl KeyUses {
             Role::Worker | Role::Client(_) => {}
         }
         let (who, key) = (Principal::from(&holder.identity), holder.key);
-        let now_ms = raft.ground().clock.now_ms();
+        let now_ms = raft.environment().clock.now_ms();
         let is_wanted = raft.read(|state| {
             let admission = state.admission();
             // This call may be the one that makes the caller a member.
@@ -70,7 +70,7 @@ pub(super) async fn run(uses: Arc<KeyUses>, raft: Handle, gate: Gate) {
         let Ok(leader) = gate.current() else {
             continue;
         };
-        let now_ms = raft.ground().clock.now_ms();
+        let now_ms = raft.environment().clock.now_ms();
         raft.read(|state| {
             let admission = state.admission();
             used.retain(|(who, key)| admission.wants_key_use(who, *key, now_ms));

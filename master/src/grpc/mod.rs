@@ -95,7 +95,7 @@ pub(crate) struct Enrolment {
 }
 
 impl Enrolment {
-    pub(crate) fn of(config: &crate::config::MasterConfig) -> Self {
+    pub(crate) fn from_config(config: &crate::config::MasterConfig) -> Self {
         Self {
             certificate_life: config.certificate_life,
             replace_lost_after: config.replace_lost_after,
@@ -139,7 +139,7 @@ impl Services {
     }
 
     fn status(&self, error: LeaderError) -> Status {
-        status::of(error, &self.raft)
+        status::from_error(error, &self.raft)
     }
 }
 

@@ -15,7 +15,7 @@ use crate::leader::LeaderError;
 use crate::raft::{Handle, TransferError};
 
 /// Returns the status for a failed request to the leader of this process.
-pub(super) fn of(error: LeaderError, raft: &Handle) -> Status {
+pub(super) fn from_error(error: LeaderError, raft: &Handle) -> Status {
     let message = error.to_string();
     match error {
         LeaderError::NotLeader => not_leader(raft),

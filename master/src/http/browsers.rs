@@ -40,7 +40,7 @@ impl Names {
     /// Takes the host names from the `HOST:PORT` addresses by which others know this server. The
     /// port is optional.
     #[must_use]
-    pub fn of<'a>(addresses: impl IntoIterator<Item = &'a str>) -> Self {
+    pub fn from_addresses<'a>(addresses: impl IntoIterator<Item = &'a str>) -> Self {
         let own = addresses.into_iter().filter_map(host);
         let all = OF_ALL.map(str::to_owned).into_iter();
         Self(Arc::new(all.chain(own).collect()))
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     fn is_answered(host: Option<&str>, origin: Option<&str>) -> bool {
-        let names = Names::of(["vivat-master-0.masters:7072", "[fd00::1]:7072"]);
+        let names = Names::from_addresses(["vivat-master-0.masters:7072", "[fd00::1]:7072"]);
         let mut asked = HeaderMap::new();
         for (name, value) in [(header::HOST, host), (header::ORIGIN, origin)] {
             if let Some(value) = value {

@@ -18,7 +18,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio_util::sync::CancellationToken;
 use vivat_core::{State, view};
-use vivat_ground::{Arriving, Caller, Listener, Standing};
+use vivat_ground::{Arriving, Caller, Listener, Authentication};
 use vivat_identity::Keyring;
 use vivat_shared::view::{JobState, WorkerState};
 
@@ -131,13 +131,13 @@ async fn render(
         return refuse("waiting for peers\n");
     };
     let refused = match &peer.standing {
-        Standing::Local => None,
-        Standing::Known(holder) => {
+        Authentication::Local => None,
+        Authentication::Known(holder) => {
             let (identity, key) = (&holder.identity, holder.key);
             let refuses = |state: &State| state.admission().refuses(identity, Some(key));
             running.raft.read(refuses).map(|why| format!("{why}\n"))
         }
-        Standing::Anonymous => Some("an identity is needed\n".to_owned()),
+        Authentication::Anonymous => Some("an identity is needed\n".to_owned()),
     };
     if let Some(why) = refused {
         return (StatusCode::FORBIDDEN, why).into_response();

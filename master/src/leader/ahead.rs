@@ -43,7 +43,7 @@ impl<'l> Ahead<'l> {
             let task = TaskId::control(round, TaskKind::Plan);
             let mut workers = waiting.workers.keys().filter_map(|id| state.worker(*id));
             let worker = workers.find(|worker| {
-                waiting.of(worker).is_some() && vivat_core::permits(worker, spec, task)
+                waiting.get(worker).is_some() && vivat_core::permits(worker, spec, task)
             })?;
             Some(Grant {
                 task,

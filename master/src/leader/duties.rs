@@ -39,13 +39,13 @@ pub(super) async fn run(leader: Arc<Leader>) {
     let kept_for_ms = vivat_failpoint::setting(KEPT_SET_BY_TESTS, usual_ms) as u64;
     loop {
         let age_ms = leader.raft.age_ms(leader.term);
-        let now_ms = leader.raft.ground().clock.now_ms();
+        let now_ms = leader.raft.environment().clock.now_ms();
         let (due, forget, unkept) = leader.raft.read(|state| {
             let forget = leader.forgettable(state, now_ms);
             let unkept = duties::kept_too_long(state, kept_for_ms, now_ms);
             (duties::due(state, age_ms), forget, unkept)
         });
-        leader.tell_lost(&forget);
+        leader.report_lost(&forget);
         for suspect in due.suspects {
             leader.investigate(&probing, suspect);
         }
@@ -107,7 +107,7 @@ impl Leader {
     /// Returns `None` if the holder's epoch has ended. Its segments are recorded as lost then.
     async fn probe(&self, map: AttemptId, holder: WorkerEpoch) -> Option<Finding> {
         let address = self.raft.read(|state| super::address_of(state, holder))?;
-        let transport = &self.raft.ground().transport;
+        let transport = &self.raft.environment().transport;
         Some(probe::segments(transport, &address, holder, map).await)
     }
 

@@ -41,7 +41,7 @@ impl Leader {
     /// Returns the ended jobs that are past the retention limits, the oldest first.
     #[must_use]
     pub fn unstored_jobs(&self) -> Vec<JobId> {
-        let (retention, now_ms) = (self.settings.retention, self.raft.ground().clock.now_ms());
+        let (retention, now_ms) = (self.settings.retention, self.raft.environment().clock.now_ms());
         self.raft
             .read(|state| duties::forgettable(state, retention, now_ms))
     }
@@ -117,7 +117,7 @@ impl Leader {
     }
 
     /// Logs a warning if jobs are forgotten without having been stored.
-    pub(super) fn tell_lost(&self, forgotten: &[JobId]) {
+    pub(super) fn report_lost(&self, forgotten: &[JobId]) {
         if let Some(oldest) = forgotten.first().filter(|_| self.settings.stores_jobs) {
             let count = forgotten.len();
             tracing::warn!(job_id = %oldest, count, "ended jobs are forgotten and not stored");

@@ -46,20 +46,20 @@ pub(crate) struct SummaryKey {
 
 /// The cache of recent summaries.
 pub(super) struct Summaries {
-    made: Mutex<BTreeMap<SummaryKey, Made>>,
+    made: Mutex<BTreeMap<SummaryKey, CachedSummary>>,
     /// Only one summary is computed at a time, because each needs about 50 MB for a million
     /// attempts.
     turn: Arc<Semaphore>,
 }
 
-struct Made {
+struct CachedSummary {
     mark: JobMark,
     summary: Arc<JobSummary>,
     at: Instant,
     took: Duration,
 }
 
-impl Made {
+impl CachedSummary {
     /// Returns true if the summary is fresh enough for a caller that saw the job at `mark`.
     fn is_good_at(&self, mark: &JobMark) -> bool {
         let age = self.at.elapsed();
@@ -79,7 +79,7 @@ impl Summaries {
         }
     }
 
-    fn made(&self) -> MutexGuard<'_, BTreeMap<SummaryKey, Made>> {
+    fn made(&self) -> MutexGuard<'_, BTreeMap<SummaryKey, CachedSummary>> {
         // Nothing panics while the lock is held.
         self.made.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -101,7 +101,7 @@ impl Summaries {
         }
     }
 
-    fn keep(&self, key: SummaryKey, new: Made) {
+    fn keep(&self, key: SummaryKey, new: CachedSummary) {
         if new.took < QUICK {
             return;
         }
@@ -206,10 +206,10 @@ fn held_at(raft: &raft::Handle, job: JobId, at_ms: u32, limit: usize) -> (Vec<At
 }
 
 /// Makes a summary; `None` if the job is unknown.
-fn make(raft: &raft::Handle, key: SummaryKey, age_ms: u64) -> Option<Made> {
+fn make(raft: &raft::Handle, key: SummaryKey, age_ms: u64) -> Option<CachedSummary> {
     let at = Instant::now();
     // Take the mark first, so that any later change makes this summary stale.
-    let mark = raft.read(|state| JobMark::of(state, key.job))?;
+    let mark = raft.read(|state| JobMark::new(state, key.job))?;
     let mut attempts = AttemptTimes::default();
     let mut reader = AttemptReader::default();
     loop {
@@ -231,7 +231,7 @@ fn make(raft: &raft::Handle, key: SummaryKey, age_ms: u64) -> Option<Made> {
     };
     summary.inputs =
         raft.read(|state| view::inputs(state, summary.slowest.iter().map(|run| &run.span)));
-    Some(Made {
+    Some(CachedSummary {
         mark,
         summary: Arc::new(summary),
         at,
@@ -264,7 +264,7 @@ mod tests {
             callers: BTreeMap::new(),
         };
         vivat_core::apply(state, index, &proposal);
-        JobMark::of(state, KEY.job).expect("the first command submits it")
+        JobMark::new(state, KEY.job).expect("the first command submits it")
     }
 
     fn submit() -> Command {
@@ -286,7 +286,7 @@ mod tests {
         let mut state = State::new();
         let mark = propose(&mut state, submit());
         let summaries = Summaries::new();
-        let made = |took| Made {
+        let made = |took| CachedSummary {
             mark: mark.clone(),
             summary: Arc::default(),
             at: Instant::now(),
@@ -319,7 +319,7 @@ mod tests {
         let mark = propose(&mut state, submit());
         let summaries = Summaries::new();
         for slowest in 0..=KEPT_MAX {
-            let made = Made {
+            let made = CachedSummary {
                 mark: mark.clone(),
                 summary: Arc::default(),
                 at: Instant::now() + Duration::from_secs(slowest as u64),
@@ -342,7 +342,7 @@ mod tests {
         let mark = propose(&mut state, submit());
         let summaries = Summaries::new();
         let keep = |key| {
-            let made = Made {
+            let made = CachedSummary {
                 mark: mark.clone(),
                 summary: Arc::default(),
                 at: Instant::now(),

@@ -49,7 +49,7 @@ impl Leader {
             let Some(address) = member.client_address.filter(|_| member.seat != own) else {
                 continue;
             };
-            if !saw_a_worker(&self.raft.ground().transport, &address, silence).await {
+            if !saw_a_worker(&self.raft.environment().transport, &address, silence).await {
                 continue;
             }
             tracing::warn!(

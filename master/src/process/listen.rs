@@ -31,7 +31,7 @@ pub(super) struct Listeners {
 impl Listeners {
     /// Takes the addresses out of the settings and listens on them.
     pub(super) fn bind(config: &mut MasterConfig) -> Result<Self, StartError> {
-        let keyring = config.ground.transport.keyring().cloned();
+        let keyring = config.environment.transport.keyring().cloned();
         let advertise = config.advertise.as_deref();
         let security = |admission, spoken| ListenerSecurity {
             keyring: keyring.as_ref(),

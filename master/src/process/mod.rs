@@ -80,16 +80,16 @@ async fn start(mut config: MasterConfig) -> Result<MasterHandle, StartError> {
             metrics: Arc::clone(&metrics),
             draining: life.draining.clone(),
             names: names(&config, &listeners.addresses),
-            keyring: config.ground.transport.keyring().cloned(),
+            keyring: config.environment.transport.keyring().cloned(),
         };
         tasks.push(spawn_http(probe, listener, life.stop.clone()));
     }
     let settings = settings(&config);
     let addresses = listeners.addresses;
-    let (authority, enrolment) = (config.authority.clone(), Enrolment::of(&config));
+    let (authority, enrolment) = (config.authority.clone(), Enrolment::from_config(&config));
     let node = start_node(config, listeners.raft, &addresses).await?;
     let raft = node.handle();
-    let identity = Identity::of(&raft);
+    let identity = Identity::from_raft(&raft);
     let (lifecycle, gate) = Lifecycle::new(
         raft.clone(),
         settings,
@@ -141,7 +141,7 @@ async fn start(mut config: MasterConfig) -> Result<MasterHandle, StartError> {
 fn names(config: &MasterConfig, addresses: &Addresses) -> http::Names {
     let own = config.peers.get(&config.seat);
     let own = own.into_iter().chain(&addresses.http);
-    http::Names::of(own.map(String::as_str))
+    http::Names::from_addresses(own.map(String::as_str))
 }
 
 /// The signals that tell the parts of a master to end.
@@ -173,7 +173,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    fn of(raft: &Handle) -> Self {
+    fn from_raft(raft: &Handle) -> Self {
         let status = raft.status();
         Self {
             seat: status.seat,
@@ -254,8 +254,8 @@ impl MasterHandle {
 
     /// Returns a view of this master for the program that runs it.
     #[must_use]
-    pub fn oversight(&self) -> Oversight {
-        Oversight {
+    pub fn health(&self) -> HealthHandle {
+        HealthHandle {
             raft: self.raft.clone(),
             draining: self.life.draining.clone(),
         }
@@ -331,12 +331,12 @@ fn settings(config: &MasterConfig) -> LeaderSettings {
 
 /// A view of a master's health and leadership.
 #[derive(Clone)]
-pub struct Oversight {
+pub struct HealthHandle {
     raft: Handle,
     draining: CancellationToken,
 }
 
-impl Oversight {
+impl HealthHandle {
     /// Returns why its Raft core must be started again, or `None` if it runs.
     #[must_use]
     pub fn dead(&self) -> Option<&'static str> {
@@ -406,7 +406,7 @@ async fn start_node(
         timing: config.timing,
         limits: config.raft_limits,
         disk: config.disk,
-        ground: config.ground,
+        environment: config.environment,
     });
     Ok(node.await?)
 }

@@ -24,8 +24,8 @@ pub(super) fn secure(
         .credential(&identity(config.seat), Validity::lasting(life))
         .and_then(Keyring::new)
         .map_err(StartError::Identity)?;
-    let transport = std::mem::take(&mut config.ground.transport);
-    config.ground.transport = transport.secured(keyring.clone());
+    let transport = std::mem::take(&mut config.environment.transport);
+    config.environment.transport = transport.secured(keyring.clone());
     Ok(Some(tokio::spawn(async move {
         tokio::select! {
             () = stop.cancelled() => {}

@@ -132,7 +132,7 @@ impl Handle {
         let Some(cluster_id) = state.cluster() else {
             return Ok(None);
         };
-        let threads = self.inner.ground.threads;
+        let threads = self.inner.environment.threads;
         let work = move || backup(cluster_id, &state, &meta, state.applied_index());
         threads.run(work).await.map(Some)
     }

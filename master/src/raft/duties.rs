@@ -182,7 +182,7 @@ pub async fn watch_machine(inner: Arc<Inner>) {
 pub async fn compare_hashes(inner: Arc<Inner>) {
     let mut ticks = tokio::time::interval(COMPARE_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut told = following::Told::default();
+    let mut told = following::Logged::default();
     while !inner.stopping.load(Ordering::Acquire) {
         ticks.tick().await;
         let calls = inner.peers.others().into_iter().map(|seat| {

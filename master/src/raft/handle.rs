@@ -15,7 +15,7 @@ use openraft::{Instant, RaftMetrics, ReadPolicy, ServerState};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, watch};
 use vivat_core::command::{Batch, Proposal};
 use vivat_core::{HashPoint, Level, State};
-use vivat_ground::Ground;
+use vivat_ground::Environment;
 use vivat_shared::ids::{NodeId, Seat};
 use vivat_shared::limits::ENTRY_BYTES_MAX;
 
@@ -60,7 +60,7 @@ pub(super) struct Inner {
     pub age: Age,
     /// The term in which this replica offered its leadership to another, or 0.
     pub given_away: AtomicU64,
-    pub ground: Ground,
+    pub environment: Environment,
 }
 
 impl Inner {
@@ -156,7 +156,7 @@ pub(super) fn role(metrics: &RaftMetrics<TypeConfig>) -> Role {
 impl Handle {
     /// Returns the milliseconds since a clock time.
     pub(crate) fn since_ms(&self, at_ms: u64) -> u64 {
-        self.inner.ground.clock.now_ms().saturating_sub(at_ms)
+        self.inner.environment.clock.now_ms().saturating_sub(at_ms)
     }
 
     /// Proposes one batch and waits until it is applied on this replica.
@@ -179,7 +179,7 @@ impl Handle {
             })?;
         let leads = term.unwrap_or_else(|| self.inner.leadership.borrow().term);
         let proposal = Proposal {
-            proposed_at_ms: self.inner.ground.clock.now_ms(),
+            proposed_at_ms: self.inner.environment.clock.now_ms(),
             term: leads,
             age_ms: self.age_ms(leads),
             commands,
@@ -283,8 +283,8 @@ impl Handle {
 
     /// Returns the network, threads and clock of this replica.
     #[must_use]
-    pub fn ground(&self) -> &Ground {
-        &self.inner.ground
+    pub fn environment(&self) -> &Environment {
+        &self.inner.environment
     }
 
     /// Returns the lease of a leader, which is the longest election timeout.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use openraft::errors::{InitializeError, RaftError};
 use tokio::runtime::Runtime;
 use tokio::sync::{Semaphore, watch};
-use vivat_ground::{Ground, Listener, Threads};
+use vivat_ground::{Environment, Listener, Threads};
 use vivat_shared::ids::Seat;
 
 use super::api::{FatalReason, Leadership, StartError};
@@ -60,7 +60,7 @@ pub struct NodeConfig {
     pub disk: Option<Arc<dyn Disk>>,
     /// The network, threads and wall clock. A replica without threads of its own runs on its
     /// caller's runtime. Only the end of that runtime stops it, as a crash would.
-    pub ground: Ground,
+    pub environment: Environment,
 }
 
 /// A replica. Dropping it stops it at once, as a crash would.
@@ -78,7 +78,7 @@ impl Node {
     /// Returns a [`StartError`].
     pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
         settings::validate(&config.timing, &config.limits).map_err(StartError::Config)?;
-        if config.ground.threads == Threads::Callers {
+        if config.environment.threads == Threads::Callers {
             let handle = start(config).await?;
             let runtime = None;
             return Ok(Self { handle, runtime });
@@ -170,7 +170,7 @@ async fn end(runtime: Option<Runtime>) {
     }
 }
 
-struct Found {
+struct StoredState {
     log: Arc<dyn LogStore>,
     snapshots: Arc<StartSnapshots>,
     identity: Option<Identity>,
@@ -180,7 +180,7 @@ struct Found {
     last_index: u64,
 }
 
-fn open_disk(seat: Seat, dir: PathBuf, disk: &dyn Disk) -> Result<Found, StartError> {
+fn open_disk(seat: Seat, dir: PathBuf, disk: &dyn Disk) -> Result<StoredState, StartError> {
     let failed = |source: StorageError| match source {
         StorageError::DirInUse { path } => StartError::DirInUse { dir: path },
         source if source.is_damage() => StartError::DiskDamaged { seat, source },
@@ -217,7 +217,7 @@ fn open_disk(seat: Seat, dir: PathBuf, disk: &dyn Disk) -> Result<Found, StartEr
             problem,
         }));
     }
-    Ok(Found {
+    Ok(StoredState {
         log,
         snapshots,
         identity,
@@ -227,13 +227,13 @@ fn open_disk(seat: Seat, dir: PathBuf, disk: &dyn Disk) -> Result<Found, StartEr
 }
 
 async fn start(config: NodeConfig) -> Result<Handle, StartError> {
-    let (seat, dir, ground) = (config.seat, config.dir.clone(), config.ground);
+    let (seat, dir, environment) = (config.seat, config.dir.clone(), config.environment);
     let disk = config
         .disk
         .unwrap_or_else(|| Arc::new(Directory::new(config.dir)));
     let opened = Arc::clone(&disk);
     let open = move || open_disk(seat, dir, &*opened);
-    let found = ground.threads.run(open).await;
+    let found = environment.threads.run(open).await;
     let found = found.map_err(io("open the disk"))??;
     let (fatal, _) = watch::channel(None);
     let running = Arc::new(OnceLock::new());
@@ -241,7 +241,7 @@ async fn start(config: NodeConfig) -> Result<Handle, StartError> {
         Local::new(
             seat,
             disk,
-            ground.threads,
+            environment.threads,
             config.client_address,
             config.http_address,
             found.identity,
@@ -249,7 +249,7 @@ async fn start(config: NodeConfig) -> Result<Handle, StartError> {
         )
         .holding(config.limits.level_max),
     );
-    let transport = ground.transport.clone();
+    let transport = environment.transport.clone();
     let (asks, raft_address) = (Arc::clone(&local), config.raft_address);
     let caller = move || asks.caller(&raft_address);
     let peers = Arc::new(Peers::new(seat, config.peers.clone(), transport, caller));
@@ -271,7 +271,7 @@ async fn start(config: NodeConfig) -> Result<Handle, StartError> {
         fatal,
         timing: config.timing,
         limits: config.limits,
-        ground,
+        environment,
     };
     let ends = early::StreamEnds::default();
     let (inner, log) = run(parts, found, &running, ends.clone()).await?;
@@ -294,12 +294,12 @@ struct Parts {
     fatal: watch::Sender<Option<FatalReason>>,
     timing: Timing,
     limits: RaftLimits,
-    ground: Ground,
+    environment: Environment,
 }
 
 async fn run(
     parts: Parts,
-    found: Found,
+    found: StoredState,
     running: &OnceLock<Running>,
     ends: early::StreamEnds,
 ) -> Result<(Arc<Inner>, Arc<dyn LogStore>), StartError> {
@@ -315,7 +315,7 @@ async fn run(
     let following = Arc::new(following::Following::new(lease));
     let network = Network::new(target.cluster_id, peers, Arc::clone(&following), lease);
     let log = RaftLog::new(Arc::clone(&found.log));
-    let threads = parts.ground.threads;
+    let threads = parts.environment.threads;
     let snapshots = Arc::clone(&found.snapshots);
     let machine = Machine::new(Arc::clone(&shared), snapshots, threads);
     let raft = OurRaft::build(target.node_id.0, config, network, log.clone(), machine)
@@ -341,7 +341,7 @@ async fn run(
         limits: parts.limits,
         age: age::Age::new(),
         given_away: AtomicU64::new(0),
-        ground: parts.ground,
+        environment: parts.environment,
     });
     let described = Arc::downgrade(&inner);
     parts.local.set_raft(Box::new(move || {

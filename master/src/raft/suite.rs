@@ -12,7 +12,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{RaftLogReader, StorageError};
 use tempfile::TempDir;
 use vivat_core::command::Command;
-use vivat_ground::{Ground, Threads};
+use vivat_ground::{Environment, Threads};
 use vivat_shared::ids::{ClusterId, JobId, Seat};
 
 use super::api::FatalReason;
@@ -91,7 +91,7 @@ async fn replication_is_given_nothing_from_behind_what_was_purged() {
 async fn learner(log: RaftLog) -> OurRaft {
     let timing = Timing::default();
     let config = settings::openraft_config(&timing, &RaftLimits::default()).unwrap();
-    let transport = Ground::default().transport;
+    let transport = Environment::default().transport;
     let peers = Peers::new(Seat(0), BTreeMap::new(), transport, || unreachable!());
     let following = Arc::new(Following::new(timing.lease()));
     let network = Network::new(ClusterId(1), Arc::new(peers), following, timing.lease());
@@ -154,7 +154,7 @@ async fn lone_node(dir: &TempDir, limits: RaftLimits) -> Node {
         timing: Timing::fast(),
         limits,
         disk: None,
-        ground: Ground::default(),
+        environment: Environment::default(),
     })
     .await
     .unwrap();

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 use vivat_core::command::{Command, Reply};
-use vivat_ground::Ground;
+use vivat_ground::Environment;
 use vivat_master::raft::{
     Handle, Node, NodeConfig, ProposeError, RaftLimits, RaftStatus, StartError, Timing,
 };
@@ -94,7 +94,7 @@ impl Cluster {
             timing: self.timing,
             limits: self.limits,
             disk: None,
-            ground: Ground::default(),
+            environment: Environment::default(),
         }
     }
 

@@ -31,7 +31,7 @@ pub enum Refused {
 
 /// Returns who may call the method at this request path, or `None` if the method has no rule.
 #[must_use]
-pub fn of(path: &str) -> Option<&'static [Who]> {
+pub fn for_path(path: &str) -> Option<&'static [Who]> {
     let (service, method) = path.strip_prefix('/')?.split_once('/')?;
     let (_, methods) = RULES.iter().find(|(name, _)| *name == service)?;
     let (_, who) = methods.iter().find(|(name, _)| *name == method)?;
@@ -61,7 +61,7 @@ impl From<Refused> for Status {
 ///
 /// Returns [`Refused`] if the caller may not call the method.
 pub fn check(path: &str, caller: Option<&Identity>) -> Result<(), Refused> {
-    let who = of(path).unwrap_or_default();
+    let who = for_path(path).unwrap_or_default();
     if who.contains(&Who::Anyone) {
         return Ok(());
     }

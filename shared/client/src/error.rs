@@ -153,7 +153,7 @@ pub(crate) enum TryOutcome {
 }
 
 /// Classifies a status by its detail and code, never by its text.
-pub(crate) fn judge(status: &Status) -> TryOutcome {
+pub(crate) fn classify(status: &Status) -> TryOutcome {
     if let Some(kind) = detail_of(status) {
         return match kind {
             Kind::NotLeader(not_leader) => TryOutcome::NotLeader(not_leader),

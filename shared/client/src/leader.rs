@@ -19,7 +19,7 @@ use vivat_identity::{Dialled, Refusal};
 
 use crate::backoff::Backoff;
 use crate::channels::Channels;
-use crate::error::{ClientError, TryOutcome, is_distrust, judge};
+use crate::error::{ClientError, TryOutcome, is_distrust, classify};
 use crate::leadership::LeaderView;
 use crate::options::ClientOptions;
 
@@ -276,7 +276,7 @@ impl LeaderClient {
                 Status::deadline_exceeded(format!("{endpoint} did not answer in time"))
             }
         };
-        match judge(&status) {
+        match classify(&status) {
             TryOutcome::NotLeader(not_leader) => {
                 let hint = bare(&not_leader.leader_endpoint).to_owned();
                 self.saw_no_leader(endpoint, not_leader.term);
@@ -324,7 +324,7 @@ impl LeaderClient {
                     first = first.or(Some(answer));
                     continue;
                 }
-                Ok(Err(status)) => match judge(&status) {
+                Ok(Err(status)) => match classify(&status) {
                     TryOutcome::Final => return Err(ClientError::Refused(Box::new(status))),
                     TryOutcome::Barred(why) => distrust = Some(Box::new(barred(&endpoint, why))),
                     TryOutcome::NotLeader(_) | TryOutcome::Transport | TryOutcome::Again => {

@@ -8,7 +8,7 @@ use vivat_proto::v1::{WatchJobRequest, WatchJobResponse};
 use vivat_shared::ids::JobId;
 use vivat_shared::view::JobView;
 
-use crate::error::{ClientError, TryOutcome, judge};
+use crate::error::{ClientError, TryOutcome, classify};
 use crate::jobs;
 use crate::leader::LeaderClient;
 
@@ -107,7 +107,7 @@ impl JobWatch {
                     }));
                 }
                 Ok(None) => self.lost().await,
-                Err(status) => match judge(&status) {
+                Err(status) => match classify(&status) {
                     TryOutcome::Final => return Err(ClientError::Refused(Box::new(status))),
                     TryOutcome::NotLeader(_)
                     | TryOutcome::Transport

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use vivat_shared::identity::Identity;
 
-use crate::peer::{Peer, Standing};
+use crate::peer::{Peer, Authentication};
 
 /// Maximum number of connections of one identity at a listener. A worker needs a few, but a program
 /// with many clients needs hundreds.
@@ -41,9 +41,9 @@ impl ConnectionCounts {
     /// Counts a connection. Returns `None` if the peer is already at its limit.
     pub(crate) fn enter(&self, peer: &Peer) -> Option<Member> {
         let parties = match &peer.standing {
-            Standing::Local => Vec::new(),
-            Standing::Known(holder) => vec![(Party::Known(holder.identity.clone()), KNOWN_MAX)],
-            Standing::Anonymous => {
+            Authentication::Local => Vec::new(),
+            Authentication::Known(holder) => vec![(Party::Known(holder.identity.clone()), KNOWN_MAX)],
+            Authentication::Anonymous => {
                 let address = peer.address.map(|address| address.ip());
                 vec![
                     (Party::Strangers(address), STRANGERS_FROM_ONE_MAX),
@@ -99,7 +99,7 @@ mod tests {
     fn stranger(address: &str) -> Peer {
         Peer {
             address: Some(address.parse().unwrap()),
-            standing: Standing::Anonymous,
+            standing: Authentication::Anonymous,
         }
     }
 

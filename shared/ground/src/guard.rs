@@ -14,7 +14,7 @@ use tower_layer::Layer;
 use vivat_shared::caller::{Caller, Holder};
 use vivat_shared::joining::Digest;
 
-use crate::peer::{Peer, Standing};
+use crate::peer::{Peer, Authentication};
 
 /// Returns who makes a request.
 ///
@@ -23,9 +23,9 @@ use crate::peer::{Peer, Standing};
 /// Returns `UNAUTHENTICATED` if the caller has no certificate.
 pub fn caller(extensions: &Extensions) -> Result<Caller, Status> {
     match extensions.get::<Peer>().map(|peer| &peer.standing) {
-        Some(Standing::Local) => Ok(Caller::Local),
-        Some(Standing::Known(holder)) => Ok(Caller::Known(holder.identity.clone())),
-        Some(Standing::Anonymous) | None => Err(Status::unauthenticated("this needs an identity")),
+        Some(Authentication::Local) => Ok(Caller::Local),
+        Some(Authentication::Known(holder)) => Ok(Caller::Known(holder.identity.clone())),
+        Some(Authentication::Anonymous) | None => Err(Status::unauthenticated("this needs an identity")),
     }
 }
 
@@ -33,8 +33,8 @@ pub fn caller(extensions: &Extensions) -> Result<Caller, Status> {
 #[must_use]
 pub fn key(extensions: &Extensions) -> Option<Digest> {
     match &extensions.get::<Peer>()?.standing {
-        Standing::Known(holder) => Some(holder.key),
-        Standing::Local | Standing::Anonymous => None,
+        Authentication::Known(holder) => Some(holder.key),
+        Authentication::Local | Authentication::Anonymous => None,
     }
 }
 
@@ -86,9 +86,9 @@ where
         let path = request.uri().path();
         let peer = request.extensions().get::<Peer>();
         let judged = match peer.map(|peer| &peer.standing) {
-            Some(Standing::Local) => Ok(()),
-            Some(Standing::Known(holder)) => (self.judge)(path, Some(holder)),
-            Some(Standing::Anonymous) | None => (self.judge)(path, None),
+            Some(Authentication::Local) => Ok(()),
+            Some(Authentication::Known(holder)) => (self.judge)(path, Some(holder)),
+            Some(Authentication::Anonymous) | None => (self.judge)(path, None),
         };
         match judged {
             Ok(()) => Either::Right(self.service.call(request)),

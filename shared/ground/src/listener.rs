@@ -17,7 +17,7 @@ use tonic::transport::server::{Connected, TcpIncoming};
 use vivat_identity::{Admission, Keyring, Spoken};
 use vivat_shared::caller::Holder;
 
-use crate::peer::{Peer, Standing};
+use crate::peer::{Peer, Authentication};
 use crate::throttle::{Throttle, Throttled};
 use crate::transport::Stream;
 use tls_accept::MayStay;
@@ -199,7 +199,7 @@ impl Connection {
         };
         Peer {
             address,
-            standing: Standing::Local,
+            standing: Authentication::Local,
         }
     }
 }

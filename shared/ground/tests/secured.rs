@@ -14,7 +14,7 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use vivat_ground::{Incoming, Listener, Peer, Standing};
+use vivat_ground::{Incoming, Listener, Peer, Authentication};
 use vivat_identity::{
     Admission, Authority, Dialled, FirstSeen, Keyring, PendingCredential, Refusal, Spoken,
     Validity, refusal,
@@ -120,7 +120,7 @@ async fn each_listener_lets_in_whom_it_should() {
             assert_eq!(found, expected.map(Some), "{told}");
             if expected.is_none() {
                 let peer = peers.recv().await.unwrap();
-                let is_known = matches!(peer.standing, Standing::Known(_));
+                let is_known = matches!(peer.standing, Authentication::Known(_));
                 assert_eq!(is_known, *caller != "nobody", "{told}");
             }
         }
@@ -181,8 +181,8 @@ async fn replaced_credential_is_shown_from_the_next_handshake_on() {
     call(address, config.clone()).await.unwrap();
     for name in ["client/read/old", "client/read/new"] {
         let known = match peers.recv().await.unwrap().standing {
-            Standing::Known(holder) => Some(holder.identity.to_string()),
-            Standing::Local | Standing::Anonymous => None,
+            Authentication::Known(holder) => Some(holder.identity.to_string()),
+            Authentication::Local | Authentication::Anonymous => None,
         };
         assert_eq!(known.as_deref(), Some(name));
     }

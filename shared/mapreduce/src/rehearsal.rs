@@ -313,7 +313,7 @@ impl Rehearsal {
         for group in pairs.chunk_by(|a, b| a.0 == b.0) {
             let key = P::Key::decode(&group[0].0);
             let key = key.map_err(|error| ProgramError::new(format!("a key: {error}")))?;
-            reducer.reduce(key, &mut Slices::of(group), &mut out)?;
+            reducer.reduce(key, &mut Slices::from_group(group), &mut out)?;
         }
         reducer.finish(&mut out)?;
         let checked = out.check();
@@ -389,7 +389,7 @@ impl<P: Program> Emit<P::Key, P::Value> for Emitted<'_, P> {
 
 /// Returns the values of a key after the program's combiner ran over them.
 fn combined<P: Program>(program: &P, key: &[u8], group: &[Pair]) -> Vec<Vec<u8>> {
-    let mut values = Slices::of(group);
+    let mut values = Slices::from_group(group);
     match P::COMBINER {
         Combiner::None => group.iter().map(|(_, value)| value.clone()).collect(),
         Combiner::Merge => {
@@ -429,7 +429,7 @@ struct Slices<'p> {
 }
 
 impl<'p> Slices<'p> {
-    fn of(group: &'p [Pair]) -> Self {
+    fn from_group(group: &'p [Pair]) -> Self {
         Self { left: group.iter() }
     }
 }

@@ -15,7 +15,7 @@ impl Window {
     #[inline]
     #[must_use]
     pub fn of(bytes: &[u8; WINDOW_BYTES]) -> Self {
-        Self(lanes::Lanes::of(bytes))
+        Self(lanes::Lanes::classify(bytes))
     }
 
     /// Returns whether all bytes are ASCII.
@@ -67,7 +67,7 @@ mod lanes {
 
     impl Lanes {
         #[inline(always)]
-        pub(super) fn of(bytes: &[u8; WINDOW_BYTES]) -> Self {
+        pub(super) fn classify(bytes: &[u8; WINDOW_BYTES]) -> Self {
             let sse2 = Sse2::try_new().expect("every x86-64 processor has SSE2");
             let (lanes, _) = bytes.as_chunks::<16>();
             let lane = |index: usize| {
@@ -138,7 +138,7 @@ mod words {
 
     impl Lanes {
         #[inline]
-        pub(super) fn of(bytes: &[u8; WINDOW_BYTES]) -> Self {
+        pub(super) fn classify(bytes: &[u8; WINDOW_BYTES]) -> Self {
             let (eights, _) = bytes.as_chunks::<8>();
             let mut words = [0; 8];
             for (word, eight) in words.iter_mut().zip(eights) {
@@ -204,7 +204,7 @@ mod tests {
             for (byte, at) in window.iter_mut().zip(0..) {
                 *byte = start.wrapping_add(at).rotate_left(u32::from(at) % 3);
             }
-            let (fast, any) = (Window::of(&window), words::Lanes::of(&window));
+            let (fast, any) = (Window::of(&window), words::Lanes::classify(&window));
             assert_eq!(fast.is_ascii(), window.is_ascii());
             assert_eq!(any.is_ascii(), window.is_ascii());
             for byte in [0, b'\n', b'"', b',', 0x7F, 0x80, 0xFF, start] {

@@ -183,7 +183,7 @@ impl AttemptTimes {
                 }
             }
             let lost = rows.iter().filter(|row| row.end == Some(AttemptEnd::Lost));
-            workers.push(usage.of(worker, slots, lost.map(|row| row.ended_ms).max()));
+            workers.push(usage.into_activity(worker, slots, lost.map(|row| row.ended_ms).max()));
         }
         JobSummary {
             end_ms,
@@ -306,7 +306,7 @@ impl Usage {
         }
     }
 
-    fn of(self, worker: WorkerId, slots: u32, lost_ms: Option<u32>) -> WorkerActivity {
+    fn into_activity(self, worker: WorkerId, slots: u32, lost_ms: Option<u32>) -> WorkerActivity {
         let room_ms = self.width_ms * u64::from(slots.max(1));
         let share = |used: u64| u32::try_from((used * 1_000 / room_ms).min(1_000)).unwrap_or(1_000);
         WorkerActivity {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use vivat_ground::{Ground, Threads, WallClock};
+use vivat_ground::{Environment, Threads, WallClock};
 use vivat_master::config::{Listen, MasterConfig};
 use vivat_master::process::Master;
 use vivat_master::raft::RaftLimits;
@@ -80,7 +80,7 @@ pub async fn master(seat: u32, disk: SimulatedDisk, town: Town) -> turmoil::Resu
     config.heartbeat = HEARTBEAT;
     config.disk = Some(Arc::new(disk));
     let clock = town.clone();
-    config.ground = Ground {
+    config.environment = Environment {
         transport: network::transport(&name, &town),
         threads: Threads::Callers,
         clock: WallClock::telling(move || clock.wall_clock_ms(seat)),
@@ -110,7 +110,7 @@ pub async fn worker(number: u32, town: Town) -> turmoil::Result {
     // are equal.
     config.disk_bytes = Some(DISK_BYTES);
     config.listen = vivat_worker::Listen::Other(network::listen(&name, SEGMENT_PORT).await?);
-    config.ground = Ground {
+    config.environment = Environment {
         transport: network::transport(&name, &town),
         threads: Threads::Callers,
         clock: WallClock::default(),

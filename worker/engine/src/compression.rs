@@ -30,14 +30,14 @@ impl Compression {
     /// Returns true if a file that begins with these bytes is compressed.
     #[must_use]
     pub fn begins(front: &[u8]) -> bool {
-        Self::of(front, "").is_some()
+        Self::detect(front, "").is_some()
     }
 
     /// Recognizes the compression by the first bytes of a file.
     ///
     /// If they match no format, the extension decides, unless the file is text. A file that is
     /// recognized only by its extension is damaged or truncated, and the decoder will report that.
-    pub(crate) fn of(front: &[u8], name: &str) -> Option<Self> {
+    pub(crate) fn detect(front: &[u8], name: &str) -> Option<Self> {
         let by_bytes = match front {
             [0x1F, 0x8B, 8, flags, ..] if flags & 0xE0 == 0 => Some(Self::Gzip),
             [0x28, 0xB5, 0x2F, 0xFD, ..] => Some(Self::Zstandard),
@@ -108,14 +108,14 @@ mod tests {
     #[test]
     fn bytes_say_how_a_file_is_compressed_and_names_only_what_is_damaged() {
         let gzip = [0x1F, 0x8B, 8, 0, 0, 0];
-        assert_eq!(Compression::of(&gzip, "log.1"), Some(Compression::Gzip));
-        assert_eq!(Compression::of(&gzip, "log.bz2"), Some(Compression::Gzip));
-        assert_eq!(Compression::of(b"BZh9 is no file", "a.txt"), None);
+        assert_eq!(Compression::detect(&gzip, "log.1"), Some(Compression::Gzip));
+        assert_eq!(Compression::detect(&gzip, "log.bz2"), Some(Compression::Gzip));
+        assert_eq!(Compression::detect(b"BZh9 is no file", "a.txt"), None);
         // A server decompressed the file on the way, but kept its name.
-        assert_eq!(Compression::of("née\n".as_bytes(), "a.gz"), None);
+        assert_eq!(Compression::detect("née\n".as_bytes(), "a.gz"), None);
         let damaged = [0x1E, 0x8B, 8, 0];
-        assert_eq!(Compression::of(&damaged, "A.GZ"), Some(Compression::Gzip));
-        assert_eq!(Compression::of(&damaged, "a"), None);
-        assert_eq!(Compression::of(b"", "a.gz"), None);
+        assert_eq!(Compression::detect(&damaged, "A.GZ"), Some(Compression::Gzip));
+        assert_eq!(Compression::detect(&damaged, "a"), None);
+        assert_eq!(Compression::detect(b"", "a.gz"), None);
     }
 }

@@ -316,7 +316,7 @@ impl std::fmt::Display for InputProblem {
 
 impl EngineError {
     /// Adds the input, and the offset in it if known, to errors that have fields for them.
-    pub(crate) fn of(mut self, input: &str, place: Option<u64>) -> Self {
+    pub(crate) fn in_input(mut self, input: &str, place: Option<u64>) -> Self {
         if let Self::EmittedTooLarge {
             display, offset, ..
         } = &mut self

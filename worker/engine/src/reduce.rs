@@ -60,7 +60,7 @@ enum RunInput {
 }
 
 impl Run {
-    fn of(source: SegmentSource) -> Self {
+    fn from_source(source: SegmentSource) -> Self {
         Self {
             reader_bytes: source.data.reader_bytes(),
             input: RunInput::Source(source),
@@ -224,7 +224,7 @@ struct Passes {
 /// Merges neighbouring runs until one merge can read all that are left.
 fn merge_in_passes(task: &mut ReduceTask<'_>) -> Result<(Vec<Run>, Passes), EngineError> {
     let mut passes = Passes::default();
-    let mut runs: Vec<Run> = task.sources.drain(..).map(Run::of).collect();
+    let mut runs: Vec<Run> = task.sources.drain(..).map(Run::from_source).collect();
     loop {
         let sizes = || runs.iter().map(|run| run.reader_bytes);
         if group_len(sizes(), task.memory_bytes) == runs.len() {

@@ -174,9 +174,9 @@ fn only_iso_forms_give_a_column_its_type() {
         "2026-02-30",
         "25:00",
     ] {
-        assert_eq!(ValueKind::of(text.as_bytes()), ValueKind::Text, "{text}");
+        assert_eq!(ValueKind::infer(text.as_bytes()), ValueKind::Text, "{text}");
     }
-    assert_eq!(ValueKind::of(b"2026-11-21 16:48:21,5"), ValueKind::Time);
+    assert_eq!(ValueKind::infer(b"2026-11-21 16:48:21,5"), ValueKind::Time);
 }
 
 proptest! {
@@ -194,6 +194,6 @@ proptest! {
     fn no_text_makes_the_parser_of_times_panic(
         text in "([0-9]{1,10}|[-/.:,+T \\[\\]]|Nov|Sat|PM|9999-12-31){0,12}",
     ) {
-        let _ = (in_utc(&text), sorted_text(text.as_bytes()), ValueKind::of(text.as_bytes()));
+        let _ = (in_utc(&text), sorted_text(text.as_bytes()), ValueKind::infer(text.as_bytes()));
     }
 }

@@ -75,9 +75,9 @@ pub(crate) fn with_codes(step: StepSpec, columns: &[&str]) -> Vec<StepSpec> {
 fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError> {
     let program = ColumnCodes {
         columns: names(parameters.text("columns")),
-        missing: Missing::of(parameters.text("missing")),
+        missing: Missing::from_list(parameters.text("missing")),
     };
-    let view = View::of(parameters)?.shared();
+    let view = View::from_parameters(parameters)?.shared();
     Ok(Box::new(Runner::new(program).seeing(view)))
 }
 
@@ -257,7 +257,7 @@ fn oracle(
     out: &mut dyn std::io::Write,
 ) -> std::io::Result<()> {
     let columns = names(parameters.text("columns"));
-    let missing = Missing::of(parameters.text("missing"));
+    let missing = Missing::from_list(parameters.text("missing"));
     for (column, texts) in columns.iter().zip(distinct(inputs, &columns, &missing)?) {
         for (code, text) in texts.iter().enumerate() {
             let mut line = Vec::new();

@@ -14,7 +14,7 @@ use crate::table::MISSING;
 use crate::table::write::fields;
 
 /// The table that a program writes.
-pub(crate) struct Written<'t> {
+pub(crate) struct ResultTable<'t> {
     /// The names of its columns.
     pub(crate) columns: Vec<String>,
     /// The condition for rows that are sorted and kept. Empty means all rows.
@@ -34,7 +34,7 @@ pub(crate) fn ordered(
     mut steps: Vec<StepSpec>,
     parameters: &Parameters,
     reducers: u32,
-    written: &Written<'_>,
+    written: &ResultTable<'_>,
 ) -> Result<Vec<StepSpec>, ParameterError> {
     for step in &mut steps {
         step.parameters

@@ -86,7 +86,7 @@ impl Question {
     /// # Errors
     ///
     /// Returns an error that names an invalid parameter.
-    pub fn of(parameters: &Parameters) -> Result<Option<Self>, ParameterError> {
+    pub fn from_parameters(parameters: &Parameters) -> Result<Option<Self>, ParameterError> {
         let are = |usual: &[(&str, &str)]| usual.iter().all(|it| parameters.text(it.0) == it.1);
         let words = (MISSING.name, USUALLY_MISSING);
         let of_sort = [
@@ -109,14 +109,14 @@ impl Question {
             "sort" if are(&of_sort) => View::deriving(parameters)?,
             "join"
                 if are(&[(MISSING.name, "")])
-                    && let Some(keys) = Join::of(parameters)? =>
+                    && let Some(keys) = Join::from_parameters(parameters)? =>
             {
                 join = Some(keys);
                 View::deriving(parameters)?
             }
             "group-by"
                 if are(&of_groups)
-                    && let Some(asked) = Groups::of(parameters)? =>
+                    && let Some(asked) = Groups::from_parameters(parameters)? =>
             {
                 let view;
                 (view, order) = (asked.view(), asked.order());

@@ -56,7 +56,7 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
 
 fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError> {
     Ok(Box::new(Runner::new(ValidateSort {
-        rule: KeyRule::of(parameters)?,
+        rule: KeyRule::from_parameters(parameters)?,
         must_be_sorted: parameters.is_true("must-be-sorted"),
     })))
 }
@@ -73,7 +73,7 @@ impl Program for ValidateSort {
     /// The number of the split.
     type Key = u32;
     type Value = Summary;
-    type Mapper<'t> = Look<'t>;
+    type Mapper<'t> = OrderCheck<'t>;
     type Reducer<'t> = Join;
 
     const DETERMINISTIC: bool = true;
@@ -83,8 +83,8 @@ impl Program for ValidateSort {
         Some(0)
     }
 
-    fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<Look<'t>, ProgramError> {
-        Ok(Look {
+    fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<OrderCheck<'t>, ProgramError> {
+        Ok(OrderCheck {
             keys: Keys::new(&self.rule, context)?,
             context,
             sums: Sums::default(),
@@ -176,7 +176,7 @@ fn place(display: &str, offset: u64) -> String {
     format!("{}:{offset}", display.replace(['\n', '\t'], "?"))
 }
 
-struct Look<'t> {
+struct OrderCheck<'t> {
     keys: Keys<'t>,
     context: &'t MapContext<'t>,
     sums: Sums,
@@ -185,13 +185,13 @@ struct Look<'t> {
     last: Vec<u8>,
 }
 
-impl Mapper<u32, Summary> for Look<'_> {
+impl Mapper<u32, Summary> for OrderCheck<'_> {
     fn map<E: Emit<u32, Summary>>(
         &mut self,
         record: Record<'_>,
         _: &mut E,
     ) -> Result<(), ProgramError> {
-        let key = self.keys.of(record)?.key;
+        let key = self.keys.extract(record)?.key;
         let display = self.context.display;
         match &self.first {
             None => self.first = Some((key.to_vec(), record.offset)),
@@ -316,7 +316,7 @@ fn check(
         for (number, record) in found.into_iter().enumerate() {
             let place = places.get(file).and_then(|places| places.get(number));
             let place = place.copied().unwrap_or(record.offset);
-            let key = keys.of(&record);
+            let key = keys.extract(&record);
             if let Some(before) = before {
                 let order = key.compare(&before);
                 let order = match parameters.is_true("reverse") {

@@ -41,7 +41,7 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
 };
 
 fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError> {
-    let how = Reading::of(parameters);
+    let how = Reading::from_parameters(parameters);
     Ok(Box::new(Runner::new(WordCount { how })))
 }
 

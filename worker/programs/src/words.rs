@@ -39,7 +39,7 @@ pub(crate) enum Words {
 
 impl Words {
     /// Returns the variant for a value of the parameter `words`.
-    pub(crate) fn of(name: &str) -> Self {
+    pub(crate) fn from_name(name: &str) -> Self {
         match name {
             "whitespace" => Self::Whitespace,
             _ => Self::Letters,
@@ -76,9 +76,9 @@ pub(crate) struct Reading {
 
 impl Reading {
     /// Reads the parameters `words` and `fold-case`.
-    pub(crate) fn of(parameters: &Parameters) -> Self {
+    pub(crate) fn from_parameters(parameters: &Parameters) -> Self {
         Self {
-            words: Words::of(parameters.text("words")),
+            words: Words::from_name(parameters.text("words")),
             fold_case: parameters.is_true("fold-case"),
         }
     }

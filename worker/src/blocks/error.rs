@@ -63,7 +63,7 @@ impl FetchError {
     }
 
     /// Converts the status that a call to this address returned.
-    pub(super) fn of(address: &str, answer: Status) -> Self {
+    pub(super) fn new(address: &str, answer: Status) -> Self {
         match detail_of(&answer) {
             Some(Kind::BlockGone(_)) => Self::Gone,
             Some(Kind::BlockDamaged(_)) => Self::Damaged,

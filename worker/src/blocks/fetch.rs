@@ -55,7 +55,7 @@ impl Fetch {
         let address = from.address.clone();
         let Some(channel) = blocks.peers().get(&address) else {
             let problem = Status::invalid_argument(format!("`{address}` is not an address"));
-            return Err(FetchError::of(&address, problem));
+            return Err(FetchError::new(&address, problem));
         };
         let request = v1::ReadBlockRequest {
             block: Some(block.id.into()),
@@ -74,7 +74,7 @@ impl Fetch {
                     // The status was created on this side, because the connection broke.
                     blocks.peers().give_up(&address);
                 }
-                return Err(FetchError::of(&address, status));
+                return Err(FetchError::new(&address, status));
             }
         };
         Ok(Self {
@@ -90,10 +90,10 @@ impl Fetch {
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, FetchError> {
         while !self.is_named || !self.left.is_empty() {
             let message = within(self.stream.message()).await;
-            let message = message.map_err(|status| FetchError::of(&self.address, status))?;
+            let message = message.map_err(|status| FetchError::new(&self.address, status))?;
             let Some(message) = message else {
                 let early = Status::unavailable("the stream ended early");
-                return Err(FetchError::of(&self.address, early));
+                return Err(FetchError::new(&self.address, early));
             };
             self.check_name(message.summary)?;
             if crc32c::crc32c(&message.data) != message.crc32c {

@@ -23,13 +23,13 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct PendingBlockChanges {
     damaged: Mutex<Receiver<DamagedBlock>>,
-    told: Mutex<Told>,
+    told: Mutex<Pending>,
     lost_added: Notify,
-    doomed_added: Notify,
+    deletion_added: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Told {
+struct Pending {
     /// Lost copies that no leader knows about yet.
     lost: BTreeSet<BlockId>,
     /// Blocks and datasets to be deleted.
@@ -45,7 +45,7 @@ impl PendingBlockChanges {
             damaged: Mutex::new(damaged),
             told: Mutex::default(),
             lost_added: Notify::new(),
-            doomed_added: Notify::new(),
+            deletion_added: Notify::new(),
         }
     }
 
@@ -68,7 +68,7 @@ impl PendingBlockChanges {
         self.lost_added.notify_one();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Told> {
+    fn lock(&self) -> MutexGuard<'_, Pending> {
         // A panic cannot leave the sets half changed.
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -132,18 +132,18 @@ impl Blocks {
     /// and the leader decides again.
     pub(crate) fn remove(&self, ids: impl IntoIterator<Item = BlockId>) {
         self.upkeep().lock().blocks.extend(ids);
-        self.upkeep().doomed_added.notify_one();
+        self.upkeep().deletion_added.notify_one();
     }
 
     /// Deletes the blocks of datasets that no longer exist. Those in use stay until a later
     /// heartbeat asks about them.
     pub(crate) fn forget(&self, datasets: impl IntoIterator<Item = DatasetId>) {
         self.upkeep().lock().datasets.extend(datasets);
-        self.upkeep().doomed_added.notify_one();
+        self.upkeep().deletion_added.notify_one();
     }
 
     /// Deletes the blocks that are listed for deletion. Runs for as long as the worker lives.
-    pub(crate) async fn delete_doomed(&self) -> Infallible {
+    pub(crate) async fn delete_pending(&self) -> Infallible {
         loop {
             let doomed = {
                 let mut told = self.upkeep().lock();
@@ -154,7 +154,7 @@ impl Blocks {
             };
             let (blocks, datasets) = doomed;
             if blocks.is_empty() && datasets.is_empty() {
-                self.upkeep().doomed_added.notified().await;
+                self.upkeep().deletion_added.notified().await;
                 continue;
             }
             let store = self.store().clone();

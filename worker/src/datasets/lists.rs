@@ -13,7 +13,7 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::ids::{DatasetId, JobId};
 
-use super::{located, of_client};
+use super::{located, from_client_error};
 
 /// How long a task waits for a leader, or for a worker that has the only copy of a block. Masters
 /// let a map wait about as long.
@@ -107,7 +107,7 @@ impl BlockLists {
             let listed = self.leader.list_all_blocks(key.1).await;
             let listed = listed.map(|it| BlockList::new(key.1, it.iter().map(located).collect()));
             let is_late = Instant::now() >= deadline;
-            match listed.map_err(|error| of_client(display, &error)) {
+            match listed.map_err(|error| from_client_error(display, &error)) {
                 Ok(list) if is_late || is_held(&list) => {
                     let list = Arc::new(list);
                     self.lock().insert(key, list.clone());

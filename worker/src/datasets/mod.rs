@@ -12,4 +12,4 @@ mod plan;
 pub(crate) use input::{DatasetOpener, Served};
 pub(crate) use lists::{BlockList, BlockLists};
 pub(crate) use part::{DatasetPart, PartOrder, next_hops};
-pub(crate) use plan::{PlannedFile, files, located, manifest, of_client};
+pub(crate) use plan::{PlannedFile, files, located, manifest, from_client_error};

@@ -25,7 +25,7 @@ pub(crate) struct PlannedFile {
 
 impl PlannedFile {
     /// Returns a file that is stored in one place and may be split anywhere.
-    pub(crate) fn of(file: InputFile) -> Self {
+    pub(crate) fn from_file(file: InputFile) -> Self {
         Self {
             file,
             cuts: Vec::new(),
@@ -60,7 +60,7 @@ pub(crate) async fn files(
     display: &str,
 ) -> Result<Vec<PlannedFile>, FailureCause> {
     let named = |name: &str| format!("{SCHEME}{name}");
-    let failed = |error: ClientError| of_client(&named(&dataset.to_string()), &error);
+    let failed = |error: ClientError| from_client_error(&named(&dataset.to_string()), &error);
     let (view, mut listed) = leader.get_dataset_by_id(dataset).await.map_err(failed)?;
     let path = named(&view.name);
     if view.list_blocks > 0 {
@@ -71,7 +71,7 @@ pub(crate) async fn files(
     let blocks = leader
         .list_all_blocks(dataset)
         .await
-        .map_err(|error| of_client(&path, &error))?;
+        .map_err(|error| from_client_error(&path, &error))?;
     cut(&view, listed, &blocks, display)
 }
 
@@ -175,7 +175,7 @@ pub(crate) fn located(block: &BlockView) -> LocatedBlock {
     }
 }
 
-pub(crate) fn of_client(path: &str, error: &ClientError) -> FailureCause {
+pub(crate) fn from_client_error(path: &str, error: &ClientError) -> FailureCause {
     let path = path.to_owned();
     let detail = error.to_string();
     match error.detail() {
@@ -189,7 +189,7 @@ pub(crate) fn of_client(path: &str, error: &ClientError) -> FailureCause {
 
 fn of_data(path: &str, error: &DataError) -> FailureCause {
     match error {
-        DataError::Leader(error) => of_client(path, error),
+        DataError::Leader(error) => from_client_error(path, error),
         error => FailureCause::InputUnreachable {
             path: path.to_owned(),
             detail: error.to_string(),

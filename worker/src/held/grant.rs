@@ -134,7 +134,7 @@ pub(crate) enum SlotKind {
 }
 
 impl SlotKind {
-    pub(super) fn of(attempt: AttemptId) -> Self {
+    pub(super) fn from_attempt(attempt: AttemptId) -> Self {
         if attempt.task.kind.is_control() {
             Self::Control
         } else {

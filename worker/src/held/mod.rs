@@ -49,7 +49,7 @@ const GIVEN_UP_PER_SLOT: u32 = 16;
 
 /// An attempt that a slot has started.
 #[derive(Debug)]
-pub(crate) struct Taken {
+pub(crate) struct StartedAttempt {
     pub(crate) grant: Arc<Grant>,
     /// The segments, if it is a reduce.
     pub(crate) fetched: Option<Fetched>,
@@ -221,7 +221,7 @@ impl Held {
     }
 
     /// Returns the next attempt for a free slot of this kind. The attempt then occupies the slot.
-    pub(crate) fn next(&mut self, kind: SlotKind) -> Option<Taken> {
+    pub(crate) fn next(&mut self, kind: SlotKind) -> Option<StartedAttempt> {
         let idle = self.idle_slots();
         let queue = match kind {
             SlotKind::Control => &mut self.control_ready,
@@ -253,7 +253,7 @@ impl Held {
             SlotKind::Control => self.control_running = true,
             SlotKind::Task => self.running += 1,
         }
-        Some(Taken {
+        Some(StartedAttempt {
             grant: entry.grant.clone(),
             fetched,
             allocation: self.pool.take(attempt, entry.grant.needs()),
@@ -268,7 +268,7 @@ impl Held {
 
     /// Records the outcome of an attempt and frees its slot. Returns false if the attempt was taken
     /// away meanwhile: then its outcome is not reported, and its files may be deleted.
-    pub(crate) fn finish(&mut self, taken: &Taken, outcome: Outcome) -> bool {
+    pub(crate) fn finish(&mut self, taken: &StartedAttempt, outcome: Outcome) -> bool {
         let attempt = taken.grant.attempt;
         self.free_slot(taken);
         self.sums.busy += taken.began.elapsed();
@@ -281,7 +281,7 @@ impl Held {
         } else {
             self.sums.failures += 1;
         }
-        if outcome.is_result() && SlotKind::of(attempt) == SlotKind::Task {
+        if outcome.is_result() && SlotKind::from_attempt(attempt) == SlotKind::Task {
             self.rate.add(taken.began.elapsed());
         }
         let finished = Phase::Finished(outcome);
@@ -292,7 +292,7 @@ impl Held {
 
     /// Frees the slot of a reduce that found a damaged segment, and marks the reduce as fetching
     /// again. Returns false if it was taken away meanwhile.
-    pub(crate) fn fetch_again(&mut self, taken: &Taken) -> bool {
+    pub(crate) fn fetch_again(&mut self, taken: &StartedAttempt) -> bool {
         self.free_slot(taken);
         let attempt = taken.grant.attempt;
         match self.entries.get_mut(&attempt) {
@@ -400,7 +400,7 @@ impl Held {
     /// Returns true if reports may be held back to send more of them at once: attempts are short,
     /// the slots have more to do, and no step of a job waits for one of these reports.
     pub(crate) fn gathers(&self) -> bool {
-        let is_task = |attempt: &AttemptId| SlotKind::of(*attempt) == SlotKind::Task;
+        let is_task = |attempt: &AttemptId| SlotKind::from_attempt(*attempt) == SlotKind::Task;
         self.rate.is_short()
             && !self.ready.is_empty()
             && self.unreported.len() < REPORTS_GATHERED_MAX
@@ -498,7 +498,7 @@ impl Held {
     }
 
     fn queue(&mut self, attempt: AttemptId) {
-        match SlotKind::of(attempt) {
+        match SlotKind::from_attempt(attempt) {
             SlotKind::Control => self.control_ready.push_back(attempt),
             SlotKind::Task => self.ready.push_back(attempt),
         }
@@ -520,7 +520,7 @@ impl Held {
             self.vacate(attempt);
             self.given_up.insert(attempt);
         }
-        stuck.into_iter().map(SlotKind::of).collect()
+        stuck.into_iter().map(SlotKind::from_attempt).collect()
     }
 
     /// Like [`Self::is_replaced`], but does not clear the mark.
@@ -533,7 +533,7 @@ impl Held {
         self.given_up.remove(&attempt)
     }
 
-    fn free_slot(&mut self, taken: &Taken) {
+    fn free_slot(&mut self, taken: &StartedAttempt) {
         let attempt = taken.grant.attempt;
         if !self.given_up.contains(&attempt) {
             self.vacate(attempt);
@@ -543,7 +543,7 @@ impl Held {
     fn vacate(&mut self, attempt: AttemptId) {
         self.stopping.remove(&attempt);
         self.pool.release(attempt);
-        match SlotKind::of(attempt) {
+        match SlotKind::from_attempt(attempt) {
             SlotKind::Control => self.control_running = false,
             SlotKind::Task => self.running = self.running.saturating_sub(1),
         }

@@ -53,7 +53,7 @@ impl Waits {
     }
 
     fn count_of(&mut self, attempt: AttemptId, phase: &Phase) -> Option<&mut u32> {
-        match (phase, SlotKind::of(attempt)) {
+        match (phase, SlotKind::from_attempt(attempt)) {
             (Phase::Ready(_), SlotKind::Task) => Some(&mut self.ready),
             (Phase::Ready(_), SlotKind::Control) => Some(&mut self.control),
             (Phase::Fetching, SlotKind::Task) => Some(&mut self.fetching),

@@ -348,13 +348,13 @@ fn refused_grant_counts_as_held_until_its_report_is_answered() {
     assert!(held.is_empty() && held.reports(9).is_empty());
 }
 
-type Change = fn(&mut Held, &Arc<Grant>, &mut Option<Taken>);
+type Change = fn(&mut Held, &Arc<Grant>, &mut Option<StartedAttempt>);
 
 /// Everything that can happen to an attempt.
 const CHANGES: [Change; 10] = [
     |held, grant, _| drop(held.take_in(vec![grant.clone()])),
     |held, grant, _| held.fetched(grant.attempt, Fetched::none_of(0)),
-    |held, grant, taken| *taken = held.next(SlotKind::of(grant.attempt)),
+    |held, grant, taken| *taken = held.next(SlotKind::from_attempt(grant.attempt)),
     |held, _, taken| {
         if let Some(taken) = taken.take() {
             held.finish(&taken, Outcome::Committed);

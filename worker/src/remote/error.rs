@@ -49,7 +49,7 @@ pub(crate) enum RemoteError {
 impl From<object_store::Error> for RemoteError {
     fn from(error: object_store::Error) -> Self {
         use object_store::Error as Of;
-        let words = |what: &str| format!("{what}{}", Answer::of(&error));
+        let words = |what: &str| format!("{what}{}", Answer::from_error(&error));
         match &error {
             Of::NotFound { .. } => Self::NotFound,
             Of::PermissionDenied { .. } => Self::Denied {
@@ -73,7 +73,7 @@ impl From<object_store::Error> for RemoteError {
                 (None, Some(what)) => Self::Temporary {
                     detail: what.to_owned(),
                 },
-                (None, None) => Answer::of(&error).error(),
+                (None, None) => Answer::from_error(&error).error(),
             },
         }
     }
@@ -103,7 +103,7 @@ impl RemoteError {
     }
 
     /// Returns the error for an answer with this status.
-    pub(super) fn of_status(status: u16) -> Self {
+    pub(super) fn from_status(status: u16) -> Self {
         let answer = Answer {
             status: Some(status),
             code: None,
@@ -153,7 +153,7 @@ struct Answer {
 }
 
 impl Answer {
-    fn of(error: &object_store::Error) -> Self {
+    fn from_error(error: &object_store::Error) -> Self {
         let text = error.to_string();
         let after = |start: &str| {
             let rest = &text[text.find(start)? + start.len()..];
@@ -253,7 +253,7 @@ pub(crate) fn stopped() -> RemoteError {
 }
 
 /// Retries a call after temporary errors, with backoff, up to [`TRIES_MAX`] tries.
-pub(crate) async fn patiently<T, F>(mut call: impl FnMut() -> F) -> Result<T, RemoteError>
+pub(crate) async fn retry_for<T, F>(mut call: impl FnMut() -> F) -> Result<T, RemoteError>
 where
     F: Future<Output = Result<T, RemoteError>>,
 {

@@ -15,9 +15,9 @@ mod stores;
 mod waiting;
 mod web;
 
-pub(crate) use error::{RemoteError, patiently, stopped};
+pub(crate) use error::{RemoteError, retry_for, stopped};
 pub(crate) use location::{Location, Scheme, shown};
-pub(crate) use object::{Found, RemoteObject, soon};
+pub(crate) use object::{ObjectStat, RemoteObject, soon};
 pub(crate) use reader::RemoteFile;
 pub(crate) use stores::Stores;
 pub(crate) use waiting::Waiting;

@@ -33,14 +33,14 @@ pub(crate) struct RemoteObject {
 
 /// The size and version of an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct ObjectStat {
     pub(crate) bytes: u64,
     /// Changes when the bytes change. It is the entity tag, or else the time of modification, or
     /// else empty.
     pub(crate) version: String,
 }
 
-impl From<&ObjectMeta> for Found {
+impl From<&ObjectMeta> for ObjectStat {
     fn from(meta: &ObjectMeta) -> Self {
         let modified = || match meta.last_modified.timestamp() {
             // The library returns 0 if the server sends no modification time.
@@ -71,11 +71,11 @@ impl RemoteObject {
     }
 
     /// Returns the size and version, and whether the server supports range requests.
-    pub(crate) async fn look(&self) -> Result<(Found, bool), RemoteError> {
+    pub(crate) async fn look(&self) -> Result<(ObjectStat, bool), RemoteError> {
         match self.scheme {
             Scheme::S3 | Scheme::Google | Scheme::Azure => {
                 let meta = soon(self.store.objects.head(&self.path)).await?;
-                Ok((Found::from(&meta), true))
+                Ok((ObjectStat::from(&meta), true))
             }
             Scheme::Web => self.look_at_web().await,
         }
@@ -84,7 +84,7 @@ impl RemoteObject {
     /// Like [`Self::look`], for a web page. A server may support neither ranges nor `HEAD`, and a
     /// signed URL may allow only reading. So this requests the first byte, which is cheap and shows
     /// whether ranges work.
-    async fn look_at_web(&self) -> Result<(Found, bool), RemoteError> {
+    async fn look_at_web(&self) -> Result<(ObjectStat, bool), RemoteError> {
         let refused = match self.get(Some(0..1)).await {
             Ok((found, _)) => return Ok((found, true)),
             Err(RemoteError::Unsupported) => None,
@@ -93,7 +93,7 @@ impl RemoteObject {
             Err(error) => return Err(error),
         };
         let found = match soon(self.store.objects.head(&self.path)).await {
-            Ok(meta) => Found::from(&meta),
+            Ok(meta) => ObjectStat::from(&meta),
             // The body is not read: dropping the answer ends the transfer.
             Err(_no_head) => match self.get(None).await {
                 Ok((found, _)) => found,
@@ -109,14 +109,14 @@ impl RemoteObject {
     }
 
     /// Reads a page to its end to learn its size.
-    async fn count(&self) -> Result<Found, RemoteError> {
+    async fn count(&self) -> Result<ObjectStat, RemoteError> {
         let (version, mut pieces) = self.page()?.open().await?;
         let mut bytes = 0;
         while let Some(piece) = pieces.next().await {
             bytes += piece?.len() as u64;
         }
         let version = format!("{COUNTED}{version}");
-        Ok(Found { bytes, version })
+        Ok(ObjectStat { bytes, version })
     }
 
     fn page(&self) -> Result<&Page, RemoteError> {
@@ -126,13 +126,13 @@ impl RemoteObject {
     /// Reads the whole object, like [`Self::get`], and also works if the size had to be counted.
     pub(crate) async fn get_planned(
         &self,
-        planned: &Found,
-    ) -> Result<(Found, Pieces), RemoteError> {
+        planned: &ObjectStat,
+    ) -> Result<(ObjectStat, Pieces), RemoteError> {
         if !planned.version.starts_with(COUNTED) {
             return self.get(None).await;
         }
         let (version, pieces) = self.page()?.open().await?;
-        let found = Found {
+        let found = ObjectStat {
             bytes: planned.bytes,
             version: format!("{COUNTED}{version}"),
         };
@@ -143,13 +143,13 @@ impl RemoteObject {
     pub(crate) async fn get(
         &self,
         range: Option<Range<u64>>,
-    ) -> Result<(Found, Pieces), RemoteError> {
+    ) -> Result<(ObjectStat, Pieces), RemoteError> {
         let options = GetOptions {
             range: range.map(GetRange::Bounded),
             ..GetOptions::default()
         };
         let answer = soon(self.store.objects.get_opts(&self.path, options)).await?;
-        let found = Found::from(&answer.meta);
+        let found = ObjectStat::from(&answer.meta);
         let pieces = futures_util::stream::unfold(answer.into_stream(), |mut body| async {
             let piece = match tokio::time::timeout(STALL_TIMEOUT, body.next()).await {
                 Ok(piece) => piece?.map_err(RemoteError::from),

@@ -17,7 +17,7 @@ use vivat_client::Backoff;
 use vivat_engine::{InputError, InputProblem, InputReader};
 
 use super::error::RemoteError;
-use super::object::{Found, Pieces, RemoteObject};
+use super::object::{ObjectStat, Pieces, RemoteObject};
 use super::waiting::Waiting;
 
 /// Bytes that may wait in memory for the engine.
@@ -45,7 +45,7 @@ pub(crate) struct RemoteFile {
 #[derive(Debug)]
 struct Versioned {
     object: RemoteObject,
-    planned: Found,
+    planned: ObjectStat,
 }
 
 /// A range that is being streamed.
@@ -69,7 +69,7 @@ impl Drop for Flow {
 }
 
 impl RemoteFile {
-    pub(crate) fn new(object: RemoteObject, planned: Found, waiting: Waiting) -> Self {
+    pub(crate) fn new(object: RemoteObject, planned: ObjectStat, waiting: Waiting) -> Self {
         Self {
             expected: 0..planned.bytes,
             object: Arc::new(Versioned { object, planned }),
@@ -256,7 +256,7 @@ impl Versioned {
         Ok(skip(pieces, range.start))
     }
 
-    fn checked(&self, found: &Found) -> Result<(), Open> {
+    fn checked(&self, found: &ObjectStat) -> Result<(), Open> {
         if found.bytes != self.planned.bytes {
             return Err(Open::Changed(InputProblem::SizeChanged {
                 planned: self.planned.bytes,

@@ -48,7 +48,7 @@ impl std::fmt::Debug for Store {
 }
 
 impl Store {
-    fn of<S: ObjectStore + MultipartStore>(store: S) -> Self {
+    fn wrap<S: ObjectStore + MultipartStore>(store: S) -> Self {
         let store = Arc::new(store);
         Self {
             objects: store.clone(),
@@ -61,7 +61,7 @@ impl Store {
     fn with_pages<S: ObjectStore + MultipartStore + PaginatedListStore + Clone>(store: S) -> Self {
         Self {
             pages: Some(Arc::new(store.clone())),
-            ..Self::of(store)
+            ..Self::wrap(store)
         }
     }
 }
@@ -150,7 +150,7 @@ fn make(location: &Location, open: &Networks) -> Result<Store, RemoteError> {
                     |builder, (key, value)| builder.with_config(AzureConfigKey::Client(key), value),
                 )
                 .with_retry(no_retries());
-            Store::of(builder.with_container_name(bucket).build()?)
+            Store::wrap(builder.with_container_name(bucket).build()?)
         }
         Scheme::Web => {
             let builder = HttpBuilder::new()

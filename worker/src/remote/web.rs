@@ -202,7 +202,7 @@ impl Page {
             Err(_elapsed) => return Err(RemoteError::late()),
         };
         if !answer.status().is_success() {
-            return Err(RemoteError::of_status(answer.status().as_u16()));
+            return Err(RemoteError::from_status(answer.status().as_u16()));
         }
         let headers = [ETAG, LAST_MODIFIED].map(|name| answer.headers().get(name));
         let version = headers.into_iter().flatten().next();

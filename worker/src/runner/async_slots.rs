@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Runner, panics};
-use crate::held::{SlotKind, Taken};
+use crate::held::{SlotKind, StartedAttempt};
 
 impl Runner {
     /// Runs one attempt after the other until the worker ends.
@@ -29,7 +29,7 @@ impl Runner {
         }
     }
 
-    async fn run_here(&self, taken: Taken, cell: usize) {
+    async fn run_here(&self, taken: StartedAttempt, cell: usize) {
         let mut chunks = Vec::new();
         let slot = self.slot(&taken, cell, Arc::default());
         let mut ended = panics::caught(|| {

@@ -14,7 +14,7 @@ use vivat_shared::job::OutputLocation;
 use vivat_shared::stage::part_suffix;
 
 use super::map_only::keeps_records;
-use super::part::Part;
+use super::part::PartFile;
 use super::{Fault, Runner, remote_files};
 use crate::held::Grant;
 use crate::sink::{CommitOrder, Origins, OutputPaths, commit};
@@ -92,7 +92,7 @@ impl Runner {
         for ((partition, part), blocks) in (0_u32..).zip(output.parts).zip(output.blocks) {
             let named = paths.attempt_file(writer(grant, partition, part));
             let copy = named.with_added_extension(format!("copy-{}", grant.attempt.number));
-            let file = Part::create(&copy, paths, self.dir.threads());
+            let file = PartFile::create(&copy, paths, self.dir.threads());
             let mut file = file.map_err(|e| paths.cause(&e))?;
             let failed = |error: &io::Error| paths.cause(error);
             self.copy_part(grant, part.output, blocks, &mut file, &failed)?;

@@ -105,7 +105,7 @@ impl Runner {
         for file in &listed {
             self.rules.file(Path::new(&file.path), &file.display)?;
         }
-        Ok(listed.into_iter().map(PlannedFile::of).collect())
+        Ok(listed.into_iter().map(PlannedFile::from_file).collect())
     }
 
     fn dataset_files(

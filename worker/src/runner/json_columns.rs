@@ -47,7 +47,7 @@ impl Runner {
                 if is_alone && !is_cut {
                     continue;
                 }
-                self.read_patiently(grant, planned, |opener| {
+                self.read_with_retries(grant, planned, |opener| {
                     // A read error is reported later, when the file is split.
                     if is_alone && is_indivisible(file, opener, input).unwrap_or(true) {
                         return Ok(());

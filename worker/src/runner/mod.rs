@@ -44,7 +44,7 @@ use vivat_shared::limits::{OUTPUT_TAIL_BYTES_MAX, STATUS_BYTES_MAX};
 use crate::blocks::Blocks;
 use crate::datasets::BlockLists;
 use crate::dir::{CELL_CONTROL, RunningCells, WorkerDir};
-use crate::held::{Grant, SlotKind, Taken};
+use crate::held::{Grant, SlotKind, StartedAttempt};
 use crate::load::{self, Load};
 use crate::remote::Stores;
 use crate::shared_attempts::SharedAttempts;
@@ -256,7 +256,7 @@ impl Runner {
             marked = true;
             self.run_one(taken, cell, Arc::clone(&kept));
             // Check read-only first: replacement is rare, and `change` wakes other tasks.
-            if self.attempts.look(|held| held.is_given_up(attempt))
+            if self.attempts.read(|held| held.is_given_up(attempt))
                 && self.attempts.change(|held| held.is_replaced(attempt))
             {
                 tracing::warn!(%attempt, "a program that did not stop has ended after all");
@@ -266,7 +266,7 @@ impl Runner {
         rest(marked);
     }
 
-    fn run_one(&self, taken: Taken, cell: usize, kept: Arc<kept::KeptForSlot>) {
+    fn run_one(&self, taken: StartedAttempt, cell: usize, kept: Arc<kept::KeptForSlot>) {
         tracing::debug!(attempt = %taken.grant.attempt, "attempt started");
         let slot = self.slot(&taken, cell, kept);
         let ended = panics::caught(|| {
@@ -277,7 +277,7 @@ impl Runner {
         self.end(taken, &slot, ended);
     }
 
-    fn slot(&self, taken: &Taken, cell: usize, kept: Arc<kept::KeptForSlot>) -> SlotContext {
+    fn slot(&self, taken: &StartedAttempt, cell: usize, kept: Arc<kept::KeptForSlot>) -> SlotContext {
         let directory = self.dir.slot_scratch_path(cell);
         let grant = &taken.grant;
         let (status, end) = (grant.status.clone(), grant.log_end.clone());
@@ -287,7 +287,7 @@ impl Runner {
     }
 
     /// Turns the end of the work into an outcome and records it.
-    fn end(&self, taken: Taken, slot: &SlotContext, ended: Ended) {
+    fn end(&self, taken: StartedAttempt, slot: &SlotContext, ended: Ended) {
         let grant = taken.grant.clone();
         self.die_if_asked(slot.cell);
         let mut outcome = match ended {
@@ -330,7 +330,7 @@ impl Runner {
         failed(grant, cause, message)
     }
 
-    fn fetch_again(&self, taken: Taken, map: u32) {
+    fn fetch_again(&self, taken: StartedAttempt, map: u32) {
         tracing::warn!(attempt = %taken.grant.attempt, map, "segment is damaged; fetched again");
         if self.attempts.change(|held| held.fetch_again(&taken)) {
             let fetched = taken.fetched.map(|mut fetched| {
@@ -345,7 +345,7 @@ impl Runner {
 
     fn work(
         &self,
-        taken: &Taken,
+        taken: &StartedAttempt,
         slot: &SlotContext,
         send: &mut SendChunk<'_>,
     ) -> Result<Outcome, Fault> {
@@ -415,7 +415,7 @@ impl Runner {
     }
 
     /// Returns an error if the attempt must not begin.
-    fn admit(&self, taken: &Taken) -> Result<(), Fault> {
+    fn admit(&self, taken: &StartedAttempt) -> Result<(), Fault> {
         let (grant, needs) = (&taken.grant, taken.grant.needs());
         self.delay_if_asked(grant);
         if grant.cancel.is_cancelled() {

@@ -21,7 +21,7 @@ use crate::sink::OutputPaths;
 const SYNC_BYTES: u64 = 8 * 1024 * 1024;
 
 /// The file of one reduce attempt.
-pub(super) struct Part {
+pub(super) struct PartFile {
     file: Arc<File>,
     /// How many bytes to write before an early sync. `u64::MAX` if there is none.
     sync_bytes: u64,
@@ -30,7 +30,7 @@ pub(super) struct Part {
     early: Option<EarlySyncs>,
 }
 
-impl Part {
+impl PartFile {
     /// Creates the file. Nothing is synced early if the output is temporary, or if attempts have no
     /// threads of their own.
     pub(super) fn create(path: &Path, paths: &OutputPaths, threads: Threads) -> io::Result<Self> {
@@ -70,7 +70,7 @@ impl Part {
     }
 }
 
-impl Write for Part {
+impl Write for PartFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         point("part-write")?;
         let written = self.file.write(bytes)?;
@@ -144,7 +144,7 @@ mod tests {
     }
 
     /// Writes until an early sync has begun. Returns how many pieces that took.
-    fn write_until_synced(part: &mut Part) -> usize {
+    fn write_until_synced(part: &mut PartFile) -> usize {
         let deadline = Instant::now() + Duration::from_secs(30);
         part.sync_bytes = 1;
         let mut pieces = 0;
@@ -162,7 +162,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("part");
         let paths = paths(directory.path(), false);
-        let mut part = Part::create(&path, &paths, Threads::Own).unwrap();
+        let mut part = PartFile::create(&path, &paths, Threads::Own).unwrap();
         let mut pieces = 0;
         for _ in 0..3 {
             pieces += write_until_synced(&mut part);
@@ -179,7 +179,7 @@ mod tests {
         // The output is temporary, so that the last sync does nothing and cannot fail.
         let paths = paths(directory.path(), true);
         // This device takes every byte but cannot be synced.
-        let mut part = Part::create(Path::new("/dev/null"), &paths, Threads::Own).unwrap();
+        let mut part = PartFile::create(Path::new("/dev/null"), &paths, Threads::Own).unwrap();
         write_until_synced(&mut part);
         part.write_all(PIECE).unwrap();
         assert!(part.sync(&paths).is_err());
@@ -197,7 +197,7 @@ mod tests {
         ] {
             let paths = paths(directory.path(), is_temporary);
             let path = directory.path().join("part");
-            let mut part = Part::create(&path, &paths, threads).unwrap();
+            let mut part = PartFile::create(&path, &paths, threads).unwrap();
             part.write_all(&vec![b'x'; bytes]).unwrap();
             let case = (bytes, is_temporary, threads);
             assert_eq!(part.early.is_some(), expected, "{case:?}");

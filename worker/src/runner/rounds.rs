@@ -59,12 +59,12 @@ pub(super) fn format_of(spec: &JobSpec, step: &StepSpec) -> InputFormat {
 /// The broadcasts in the scratch directories of jobs. Each is identified by its first block.
 #[derive(Debug, Default)]
 pub(super) struct Broadcasts {
-    jobs: Mutex<HashMap<JobId, Vec<Arc<Kept>>>>,
+    jobs: Mutex<HashMap<JobId, Vec<Arc<CachedBroadcast>>>>,
 }
 
 /// One broadcast. The first task that needs it fetches it while holding the lock.
 #[derive(Debug)]
-struct Kept {
+struct CachedBroadcast {
     block: BlockId,
     state: Mutex<KeptState>,
 }
@@ -79,7 +79,7 @@ struct KeptState {
 impl Broadcasts {
     /// Returns the entry of a broadcast, and the old broadcasts that were dropped to make room for
     /// it.
-    fn place(&self, job: JobId, block: BlockId) -> (Arc<Kept>, Vec<BlockId>) {
+    fn place(&self, job: JobId, block: BlockId) -> (Arc<CachedBroadcast>, Vec<BlockId>) {
         let mut jobs = self.lock();
         let kept = jobs.entry(job).or_default();
         if let Some(found) = kept.iter().find(|kept| kept.block == block) {
@@ -87,7 +87,7 @@ impl Broadcasts {
         }
         let surplus = (kept.len() + 1).saturating_sub(KEPT_PER_JOB);
         let gone = kept.drain(..surplus).map(|kept| kept.block).collect();
-        let place = Arc::new(Kept {
+        let place = Arc::new(CachedBroadcast {
             block,
             state: Mutex::default(),
         });
@@ -99,7 +99,7 @@ impl Broadcasts {
         self.lock().retain(|job, _| !jobs.contains(job));
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<JobId, Vec<Arc<Kept>>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<JobId, Vec<Arc<CachedBroadcast>>>> {
         // A panic cannot leave the map half changed.
         self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -237,7 +237,7 @@ impl Runner {
         point("close-done").map_err(self.storage("the end of a round"))?;
         let closed = report.closed;
         let partition = u32::try_from(end.parts.len()).unwrap_or(u32::MAX);
-        let broadcast = self.hand_on(grant, (end.output, partition), closed.broadcast)?;
+        let broadcast = self.store_broadcast(grant, (end.output, partition), closed.broadcast)?;
         Ok(Outcome::Closed {
             broadcast,
             metrics: metrics(&closed.metrics, report.counters),
@@ -247,7 +247,7 @@ impl Runner {
 
     /// Prepares a broadcast for the report. A large one becomes blocks of a partition of `output`,
     /// on this worker and on those that the leader names.
-    pub(super) fn hand_on(
+    pub(super) fn store_broadcast(
         &self,
         grant: &Arc<Grant>,
         (output, partition): (DatasetId, u32),

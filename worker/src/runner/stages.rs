@@ -55,7 +55,7 @@ impl Runner {
         point("plan-done").map_err(self.storage("a plan"))?;
         Ok(Outcome::Staged(Box::new(StagedPlan {
             stages: report.stages,
-            plan: self.hand_on(grant, (work.output, 0), report.plan)?,
+            plan: self.store_broadcast(grant, (work.output, 0), report.plan)?,
             input_bytes: files.iter().map(|it| it.file.bytes).sum(),
             counters: report.counters,
             replaces,

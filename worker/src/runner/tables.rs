@@ -44,7 +44,7 @@ const HOLDER_PAUSE: Duration = Duration::from_secs(1);
 impl Runner {
     /// Returns how many threads a plan may use: its own, and one for each idle slot.
     pub(super) fn threads_of_plan(&self) -> NonZeroUsize {
-        let running = self.attempts.look(|held| held.running());
+        let running = self.attempts.read(|held| held.running());
         let at_work = running
             .iter()
             .filter(|it| !it.attempt.task.kind.is_control());
@@ -105,7 +105,7 @@ impl Runner {
         reading: &Reading,
     ) -> Result<Option<CsvHeader>, Fault> {
         let mut file = planned.file.clone();
-        self.read_patiently(grant, planned, |opener| {
+        self.read_with_retries(grant, planned, |opener| {
             parts.complete(&mut file, opener, reading)?;
             columns_read(table_header(&file, opener, reading))
         })
@@ -113,7 +113,7 @@ impl Runner {
 
     /// Reads a file for the plan, wherever it is. Retries `read` for a while if the file's holders
     /// are unreachable.
-    pub(super) fn read_patiently<T>(
+    pub(super) fn read_with_retries<T>(
         &self,
         grant: &Arc<Grant>,
         planned: &PlannedFile,

@@ -153,7 +153,7 @@ impl Runner {
         let kind = match is_table {
             true => ResultKind::Table,
             false if table_format_of(first, opener).map_err(failed)?.is_some() => return Ok(None),
-            false => ResultKind::of(parts.iter(), opener).map_err(failed)?,
+            false => ResultKind::detect(parts.iter(), opener).map_err(failed)?,
         };
         if kind == ResultKind::Table {
             let mut headers = Parts::within(&self.rules);

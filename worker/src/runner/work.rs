@@ -21,7 +21,7 @@ use vivat_shared::job::{OutputLocation, StepSpec};
 use vivat_shared::size_code::SizeCode;
 use vivat_shared::task_settings::{self, KEEP_GOING, names_results, writes_files};
 
-use super::part::Part;
+use super::part::PartFile;
 use super::rounds::{RoundInputs, format_of};
 use super::{
     Fault, Runner, SendChunk, SlotContext, programs::reading_of, remote_files, times::Times,
@@ -71,7 +71,7 @@ impl Runner {
         let sharing = match slots {
             // Skipping bad records works only with one file per split.
             Some(slots) if spec.skipped_max == 0 => {
-                Sharing::of(program.executable.as_ref(), format, slots)
+                Sharing::for_program(program.executable.as_ref(), format, slots)
             }
             Some(_) | None => Sharing::Nothing,
         };
@@ -84,7 +84,7 @@ impl Runner {
         let (replaces, staging_is_new) = self.check_destination(grant)?;
         let table = reading_of(step(grant)?)?.table;
         let split_bytes = table.split_bytes(spec.split_bytes);
-        let combining = Combining::of(&files, split_bytes, sharing);
+        let combining = Combining::for_files(&files, split_bytes, sharing);
         let (sums, last) = write_plan(self, grant, files, split_bytes, combining, send)?;
         point("plan-done").map_err(self.storage("a plan"))?;
         if grant.cancel.is_cancelled() {
@@ -260,7 +260,7 @@ impl Runner {
         let paths = self.output(grant)?;
         paths.create_staging()?;
         let file = paths.attempt_file(grant.attempt);
-        let part = Part::create(&file, &paths, self.dir.threads());
+        let part = PartFile::create(&file, &paths, self.dir.threads());
         let mut part = part.map_err(|e| paths.cause(&e))?;
         let report = match self.reduce_into(&mut part, grant, fetched, slot)? {
             Err(EngineError::Output { source }) => return Err(paths.cause(&source).into()),
@@ -472,7 +472,7 @@ pub(super) fn write_plan(
     for (number, file) in files.into_iter().enumerate() {
         let undivided = keeps_going.then(|| PlannedFile {
             is_whole: true,
-            ..PlannedFile::of(file.file.clone())
+            ..PlannedFile::from_file(file.file.clone())
         });
         let file = match (
             runner.divided(grant, file, options, &mut parts, number, &tables),

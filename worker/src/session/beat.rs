@@ -37,7 +37,7 @@ impl Session {
                 leadership.mark_unchanged();
                 idle_beats = 0;
             }
-            if passed < idle_beats && self.attempts.look(Held::is_empty) {
+            if passed < idle_beats && self.attempts.read(Held::is_empty) {
                 continue;
             }
             passed = 0;
@@ -72,7 +72,7 @@ impl Session {
     }
 
     fn heartbeat(&self, registration: Registration) -> v1::HeartbeatRequest {
-        let (held, running) = self.attempts.look(|held| (held.ids(), held.running()));
+        let (held, running) = self.attempts.read(|held| (held.ids(), held.running()));
         let jobs = self.dir.jobs();
         let usage = self.blocks.usage();
         // Space that is reserved for writers counts as used.

@@ -41,7 +41,7 @@ impl Session {
         if ended.is_empty() && kept.is_empty() {
             return;
         }
-        let busy = self.attempts.look(Held::busy_jobs);
+        let busy = self.attempts.read(Held::busy_jobs);
         ended.retain(|job| !busy.contains(job));
         kept.retain(|job| !busy.contains(job));
         self.runner.forget_jobs(&[&ended[..], &kept[..]].concat());

@@ -33,22 +33,22 @@ pub(super) struct Granted {
 
 /// The rounds, jobs and tickets that come with the assignments in the answer to a pull.
 #[derive(Debug)]
-pub(super) struct Told {
+pub(super) struct PullContext {
     rounds: BTreeMap<RoundId, Broadcast>,
     /// Rounds that could not be decoded, by job, step and round.
     unread_rounds: HashMap<(u64, u32, u32), WireError>,
-    jobs: HashMap<u64, Result<ToldJob, WireError>>,
+    jobs: HashMap<u64, Result<JobContext, WireError>>,
     tickets: Arc<Tickets>,
 }
 
 #[derive(Debug)]
-struct ToldJob {
+struct JobContext {
     spec: Arc<JobSpec>,
     side_datasets: Arc<[Option<DatasetId>]>,
     retries: u32,
 }
 
-impl Told {
+impl PullContext {
     pub(super) fn read(
         rounds: Vec<v1::RoundContext>,
         specs: HashMap<u64, v1::JobSpec>,
@@ -74,7 +74,7 @@ impl Told {
         let dataset = |id| (id != 0).then_some(DatasetId(id));
         for (job, spec) in specs {
             let datasets = side_datasets.remove(&job).unwrap_or_default().datasets;
-            let read = JobSpec::try_from(spec).map(|spec| ToldJob {
+            let read = JobSpec::try_from(spec).map(|spec| JobContext {
                 spec: Arc::new(spec),
                 side_datasets: datasets.into_iter().map(dataset).collect(),
                 retries: retries.get(&job).copied().unwrap_or(0),
@@ -201,7 +201,7 @@ mod tests {
             ..v1::RoundContext::default()
         };
         let specs = HashMap::from([(1, spec()), (2, later_policy), (3, spec())]);
-        let told = Told::read(
+        let told = PullContext::read(
             vec![later_broadcast],
             specs,
             HashMap::new(),
@@ -250,7 +250,7 @@ mod tests {
     #[test]
     fn attempt_of_a_kind_that_is_not_known_cannot_be_refused_and_is_told_of() {
         let specs = HashMap::from([(1, spec())]);
-        let told = Told::read(
+        let told = PullContext::read(
             Vec::new(),
             specs,
             HashMap::new(),

@@ -113,7 +113,7 @@ impl Session {
                 SessionEnd::Stale => {
                     // Outcomes that no leader has accepted are lost: those attempts run again
                     // elsewhere.
-                    let unreported = self.attempts.look(|held| held.reports(usize::MAX).len());
+                    let unreported = self.attempts.read(|held| held.reports(usize::MAX).len());
                     let worker = registration.worker;
                     tracing::warn!(%worker, unreported, "registration is stale");
                     self.attempts.change(crate::held::Held::abandon);

@@ -13,7 +13,7 @@ use vivat_client::{ClientError, worker_service};
 use vivat_proto::v1;
 
 use super::beat::attempts;
-use super::granted::{Granted, Told};
+use super::granted::{Granted, PullContext};
 use super::{PAUSE_AFTER_REFUSAL, Registration, Session, SessionEnd, after_error};
 use crate::held::{Grant, Room};
 
@@ -24,7 +24,7 @@ const PULL_TIMEOUT: Duration = Duration::from_secs(15);
 impl Session {
     pub(super) async fn pull(&self, registration: Registration) -> Result<Infallible, SessionEnd> {
         loop {
-            let (held, room) = self.attempts.look(|held| (held.ids(), held.room()));
+            let (held, room) = self.attempts.read(|held| (held.ids(), held.room()));
             let request = v1::PullAttemptsRequest {
                 worker: Some(registration.worker.into()),
                 held: held.into_iter().map(Into::into).collect(),
@@ -68,7 +68,7 @@ impl Session {
     /// Adds the granted attempts. Returns false if one of them cannot even be refused, because its
     /// id cannot be decoded.
     fn take_in(&self, registration: Registration, answer: v1::PullAttemptsResponse) -> bool {
-        let told = Told::read(
+        let told = PullContext::read(
             answer.rounds,
             answer.specs,
             answer.side_datasets,

@@ -45,7 +45,7 @@ impl Session {
         loop {
             // After this time the reports are sent anyway.
             let _over = tokio::time::timeout(GATHER, self.attempts.gathered()).await;
-            let batch = self.attempts.look(wire_reports);
+            let batch = self.attempts.read(wire_reports);
             if batch.is_empty() {
                 self.attempts.report_added().await;
                 continue;

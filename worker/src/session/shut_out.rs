@@ -52,7 +52,7 @@ impl ShutOut {
     /// # Errors
     ///
     /// Returns `PERMISSION_DENIED` if it has.
-    pub(crate) fn judge(&self, caller: Option<&Holder>) -> Result<(), Status> {
+    pub(crate) fn check(&self, caller: Option<&Holder>) -> Result<(), Status> {
         let list = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let is_empty = list.members.is_empty() && list.keys.is_empty();
         let Some(holder) = caller.filter(|_| !is_empty) else {
@@ -90,24 +90,24 @@ mod tests {
             members: Vec::new(),
             keys: vec![lost.key.0.to_vec().into()],
         });
-        assert!(shut_out.judge(Some(&lost)).is_err());
-        assert!(shut_out.judge(Some(&new)).is_ok());
+        assert!(shut_out.check(Some(&lost)).is_err());
+        assert!(shut_out.check(Some(&new)).is_ok());
     }
 
     #[test]
     fn who_is_shut_out_is_refused_until_the_leader_says_otherwise() {
         let shut_out = ShutOut::default();
         let [attic, cellar] = [("worker/attic", 1), ("worker/cellar", 2)].map(holder);
-        assert!(shut_out.judge(Some(&attic)).is_ok());
+        assert!(shut_out.check(Some(&attic)).is_ok());
         shut_out.replace(v1::ShutOut {
             version: 7,
             members: vec!["worker/attic".to_owned()],
             keys: Vec::new(),
         });
         assert_eq!(shut_out.version(), 7);
-        assert!(shut_out.judge(Some(&attic)).is_err());
-        assert!(shut_out.judge(Some(&cellar)).is_ok());
+        assert!(shut_out.check(Some(&attic)).is_err());
+        assert!(shut_out.check(Some(&cellar)).is_ok());
         shut_out.replace(v1::ShutOut::default());
-        assert!(shut_out.judge(Some(&attic)).is_ok());
+        assert!(shut_out.check(Some(&attic)).is_ok());
     }
 }

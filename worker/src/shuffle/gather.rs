@@ -55,7 +55,7 @@ pub(super) struct Batch {
 
 /// A failure to report to the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct FetchComplaint {
+pub(super) struct FetchProblem {
     pub(super) output: MapOutput,
     pub(super) holder: WorkerEpoch,
     pub(super) gone: bool,
@@ -71,14 +71,14 @@ struct MapState {
 
 /// The segments that one reduce needs.
 #[derive(Debug)]
-pub(super) struct Gather {
+pub(super) struct FetchState {
     fetched: Fetched,
     maps: Vec<MapState>,
     queues: HashMap<WorkerEpoch, VecDeque<u32>>,
     retries: BinaryHeap<Reverse<(Instant, u32)>>,
 }
 
-impl Gather {
+impl FetchState {
     pub(super) fn new(fetched: Fetched) -> Self {
         Self {
             maps: vec![MapState::default(); fetched.maps()],
@@ -217,7 +217,7 @@ impl Gather {
         output: MapOutput,
         holder: WorkerEpoch,
         now: Instant,
-    ) -> Option<FetchComplaint> {
+    ) -> Option<FetchProblem> {
         self.fetched.note_bad(output.map, output.attempt);
         if self.fetched.times_bad(output.map, output.attempt) < 2 {
             self.not_asked(output);
@@ -242,7 +242,7 @@ impl Gather {
         holder: WorkerEpoch,
         failure: Failure,
         now: Instant,
-    ) -> Option<FetchComplaint> {
+    ) -> Option<FetchProblem> {
         let state = self.maps.get_mut(output.map as usize)?;
         state.in_flight = false;
         let location = state.location?;
@@ -261,7 +261,7 @@ impl Gather {
         if gone || state.tries >= TRIES_MAX {
             self.retries
                 .push(Reverse((now + RETRY_REPORTED, output.map)));
-            return Some(FetchComplaint {
+            return Some(FetchProblem {
                 output,
                 holder: location.holder,
                 gone,

@@ -28,13 +28,13 @@ fn piece() -> Piece {
     Piece::Memory(Vec::new().into())
 }
 
-fn batch(gather: &mut Gather) -> Option<Vec<MapOutput>> {
+fn batch(gather: &mut FetchState) -> Option<Vec<MapOutput>> {
     gather.next_batch(|_| false).map(|batch| batch.outputs)
 }
 
 #[test]
 fn location_that_is_told_again_is_asked_once() {
-    let mut gather = Gather::new(Fetched::none_of(1));
+    let mut gather = FetchState::new(Fetched::none_of(1));
     gather.located(at(0, 1, 1));
     gather.located(at(0, 1, 1));
     assert_eq!(batch(&mut gather), Some(vec![output(0, 1)]));
@@ -47,7 +47,7 @@ fn location_that_is_told_again_is_asked_once() {
 
 #[test]
 fn segments_of_one_holder_travel_together_and_it_is_not_asked_twice_at_once() {
-    let mut gather = Gather::new(Fetched::none_of(4));
+    let mut gather = FetchState::new(Fetched::none_of(4));
     for map in 0..4 {
         gather.located(at(map, 1, map % 2));
     }
@@ -59,7 +59,7 @@ fn segments_of_one_holder_travel_together_and_it_is_not_asked_twice_at_once() {
 
 #[test]
 fn order_of_large_segments_ends_when_it_has_its_bytes() {
-    let mut gather = Gather::new(Fetched::none_of(8));
+    let mut gather = FetchState::new(Fetched::none_of(8));
     for map in 0..8 {
         let size = SizeCode::of(FETCH_ORDER_BYTES_MAX / 3);
         gather.located(SegmentLocation {
@@ -74,7 +74,7 @@ fn order_of_large_segments_ends_when_it_has_its_bytes() {
 
 #[test]
 fn empty_segment_is_there_without_being_asked_for() {
-    let mut gather = Gather::new(Fetched::none_of(1));
+    let mut gather = FetchState::new(Fetched::none_of(1));
     let size = SizeCode::EMPTY;
     gather.located(SegmentLocation {
         size,
@@ -86,7 +86,7 @@ fn empty_segment_is_there_without_being_asked_for() {
 
 #[test]
 fn leader_is_told_after_three_tries_and_again_no_sooner_than_two_seconds_later() {
-    let mut gather = Gather::new(Fetched::none_of(1));
+    let mut gather = FetchState::new(Fetched::none_of(1));
     let mut now = Instant::now();
     gather.located(at(0, 1, 1));
     let mut complaints = Vec::new();
@@ -110,7 +110,7 @@ fn leader_is_told_after_three_tries_and_again_no_sooner_than_two_seconds_later()
 
 #[test]
 fn segment_that_its_holder_does_not_have_is_reported_at_once() {
-    let mut gather = Gather::new(Fetched::none_of(1));
+    let mut gather = FetchState::new(Fetched::none_of(1));
     gather.located(at(0, 1, 1));
     batch(&mut gather);
     let complaint = gather.failed(output(0, 1), holder(1), Failure::Gone, Instant::now());
@@ -119,7 +119,7 @@ fn segment_that_its_holder_does_not_have_is_reported_at_once() {
 
 #[test]
 fn damaged_segment_is_fetched_once_more_and_then_gone() {
-    let mut gather = Gather::new(Fetched::none_of(1));
+    let mut gather = FetchState::new(Fetched::none_of(1));
     gather.located(at(0, 1, 1));
     batch(&mut gather);
     let now = Instant::now();
@@ -131,13 +131,13 @@ fn damaged_segment_is_fetched_once_more_and_then_gone() {
 
 #[test]
 fn segment_found_bad_by_the_reduce_counts_as_its_first_damage() {
-    let mut gather = Gather::new(Fetched::none_of(1));
+    let mut gather = FetchState::new(Fetched::none_of(1));
     gather.located(at(0, 1, 1));
     batch(&mut gather);
     gather.got(output(0, 1), piece());
     let mut fetched = gather.into_fetched();
     fetched.give_up(0);
-    let mut gather = Gather::new(fetched);
+    let mut gather = FetchState::new(fetched);
     assert!(!gather.is_complete());
     gather.located(at(0, 1, 1));
     batch(&mut gather);
@@ -147,7 +147,7 @@ fn segment_found_bad_by_the_reduce_counts_as_its_first_damage() {
 
 #[test]
 fn map_that_ran_again_is_fetched_from_where_it_is_now() {
-    let mut gather = Gather::new(Fetched::none_of(1));
+    let mut gather = FetchState::new(Fetched::none_of(1));
     gather.located(at(0, 1, 1));
     batch(&mut gather);
     gather.lost(output(0, 1));
@@ -164,7 +164,7 @@ fn map_that_ran_again_is_fetched_from_where_it_is_now() {
 
 #[test]
 fn lost_segment_is_not_asked_for_until_it_is_located_again() {
-    let mut gather = Gather::new(Fetched::none_of(1));
+    let mut gather = FetchState::new(Fetched::none_of(1));
     gather.located(at(0, 1, 1));
     gather.lost(output(0, 1));
     assert_eq!(batch(&mut gather), None);
@@ -176,7 +176,7 @@ fn lost_segment_is_not_asked_for_until_it_is_located_again() {
 
 #[test]
 fn worker_that_restarted_serves_the_same_attempt_under_its_new_epoch() {
-    let mut gather = Gather::new(Fetched::none_of(1));
+    let mut gather = FetchState::new(Fetched::none_of(1));
     gather.located(at(0, 1, 1));
     batch(&mut gather);
     let now = Instant::now();
@@ -195,7 +195,7 @@ fn worker_that_restarted_serves_the_same_attempt_under_its_new_epoch() {
 
 #[test]
 fn busy_holder_is_asked_again_and_no_word_is_said_against_it() {
-    let mut gather = Gather::new(Fetched::none_of(1));
+    let mut gather = FetchState::new(Fetched::none_of(1));
     gather.located(at(0, 1, 1));
     let mut now = Instant::now();
     for _ in 0..20 {

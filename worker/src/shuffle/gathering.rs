@@ -16,7 +16,7 @@ use vivat_proto::v1;
 use vivat_shared::attempt::{AttemptFailure, Outcome, SegmentLocation, Work};
 use vivat_shared::ids::{AttemptId, Epoch, RoundId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 
-use super::gather::{Batch, Failure, FetchComplaint, Gather, MapOutput};
+use super::gather::{Batch, Failure, FetchProblem, FetchState, MapOutput};
 use super::order::{Arrival, Arrivals, SegmentOrder};
 use super::segment_destination::{SegmentDestination, check};
 use super::{Shuffle, locations};
@@ -29,10 +29,10 @@ const COMPLAINT_TIMEOUT: Duration = Duration::from_secs(5);
 const QUEUE_MAX: usize = 64;
 
 /// The state of one reduce that is fetching.
-struct Gathering {
+struct Fetcher {
     shuffle: Arc<Shuffle>,
     grant: Arc<Grant>,
-    gather: Gather,
+    gather: FetchState,
     addresses: HashMap<WorkerEpoch, String>,
     /// The ticket for the segments of the job. The leader sends it before the first location.
     ticket: Bytes,
@@ -67,10 +67,10 @@ impl Shuffle {
         let share = || self.memory.share();
         let memory = fetched.memory.get_or_insert_with(share).clone();
         let (arrivals, arriving) = mpsc::unbounded_channel();
-        let gathering = Gathering {
+        let gathering = Fetcher {
             shuffle: self.clone(),
             grant: grant.clone(),
-            gather: Gather::new(fetched),
+            gather: FetchState::new(fetched),
             addresses: HashMap::new(),
             ticket: Bytes::new(),
             segment_destination: SegmentDestination { scratch, memory },
@@ -101,7 +101,7 @@ impl Shuffle {
     }
 }
 
-impl Gathering {
+impl Fetcher {
     async fn run(
         mut self,
         mut arriving: mpsc::UnboundedReceiver<(WorkerEpoch, Arrival)>,
@@ -224,8 +224,8 @@ impl Gathering {
         Ok(())
     }
 
-    fn complain(&mut self, complaint: FetchComplaint) {
-        let FetchComplaint {
+    fn complain(&mut self, complaint: FetchProblem) {
+        let FetchProblem {
             output,
             holder,
             gone,

@@ -32,11 +32,11 @@ pub(super) struct SegmentDestination {
 pub(super) struct Incoming {
     pub(super) expected_bytes: u64,
     pub(super) got_bytes: u64,
-    place: Place,
+    place: Storage,
 }
 
 #[derive(Debug)]
-enum Place {
+enum Storage {
     Memory(Vec<u8>),
     File { path: PathBuf, file: File },
 }
@@ -85,7 +85,7 @@ impl SegmentDestination {
         expected_bytes: u64,
     ) -> std::io::Result<Incoming> {
         let place = if self.memory.take(expected_bytes) {
-            Place::Memory(Vec::with_capacity(
+            Storage::Memory(Vec::with_capacity(
                 usize::try_from(expected_bytes).unwrap_or_default(),
             ))
         } else {
@@ -94,7 +94,7 @@ impl SegmentDestination {
             let name = format!("map-{}.{}", output.map, output.attempt);
             let path = self.scratch.join(name);
             let file = File::create(&path).await?;
-            Place::File { path, file }
+            Storage::File { path, file }
         };
         Ok(Incoming {
             expected_bytes,
@@ -112,7 +112,7 @@ impl SegmentDestination {
 
     /// Gives back the memory of a segment that has not arrived completely.
     pub(super) fn give_up(&self, incoming: &Incoming) {
-        if let Place::Memory(_) = incoming.place {
+        if let Storage::Memory(_) = incoming.place {
             self.memory.give_back(incoming.expected_bytes);
         }
     }
@@ -123,8 +123,8 @@ impl Incoming {
     pub(super) async fn add(&mut self, data: &[u8]) -> std::io::Result<()> {
         self.got_bytes += data.len() as u64;
         match &mut self.place {
-            Place::Memory(bytes) => bytes.extend_from_slice(data),
-            Place::File { file, .. } => file.write_all(data).await?,
+            Storage::Memory(bytes) => bytes.extend_from_slice(data),
+            Storage::File { file, .. } => file.write_all(data).await?,
         }
         Ok(())
     }
@@ -135,8 +135,8 @@ impl Incoming {
 
     pub(super) async fn finish(self) -> std::io::Result<Piece> {
         Ok(match self.place {
-            Place::Memory(bytes) => Piece::Memory(bytes.into()),
-            Place::File { path, mut file } => {
+            Storage::Memory(bytes) => Piece::Memory(bytes.into()),
+            Storage::File { path, mut file } => {
                 file.flush().await?;
                 Piece::Scratch {
                     path,

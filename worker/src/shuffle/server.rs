@@ -102,7 +102,7 @@ impl SegmentService for SegmentServer {
         request: Request<Streaming<v1::FetchSegmentsRequest>>,
     ) -> Result<Response<Self::FetchSegmentsStream>, Status> {
         let mut check = match &self.tickets {
-            Some(tickets) => tickets.of(vivat_ground::caller(request.extensions())?),
+            Some(tickets) => tickets.for_caller(vivat_ground::caller(request.extensions())?),
             None => None,
         };
         let mut orders = request.into_inner();

@@ -29,7 +29,7 @@ impl TicketCheck {
     }
 
     /// Returns the check for one stream of a caller, or `None` if the caller needs no tickets.
-    pub(super) fn of(&self, caller: Caller) -> Option<StreamCheck> {
+    pub(super) fn for_caller(&self, caller: Caller) -> Option<StreamCheck> {
         match caller {
             Caller::Known(identity) => Some(StreamCheck {
                 check: self.clone(),

@@ -30,7 +30,7 @@ pub(crate) struct Manifest {
     format_version: u32,
     cluster_id: String,
     job_id: String,
-    parts: Vec<Part>,
+    parts: Vec<ManifestPart>,
     /// For objects: the output that was replaced, see [`super::objects`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     replaced: Option<String>,
@@ -61,7 +61,7 @@ struct WithOrigins<'t> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Part {
+pub(super) struct ManifestPart {
     name: String,
     /// For objects: the part's key below the prefix, including the accepted attempt's number.
     /// `None` in a directory, where the file has its final name.
@@ -73,7 +73,7 @@ pub(super) struct Part {
     crc32c: String,
 }
 
-impl Part {
+impl ManifestPart {
     /// Returns the key below the prefix, or `None` for a part of a directory and for a key that
     /// leads elsewhere.
     pub(super) fn key(&self) -> Option<&str> {
@@ -129,7 +129,7 @@ impl Manifest {
             parts: parts
                 .iter()
                 .enumerate()
-                .map(|(partition, part)| Part {
+                .map(|(partition, part)| ManifestPart {
                     name: super::part_name(partition) + suffix,
                     key: None,
                     bytes: part.output.bytes,
@@ -166,7 +166,7 @@ impl Manifest {
         self.replaced.as_deref()
     }
 
-    pub(super) fn parts(&self) -> &[Part] {
+    pub(super) fn parts(&self) -> &[ManifestPart] {
         &self.parts
     }
 

@@ -35,7 +35,7 @@ pub enum Sharing {
 impl Sharing {
     /// Returns how much sharing a program allows.
     #[must_use]
-    pub fn of(program: &dyn Executable, format: InputFormat, slots: u32) -> Self {
+    pub fn for_program(program: &dyn Executable, format: InputFormat, slots: u32) -> Self {
         if format == InputFormat::Text && program.joins_files() {
             Self::Mapper { slots }
         } else if program.combines_files() {
@@ -60,7 +60,7 @@ impl Combining {
     pub(super) const NONE: Self = Self { files: 1, bytes: 0 };
 
     /// Chooses the limits for the files of a round.
-    pub(crate) fn of(files: &[PlannedFile], split_bytes: u64, sharing: Sharing) -> Self {
+    pub(crate) fn for_files(files: &[PlannedFile], split_bytes: u64, sharing: Sharing) -> Self {
         let (tasks, bytes) = match sharing {
             Sharing::Nothing => return Self::NONE,
             Sharing::Task if files.len() < FILES_MIN => return Self::NONE,

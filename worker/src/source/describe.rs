@@ -55,7 +55,7 @@ pub fn describe_files(
     reading: &Reading,
 ) -> Result<Vec<DescribedFiles>, FailureCause> {
     let files = list(std::slice::from_ref(pattern), &|| false)?;
-    let mut planned: Vec<_> = files.into_iter().map(PlannedFile::of).collect();
+    let mut planned: Vec<_> = files.into_iter().map(PlannedFile::from_file).collect();
     leave_empty_tables(&mut planned);
     let files = planned.into_iter().map(|planned| planned.file);
     described(files.collect(), &LocalFiles, reading)
@@ -66,7 +66,7 @@ pub fn describe_files(
 #[must_use]
 pub fn other_table_format(pattern: &InputPattern) -> Option<TableFormat> {
     let files = list(std::slice::from_ref(pattern), &|| false).ok()?;
-    let mut files = files.into_iter().map(|file| PlannedFile::of(file).file);
+    let mut files = files.into_iter().map(|file| PlannedFile::from_file(file).file);
     let first = files.find(|file| file.bytes > 0)?;
     table_format_of(&first, &LocalFiles).ok()?
 }
@@ -181,7 +181,7 @@ impl Results {
         }
         let parts = files.iter();
         let parts = parts.take_while(|file| directory(file).as_ref() == Some(&own));
-        let kind = ResultKind::of(parts, opener).map_err(|error| error.cause())?;
+        let kind = ResultKind::detect(parts, opener).map_err(|error| error.cause())?;
         self.known = Some((own, kind));
         Ok(Some(kind))
     }

@@ -68,18 +68,18 @@ pub(crate) fn leave_empty_tables(files: &mut Vec<PlannedFile>) {
 
 /// A path that matches a pattern.
 #[derive(Debug)]
-struct Found {
+struct MatchedPath {
     path: PathBuf,
     display: String,
 }
 
-fn expand(pattern: &InputPattern, stopped: &dyn Fn() -> bool) -> Result<Vec<Found>, FailureCause> {
+fn expand(pattern: &InputPattern, stopped: &dyn Fn() -> bool) -> Result<Vec<MatchedPath>, FailureCause> {
     let path = PathBuf::from(&pattern.path);
     let display = pattern.display.clone();
     // If a file with exactly this name exists, the name is not a pattern.
     match fs::metadata(&path) {
         Ok(metadata) if metadata.is_dir() => return below(pattern, stopped),
-        Ok(_) => return Ok(vec![Found { path, display }]),
+        Ok(_) => return Ok(vec![MatchedPath { path, display }]),
         Err(error) if is_absent(&error) && fs::symlink_metadata(&path).is_err() => {}
         Err(error) if is_absent(&error) => {
             let path = format!("{display}: a link to a file that does not exist");
@@ -87,7 +87,7 @@ fn expand(pattern: &InputPattern, stopped: &dyn Fn() -> bool) -> Result<Vec<Foun
         }
         Err(error) => return Err(unreadable(display, &error)),
     }
-    let glob = Glob::of(pattern).ok_or_else(|| FailureCause::InputNotFound {
+    let glob = Glob::from_pattern(pattern).ok_or_else(|| FailureCause::InputNotFound {
         path: display.clone(),
     })?;
     glob.expand(stopped)
@@ -95,7 +95,7 @@ fn expand(pattern: &InputPattern, stopped: &dyn Fn() -> bool) -> Result<Vec<Foun
 
 /// Returns the files in a directory and in those below it, except names that begin with `_` or a
 /// dot, which programs use for their own purposes.
-fn below(pattern: &InputPattern, stopped: &dyn Fn() -> bool) -> Result<Vec<Found>, FailureCause> {
+fn below(pattern: &InputPattern, stopped: &dyn Fn() -> bool) -> Result<Vec<MatchedPath>, FailureCause> {
     let typed = pattern.display.trim_end_matches('/');
     let glob = Glob {
         pattern,
@@ -116,7 +116,7 @@ fn below(pattern: &InputPattern, stopped: &dyn Fn() -> bool) -> Result<Vec<Found
 }
 
 /// Sorts by the bytes of the paths, like object stores and `sort`, and removes duplicates.
-fn in_order(mut found: Vec<Found>) -> Vec<Found> {
+fn in_order(mut found: Vec<MatchedPath>) -> Vec<MatchedPath> {
     found.sort_by(|a, b| a.path.as_os_str().cmp(b.path.as_os_str()));
     found.dedup_by(|a, b| a.path == b.path);
     found
@@ -136,7 +136,7 @@ struct Glob<'p> {
 impl<'p> Glob<'p> {
     /// Returns `None` if the user typed no glob. Glob characters in the current directory's path
     /// were not typed, and stand for themselves.
-    fn of(pattern: &'p InputPattern) -> Option<Self> {
+    fn from_pattern(pattern: &'p InputPattern) -> Option<Self> {
         let (display_directory, rest) = split_at_glob(&pattern.display)?;
         if let Some(directory) = pattern.path.strip_suffix(rest)
             && directory.ends_with('/')
@@ -158,7 +158,7 @@ impl<'p> Glob<'p> {
         })
     }
 
-    fn expand(&self, stopped: &dyn Fn() -> bool) -> Result<Vec<Found>, FailureCause> {
+    fn expand(&self, stopped: &dyn Fn() -> bool) -> Result<Vec<MatchedPath>, FailureCause> {
         let display = &self.pattern.display;
         let patterns = Pattern::parse(self.rest).map_err(|detail| FailureCause::InvalidInput {
             path: display.clone(),
@@ -197,8 +197,8 @@ impl<'p> Glob<'p> {
         }
     }
 
-    fn found(&self, paths: Vec<PathBuf>) -> Vec<Found> {
-        let found = |path: PathBuf| Found {
+    fn found(&self, paths: Vec<PathBuf>) -> Vec<MatchedPath> {
+        let found = |path: PathBuf| MatchedPath {
             display: self.display_of(&path),
             path,
         };
@@ -230,8 +230,8 @@ fn split_at_glob(path: &str) -> Option<(&str, &str)> {
     Some(path.split_at(start))
 }
 
-fn look_at(found: Found) -> Result<InputFile, FailureCause> {
-    let Found { path, display } = found;
+fn look_at(found: MatchedPath) -> Result<InputFile, FailureCause> {
+    let MatchedPath { path, display } = found;
     let invalid = |display: String, detail: &str| FailureCause::InvalidInput {
         path: display,
         detail: detail.to_owned(),

@@ -25,7 +25,7 @@ pub(crate) use list::{above_glob, leave_empty_tables, list};
 pub(crate) use parts::{Parts, part_of};
 pub use pattern::{GLOB_CHARACTERS, alternatives};
 pub(crate) use preview::files_of;
-pub use preview::{Cutting, InputPreview, Preview, Standing, preview, standing};
+pub use preview::{Cutting, InputPreview, Preview, ExistingOutput, preview, existing_output};
 pub(crate) use remote::{RemoteOpener, list_remote};
 pub(crate) use splits::{CutOptions, PlanSums, PlanWriter, divided};
 pub(crate) use urls::waiting;

@@ -21,13 +21,13 @@ const OPTIONS: glob::MatchOptions = glob::MatchOptions {
 /// A pattern without braces.
 #[derive(Debug)]
 pub(super) struct Pattern {
-    parts: Vec<Part>,
+    parts: Vec<Component>,
     /// The last name begins with `_`, so marker files match too.
     pub(super) has_markers: bool,
 }
 
 #[derive(Debug)]
-enum Part {
+enum Component {
     Name(String),
     Like(glob::Pattern),
     /// `**`: zero or more folders.
@@ -43,7 +43,7 @@ impl Pattern {
     pub(super) fn all() -> Self {
         let any = glob::Pattern::new("*").expect("a star is a pattern");
         Self {
-            parts: vec![Part::Folders, Part::Like(any)],
+            parts: vec![Component::Folders, Component::Like(any)],
             has_markers: false,
         }
     }
@@ -64,18 +64,18 @@ impl Pattern {
         let mut parts = Vec::new();
         for name in text.split('/').filter(|name| !name.is_empty()) {
             match name {
-                "**" if matches!(parts.last(), Some(Part::Folders)) => {}
-                "**" => parts.push(Part::Folders),
-                _ if name.contains(['*', '?', '[']) => parts.push(Part::Like(like(name)?)),
-                _ => parts.push(Part::Name(name.to_owned())),
+                "**" if matches!(parts.last(), Some(Component::Folders)) => {}
+                "**" => parts.push(Component::Folders),
+                _ if name.contains(['*', '?', '[']) => parts.push(Component::Like(like(name)?)),
+                _ => parts.push(Component::Name(name.to_owned())),
             }
         }
         // `logs/` stands for everything in the folder.
-        if text.ends_with('/') && !matches!(parts.last(), Some(Part::Folders)) {
-            parts.push(Part::Folders);
+        if text.ends_with('/') && !matches!(parts.last(), Some(Component::Folders)) {
+            parts.push(Component::Folders);
         }
-        if matches!(parts.last(), Some(Part::Folders)) {
-            parts.push(Part::Like(like("*")?));
+        if matches!(parts.last(), Some(Component::Folders)) {
+            parts.push(Component::Like(like("*")?));
         }
         let last = text.rsplit('/').next().unwrap_or_default();
         Ok(Self {
@@ -86,7 +86,7 @@ impl Pattern {
 
     /// Returns the path if the pattern has no glob.
     pub(super) fn literal(&self) -> Option<String> {
-        let names: Option<Vec<&str>> = self.parts.iter().map(Part::name).collect();
+        let names: Option<Vec<&str>> = self.parts.iter().map(Component::name).collect();
         names.map(|names| names.join("/"))
     }
 
@@ -98,9 +98,9 @@ impl Pattern {
     /// Returns the positions after one more name. Empty if the path does not match.
     pub(super) fn step(&self, reached: &Reached, name: &str) -> Reached {
         let next = reached.iter().filter_map(|at| match self.parts.get(*at)? {
-            Part::Name(part) => (part == name).then_some(at + 1),
-            Part::Like(part) => part.matches_with(name, OPTIONS).then_some(at + 1),
-            Part::Folders => (!name.starts_with('.')).then_some(*at),
+            Component::Name(part) => (part == name).then_some(at + 1),
+            Component::Like(part) => part.matches_with(name, OPTIONS).then_some(at + 1),
+            Component::Folders => (!name.starts_with('.')).then_some(*at),
         });
         self.with_folders(next)
     }
@@ -110,7 +110,7 @@ impl Pattern {
         let mut reached = Reached::new();
         for at in places {
             reached.push(at);
-            if matches!(self.parts.get(at), Some(Part::Folders)) {
+            if matches!(self.parts.get(at), Some(Component::Folders)) {
                 reached.push(at + 1);
             }
         }
@@ -132,13 +132,13 @@ impl Pattern {
     /// Returns true if any number of folders may follow.
     pub(super) fn is_deep(&self, reached: &Reached) -> bool {
         let mut parts = reached.iter().filter_map(|at| self.parts.get(*at));
-        parts.any(|part| matches!(part, Part::Folders))
+        parts.any(|part| matches!(part, Component::Folders))
     }
 
     /// Returns the names that may follow, or `None` if a glob may follow.
     pub(super) fn names(&self, reached: &Reached) -> Option<Vec<&str>> {
         let parts = reached.iter().filter_map(|at| self.parts.get(*at));
-        parts.map(Part::name).collect()
+        parts.map(Component::name).collect()
     }
 
     /// Returns true if the pattern matches the whole path.
@@ -149,7 +149,7 @@ impl Pattern {
     }
 }
 
-impl Part {
+impl Component {
     fn name(&self) -> Option<&str> {
         match self {
             Self::Name(name) => Some(name),

@@ -97,7 +97,7 @@ async fn of_dataset(
     display: &str,
 ) -> Result<Vec<PlannedFile>, FailureCause> {
     let found = leader.get_dataset(name).await;
-    let (view, _) = found.map_err(|error| crate::datasets::of_client(display, &error))?;
+    let (view, _) = found.map_err(|error| crate::datasets::from_client_error(display, &error))?;
     crate::datasets::files(leader, view.id, display).await
 }
 
@@ -108,7 +108,7 @@ async fn files_outside_the_cluster(
     if !is_url(&pattern.path) {
         let listed = spawn_blocking(move || list(std::slice::from_ref(&pattern), &|| false)).await;
         let listed = listed.unwrap_or_else(|_| Err(panicked()))?;
-        let planned = listed.into_iter().map(PlannedFile::of);
+        let planned = listed.into_iter().map(PlannedFile::from_file);
         return Ok(planned.collect());
     }
     let (told, listed) = tokio::sync::oneshot::channel();
@@ -150,7 +150,7 @@ fn cut(listed: Vec<Vec<PlannedFile>>, cutting: Cutting) -> Result<InputPreview, 
     let sizes: Vec<u64> = files.iter().map(|planned| planned.file.bytes).collect();
     // How many splits begin in each file.
     let mut begun = vec![0_u32; files.len()];
-    let combining = Combining::of(&files, split_bytes, sharing);
+    let combining = Combining::for_files(&files, split_bytes, sharing);
     let mut writer = PlanWriter::new(format, split_bytes).combining(combining);
     let mut count = |_: u32, chunk: PlanChunk| -> Result<(), FailureCause> {
         for split in &chunk.splits {
@@ -202,7 +202,7 @@ fn panicked() -> FailureCause {
 
 /// What is at the path of a job's output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum ExistingOutput {
     /// Nothing.
     Free,
     /// The whole output of a job: `--overwrite` replaces it.
@@ -213,10 +213,10 @@ pub enum Standing {
 
 /// Returns what is at a path of this machine.
 #[must_use]
-pub fn standing(path: &Path) -> Standing {
+pub fn existing_output(path: &Path) -> ExistingOutput {
     match std::fs::symlink_metadata(path) {
-        Err(_) => Standing::Free,
-        Ok(_) if is_whole_output(path) => Standing::Output,
-        Ok(_) => Standing::Other,
+        Err(_) => ExistingOutput::Free,
+        Ok(_) if is_whole_output(path) => ExistingOutput::Output,
+        Ok(_) => ExistingOutput::Other,
     }
 }

@@ -19,7 +19,7 @@ use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
 use super::pattern::{GLOB_CHARACTERS, Pattern};
 use crate::datasets::PlannedFile;
 use crate::remote::{
-    Found, Location, RemoteError, RemoteFile, RemoteObject, Scheme, Stores, Waiting, patiently,
+    ObjectStat, Location, RemoteError, RemoteFile, RemoteObject, Scheme, Stores, Waiting, retry_for,
     shown,
 };
 use crate::sink::objects;
@@ -40,7 +40,7 @@ impl InputOpener for RemoteOpener<'_> {
             let detail = reason.to_owned();
             InputError::from(RemoteError::Refused { detail })
         })?;
-        let planned = Found {
+        let planned = ObjectStat {
             bytes: file.bytes,
             version: version.clone(),
         };
@@ -127,10 +127,10 @@ impl Listing<'_> {
 
     async fn one(&self) -> Result<PlannedFile, RemoteError> {
         let object = self.stores.object(&self.location)?;
-        let (found, ranges) = patiently(|| object.look()).await?;
+        let (found, ranges) = retry_for(|| object.look()).await?;
         Ok(PlannedFile {
             is_whole: !ranges,
-            ..PlannedFile::of(InputFile {
+            ..PlannedFile::from_file(InputFile {
                 header: Vec::new(),
                 path: self.url.to_owned(),
                 display: self.display.to_owned(),
@@ -191,7 +191,7 @@ impl Listing<'_> {
             ..self.location.clone()
         };
         let RemoteObject { store, path, .. } = self.stores.object(&top)?;
-        let mut found = patiently(|| store.list(&path, is_deep, INPUT_FILES_MAX as usize)).await?;
+        let mut found = retry_for(|| store.list(&path, is_deep, INPUT_FILES_MAX as usize)).await?;
         let keys: Keys = found
             .iter()
             .map(|object| (object.location.to_string(), object.size))
@@ -257,7 +257,7 @@ impl Listing<'_> {
             ..self.location.clone()
         };
         let read = match self.stores.object(&location) {
-            Ok(object) => patiently(|| object.read(objects::MANIFEST_BYTES_MAX)).await,
+            Ok(object) => retry_for(|| object.read(objects::MANIFEST_BYTES_MAX)).await,
             Err(error) => Err(error),
         };
         let (json, _) = read.map_err(|error| error.of_input(self.display))?;
@@ -267,8 +267,8 @@ impl Listing<'_> {
     fn planned(&self, object: &ObjectMeta) -> PlannedFile {
         let (scheme, _) = self.url.split_once("://").unwrap_or_default();
         let url = format!("{scheme}://{}/{}", self.location.bucket, object.location);
-        let found = Found::from(object);
-        PlannedFile::of(InputFile {
+        let found = ObjectStat::from(object);
+        PlannedFile::from_file(InputFile {
             header: Vec::new(),
             path: url.clone(),
             display: url,

@@ -203,7 +203,7 @@ fn cut(format: InputFormat, split_bytes: u64, files: Vec<InputFile>) -> (Vec<Pla
     };
     let mut writer = PlanWriter::new(format, split_bytes);
     for file in files {
-        let planned = PlannedFile::of(file);
+        let planned = PlannedFile::from_file(file);
         writer.add(planned, &mut send).unwrap();
     }
     let sums = writer.finish(&mut send).unwrap();
@@ -268,7 +268,7 @@ fn compressed_file_is_one_split_whatever_its_name_and_format() {
             multiline: true,
             threads: std::num::NonZeroUsize::MIN,
         };
-        let planned = PlannedFile::of(file);
+        let planned = PlannedFile::from_file(file);
         let parts = &mut Parts::default();
         let found = divided(planned, options, parts, &LocalFiles, &|| false);
         assert_eq!(found.unwrap().is_whole, is_whole, "{name}");
@@ -280,7 +280,7 @@ fn empty_tables_are_left_out_unless_there_is_no_other() {
     let of = |sizes: &[u64]| {
         let planned = sizes
             .iter()
-            .map(|bytes| PlannedFile::of(file("a.csv", *bytes)));
+            .map(|bytes| PlannedFile::from_file(file("a.csv", *bytes)));
         let mut files: Vec<PlannedFile> = planned.collect();
         leave_empty_tables(&mut files);
         files
@@ -312,8 +312,8 @@ fn every_chunk_of_a_large_plan_fits_and_the_sum_is_that_of_all() {
 fn small_files_of_a_large_job_share_splits() {
     let mut files: Vec<InputFile> = (0..2_000).map(|i| file(&i.to_string(), i % 3)).collect();
     files.insert(700, file("large", 95));
-    let planned: Vec<PlannedFile> = files.iter().cloned().map(PlannedFile::of).collect();
-    let of = |files: &[PlannedFile], split_bytes| Combining::of(files, split_bytes, Sharing::Task);
+    let planned: Vec<PlannedFile> = files.iter().cloned().map(PlannedFile::from_file).collect();
+    let of = |files: &[PlannedFile], split_bytes| Combining::for_files(files, split_bytes, Sharing::Task);
     assert_eq!(of(&planned[..999], 50), Combining::NONE, "few files");
     let none = of(&planned, 1);
     assert_eq!(none, Combining::NONE, "no fewer splits than files");
@@ -349,8 +349,8 @@ fn small_files_of_a_large_job_share_splits() {
 
 /// Returns how many files each split covers, if mappers are shared on so many slots.
 fn covered(files: &[InputFile], split_bytes: u64, slots: u32) -> Vec<u32> {
-    let planned: Vec<PlannedFile> = files.iter().cloned().map(PlannedFile::of).collect();
-    let combining = Combining::of(&planned, split_bytes, Sharing::Mapper { slots });
+    let planned: Vec<PlannedFile> = files.iter().cloned().map(PlannedFile::from_file).collect();
+    let combining = Combining::for_files(&planned, split_bytes, Sharing::Mapper { slots });
     let mut starts = Vec::new();
     let mut keep = |_: u32, chunk: PlanChunk| -> Result<(), FailureCause> {
         starts.extend(chunk.splits.iter().map(|split| split.file));

@@ -40,7 +40,7 @@ pub struct ScrubStep {
 
 /// A position in a block that has been checked only in part.
 #[derive(Debug, Clone, Copy)]
-struct Place {
+struct ScrubPosition {
     id: BlockId,
     generation: u64,
     offset: u64,
@@ -54,7 +54,7 @@ pub struct Scrubber {
     store: Store,
     /// The last block that has been checked.
     after: Option<BlockId>,
-    place: Option<Place>,
+    place: Option<ScrubPosition>,
 }
 
 impl Scrubber {
@@ -127,7 +127,7 @@ impl Scrubber {
         match (self.store.reader(id), generation) {
             (Err(StoreError::Io { source, .. }), Some(generation)) if is_disk_fault(&source) => {
                 let damage = Damage::Unreadable { offset: 0 };
-                self.store.condemn(id, generation, damage);
+                self.store.mark_damaged(id, generation, damage);
                 Err(StoreError::Damaged { block: id, damage })
             }
             (outcome, _) => outcome,
@@ -144,7 +144,7 @@ impl Scrubber {
         *bytes += OPENING_BYTES;
         let reader = self.open(next.id)?;
         let generation = reader.generation();
-        let start = Place {
+        let start = ScrubPosition {
             id: next.id,
             generation,
             offset: 0,
@@ -169,7 +169,7 @@ impl Scrubber {
         }
         let (found, expected) = (place.crc32c, reader.summary().crc32c);
         if found != expected {
-            return Err(reader.condemn(Damage::Whole { expected, found }));
+            return Err(reader.mark_damaged(Damage::Whole { expected, found }));
         }
         Ok(true)
     }
@@ -193,7 +193,7 @@ fn read_from_disk(
     match data {
         Err(StoreError::Io { source, .. }) if is_disk_fault(&source) => {
             let offset = HEADER_BYTES + offset;
-            Err(reader.condemn(Damage::Unreadable { offset }))
+            Err(reader.mark_damaged(Damage::Unreadable { offset }))
         }
         outcome => outcome,
     }

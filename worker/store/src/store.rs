@@ -178,7 +178,7 @@ impl Store {
             };
             match BlockReader::open(self.clone(), summary, generation) {
                 Err(StoreError::Damaged { block, damage }) => {
-                    if self.condemn(id, generation, damage) {
+                    if self.mark_damaged(id, generation, damage) {
                         return Err(StoreError::Damaged { block, damage });
                     }
                 }
@@ -287,7 +287,7 @@ impl Store {
 
     /// Moves a damaged copy aside and reports it. Returns false if the file is gone: it was
     /// deleted, or another caller has reported it.
-    pub(crate) fn condemn(&self, id: BlockId, generation: u64, damage: Damage) -> bool {
+    pub(crate) fn mark_damaged(&self, id: BlockId, generation: u64, damage: Damage) -> bool {
         let _shard = self.lock_shard(shard_of(id));
         let entry = {
             let mut index = self.lock_index();

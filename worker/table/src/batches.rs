@@ -20,8 +20,8 @@ use vivat_engine::{
 use vivat_programs::exec::{BatchReader, ReadBatches};
 use vivat_shared::reading::Reading;
 
-use crate::source::{Access, Extra, Looked, Looking, PlannedTable, Settings, Table, no_table};
-use crate::tuning::{Given, Tuning};
+use crate::source::{Access, Extra, InspectedInput, Inspection, PlannedTable, Settings, Table, no_table};
+use crate::tuning::{PlanContext, Tuning};
 use crate::waiting::{Waiting, failed, joined};
 
 pub(crate) const READER: BatchReader = BatchReader { plan, open };
@@ -44,13 +44,13 @@ fn look(
     threads: NonZeroUsize,
     waiting: &Waiting<'_>,
 ) -> Result<PlannedTable, EngineError> {
-    let looking = Looking {
+    let looking = Inspection {
         runtime: &waiting.runtime,
         threads,
         cancel: waiting.setting.cancel,
     };
     let display = "the input".to_owned();
-    let mut looked = Looked::sample(
+    let mut looked = InspectedInput::sample(
         (display.clone(), WholeInput { display, files }),
         settings(waiting.setting)?,
         looking,
@@ -95,7 +95,7 @@ fn plan(task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError
 
 fn table(plan: &[u8], setting: StageSetting<'_>) -> Result<Table, EngineError> {
     let planned: PlannedTable = postcard::from_bytes(plan).map_err(internal)?;
-    let tuning = Tuning::new(Given {
+    let tuning = Tuning::new(PlanContext {
         input_bytes: planned.bytes(),
         split_bytes: planned.bytes().max(1),
         memory_bytes: setting.memory_bytes as u64,

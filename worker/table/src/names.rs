@@ -61,7 +61,7 @@ impl Spellings {
     }
 
     /// Returns the spelling of a name.
-    pub(crate) fn of(&self, name: &str) -> String {
+    pub(crate) fn resolve(&self, name: &str) -> String {
         let lower = name.to_lowercase();
         match self.of_tables.get(&lower) {
             _ if self.ambiguous.contains(&lower) => name.to_owned(),
@@ -107,7 +107,7 @@ impl VisitorMut for Spellings {
 
     fn pre_visit_ident(&mut self, ident: &mut Ident) -> ControlFlow<Self::Break> {
         if ident.quote_style != Some(INPUT_QUOTE) {
-            let spelling = self.of(&ident.value);
+            let spelling = self.resolve(&ident.value);
             let typed = std::mem::replace(&mut ident.value, spelling);
             self.typed.entry(ident.value.clone()).or_insert(typed);
         }

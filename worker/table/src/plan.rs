@@ -12,10 +12,10 @@ use vivat_engine::{EngineError, PlanReport, PlanTask, WholeInput};
 use vivat_shared::attempt::Counters;
 
 use crate::query::{Facts, Script};
-use crate::source::{Looked, Looking, Scan, add_counters};
+use crate::source::{InspectedInput, Inspection, Scan, add_counters};
 use crate::sql::Mistake;
 use crate::stages::{Parts, Stages};
-use crate::tuning::{Given, TYPES, Tuning};
+use crate::tuning::{PlanContext, TYPES, Tuning};
 use crate::waiting::{Waiting, failed};
 
 /// A stored plan begins with this. Other versions may plan otherwise, or encode batches otherwise.
@@ -59,19 +59,19 @@ pub(crate) fn plan(
     task: &PlanTask<'_>,
     waiting: &Waiting<'_>,
 ) -> Result<(PlanReport, Stages), EngineError> {
-    let looking = Looking {
+    let looking = Inspection {
         runtime: &waiting.runtime,
         threads: task.threads,
         cancel: task.setting.cancel,
     };
     let sample = |table: (String, WholeInput)| {
         let settings = script.settings(&table.0).map_err(|it| Mistake::new(&it))?;
-        Looked::sample(table, settings, looking)
+        InspectedInput::sample(table, settings, looking)
     };
     let tables = wanted.tables.into_iter().map(sample);
     let mut tables = tables.collect::<Result<Vec<_>, _>>()?;
-    let tuning = Tuning::new(Given {
-        input_bytes: tables.iter().map(Looked::bytes).sum(),
+    let tuning = Tuning::new(PlanContext {
+        input_bytes: tables.iter().map(InspectedInput::bytes).sum(),
         split_bytes: task.split_bytes,
         memory_bytes: task.setting.memory_bytes as u64,
         slots: task.slots,
@@ -91,7 +91,7 @@ pub(crate) fn plan(
         }
         let facts = facts(&tables, tuning)?;
         let planned = waiting.wait(Stages::plan(script, &facts, wanted.parts))?;
-        let is_certain = tables.iter().all(Looked::is_complete);
+        let is_certain = tables.iter().all(InspectedInput::is_complete);
         match planned {
             Ok(stages) if is_certain || !stops_early(stages.whole(), false) => {
                 return Ok((report(&tables, facts, &stages)?, stages));
@@ -102,19 +102,19 @@ pub(crate) fn plan(
     }
 }
 
-fn facts(tables: &[Looked], tuning: Tuning) -> Result<Facts, EngineError> {
+fn facts(tables: &[InspectedInput], tuning: Tuning) -> Result<Facts, EngineError> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     Ok(Facts {
         now_ns: now.map_or(0, |now| now.as_nanos().try_into().unwrap_or(i64::MAX)),
         tuning,
         tables: tables
             .iter()
-            .map(Looked::planned)
+            .map(InspectedInput::planned)
             .collect::<Result<_, _>>()?,
     })
 }
 
-fn report(tables: &[Looked], facts: Facts, stages: &Stages) -> Result<PlanReport, EngineError> {
+fn report(tables: &[InspectedInput], facts: Facts, stages: &Stages) -> Result<PlanReport, EngineError> {
     let mut counters = Counters::new();
     for table in tables {
         add_counters(&mut counters, table.counters());
@@ -131,16 +131,16 @@ fn report(tables: &[Looked], facts: Facts, stages: &Stages) -> Result<PlanReport
 /// before more than the samples is read.
 fn may_trust_samples(
     script: &Script,
-    tables: &[Looked],
+    tables: &[InspectedInput],
     tuning: Tuning,
     waiting: &Waiting<'_>,
 ) -> Result<bool, EngineError> {
-    if tables.iter().all(Looked::is_complete) {
+    if tables.iter().all(InspectedInput::is_complete) {
         return Ok(true);
     }
     match waiting.wait(script.logical(&facts(tables, tuning)?))? {
         Ok(_) => Ok(!script.describes()),
-        Err(error) if is_wrong_name(&error, tables.iter().all(Looked::has_all_columns)) => {
+        Err(error) if is_wrong_name(&error, tables.iter().all(InspectedInput::has_all_columns)) => {
             Err(waiting.error(&error))
         }
         Err(_) => Ok(false),
@@ -162,7 +162,7 @@ fn is_wrong_name(error: &DataFusionError, has_all_columns: bool) -> bool {
 fn stops_early(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) -> bool {
     let reads_all = plan.is::<SortExec>() || plan.is::<AggregateExec>();
     let is_limited = !reads_all && (is_limited || plan.fetch().is_some());
-    match Scan::of(plan).and_then(Scan::table) {
+    match Scan::from_plan(plan).and_then(Scan::table) {
         Some(table) => is_limited && !table.is_complete,
         None => plan.children().iter().any(|it| stops_early(it, is_limited)),
     }

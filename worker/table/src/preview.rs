@@ -26,7 +26,7 @@ impl Preview {
     /// # Errors
     ///
     /// The file cannot be read, or is not Parquet.
-    pub fn of_parquet(path: &Path, rows_max: usize) -> io::Result<Self> {
+    pub fn from_parquet(path: &Path, rows_max: usize) -> io::Result<Self> {
         Self::read(File::open(path)?, rows_max).map_err(io::Error::other)
     }
 

@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::plan::{self, Stored, Wanted};
 use crate::query::{Request, Script};
-use crate::question::Asked;
+use crate::question::ProgramQuery;
 use crate::sink::{PARTS_FORMATS, Pieces};
 use crate::sql::{self, Mistake};
 use crate::stages::{Parts, Stages};
@@ -101,7 +101,7 @@ fn build_question(entry: &ProgramEntry, given: &BTreeMap<String, String>) -> Bui
     let (format, key_order) = (given.remove(PARTS_FORMAT), given.remove(KEY_ORDER));
     let parameters = validate_parameters(entry, &given)?;
     let refused = |name, detail: &str| parameters.error(name, detail.to_owned());
-    let question = Question::of(&parameters)?;
+    let question = Question::from_parameters(&parameters)?;
     let question = question.ok_or_else(|| refused("reducers", "it needs at least 1"))?;
     let parts_format = format.unwrap_or_else(|| "csv".to_owned());
     if !["csv", "jsonl", "parquet"].contains(&parts_format.as_str()) {
@@ -113,7 +113,7 @@ fn build_question(entry: &ProgramEntry, given: &BTreeMap<String, String>) -> Bui
         } else {
             Parts::Several
         },
-        request: Request::Program(Arc::new(Asked {
+        request: Request::Program(Arc::new(ProgramQuery {
             question,
             keeps_structs: parts_format != "csv",
             is_in_key_order: key_order.is_some(),

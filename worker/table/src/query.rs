@@ -21,7 +21,7 @@ use crate::floats::{self, FloatsWin};
 use crate::integers::{CheckedArithmetic, CheckedSums};
 use crate::joins;
 use crate::names::{Spellings, names_files};
-use crate::question::Asked;
+use crate::question::ProgramQuery;
 use crate::sink::Layout;
 use crate::source::{Extra, PlannedTable, Settings, Table};
 use crate::sql::{self, Mistake, Parsed};
@@ -45,7 +45,7 @@ pub(crate) struct Facts {
 #[derive(Debug, Clone)]
 pub(crate) enum Request {
     Sql(String),
-    Program(Arc<Asked>),
+    Program(Arc<ProgramQuery>),
 }
 
 impl Request {
@@ -62,7 +62,7 @@ impl Request {
 pub(crate) struct Script {
     statements: Vec<Parsed>,
     /// A program's question takes the place of statements.
-    question: Option<Arc<Asked>>,
+    question: Option<Arc<ProgramQuery>>,
     settings: Settings,
 }
 
@@ -188,7 +188,7 @@ impl Script {
             let mut named = self.statements.iter().flat_map(|it| &it.statement.tables);
             let name = match named.any(|it| it.is_input() && it.name == table.name()) {
                 true => table.name().to_owned(),
-                false => spellings.of(table.name()),
+                false => spellings.resolve(table.name()),
             };
             session.register_table(TableReference::bare(name), table.provider(&spellings)?)?;
         }

@@ -46,7 +46,7 @@ pub(crate) struct Tuning {
 
 /// What a plan knows of its surroundings.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Given<'t> {
+pub(crate) struct PlanContext<'t> {
     pub(crate) input_bytes: u64,
     pub(crate) split_bytes: u64,
     pub(crate) memory_bytes: u64,
@@ -57,7 +57,7 @@ pub(crate) struct Given<'t> {
 }
 
 impl Tuning {
-    pub(crate) fn new(given: Given<'_>) -> Self {
+    pub(crate) fn new(given: PlanContext<'_>) -> Self {
         let reasons = given.reasons.iter();
         let thrift = match reasons.filter(|it| it.starts_with(MEMORY)).count() {
             0 => Thrift::None,

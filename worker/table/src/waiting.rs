@@ -72,7 +72,7 @@ impl<'t> Waiting<'t> {
                 self.setting,
                 io::Error::new(error.kind(), error.to_string()),
             ),
-            _ => Mistake::of_engine(error, self.query).into(),
+            _ => Mistake::from_engine(error, self.query).into(),
         }
     }
 }

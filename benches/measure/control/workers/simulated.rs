@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Request;
-use vivat_ground::{Peer, Standing};
+use vivat_ground::{Peer, Authentication};
 use vivat_proto::convert::attempt::chunk_to_wire;
 use vivat_proto::convert::outcome::report_to_wire;
 use vivat_proto::error::detail_of;
@@ -307,7 +307,7 @@ pub fn local<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.extensions_mut().insert(Peer {
         address: None,
-        standing: Standing::Local,
+        standing: Authentication::Local,
     });
     request
 }

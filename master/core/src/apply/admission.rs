@@ -10,7 +10,7 @@ use vivat_shared::identity::{Identity, Name, Role};
 use vivat_shared::joining::{Digest, JoinRefusal, TokenId};
 
 use super::{Context, replace_lost};
-use crate::command::{AdmissionCommand, Party, Rejection, Reply, Shown};
+use crate::command::{AdmissionCommand, Party, Rejection, Reply, JoinProof};
 use crate::level::Level;
 use crate::limits::{
     INVITED_MAX, MEMBERS_MAX, REVOCATIONS_MAX, REVOKED_KEYS_MAX, TOKEN_TTL_MAX_MS, TOKEN_USES_MAX,
@@ -98,7 +98,7 @@ fn set_party(context: &mut Context<'_>, party: Option<&Party>) -> Result<Reply, 
 
 fn join(
     context: &mut Context<'_>,
-    shown: Shown,
+    shown: JoinProof,
     identity: &Identity,
     key: Digest,
 ) -> Result<Reply, Rejection> {

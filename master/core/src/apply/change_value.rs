@@ -9,7 +9,7 @@ use super::Context;
 use super::open_dataset::check_key;
 use crate::command::{Rejection, Reply};
 use crate::limits::{OWNER_VALUES_BYTES_MAX, OWNER_VALUES_MAX, VALUES_BYTES_MAX, VALUES_MAX};
-use crate::state::{Values, Written, charge};
+use crate::state::{Values, ValueWrite, charge};
 
 pub(super) fn put(
     context: &mut Context<'_>,
@@ -53,7 +53,7 @@ pub(super) fn put(
     if let Some(owner) = &owner {
         check_quota(values, owner, former, charge(name, value.len()))?;
     }
-    let written = Written {
+    let written = ValueWrite {
         bytes: value,
         owner,
         at_ms,

@@ -26,7 +26,7 @@ pub(super) struct Seal {
 }
 
 impl Seal {
-    fn of(draft: &PlanDraft) -> Self {
+    fn from_draft(draft: &PlanDraft) -> Self {
         let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
         Self {
             chunks: count(draft.chunks.len()),
@@ -80,7 +80,7 @@ pub(super) fn finish_plan(
     }
     check_tasks(owned_tasks, seal.splits, round.reducers)?;
     let mut draft = round.drafts.remove(&attempt.number).unwrap_or_default();
-    if Seal::of(&draft) != seal {
+    if Seal::from_draft(&draft) != seal {
         return Err(contradiction("the plan's seal does not fit its chunks"));
     }
     draft.splits.shrink_to_fit();

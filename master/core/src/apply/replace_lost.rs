@@ -10,7 +10,7 @@ use vivat_shared::joining::{Digest, JoinRefusal};
 
 use super::admission::{admit, check_revocations};
 use super::{Context, remove_worker};
-use crate::command::{Rejection, Reply, Shown};
+use crate::command::{Rejection, Reply, JoinProof};
 use crate::level::Level;
 use crate::limits::{KEY_USE_MS, REVOKED_KEYS_MAX};
 use crate::state::{MemberKey, State, Worker};
@@ -27,7 +27,7 @@ pub(super) fn apply(
         name: name.clone(),
     };
     let state = &mut *context.state;
-    let judged = (state.admission).judge_joining(state.age_ms, Shown::Password, &identity, key);
+    let judged = (state.admission).judge_joining(state.age_ms, JoinProof::Password, &identity, key);
     match judged {
         // The name is free by now, or the worker asks again because it lost the answer.
         Ok(_) => admit(state, &identity, key, None)?,

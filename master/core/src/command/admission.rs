@@ -41,7 +41,7 @@ pub enum AdmissionCommand {
     /// token again.
     Join {
         /// How it proved that it may join.
-        shown: Shown,
+        shown: JoinProof,
         /// The name and role that it asks for.
         identity: Identity,
         /// SHA-256 of its public key.
@@ -99,7 +99,7 @@ impl From<AdmissionCommand> for Command {
 
 /// How a joining process proved that it may join.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Shown {
+pub enum JoinProof {
     /// A token.
     Token {
         /// The token's id.
@@ -111,7 +111,7 @@ pub enum Shown {
     Password,
 }
 
-impl Shown {
+impl JoinProof {
     /// Returns the token's id, if it was a token.
     #[must_use]
     pub fn token(self) -> Option<TokenId> {

@@ -169,7 +169,7 @@ impl<'a> Ends<'a> {
         Self { by_number, room }
     }
 
-    fn of(&self, worker: WorkerId) -> Option<&End<'a>> {
+    fn for_worker(&self, worker: WorkerId) -> Option<&End<'a>> {
         self.by_number.get(worker.0 as usize)?.as_ref()
     }
 
@@ -190,14 +190,14 @@ impl<'a> Ends<'a> {
     }
 
     fn lasting(&self, holders: &[WorkerId]) -> usize {
-        let lasts = |worker: &&WorkerId| self.of(**worker).is_some_and(|end| end.lasts);
+        let lasts = |worker: &&WorkerId| self.for_worker(**worker).is_some_and(|end| end.lasts);
         holders.iter().filter(lasts).count()
     }
 
     /// Returns true if a worker has the block and another one has room for it.
     fn may_copy(&self, candidate: &Candidate<'_>) -> bool {
         let bytes = candidate.block.bytes;
-        let holders = || candidate.holders.iter().filter_map(|id| self.of(*id));
+        let holders = || candidate.holders.iter().filter_map(|id| self.for_worker(*id));
         let roomy = self.room.len() - self.room.partition_point(|free| *free < bytes);
         let taken = holders().filter(|end| end.lasts && end.free >= bytes);
         roomy > taken.count() && holders().next().is_some()
@@ -205,7 +205,7 @@ impl<'a> Ends<'a> {
 
     fn order(&mut self, candidate: &Candidate<'_>, to_one_max: usize) -> Option<CopyOrder> {
         let block = candidate.block;
-        let holders = || candidate.holders.iter().filter_map(|id| self.of(*id));
+        let holders = || candidate.holders.iter().filter_map(|id| self.for_worker(*id));
         let hosts: BTreeSet<&str> = holders()
             .filter(|end| end.lasts)
             .map(|end| end.worker.info.host.0.as_str())

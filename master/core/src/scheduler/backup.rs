@@ -64,7 +64,7 @@ pub fn backups(state: &State, liveness: &LivenessView, age_ms: u64) -> Vec<Grant
     let age_ms = age_ms.max(state.age_ms);
     let live: Vec<&Worker> = state
         .workers()
-        .filter(|worker| worker.accepts_work() && liveness.of(worker).is_some())
+        .filter(|worker| worker.accepts_work() && liveness.get(worker).is_some())
         .filter(|worker| !liveness.full.contains(&worker.id))
         .collect();
     let slots: u64 = live.iter().map(|worker| u64::from(worker.info.slots)).sum();
@@ -277,7 +277,7 @@ fn candidates<'a>(
     };
     live.iter()
         .filter_map(|worker| {
-            let want = liveness.of(worker)?.want;
+            let want = liveness.get(worker)?.want;
             let idle = worker.info.slots.saturating_sub(slots_taken(state, worker));
             Some(Candidate {
                 worker,

@@ -64,7 +64,7 @@ struct Earlier {
 }
 
 impl Earlier {
-    fn of(state: &State, worker: &Worker) -> Self {
+    fn new(state: &State, worker: &Worker) -> Self {
         let (mut tasks, mut early_reduces) = (BTreeMap::new(), 0);
         for attempt in &worker.running {
             let key = (attempt.job(), attempt.task.kind);
@@ -96,7 +96,7 @@ impl<'a> Capacities<'a> {
         let mut alike: BTreeMap<Settings<'a>, usize> = BTreeMap::new();
         let mut workers = Vec::new();
         for worker in state.workers().filter(|worker| worker.accepts_work()) {
-            let Some(seen) = liveness.of(worker) else {
+            let Some(seen) = liveness.get(worker) else {
                 continue;
             };
             let like = *alike.entry(settings(worker)).or_insert(workers.len());
@@ -195,7 +195,7 @@ impl<'a> Capacities<'a> {
         }
         let earlier = room
             .earlier
-            .get_or_init(|| Earlier::of(self.state, room.worker));
+            .get_or_init(|| Earlier::new(self.state, room.worker));
         let slots = room.worker.info.slots;
         if want.early {
             return earlier.early_reduces + room.early_reduces < slots * EARLY_REDUCES_PER_SLOT;

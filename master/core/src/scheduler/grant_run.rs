@@ -84,7 +84,7 @@ impl<'a> GrantRun<'a> {
 
     /// Lets the jobs of a lane take turns until nothing more can be placed.
     pub(super) fn fill(&mut self, lane: Lane) {
-        let mut turns = Turns::of(&self.state.owners, lane, &self.liveness.last_turns);
+        let mut turns = Turns::new(&self.state.owners, lane, &self.liveness.last_turns);
         while self.grants.len() < self.limit && self.capacities.have_room(lane) {
             if !turns.give(|job| self.place_one(job)) {
                 return;

@@ -38,7 +38,7 @@ impl LastTurns {
     }
 
     /// Returns the sequence number of an owner's last grant; 0 if there was none.
-    pub(super) fn of(&self, owner: &Option<Name>) -> u64 {
+    pub(super) fn get(&self, owner: &Option<Name>) -> u64 {
         self.of.get(owner).copied().unwrap_or(0)
     }
 

@@ -113,7 +113,7 @@ impl LivenessView {
     /// Returns a view in which every registered worker is alive and has no waiting pull. This is
     /// all that replicas other than the leader know.
     #[must_use]
-    pub fn of_registered(state: &State) -> Self {
+    pub fn from_registered(state: &State) -> Self {
         let idle = |worker: &Worker| WorkerLiveness {
             epoch: worker.epoch,
             want: 0,
@@ -132,7 +132,7 @@ impl LivenessView {
 
     /// Returns a worker's liveness; `None` if the view doesn't have the worker's current epoch.
     #[must_use]
-    pub fn of(&self, worker: &Worker) -> Option<WorkerLiveness> {
+    pub fn get(&self, worker: &Worker) -> Option<WorkerLiveness> {
         self.workers
             .get(&worker.id)
             .copied()

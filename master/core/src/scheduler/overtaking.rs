@@ -10,7 +10,7 @@ use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch};
 
 use super::permission::suits;
-use crate::state::{Job, Lane, Part, State, Turn, Worker};
+use crate::state::{Job, Lane, OwnerUsage, State, Turn, Worker};
 
 /// An owner's first job that is waiting for a slot.
 struct Claim<'a> {
@@ -82,18 +82,18 @@ fn claims(state: &State) -> Vec<Claim<'_>> {
     if jobs < 2 {
         return Vec::new();
     }
-    let first = |part: &Part| {
+    let first = |part: &OwnerUsage| {
         let mut turns = part.turns.iter();
         turns.find(|turn| turn.lane == Lane::Work).copied()
     };
     let turns = state.owners.parts().filter_map(first);
     turns
-        .filter_map(|turn| Claim::of(state.job(turn.job)?, turn))
+        .filter_map(|turn| Claim::new(state.job(turn.job)?, turn))
         .collect()
 }
 
 impl<'a> Claim<'a> {
-    fn of(job: &'a Job, turn: Turn) -> Option<Self> {
+    fn new(job: &'a Job, turn: Turn) -> Option<Self> {
         let round = job.active()?.round();
         let (kind, table) = if round.maps.counts().idle > 0 {
             (TaskKind::Map, &round.maps)

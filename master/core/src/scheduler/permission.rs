@@ -150,7 +150,7 @@ pub(crate) fn opens_files(worker: &Worker, spec: &JobSpec) -> bool {
     let Some(label) = worker.info.labels.get(OPEN_FILES_LABEL) else {
         return true;
     };
-    let open = OpenFiles::of_label(Some(label));
+    let open = OpenFiles::from_label(Some(label));
     let side_files = spec.side_files.iter().map(|file| &file.location);
     let mut inputs = spec.inputs.iter().chain(side_files);
     let output = match &spec.output {
@@ -167,7 +167,7 @@ pub(crate) fn reaches_urls(worker: &Worker, spec: &JobSpec, task: TaskId) -> boo
     let Some(label) = worker.info.labels.get(NETWORKS_LABEL) else {
         return true;
     };
-    let open = Networks::of_label(Some(label));
+    let open = Networks::from_label(Some(label));
     if task.kind == TaskKind::Notify {
         return match &spec.notify {
             Some(Notify::Webhook { url }) => open.may_have(url),

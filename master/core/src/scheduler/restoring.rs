@@ -25,7 +25,7 @@ pub(crate) fn awaited_holder(
                 && age_ms.saturating_sub(lost_ms) < LATE_RETURN_MS
         }
         Presence::Registered { .. } => {
-            let has_told = liveness.of(worker).is_some_and(|seen| seen.pulled);
+            let has_told = liveness.get(worker).is_some_and(|seen| seen.pulled);
             !has_told && age_ms.saturating_sub(worker.registered_age_ms) < RESTORE_GRACE_MS
         }
     };

@@ -49,7 +49,7 @@ pub(super) struct Turns<'a> {
 }
 
 impl<'a> Turns<'a> {
-    pub(super) fn of(owners: &'a Owners, lane: Lane, last_turns: &LastTurns) -> Self {
+    pub(super) fn new(owners: &'a Owners, lane: Lane, last_turns: &LastTurns) -> Self {
         let first = Turn {
             lane,
             urgency: Reverse(u8::MAX),
@@ -58,7 +58,7 @@ impl<'a> Turns<'a> {
         };
         let waiting = owners.all().map(|(owner, part)| Waiting {
             running: part.usage.running,
-            last_turn: last_turns.of(owner),
+            last_turn: last_turns.get(owner),
             new: part.turns.range(first..).copied().peekable(),
             again: BTreeSet::new(),
         });

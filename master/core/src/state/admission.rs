@@ -13,7 +13,7 @@ use vivat_shared::joining::{Digest, JoinRefusal, TokenId};
 
 use super::credit::Credit;
 use super::member_keys::MemberKey;
-use crate::command::{Party, Shown};
+use crate::command::{Party, JoinProof};
 use crate::limits::{MEMBER_KEYS_MAX, MEMBERS_MAX, TOKENS_MAX};
 
 /// A token with which others can join.
@@ -174,7 +174,7 @@ impl Admission {
     pub fn judge_joining(
         &self,
         age_ms: u64,
-        shown: Shown,
+        shown: JoinProof,
         identity: &Identity,
         key: Digest,
     ) -> Result<bool, JoinRefusal> {
@@ -185,13 +185,13 @@ impl Admission {
             (before.role, before.key, before.token) == same
         });
         let renames = match shown {
-            Shown::Token { token, secret } => {
+            JoinProof::Token { token, secret } => {
                 let known = self.tokens.get(&token).filter(|it| it.secret == secret);
                 let known = known.ok_or(JoinRefusal::WrongToken)?;
                 known.admits(age_ms, identity, is_again)?;
                 known.name.is_some()
             }
-            Shown::Password => {
+            JoinProof::Password => {
                 self.check_party(identity)?;
                 false
             }

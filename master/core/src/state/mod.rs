@@ -59,7 +59,7 @@ pub use member_keys::MemberKey;
 pub use notice::{Notice, NoticeStage};
 pub use output::DatasetOutput;
 pub use owners::{Lane, Owners, Turn, Usage};
-pub(crate) use owners::{Part, turn_of};
+pub(crate) use owners::{OwnerUsage, turn_of};
 pub use repeats::Repeats;
 pub use resume::{Resume, SumsBefore};
 pub use reuse::{KeptTasks, Reuse};
@@ -69,7 +69,7 @@ pub use stages::Stages;
 pub use tasks::{AttemptLoss, Running, TaskState, TaskTable};
 pub use throughput::Throughput;
 pub use value::{Value, Values};
-pub(crate) use value::{Written, charge};
+pub(crate) use value::{ValueWrite, charge};
 pub use worker::{Presence, Worker};
 
 use crate::command::{Applied, LeaderRecord, Rejection, SeatChange};
@@ -397,7 +397,7 @@ impl State {
     pub(crate) fn job_mut(&mut self, id: JobId) -> Option<&mut Job> {
         let job = self.jobs.get_mut(&id)?;
         if let Entry::Vacant(untouched) = self.touched.entry(id) {
-            untouched.insert(Usage::of(job));
+            untouched.insert(Usage::from_job(job));
             if let Some(turn) = turn_of(job) {
                 self.owners.remove_turn(&job.owner, &turn);
             }
@@ -415,7 +415,7 @@ impl State {
         self.keys.insert(key, job.id);
         self.active.insert(job.id);
         self.spec_bytes += u64::from(job.spec_bytes);
-        let usage = Usage::of(&job);
+        let usage = Usage::from_job(&job);
         self.owners.change(&job.owner, Usage::default(), usage);
         self.touched.insert(job.id, usage);
         if let Some(deadline_ms) = job.deadline_age_ms() {
@@ -487,7 +487,7 @@ impl State {
             let Some(job) = self.jobs.get(&id) else {
                 continue;
             };
-            self.owners.change(&job.owner, counted, Usage::of(job));
+            self.owners.change(&job.owner, counted, Usage::from_job(job));
             if let Some(turn) = turn_of(job) {
                 self.owners.add_turn(&job.owner, turn);
             }

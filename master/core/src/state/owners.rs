@@ -63,7 +63,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    pub(crate) fn of(job: &Job) -> Self {
+    pub(crate) fn from_job(job: &Job) -> Self {
         let Some(active) = job.active() else {
             return Self::default();
         };
@@ -86,14 +86,14 @@ impl Usage {
 
 /// What one owner's jobs use, and their turns.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct Part {
+pub(crate) struct OwnerUsage {
     pub(crate) usage: Usage,
     pub(crate) turns: BTreeSet<Turn>,
 }
 
 /// The owners of jobs that have not ended. All jobs without an owner share one entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Owners(BTreeMap<Option<Name>, Part>);
+pub struct Owners(BTreeMap<Option<Name>, OwnerUsage>);
 
 impl Owners {
     /// Returns what an owner's jobs use. Resources released in the current entry still count.
@@ -107,11 +107,11 @@ impl Owners {
         self.0.get(owner).into_iter().flat_map(|it| &it.turns)
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&Option<Name>, &Part)> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&Option<Name>, &OwnerUsage)> {
         self.0.iter()
     }
 
-    pub(crate) fn parts(&self) -> impl Iterator<Item = &Part> {
+    pub(crate) fn parts(&self) -> impl Iterator<Item = &OwnerUsage> {
         self.0.values()
     }
 
@@ -131,17 +131,17 @@ impl Owners {
     }
 
     /// Changes an owner's part. Empty parts are removed.
-    fn with<T>(&mut self, owner: &Option<Name>, write: impl FnOnce(&mut Part) -> T) {
+    fn with<T>(&mut self, owner: &Option<Name>, write: impl FnOnce(&mut OwnerUsage) -> T) {
         if let Some(part) = self.0.get_mut(owner) {
             write(part);
-            if *part == Part::default() {
+            if *part == OwnerUsage::default() {
                 self.0.remove(owner);
             }
             return;
         }
-        let mut part = Part::default();
+        let mut part = OwnerUsage::default();
         write(&mut part);
-        if part != Part::default() {
+        if part != OwnerUsage::default() {
             self.0.insert(owner.clone(), part);
         }
     }
@@ -150,7 +150,7 @@ impl Owners {
     pub(crate) fn derived<'a>(jobs: impl Iterator<Item = &'a Job>) -> Self {
         let mut owners = Self::default();
         for job in jobs {
-            owners.change(&job.owner, Usage::default(), Usage::of(job));
+            owners.change(&job.owner, Usage::default(), Usage::from_job(job));
             if let Some(turn) = turn_of(job) {
                 owners.add_turn(&job.owner, turn);
             }

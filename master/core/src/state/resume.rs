@@ -50,7 +50,7 @@ pub struct Resume {
 
 impl Resume {
     /// Returns what to keep of a job that ends now without a result.
-    pub(crate) fn of(job: &Job, active: &Active, unsettled: Option<AttemptId>) -> Self {
+    pub(crate) fn new(job: &Job, active: &Active, unsettled: Option<AttemptId>) -> Self {
         let copies = active.phase == Phase::Commit && active.written.is_some();
         Self {
             round: active.round().id,

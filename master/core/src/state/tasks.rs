@@ -346,7 +346,7 @@ impl TaskTable {
     /// Returns a task's last accepted attempt, also if its output was lost, and when it began and
     /// ended. Leaves out an attempt from before a retry.
     pub(crate) fn accepted_times(&self, index: u32) -> Option<(Running, u32, u32)> {
-        let (began, ended) = self.times.of(index)?;
+        let (began, ended) = self.times.get(index)?;
         (self.accepted[index as usize] > self.from)
             .then(|| (self.last_accepted(index), began, ended))
     }

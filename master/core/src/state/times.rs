@@ -87,7 +87,7 @@ impl Times {
     }
 
     /// Returns when a task's accepted attempt began and ended.
-    pub(crate) fn of(&self, index: u32) -> Option<(u32, u32)> {
+    pub(crate) fn get(&self, index: u32) -> Option<(u32, u32)> {
         let at = index as usize;
         Some((*self.began.get(at)?, *self.ended.get(at)?))
     }
@@ -124,6 +124,6 @@ mod tests {
         }
         let median = times.median_ms().expect("four were accepted");
         assert!((1_000..=1_100).contains(&median), "{median}");
-        assert_eq!(times.of(3), Some((500, 60_500)));
+        assert_eq!(times.get(3), Some((500, 60_500)));
     }
 }

@@ -23,7 +23,7 @@ pub struct Value {
 }
 
 /// What to write under a name.
-pub(crate) struct Written<'a> {
+pub(crate) struct ValueWrite<'a> {
     pub(crate) bytes: &'a [u8],
     pub(crate) owner: Option<Name>,
     /// In milliseconds since 1970.
@@ -89,7 +89,7 @@ impl Values {
         self.answers.get(key).copied()
     }
 
-    pub(crate) fn put(&mut self, key: &str, name: &str, written: Written<'_>) -> u64 {
+    pub(crate) fn put(&mut self, key: &str, name: &str, written: ValueWrite<'_>) -> u64 {
         self.take(name);
         self.last_version += 1;
         let value = Value {

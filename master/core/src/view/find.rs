@@ -81,7 +81,7 @@ impl TextSearch {
             if caller.is_admin() || state.may_see(caller, job) {
                 total += 1;
                 if wanted.matches(*id, job) {
-                    found.push((SortKey::of(state, query.order, job), *id));
+                    found.push((SortKey::from_job(state, query.order, job), *id));
                 }
             }
         }
@@ -198,7 +198,7 @@ enum SortKey<'a> {
 }
 
 impl<'a> SortKey<'a> {
-    fn of(state: &'a State, order: JobOrder, job: &'a Job) -> Self {
+    fn from_job(state: &'a State, order: JobOrder, job: &'a Job) -> Self {
         match order {
             JobOrder::Submitted => Self::Submitted,
             JobOrder::Name => Self::Text(&job.spec.name),

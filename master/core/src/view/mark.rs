@@ -20,7 +20,7 @@ pub struct JobMark {
 impl JobMark {
     /// Marks a job; `None` if it is unknown.
     #[must_use]
-    pub fn of(state: &State, job: JobId) -> Option<Self> {
+    pub fn new(state: &State, job: JobId) -> Option<Self> {
         let job = state.jobs.get(&job)?;
         Some(Self {
             job: Arc::downgrade(job),

@@ -46,7 +46,7 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
             job.id, active.running
         )];
     };
-    let funnel = Funnel::of(state, job, active, next, liveness);
+    let funnel = Funnel::new(state, job, active, next, liveness);
     // Control tasks and other tasks have separate slots and separate queues.
     let own = turn_of(job);
     let before = state
@@ -196,7 +196,7 @@ fn unmet(
     next: TaskId,
     liveness: &LivenessView,
 ) -> Option<WaitReason> {
-    let is_live = |worker: &&Worker| liveness.of(worker).is_some();
+    let is_live = |worker: &&Worker| liveness.get(worker).is_some();
     let sees = |worker: &&Worker| is_live(worker) && worker.can_read_for(job);
     let works = |worker: &&Worker| sees(worker) && worker.accepts_work();
     let needs = Resources::for_task(&job.spec, next);
@@ -278,7 +278,7 @@ struct Funnel<'a> {
 }
 
 impl<'a> Funnel<'a> {
-    fn of(
+    fn new(
         state: &'a State,
         job: &Job,
         active: &Active,
@@ -291,7 +291,7 @@ impl<'a> Funnel<'a> {
         };
         let live: Vec<_> = state
             .workers()
-            .filter_map(|worker| Some((worker, liveness.of(worker)?)))
+            .filter_map(|worker| Some((worker, liveness.get(worker)?)))
             .collect();
         let seeing = pass(&live, &|worker| worker.can_read_for(job));
         let not_draining = pass(&seeing, &Worker::accepts_work);

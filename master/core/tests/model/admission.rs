@@ -1,6 +1,6 @@
 //! Steps about who may join, and the callers of all steps.
 
-use vivat_core::command::{AdmissionCommand, Party, Rejection, Reply, Shown, Verifier};
+use vivat_core::command::{AdmissionCommand, Party, Rejection, Reply, JoinProof, Verifier};
 use vivat_shared::caller::{Caller, Principal};
 use vivat_shared::identity::{Identity, Role};
 use vivat_shared::joining::{Digest, TokenId};
@@ -65,8 +65,8 @@ impl World {
         let tokens = self.state().admission().tokens().map(|(id, _)| id);
         let token = tokens.last().unwrap_or(TokenId(1));
         let shown = match dice[3] % 4 {
-            0 => Shown::Password,
-            _ => Shown::Token {
+            0 => JoinProof::Password,
+            _ => JoinProof::Token {
                 token,
                 secret: digest(dice[3] / 4 % 4),
             },

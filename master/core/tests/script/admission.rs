@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use vivat_core::State;
-use vivat_core::command::{AdmissionCommand, Command, Party, Shown, Verifier};
+use vivat_core::command::{AdmissionCommand, Command, Party, JoinProof, Verifier};
 use vivat_shared::identity::{Identity, Name};
 use vivat_shared::joining::Digest;
 
@@ -54,7 +54,7 @@ pub fn command(words: &Words<'_>) -> Option<Command> {
         }
         "no-party" => AdmissionCommand::SetParty { party: None },
         "join" => AdmissionCommand::Join {
-            shown: Shown::Token {
+            shown: JoinProof::Token {
                 token: words.parse(1),
                 secret: digest(words.at(2)),
             },
@@ -62,7 +62,7 @@ pub fn command(words: &Words<'_>) -> Option<Command> {
             key: digest(words.at(4)),
         },
         "join-party" => AdmissionCommand::Join {
-            shown: Shown::Password,
+            shown: JoinProof::Password,
             identity: words.parse(1),
             key: digest(words.at(2)),
         },

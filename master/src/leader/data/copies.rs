@@ -137,7 +137,7 @@ impl Leader {
                 copy_ticket,
                 ..request
             };
-            let mut client = worker_calls::blocks(&self.raft.ground().transport, &to.address)?;
+            let mut client = worker_calls::blocks(&self.raft.environment().transport, &to.address)?;
             Ok::<_, CallError>(client.copy_block(request).await?)
         };
         let answered = match tokio::time::timeout(COPY_DEADLINE, asked).await {

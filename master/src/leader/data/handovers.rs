@@ -104,7 +104,7 @@ impl Leader {
             maps: order.maps.iter().copied().map(Into::into).collect(),
             ticket,
         };
-        let mut client = worker_calls::segments(&self.raft.ground().transport, &to)?;
+        let mut client = worker_calls::segments(&self.raft.environment().transport, &to)?;
         Ok(client.copy_segments(request).await?.into_inner().copied)
     }
 }

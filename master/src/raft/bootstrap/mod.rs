@@ -152,7 +152,7 @@ async fn choose_cluster(
         pause
             .wait(
                 "waiting for peers to form a cluster",
-                &Missing::of(peers, &answers),
+                &Missing::from_answers(peers, &answers),
             )
             .await;
     }
@@ -234,7 +234,7 @@ async fn wait_for_adoption(local: &Arc<Local>, peers: &Arc<Peers>) -> Result<Ide
         let (joins, missing) = match answers {
             Some(answers) => (
                 check_peers(local, peers, &answers)?,
-                Missing::of(peers, &answers),
+                Missing::from_answers(peers, &answers),
             ),
             None => (false, Missing::default()),
         };
@@ -295,7 +295,7 @@ struct Missing {
 }
 
 impl Missing {
-    fn of(peers: &Peers, answers: &Answers) -> Self {
+    fn from_answers(peers: &Peers, answers: &Answers) -> Self {
         let mut missing = Self::default();
         for (seat, answer) in answers {
             if let Err(status) = answer {

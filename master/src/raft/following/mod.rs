@@ -19,7 +19,7 @@ use openraft::{Instant as _, RaftMetrics};
 use tokio::time::Instant;
 use vivat_shared::ids::NodeId;
 
-pub use self::watch::{Told, forgotten, look};
+pub use self::watch::{Logged, forgotten, look};
 pub use self::wire::{acknowledged_to_proto, follows_from_proto, stragglers_to_proto};
 use super::types::TypeConfig;
 
@@ -86,11 +86,11 @@ pub struct Follows {
 pub struct Following {
     started_at: Instant,
     straggler_after: Duration,
-    known: Mutex<Known>,
+    known: Mutex<FollowerStates>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct FollowerStates {
     members: BTreeSet<NodeId>,
     acknowledged: BTreeMap<NodeId, u64>,
     leading: Option<Leading>,
@@ -121,11 +121,11 @@ struct Follower {
 struct Sight {
     term: u64,
     committed: u64,
-    followers: Vec<(NodeId, Seen)>,
+    followers: Vec<(NodeId, Observation)>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Seen {
+struct Observation {
     votes: bool,
     matched: u64,
     answered_at: Option<Instant>,
@@ -141,7 +141,7 @@ impl Following {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, FollowerStates> {
         // A panic cannot leave this data half changed, so a poisoned lock is usable.
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -192,7 +192,7 @@ fn sight(metrics: &RaftMetrics<TypeConfig>, now: Instant) -> Option<Sight> {
     let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
     let followers = replication.iter().map(|(id, matched)| {
         let answered = heartbeat.get(id).and_then(Option::as_ref);
-        let seen = Seen {
+        let seen = Observation {
             votes: voters.contains(id) && *id != metrics.id,
             matched: matched.as_ref().map_or(0, |matched| matched.index),
             answered_at: answered.and_then(|at| now.checked_sub(at.elapsed())),
@@ -206,7 +206,7 @@ fn sight(metrics: &RaftMetrics<TypeConfig>, now: Instant) -> Option<Sight> {
     })
 }
 
-impl Known {
+impl FollowerStates {
     fn note(&mut self, sight: Option<Sight>, now: Instant) {
         let former = self.leading.take();
         let Some(sight) = sight else { return };
@@ -294,15 +294,15 @@ mod tests {
     const STRAGGLER_AFTER: Duration = Duration::from_secs(5);
     const OTHER: NodeId = NodeId(2);
 
-    fn known() -> Known {
-        Known {
+    fn known() -> FollowerStates {
+        FollowerStates {
             members: [NodeId(1), OTHER].into(),
-            ..Known::default()
+            ..FollowerStates::default()
         }
     }
 
     fn sight(term: u64, committed: u64, matched: u64, answered_at: Option<Instant>) -> Sight {
-        let seen = Seen {
+        let seen = Observation {
             votes: true,
             matched,
             answered_at,
@@ -314,7 +314,7 @@ mod tests {
         }
     }
 
-    fn reason(known: &Known, now: Instant) -> Option<StragglerReason> {
+    fn reason(known: &FollowerStates, now: Instant) -> Option<StragglerReason> {
         let stragglers = known.stragglers(STRAGGLER_AFTER, now);
         stragglers.first().map(|straggler| straggler.reason)
     }

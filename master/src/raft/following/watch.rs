@@ -25,14 +25,14 @@ pub fn forgotten<'a>(
 
 /// What this master has already logged.
 #[derive(Debug, Default)]
-pub struct Told {
+pub struct Logged {
     stragglers: BTreeSet<NodeId>,
     /// True if the last check found that this master lacks entries that it had acknowledged.
     forgot: bool,
 }
 
 /// Compares what the peers report with this master's own log. Called once a second.
-pub fn look(inner: &Inner, masters: &[(NodeId, PeerRaft)], told: &mut Told) {
+pub fn look(inner: &Inner, masters: &[(NodeId, PeerRaft)], told: &mut Logged) {
     for (_, raft) in masters {
         inner.following.learn(&raft.follows.acknowledged);
     }
@@ -53,7 +53,7 @@ pub fn look(inner: &Inner, masters: &[(NodeId, PeerRaft)], told: &mut Told) {
 }
 
 /// Logs when voters stop or resume following. A leader logs every voter, a follower only itself.
-fn tell(inner: &Inner, told: &mut Told) {
+fn tell(inner: &Inner, told: &mut Logged) {
     let own = inner.identity.node_id;
     let stragglers = inner.stragglers();
     let leads = inner.leadership.borrow().is_leader;

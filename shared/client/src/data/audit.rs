@@ -113,7 +113,7 @@ type Directory = BTreeMap<BlockId, Expected>;
 type Disk = BTreeMap<BlockId, BlockSummary>;
 
 /// The result of comparing both sides once.
-struct Look {
+struct Comparison {
     datasets: u64,
     directory: Directory,
     differences: BTreeSet<Difference>,
@@ -157,7 +157,7 @@ pub(super) struct Auditor<'a> {
 }
 
 impl Auditor<'_> {
-    async fn look(&self) -> Result<Look, DataError> {
+    async fn look(&self) -> Result<Comparison, DataError> {
         let datasets = match self.only {
             Some(name) => vec![self.client.get_dataset(name).await?.0],
             None => self.client.list_datasets().await?,
@@ -190,7 +190,7 @@ impl Auditor<'_> {
         for (worker, disk) in &disks {
             add_forgotten(&mut forgotten, &ranges, *worker, disk.values());
         }
-        Ok(Look {
+        Ok(Comparison {
             datasets: datasets.len() as u64,
             directory,
             differences,

@@ -158,7 +158,7 @@ pub enum BlockProblem {
 
 impl BlockProblem {
     /// Translates a worker's status.
-    pub(crate) fn of(status: &Status) -> Self {
+    pub(crate) fn from_status(status: &Status) -> Self {
         let said = status.message().to_owned();
         if let Some(kind) = detail_of(status) {
             match kind {
@@ -233,7 +233,7 @@ impl BlockProblem {
     }
 
     /// Returns true if the connection is to blame and should be replaced.
-    pub(crate) fn is_of_the_connection(&self) -> bool {
+    pub(crate) fn is_connection_fault(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::OtherWorker => true,
             Self::Busy { .. }

@@ -144,7 +144,7 @@ impl BlockFetch {
         let message = match timeout(limit, open.messages.message()).await {
             Ok(Ok(Some(message))) => message,
             Ok(Ok(None)) => return Err(failed(silent("the stream ended too early"))),
-            Ok(Err(status)) => return Err(failed(BlockProblem::of(&status))),
+            Ok(Err(status)) => return Err(failed(BlockProblem::from_status(&status))),
             Err(_elapsed) => return Err(failed(silent("no data arrived in time"))),
         };
         if !open.has_summary {

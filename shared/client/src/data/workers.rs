@@ -99,8 +99,8 @@ impl Workers {
         };
         let answer = call(block_service(built.channel.clone())).await;
         answer.map(tonic::Response::into_inner).map_err(|status| {
-            let problem = BlockProblem::of(&status);
-            if problem.is_of_the_connection() {
+            let problem = BlockProblem::from_status(&status);
+            if problem.is_connection_fault() {
                 self.inner.channels.give_up(&holder.address, &built);
             }
             problem

@@ -28,7 +28,7 @@ use vivat_shared::caller::Holder;
 
 use super::{Connection, Incoming};
 use crate::connection_counts::{ConnectionCounts, Member};
-use crate::peer::{Peer, Standing};
+use crate::peer::{Peer, Authentication};
 use crate::transport::Stream;
 
 /// Deadline of a handshake: a thousand times what it usually takes.
@@ -172,10 +172,10 @@ async fn handshake(
     let (_, session) = stream.get_ref();
     let holder = shown(session.peer_certificates()).map_err(io::Error::other)?;
     let (standing, stay) = match holder {
-        Some(holder) => (Standing::Known(holder), None),
+        Some(holder) => (Authentication::Known(holder), None),
         None => {
             let stay = tokio::time::sleep(STRANGERS_STAY);
-            (Standing::Anonymous, Some(Box::pin(stay)))
+            (Authentication::Anonymous, Some(Box::pin(stay)))
         }
     };
     let peer = Peer { address, standing };
@@ -318,7 +318,7 @@ impl TlsConnection {
     }
 
     fn check_holder(&mut self) -> io::Result<()> {
-        let (Some(may_stay), Standing::Known(holder)) = (&self.may_stay, &self.peer.standing)
+        let (Some(may_stay), Authentication::Known(holder)) = (&self.may_stay, &self.peer.standing)
         else {
             return Ok(());
         };

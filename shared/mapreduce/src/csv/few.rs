@@ -10,7 +10,7 @@ pub(super) struct FewCommas {
 impl FewCommas {
     /// Returns the fewest commas that are enough for the `wanted` columns, which are sorted.
     /// Returns `None` if that is more than half of all: one pass then finds them faster.
-    pub(super) fn of(wanted: &[usize], columns: usize) -> Option<Self> {
+    pub(super) fn new(wanted: &[usize], columns: usize) -> Option<Self> {
         let ways = (0..=wanted.len()).map(|cut| {
             let (first, last) = wanted.split_at(cut);
             Self {
@@ -42,7 +42,7 @@ mod tests {
             (&[13], 26, None),
             (&[0, 1], 2, None),
         ] {
-            assert_eq!(FewCommas::of(wanted, columns), expected, "{wanted:?}");
+            assert_eq!(FewCommas::new(wanted, columns), expected, "{wanted:?}");
         }
     }
 }

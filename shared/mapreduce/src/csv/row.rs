@@ -216,7 +216,7 @@ impl CsvRow {
             self.look_for_foreign_lines(block);
         }
         if let Some(wanted) = self.wanted.as_deref().filter(|_| self.few.1 != columns) {
-            self.few = (FewCommas::of(wanted, columns), columns);
+            self.few = (FewCommas::new(wanted, columns), columns);
         }
         // `start` is where the next record begins.
         let (mut start, mut rows) = (0, 0);

@@ -109,7 +109,7 @@ impl Oracle {
 
     /// Describes the jobs that have not ended, and why.
     pub fn unfinished(&self) -> String {
-        let liveness = LivenessView::of_registered(&self.reference);
+        let liveness = LivenessView::from_registered(&self.reference);
         let active = self.reference.jobs().filter(|job| job.active().is_some());
         let lines: Vec<String> = active
             .map(|job| {

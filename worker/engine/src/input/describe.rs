@@ -42,7 +42,7 @@ impl ResultKind {
     /// # Errors
     ///
     /// A part cannot be read.
-    pub fn of<'f>(
+    pub fn detect<'f>(
         parts: impl Iterator<Item = &'f InputFile>,
         opener: &dyn InputOpener,
     ) -> Result<Self, EngineError> {
@@ -160,7 +160,7 @@ impl ColumnDescription {
         // Once a column is text it stays text, so its other values need no check.
         let is_open = !is_typed && self.kind != Some(ValueKind::Text);
         if is_open && !str::from_utf8(value).is_ok_and(crate::scalar::is_missing) {
-            let kind = ValueKind::of(value);
+            let kind = ValueKind::infer(value);
             self.kind = Some(self.kind.map_or(kind, |before| before.and(kind)));
         }
         if self.examples.len() < EXAMPLES_MAX {
@@ -191,7 +191,7 @@ pub fn describe(
     let (front, compressions) = unpacked(raw, name_of(file), TABLE_FRONT_BYTES).map_err(failed)?;
     let is_parquet = begins_like_parquet(front.front()) && compressions.is_empty();
     if is_parquet || reading.table == TableFormat::Parquet {
-        return of_parquet(file, opener, bytes_max);
+        return from_parquet(file, opener, bytes_max);
     }
     let of_text = text::encoding_of(front.front(), reading.encoding.as_deref());
     let encoding = of_text.map_err(|it| failed(InputError::Problem(it)))?;
@@ -307,7 +307,7 @@ pub(super) fn find_format(
     Ok((delimiter.map(|_| TableFormat::Csv), delimiter))
 }
 
-fn of_parquet(
+fn from_parquet(
     file: &InputFile,
     opener: &dyn InputOpener,
     bytes_max: u64,

@@ -48,7 +48,7 @@ const USUAL: Dialect = Dialect {
 impl Dialect {
     /// Finds the dialect from what the user says and from the first bytes of the table. Returns
     /// `None` if every program can read the table unchanged.
-    pub fn of(front: &[u8], reading: &Reading) -> Result<Option<Self>, InputProblem> {
+    pub fn detect(front: &[u8], reading: &Reading) -> Result<Option<Self>, InputProblem> {
         let mut dialect = Self {
             quote: reading
                 .quote
@@ -200,7 +200,7 @@ pub(super) fn delimiter_of(
     is_named: bool,
 ) -> Result<Option<u8>, InputProblem> {
     let is_said = reading.says_csv();
-    let dialect = match Dialect::of(front, reading) {
+    let dialect = match Dialect::detect(front, reading) {
         Ok(dialect) => dialect.unwrap_or(USUAL),
         Err(_) if !is_named && !is_said => return Ok(None),
         Err(problem) => return Err(problem),

@@ -66,7 +66,7 @@ impl Layer {
         code: impl Rewrite + 'static,
         problem: impl Fn(&io::Error) -> InputProblem + Send + 'static,
     ) -> Self {
-        let made = Made {
+        let made = RewriteReader {
             code,
             text: begins,
             taken: 0,
@@ -155,14 +155,14 @@ pub(super) trait Rewrite: Send {
 }
 
 /// Makes a reader of a [`Rewrite`].
-struct Made<C> {
+struct RewriteReader<C> {
     code: C,
     text: Vec<u8>,
     taken: usize,
     goes_on: bool,
 }
 
-impl<C: Rewrite> Read for Made<C> {
+impl<C: Rewrite> Read for RewriteReader<C> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.taken == self.text.len() && self.goes_on {
             self.text.clear();

@@ -388,7 +388,7 @@ fn unpacked(
     let mut compressions = Vec::new();
     loop {
         let fronted = PeekedReader::new(reader, front_bytes)?;
-        match Compression::of(fronted.front(), name) {
+        match Compression::detect(fronted.front(), name) {
             Some(compression) if compressions.len() < PACKINGS_MAX => {
                 reader = Box::new(unpack::unpacked(fronted, compression)?);
                 compressions.push(compression);
@@ -408,7 +408,7 @@ fn as_csv(
         return Ok(Box::new(of_lines(Box::new(table), planned, reading, 0)?));
     }
     recognize::refuse_others(table.front(), reading).map_err(InputError::Problem)?;
-    let dialect = dialect::Dialect::of(table.front(), reading).map_err(InputError::Problem)?;
+    let dialect = dialect::Dialect::detect(table.front(), reading).map_err(InputError::Problem)?;
     Ok(match dialect {
         Some(dialect) => Box::new(table::rewritten(Box::new(table), dialect)),
         None => Box::new(table),

@@ -10,7 +10,7 @@ use vivat_mapreduce::{Combiner, Emit, EncodedKey, Key, Program, Value, Values};
 use vivat_shared::limits::KEY_BYTES_MAX;
 
 use super::order::{self, Item};
-use super::run::{Place, RunFile};
+use super::run::{RunContext, RunFile};
 use super::spill::{Spills, combine, decode};
 use super::{Gather, Gathered, spare};
 use crate::error::EngineError;
@@ -28,7 +28,7 @@ const PREFETCHED_RECORDS: usize = 64;
 
 /// Collects records to be sorted.
 pub(super) struct SortBuffer<'t, P: Program> {
-    place: Place<'t, P>,
+    place: RunContext<'t, P>,
     spills: Spills,
     data: Vec<u8>,
     items: Vec<Item>,
@@ -41,7 +41,7 @@ pub(super) struct SortBuffer<'t, P: Program> {
 }
 
 impl<'t, P: Program> SortBuffer<'t, P> {
-    pub fn new(place: Place<'t, P>, spills: Spills) -> Self {
+    pub fn new(place: RunContext<'t, P>, spills: Spills) -> Self {
         let index_bytes = spills.memory_bytes / 4;
         let data_bytes_max = (spills.memory_bytes - index_bytes).min(u32::MAX as usize / 2);
         Self {
@@ -152,7 +152,7 @@ impl<P: Program> Gather<P> for SortBuffer<'_, P> {
                 .spills
                 .finish_in_memory(items.len(), &mut |run| write_run(place, items, data, run))?;
             spare::keep((self.data, self.items));
-            return Ok(Gathered::of(emitted, written));
+            return Ok(Gathered::from_emitted(emitted, written));
         }
         if !self.items.is_empty() {
             self.spill();
@@ -166,7 +166,7 @@ impl<P: Program> Gather<P> for SortBuffer<'_, P> {
         } = self;
         // The merge may use all of the memory.
         drop((data, items));
-        Ok(Gathered::of(emitted, spills.finish(place)?))
+        Ok(Gathered::from_emitted(emitted, spills.finish(place)?))
     }
 }
 
@@ -215,7 +215,7 @@ fn prefetch(data: &[u8], items: &[Item]) {
 }
 
 fn write_run<P: Program>(
-    place: Place<'_, P>,
+    place: RunContext<'_, P>,
     items: &mut [Item],
     data: &[u8],
     run: &mut RunFile<'_>,

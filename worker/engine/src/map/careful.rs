@@ -25,7 +25,7 @@ use vivat_shared::attempt::{SkippedRecord, counters};
 use vivat_shared::limits::{SKIPPED_BYTES_MAX, SKIPPED_RECORDS_MAX};
 
 use super::report::clipped;
-use super::{Known, context, once, open, take_chunk};
+use super::{InputFacts, context, once, open, take_chunk};
 use crate::error::EngineError;
 use crate::task::{MapReport, MapTask};
 use crate::view::mapper;
@@ -120,7 +120,7 @@ fn tried<T>(code: impl FnOnce() -> Result<T, EngineError>) -> Result<T, Trouble>
 pub(super) fn run<P: Program>(
     program: &P,
     task: &MapTask<'_>,
-    known: Known<'_>,
+    known: InputFacts<'_>,
 ) -> Result<MapReport, EngineError> {
     let (bytes, records) = (task.progress.bytes(), task.progress.records());
     match tried(|| once(program, task, known, None)) {
@@ -164,7 +164,7 @@ pub(super) fn run<P: Program>(
 fn search<P: Program>(
     program: &P,
     task: &MapTask<'_>,
-    known: Known<'_>,
+    known: InputFacts<'_>,
     skips: &mut Skips,
 ) -> Result<(), EngineError> {
     let counter_set = CounterSet::default();

@@ -66,7 +66,7 @@ struct Gathered {
 }
 
 impl Gathered {
-    fn of(emitted: u64, (segment, spilled): (Finished, SpillSums)) -> Self {
+    fn from_emitted(emitted: u64, (segment, spilled): (Finished, SpillSums)) -> Self {
         Self {
             segment,
             emitted,
@@ -108,7 +108,7 @@ pub(crate) fn run<P: Program>(
     };
     let columns = Columns::new(view, known.header, known.table.as_ref());
     let columns = columns.map_err(|error| in_csv(task, &reading, error))?;
-    let known = Known {
+    let known = InputFacts {
         columns: &columns,
         reading: &reading,
     };
@@ -175,7 +175,7 @@ fn reading_of(task: &MapTask<'_>) -> Result<Reading, EngineError> {
 fn nothing<P: Program>(program: &P, task: &MapTask<'_>) -> Result<MapReport, EngineError> {
     let counter_set = CounterSet::default();
     let context = context(task, None, &counter_set);
-    let place = run::Place {
+    let place = run::RunContext {
         program,
         context: &context,
         cancel: task.cancel,
@@ -186,7 +186,7 @@ fn nothing<P: Program>(program: &P, task: &MapTask<'_>) -> Result<MapReport, Eng
 
 /// What is known about the input.
 #[derive(Clone, Copy)]
-struct Known<'k> {
+struct InputFacts<'k> {
     /// The columns, if it is a table.
     columns: &'k Columns<'k>,
     /// How the user says the input must be read.
@@ -197,12 +197,12 @@ struct Known<'k> {
 fn once<P: Program>(
     program: &P,
     task: &MapTask<'_>,
-    known: Known<'_>,
+    known: InputFacts<'_>,
     watch: Option<&Watch>,
 ) -> Result<MapReport, EngineError> {
     let counter_set = CounterSet::default();
     let context = context(task, known.columns.seen(), &counter_set);
-    let place = run::Place {
+    let place = run::RunContext {
         program,
         context: &context,
         cancel: task.cancel,
@@ -218,7 +218,7 @@ fn once<P: Program>(
         drive(place, task, known, watch, &mut buffer, &mut mapped)?;
         buffer.finish()
     };
-    let gathered = gathered.map_err(|error| error.of(&task.file.display, None))?;
+    let gathered = gathered.map_err(|error| error.in_input(&task.file.display, None))?;
     mapped.add(task, &counter_set);
     Ok(mapped.report(&gathered))
 }
@@ -305,9 +305,9 @@ fn open<'t>(task: &MapTask<'t>, reading: &Reading) -> Result<Input<'t>, EngineEr
 
 /// Maps all records of the task's split.
 fn drive<P: Program, G: Gather<P>>(
-    place: run::Place<'_, P>,
+    place: run::RunContext<'_, P>,
     task: &MapTask<'_>,
-    known: Known<'_>,
+    known: InputFacts<'_>,
     watch: Option<&Watch>,
     gather: &mut G,
     mapped: &mut Mapped,
@@ -330,14 +330,14 @@ fn finish<P: Program, G: Gather<P>, M: Mapper<P::Key, P::Value>>(
 ) -> Result<(), EngineError> {
     let finished = mapper.finish(gather);
     let display = task.file.display.as_str();
-    gather.check().map_err(|error| error.of(display, None))?;
+    gather.check().map_err(|error| error.in_input(display, None))?;
     finished.map_err(|source| EngineError::Program { source })
 }
 
 /// Passes all records of the task's split to a mapper.
 fn pass<P: Program, G: Gather<P>, M: Mapper<P::Key, P::Value>>(
     mapper: &mut M,
-    place: run::Place<'_, P>,
+    place: run::RunContext<'_, P>,
     task: &MapTask<'_>,
     input: &mut Input<'_>,
     watch: Option<&Watch>,
@@ -366,7 +366,7 @@ fn pass<P: Program, G: Gather<P>, M: Mapper<P::Key, P::Value>>(
                 // Check for a failed emit first, because it may have caused the program's error.
                 gather
                     .check()
-                    .map_err(|error| error.of(display, Some(chunk.offset)))?;
+                    .map_err(|error| error.in_input(display, Some(chunk.offset)))?;
                 let records = records.map_err(failed)?;
                 let bytes = chunk.bytes.len() as u64;
                 task.progress.add(bytes, records);

@@ -11,22 +11,22 @@ use crate::segment::{Finished, SegmentCompression, SegmentError, SegmentWriter};
 use vivat_failpoint::point;
 
 /// What the sort buffer and the merge table need to know about the task.
-pub(super) struct Place<'t, P> {
+pub(super) struct RunContext<'t, P> {
     pub program: &'t P,
     pub context: &'t MapContext<'t>,
     pub cancel: &'t CancelFlag,
 }
 
 // Derived implementations would require the program to be `Copy`.
-impl<P> Clone for Place<'_, P> {
+impl<P> Clone for RunContext<'_, P> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<P> Copy for Place<'_, P> {}
+impl<P> Copy for RunContext<'_, P> {}
 
-impl<P: Program> Place<'_, P> {
+impl<P: Program> RunContext<'_, P> {
     /// Returns the partition of a key, or an error if the program chose one that does not exist.
     #[inline]
     pub fn partition(&self, key: EncodedKey<'_>) -> Result<u32, EngineError> {

@@ -10,10 +10,10 @@ use vivat_shared::reading::Reading;
 
 use super::buffer::SortBuffer;
 use super::report::Mapped;
-use super::run::Place;
+use super::run::RunContext;
 use super::spill::Spills;
 use super::table::MergeTable;
-use super::{Gather, Known, context, drive, in_csv, known_of, merges, open, pass};
+use super::{Gather, InputFacts, context, drive, in_csv, known_of, merges, open, pass};
 use crate::error::EngineError;
 use crate::task::{MapReport, MapTask};
 use crate::view::{Columns, TableView};
@@ -33,7 +33,7 @@ pub(super) fn run<P: Program>(
     let counter_set = CounterSet::default();
     let first = numbered(task);
     let context = context(&first, None, &counter_set);
-    let place = Place {
+    let place = RunContext {
         program,
         context: &context,
         cancel: task.cancel,
@@ -47,7 +47,7 @@ pub(super) fn run<P: Program>(
 }
 
 fn files<P: Program, G: Gather<P>>(
-    place: Place<'_, P>,
+    place: RunContext<'_, P>,
     task: &MapTask<'_>,
     reads: Reads<'_>,
     mut gather: G,
@@ -63,7 +63,7 @@ fn files<P: Program, G: Gather<P>>(
         }
     }
     let gathered = gather.finish();
-    let gathered = gathered.map_err(|error| error.of(&task.file.display, None))?;
+    let gathered = gathered.map_err(|error| error.in_input(&task.file.display, None))?;
     Ok(mapped.report(&gathered))
 }
 
@@ -105,7 +105,7 @@ fn named(file: &InputFile, error: EngineError) -> EngineError {
 
 /// Maps all files of lines with one mapper.
 fn joined<P: Program, G: Gather<P>>(
-    place: Place<'_, P>,
+    place: RunContext<'_, P>,
     task: &MapTask<'_>,
     reads: Reads<'_>,
     mapped: &mut Mapped,
@@ -116,7 +116,7 @@ fn joined<P: Program, G: Gather<P>>(
     for of_file in each_file(task) {
         let counter_set = CounterSet::default();
         let context = context(&of_file, None, &counter_set);
-        let of_place = Place {
+        let of_place = RunContext {
             program: place.program,
             context: &context,
             cancel: place.cancel,
@@ -124,7 +124,7 @@ fn joined<P: Program, G: Gather<P>>(
         let begun = mapper.begin_file(&context, gather);
         gather
             .check()
-            .map_err(|error| error.of(&of_file.file.display, None))?;
+            .map_err(|error| error.in_input(&of_file.file.display, None))?;
         begun.map_err(failed)?;
         let mut input = open(&of_file, reads.reading)?;
         pass(
@@ -142,7 +142,7 @@ fn joined<P: Program, G: Gather<P>>(
     let finished = mapper.finish(gather);
     gather
         .check()
-        .map_err(|error| error.of(&task.file.display, None))?;
+        .map_err(|error| error.in_input(&task.file.display, None))?;
     finished.map_err(failed)?;
     mapped.add(task, place.context.counters);
     task.cancel.check()
@@ -163,13 +163,13 @@ fn one<P: Program, G: Gather<P>>(
         ..*task
     };
     let columns = Columns::new(reads.view, file.header, file.table.as_ref())?;
-    let known = Known {
+    let known = InputFacts {
         columns: &columns,
         reading: reads.reading,
     };
     let counter_set = CounterSet::default();
     let context = context(task, columns.seen(), &counter_set);
-    let place = Place {
+    let place = RunContext {
         program,
         context: &context,
         cancel: task.cancel,

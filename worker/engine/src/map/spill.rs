@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use vivat_mapreduce::{Combiner, EmitValue, Key, Program, Value, Values};
 use vivat_shared::attempt::MapDigest;
 
-use super::run::{Place, RunFile, storage};
+use super::run::{RunContext, RunFile, storage};
 use crate::control::Progress;
 use crate::error::{EngineError, StorageUse};
 use crate::merge::{Groups, group_len};
@@ -97,7 +97,7 @@ impl Spills {
     /// is their number.
     pub fn spill<P: Program>(
         &mut self,
-        place: Place<'_, P>,
+        place: RunContext<'_, P>,
         records: usize,
         write: &mut WriteRecords<'_>,
     ) -> Result<(), EngineError> {
@@ -133,7 +133,7 @@ impl Spills {
     /// Ends a task whose records are all spilled, by merging them into the segment.
     pub fn finish<P: Program>(
         mut self,
-        place: Place<'_, P>,
+        place: RunContext<'_, P>,
     ) -> Result<(Finished, SpillSums), EngineError> {
         let memory_bytes = self.merge_bytes.1;
         while self.group_len(0, memory_bytes) < self.runs.len() {
@@ -166,7 +166,7 @@ impl Spills {
     /// of the next level, and so on.
     fn merge_levels<P: Program>(
         &mut self,
-        place: Place<'_, P>,
+        place: RunContext<'_, P>,
         memory_bytes: usize,
     ) -> Result<(), EngineError> {
         while let Some(lowest) = self.runs.last().map(|run| run.level) {
@@ -204,7 +204,7 @@ impl Spills {
 
     fn merge_run<P: Program>(
         &mut self,
-        place: Place<'_, P>,
+        place: RunContext<'_, P>,
         group: &[SpilledRun],
     ) -> Result<SpilledRun, EngineError> {
         self.sums.passes += 1;
@@ -244,7 +244,7 @@ impl Spills {
 }
 
 fn merge_files<P: Program>(
-    place: Place<'_, P>,
+    place: RunContext<'_, P>,
     runs: &[SpilledRun],
     partitions: u32,
     target: &mut RunFile<'_>,
@@ -272,7 +272,7 @@ fn merge_files<P: Program>(
 }
 
 struct Merging<'t, P> {
-    place: Place<'t, P>,
+    place: RunContext<'t, P>,
     groups: Groups<'t, FileRange>,
     scratch: &'t std::path::Path,
 }

@@ -12,7 +12,7 @@ use hashbrown::HashTable;
 use vivat_mapreduce::{Emit, EncodedKey, Key, Program, TextKey, Value};
 use vivat_shared::limits::KEY_BYTES_MAX;
 
-use super::run::{Place, RunFile};
+use super::run::{RunContext, RunFile};
 use super::spill::Spills;
 use super::{Gather, Gathered};
 use crate::error::EngineError;
@@ -42,7 +42,7 @@ struct Probe([u64; 2]);
 
 impl Probe {
     #[inline]
-    fn of(key: &[u8]) -> Self {
+    fn from_key(key: &[u8]) -> Self {
         let bytes = key.len();
         let words = match (key.first_chunk::<8>(), key.last_chunk::<8>()) {
             (Some(first), Some(last)) if bytes <= SHORT_BYTES => {
@@ -188,7 +188,7 @@ impl Arena {
 
 /// Collects records by merging the values of equal keys.
 pub(super) struct MergeTable<'t, P: Program> {
-    place: Place<'t, P>,
+    place: RunContext<'t, P>,
     spills: Spills,
     entries: HashTable<Entry<P::Value>>,
     /// Records that wait for the next batch of lookups. They are newer than all in the table.
@@ -203,7 +203,7 @@ pub(super) struct MergeTable<'t, P: Program> {
 }
 
 impl<'t, P: Program> MergeTable<'t, P> {
-    pub fn new(place: Place<'t, P>, spills: Spills) -> Self {
+    pub fn new(place: RunContext<'t, P>, spills: Spills) -> Self {
         super::spare::free();
         Self {
             place,
@@ -220,7 +220,7 @@ impl<'t, P: Program> MergeTable<'t, P> {
 
     #[inline]
     fn add(&mut self, key: &[u8], value: <P::Value as Value>::View<'_>) {
-        let probe = Probe::of(key);
+        let probe = Probe::from_key(key);
         let arena = &self.arena;
         let found = self
             .entries
@@ -411,7 +411,7 @@ impl<P: Program> Gather<P> for MergeTable<'_, P> {
             let written = self.spills.finish_in_memory(entries.len(), &mut |run| {
                 write_run(place, entries, arena, run)
             })?;
-            return Ok(Gathered::of(emitted, written));
+            return Ok(Gathered::from_emitted(emitted, written));
         }
         if !self.entries.is_empty() {
             self.spill();
@@ -425,7 +425,7 @@ impl<P: Program> Gather<P> for MergeTable<'_, P> {
         } = self;
         // The merge may use all of the memory.
         drop((entries, arena));
-        Ok(Gathered::of(emitted, spills.finish(place)?))
+        Ok(Gathered::from_emitted(emitted, spills.finish(place)?))
     }
 }
 
@@ -436,7 +436,7 @@ struct Sorted<V> {
 }
 
 fn write_run<P: Program>(
-    place: Place<'_, P>,
+    place: RunContext<'_, P>,
     entries: &mut HashTable<Entry<P::Value>>,
     arena: &Arena,
     run: &mut RunFile<'_>,
@@ -491,13 +491,13 @@ mod tests {
         let keys = [SHORT_BYTES + 1, KEY_BYTES_MAX, 300, 17].map(|bytes| vec![7; bytes]);
         let places: Vec<Probe> = keys
             .iter()
-            .map(|key| arena.add(Probe::of(key), key).unwrap())
+            .map(|key| arena.add(Probe::from_key(key), key).unwrap())
             .collect();
         for (place, key) in places.iter().zip(&keys) {
             assert!(place.is_long() && arena.get(*place) == key);
-            assert_eq!(place.hash(), Probe::of(key).hash());
+            assert_eq!(place.hash(), Probe::from_key(key).hash());
             let same = keys.iter();
-            let same = same.filter(|key| arena.is(*place, Probe::of(key), key));
+            let same = same.filter(|key| arena.is(*place, Probe::from_key(key), key));
             assert_eq!(same.count(), 1);
         }
     }
@@ -509,7 +509,7 @@ mod tests {
             for bytes in 1..=SHORT_BYTES {
                 let key = &text[start..start + bytes];
                 let front = text[start..].first_chunk().unwrap();
-                let (alone, within) = (Probe::of(key), Probe::of_front(front, bytes));
+                let (alone, within) = (Probe::from_key(key), Probe::of_front(front, bytes));
                 assert!(alone == within, "{bytes} bytes at {start}");
                 let (text, length) = alone.bytes();
                 assert_eq!(&text[..length], key);

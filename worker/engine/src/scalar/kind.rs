@@ -42,7 +42,7 @@ impl ValueKind {
     /// Returns the type of a value that is not empty. Codes like `007` are text, because a number
     /// would lose their zeros. Only the forms of ISO 8601 are dates and times.
     #[must_use]
-    pub fn of(value: &[u8]) -> Self {
+    pub fn infer(value: &[u8]) -> Self {
         match value {
             b"true" | b"false" | b"True" | b"False" | b"TRUE" | b"FALSE" => Self::Boolean,
             b"NaN" | b"inf" | b"-inf" => Self::Float,
@@ -107,10 +107,10 @@ mod tests {
             ),
         ] {
             for value in values.split(' ') {
-                assert_eq!(ValueKind::of(value.as_bytes()), kind, "{value}");
+                assert_eq!(ValueKind::infer(value.as_bytes()), kind, "{value}");
             }
         }
-        assert_eq!(ValueKind::of(b"2026-11-21 16:48:21"), Time);
+        assert_eq!(ValueKind::infer(b"2026-11-21 16:48:21"), Time);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::{Expression, Fields, Node, Value};
 use crate::table::number::Number;
 use crate::table::{Missing, USUALLY_MISSING};
 
-static MISSING: LazyLock<Missing> = LazyLock::new(|| Missing::of(USUALLY_MISSING));
+static MISSING: LazyLock<Missing> = LazyLock::new(|| Missing::from_list(USUALLY_MISSING));
 
 /// A value of a typed row.
 #[derive(Debug, Clone, Copy)]

@@ -33,7 +33,7 @@ enum Meaning {
 
 impl Meaning {
     #[inline]
-    fn of(value: &Value<'_>, missing: &Missing) -> Self {
+    fn new(value: &Value<'_>, missing: &Missing) -> Self {
         match value {
             Value::Missing => Self::Missing,
             Value::Truth(truth) => Self::Number(Number::whole((*truth).into())),
@@ -127,7 +127,7 @@ impl Value<'_> {
         let by_time = || sorted_text(&self.text()).cmp(&sorted_text(&other.text()));
         let is_truth = matches!(self, Self::Truth(_)) || matches!(other, Self::Truth(_));
         let has_code = || texts.is_some_and(|(a, b)| is_code(a) || is_code(b));
-        let meanings = (Meaning::of(self, missing), Meaning::of(other, missing));
+        let meanings = (Meaning::new(self, missing), Meaning::new(other, missing));
         Ok(Some(match meanings {
             (Meaning::Missing, _) | (_, Meaning::Missing) => return Ok(None),
             (Word | Text, Word | Text | Doubtful) | (Doubtful, Word | Text) => bytes(),
@@ -195,7 +195,7 @@ fn clock_key(time: Moment) -> Option<String> {
 /// Returns which of two values that cannot be compared is at fault, and what is wrong with it.
 #[cold]
 pub(super) fn mismatch(values: [&Value<'_>; 2], missing: &Missing) -> (usize, Cow<'static, str>) {
-    let meanings = values.map(|value| Meaning::of(value, missing));
+    let meanings = values.map(|value| Meaning::new(value, missing));
     let blame = |meaning| match meaning {
         Meaning::Doubtful => 3,
         Meaning::Text => 2,
@@ -236,7 +236,7 @@ mod tests {
         ] {
             let number = Number::parse(text.as_bytes()).expect("it is a number");
             let (double, number) = (Value::Double(double), Value::Number(number));
-            let missing = Missing::of("");
+            let missing = Missing::from_list("");
             let order = double.compare(&number, &missing, false);
             assert_eq!(order, Ok(Some(expected)), "{text}");
             let order = number.compare(&double, &missing, false);

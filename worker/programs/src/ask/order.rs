@@ -186,7 +186,7 @@ mod tests {
         let header = header.expect("it is whole");
         let keys = parse(order).expect("it is an order");
         let found = keys[0].found(&header).expect("the column is there");
-        let missing = Missing::of("NA");
+        let missing = Missing::from_list("NA");
         let mut all: Vec<(Vec<u8>, String)> = Vec::new();
         for field in fields {
             let row = [std::borrow::Cow::Borrowed(field.as_bytes())];

@@ -13,19 +13,19 @@ use crate::table::number::Number;
 use crate::table::sheet::{DERIVE, ORDINAL};
 use crate::table::{Missing, Values};
 
-/// The reason why [`Sheet::unused`] parameters are refused.
+/// The reason why [`NumericColumns::unused`] parameters are refused.
 pub(crate) const UNUSED: &str = "none of its columns is used as a number";
 
 /// The settings for numbers, from the parameters.
 #[derive(Debug, Clone)]
-pub(crate) struct Sheet {
+pub(crate) struct NumericColumns {
     pub(crate) derived: Vec<(String, Expression)>,
     pub(crate) ordinals: Vec<Coded>,
     pub(crate) missing: Missing,
 }
 
-impl Sheet {
-    pub(crate) fn of(parameters: &Parameters) -> Result<Self, ParameterError> {
+impl NumericColumns {
+    pub(crate) fn from_parameters(parameters: &Parameters) -> Result<Self, ParameterError> {
         let derived = items(parameters.text(DERIVE.name));
         let derived = derived.iter().map(|item| {
             let (name, text) = definition(item)?;
@@ -38,7 +38,7 @@ impl Sheet {
                 .map_err(|detail| parameters.error(DERIVE.name, detail))?,
             ordinals: Coded::list(parameters.text(ORDINAL.name))
                 .map_err(|detail| parameters.error(ORDINAL.name, detail))?,
-            missing: Missing::of(parameters.text("missing")),
+            missing: Missing::from_list(parameters.text("missing")),
         })
     }
 
@@ -131,7 +131,7 @@ impl Columns {
     /// Returns the source of the number with that name.
     pub(crate) fn source(
         &mut self,
-        sheet: &Sheet,
+        sheet: &NumericColumns,
         header: &CsvHeader,
         name: &str,
     ) -> Result<Source, ProgramError> {
@@ -140,7 +140,7 @@ impl Columns {
 
     fn before(
         &mut self,
-        sheet: &Sheet,
+        sheet: &NumericColumns,
         header: &CsvHeader,
         name: &str,
         derived: usize,
@@ -279,7 +279,7 @@ impl<T: Figure> Numbers<T> {
     #[inline(always)]
     pub(crate) fn read(
         &mut self,
-        sheet: &Sheet,
+        sheet: &NumericColumns,
         columns: &Columns,
         codes: &[Codes],
         values: &Values<'_>,
@@ -333,7 +333,7 @@ impl<T: Figure> Numbers<T> {
     }
 
     #[inline]
-    pub(crate) fn of(&self, source: Source) -> &T {
+    pub(crate) fn get(&self, source: Source) -> &T {
         &self.all[source]
     }
 }

@@ -59,15 +59,15 @@ pub(crate) struct View {
 /// Returns the texts that mean a missing value.
 pub(crate) fn missing_of(parameters: &Parameters) -> Missing {
     match parameters.has("missing") {
-        true => Missing::of(parameters.text("missing")),
-        false => Missing::of(USUALLY_MISSING),
+        true => Missing::from_list(parameters.text("missing")),
+        false => Missing::from_list(USUALLY_MISSING),
     }
 }
 
 impl View {
     /// Returns the view for the parameter `where`. It may use the columns of `derive`, even if the
     /// program computes them itself.
-    pub(crate) fn of(parameters: &Parameters) -> Result<Self, ParameterError> {
+    pub(crate) fn from_parameters(parameters: &Parameters) -> Result<Self, ParameterError> {
         let condition = condition(parameters, WHERE.name)?;
         Ok(Self {
             condition: condition.map(|it| it.with(&known(parameters.text(DERIVE.name)))),
@@ -85,7 +85,7 @@ impl View {
         let added = added.map_err(|what| parameters.error(DERIVE.name, what))?;
         Ok(Self {
             added: added.into_iter().map(Added::named).collect(),
-            ..Self::of(parameters)?
+            ..Self::from_parameters(parameters)?
         })
     }
 
@@ -166,12 +166,12 @@ enum Origin {
 }
 
 /// An expression with the places of its columns in a file.
-struct Found<'v> {
+struct BoundExpression<'v> {
     expression: &'v Expression,
     places: Vec<usize>,
 }
 
-impl<'v> Found<'v> {
+impl<'v> BoundExpression<'v> {
     fn new(expression: &'v Expression, header: &CsvHeader) -> Result<Self, ProgramError> {
         Ok(Self {
             expression,
@@ -213,9 +213,9 @@ impl TableView for View {
             return Ok(None);
         }
         let added = added.into_iter();
-        let added = added.map(|(added, _)| Found::new(&added.expression, file));
+        let added = added.map(|(added, _)| BoundExpression::new(&added.expression, file));
         let (names, origins) = self.columns(file);
-        let condition = condition.map(|it| Found::new(it, file)).transpose()?;
+        let condition = condition.map(|it| BoundExpression::new(it, file)).transpose()?;
         let tested = condition.iter().filter(|_| !self.missing.is_named());
         let tested = tested.flat_map(|it| it.expression.null_tests(&it.places));
         let choice = Choice {
@@ -244,9 +244,9 @@ struct Rows<'v> {
 
 /// Filters rows, and rewrites them if columns are added or listed.
 struct Choice<'v> {
-    condition: Option<Found<'v>>,
+    condition: Option<BoundExpression<'v>>,
     null_tests: Vec<NullTest>,
-    added: Vec<Found<'v>>,
+    added: Vec<BoundExpression<'v>>,
     is_written: bool,
     origins: Vec<Origin>,
     missing: &'v Missing,
@@ -271,7 +271,7 @@ impl Choice<'_> {
 
     #[inline]
     fn takes(&mut self, fields: CsvFields<'_>, offset: u64) -> Result<bool, ProgramError> {
-        let Some(Found { expression, places }) = &self.condition else {
+        let Some(BoundExpression { expression, places }) = &self.condition else {
             return Ok(true);
         };
         for test in &mut self.null_tests {
@@ -288,7 +288,7 @@ impl Choice<'_> {
             match origin {
                 Origin::File(column) => field(fields.get(*column), line),
                 Origin::Added(added) => {
-                    let Found { expression, places } = &self.added[*added];
+                    let BoundExpression { expression, places } = &self.added[*added];
                     let value = expression.value(places, self.missing, fields)?;
                     field(&value.text(), line);
                 }

@@ -18,7 +18,7 @@ const SCRIPT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Adds the files that the commands of these steps need to the job's side files, a list of names
 /// and paths. Changes the commands to use those names. Relative paths are resolved in `directory`.
-pub fn bring_scripts(steps: &mut [StepSpec], files: &mut Vec<(String, PathBuf)>, directory: &Path) {
+pub fn attach_scripts(steps: &mut [StepSpec], files: &mut Vec<(String, PathBuf)>, directory: &Path) {
     // If a word names a side file that the user gave, it refers to that file.
     let given: Vec<String> = files.iter().map(|(name, _)| name.clone()).collect();
     for step in steps.iter_mut().filter(|step| runs_commands(step)) {
@@ -151,7 +151,7 @@ mod tests {
         let mut files: Vec<_> = files
             .map(|(name, path)| ((*name).to_owned(), here.path().join(path)))
             .collect();
-        bring_scripts(&mut steps, &mut files, here.path());
+        attach_scripts(&mut steps, &mut files, here.path());
         let files = files.into_iter().map(|(name, path)| {
             let path = path.strip_prefix(here.path()).unwrap().to_string_lossy();
             format!("{name}={path}")

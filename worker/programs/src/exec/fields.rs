@@ -11,27 +11,27 @@ use crate::number_key;
 /// Parts of a key, the most significant first. If empty, the whole key is compared as bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Fields {
-    parts: Vec<Part>,
+    parts: Vec<KeyOption>,
 }
 
 /// One `-k` option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Part {
-    begin: Place,
+struct KeyOption {
+    begin: FieldPosition,
     /// `None` means the end of the key.
-    end: Option<Place>,
+    end: Option<FieldPosition>,
     order: FieldOrder,
 }
 
 /// A field of a key and a byte of that field, both counted from 1. Byte 0 means the field's last
 /// byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Place {
+struct FieldPosition {
     field: usize,
     byte: usize,
 }
 
-impl Default for Place {
+impl Default for FieldPosition {
     fn default() -> Self {
         Self { field: 1, byte: 1 }
     }
@@ -61,7 +61,7 @@ impl Fields {
             }
         }
         if parts.is_empty() && common != FieldOrder::default() {
-            parts.push(Part::default());
+            parts.push(KeyOption::default());
         }
         for part in parts
             .iter_mut()
@@ -77,15 +77,15 @@ impl Fields {
     }
 
     /// Returns these parts of a key, each with its order.
-    pub fn of<'k>(&self, key: &'k [u8]) -> impl Iterator<Item = (&'k [u8], FieldOrder)> {
+    pub fn select<'k>(&self, key: &'k [u8]) -> impl Iterator<Item = (&'k [u8], FieldOrder)> {
         self.parts
             .iter()
-            .map(move |part| (part.of(key), part.order))
+            .map(move |part| (part.select(key), part.order))
     }
 
     /// Appends an encoding of these parts that sorts as they do.
     pub fn encode(&self, key: &[u8], out: &mut Vec<u8>) {
-        for (part, order) in self.of(key) {
+        for (part, order) in self.select(key) {
             let begin = out.len();
             match order.is_numeric {
                 true => encode_number(part, out),
@@ -98,8 +98,8 @@ impl Fields {
     }
 }
 
-impl Part {
-    fn of(self, key: &[u8]) -> &[u8] {
+impl KeyOption {
+    fn select(self, key: &[u8]) -> &[u8] {
         let begin = field(key, self.begin.field)
             .map(|(begin, _)| begin.saturating_add(self.begin.byte - 1));
         let end = self.end.and_then(|end| {
@@ -127,7 +127,7 @@ fn field(key: &[u8], number: usize) -> Option<(usize, usize)> {
 }
 
 /// Parses `FIELD[.BYTE][nr][,FIELD[.BYTE][nr]]`.
-fn part(range: &str) -> Option<Part> {
+fn part(range: &str) -> Option<KeyOption> {
     let (begin, end) = match range.split_once(',') {
         Some((begin, end)) => (begin, Some(end)),
         None => (range, None),
@@ -140,10 +140,10 @@ fn part(range: &str) -> Option<Part> {
         }
         None => (None, order),
     };
-    (begin.byte > 0).then_some(Part { begin, end, order })
+    (begin.byte > 0).then_some(KeyOption { begin, end, order })
 }
 
-fn place(text: &str, byte: usize, order: FieldOrder) -> Option<(Place, FieldOrder)> {
+fn place(text: &str, byte: usize, order: FieldOrder) -> Option<(FieldPosition, FieldOrder)> {
     let digits = text.trim_end_matches(['n', 'r']);
     let order = letters(&text[digits.len()..], order)?;
     let (field, byte) = match digits.split_once('.') {
@@ -151,7 +151,7 @@ fn place(text: &str, byte: usize, order: FieldOrder) -> Option<(Place, FieldOrde
         None => (digits, byte),
     };
     let field = field.parse().ok().filter(|field| *field > 0)?;
-    Some((Place { field, byte }, order))
+    Some((FieldPosition { field, byte }, order))
 }
 
 fn letters(text: &str, mut order: FieldOrder) -> Option<FieldOrder> {
@@ -193,7 +193,7 @@ mod tests {
 
     fn parts<'k>(options: &str, key: &'k str) -> Vec<&'k str> {
         let fields = Fields::parse(options).unwrap();
-        let parts = fields.of(key.as_bytes());
+        let parts = fields.select(key.as_bytes());
         parts
             .map(|(part, _)| str::from_utf8(part).unwrap())
             .collect()

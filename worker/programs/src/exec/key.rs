@@ -25,7 +25,7 @@ pub(super) enum Shape {
 }
 
 impl Shape {
-    pub fn of(settings: &Settings) -> Self {
+    pub fn from_settings(settings: &Settings) -> Self {
         if !settings.has(Role::Reducer) {
             Self::InOrder
         } else if !settings.sort_by.is_empty() || !settings.partition_by.is_empty() {
@@ -82,7 +82,7 @@ pub(super) fn deciding<'k>(settings: &Settings, key: &'k [u8]) -> Cow<'k, [u8]> 
     if !settings.partition_by.is_empty() {
         let parts: Vec<&[u8]> = settings
             .partition_by
-            .of(key)
+            .select(key)
             .map(|(part, _)| part)
             .collect();
         return parts.join(&b'\t').into();

@@ -55,7 +55,7 @@ use crate::parameters::{ParameterKind, ParameterSpec, Parameters};
 use key::Shape;
 use settings::{COMBINE_FILES, Files, Role, Settings};
 
-pub use bring::bring_scripts;
+pub use bring::attach_scripts;
 pub use each::{BatchReader, COMMAND, ENTRY as EACH_ENTRY, ReadBatches, STDOUT, VERSION, uses_out};
 #[cfg(feature = "wasm")]
 pub(crate) use module::ENTRY as MODULE_ENTRY;
@@ -250,7 +250,7 @@ fn of_format(step: &StepSpec, format: InputFormat) -> StepSpec {
 }
 
 fn build(parameters: &Parameters) -> Built {
-    let settings = Settings::of(parameters)?;
+    let settings = Settings::from_parameters(parameters)?;
     let is_whole = parameters.text(FORMAT.name) == InputFormat::WholeFile.to_string();
     if settings.raw && !is_whole {
         let detail = "it gives whole files: --format whole-file".to_owned();
@@ -272,7 +272,7 @@ struct Exec {
 impl Exec {
     fn new(settings: Settings) -> Self {
         Self {
-            shape: Shape::of(&settings),
+            shape: Shape::from_settings(&settings),
             settings: Arc::new(settings),
         }
     }

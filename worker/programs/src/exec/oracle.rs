@@ -44,7 +44,7 @@ pub fn run_alone(
     side_files: &SideFiles,
     out: &mut dyn Write,
 ) -> io::Result<()> {
-    let settings = Settings::of(parameters).map_err(io::Error::other)?;
+    let settings = Settings::from_parameters(parameters).map_err(io::Error::other)?;
     let format = format_of(parameters)?;
     run_with(&settings, format, inputs, reducers, side_files, out)
 }
@@ -120,7 +120,7 @@ fn compare(fields: &Fields, a: &[u8], b: &[u8]) -> Ordering {
         let text = String::from_utf8_lossy(text);
         text.trim().parse().unwrap_or_default()
     };
-    let orders = fields.of(a).zip(fields.of(b)).map(|((a, order), (b, _))| {
+    let orders = fields.select(a).zip(fields.select(b)).map(|((a, order), (b, _))| {
         let compared = match order.is_numeric {
             true => number(a).total_cmp(&number(b)),
             false => a.cmp(b),

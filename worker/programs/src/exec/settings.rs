@@ -83,7 +83,7 @@ pub(super) enum Files {
 }
 
 impl Files {
-    fn of(parameters: &Parameters) -> Self {
+    fn from_parameters(parameters: &Parameters) -> Self {
         if !parameters.text(FRAMES_WANTED).is_empty() {
             Self::Framed
         } else if parameters.is_true(COMBINE_FILES) {
@@ -129,7 +129,7 @@ pub(super) struct Settings {
 
 impl Settings {
     /// Reads the settings for commands.
-    pub fn of(parameters: &Parameters) -> Result<Self, ParameterError> {
+    pub fn from_parameters(parameters: &Parameters) -> Result<Self, ParameterError> {
         Self::with(parameters, None)
     }
 
@@ -201,7 +201,7 @@ impl Settings {
             sort_by: parts("sort-by")?,
             partition_by: parts("partition-by")?,
             raw: parameters.is_true("raw"),
-            files: Files::of(parameters),
+            files: Files::from_parameters(parameters),
             environment: environment(parameters)?,
             timeout: Duration::from_millis(quantity("timeout", millis)?.unwrap_or(u64::MAX)),
             limits,

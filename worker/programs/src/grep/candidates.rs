@@ -28,7 +28,7 @@ pub(super) struct Candidates {
 
 impl Candidates {
     /// Returns `None` if each line must be matched on its own.
-    pub(super) fn of(pattern: &str, fold_case: bool) -> Option<Self> {
+    pub(super) fn new(pattern: &str, fold_case: bool) -> Option<Self> {
         let parsed = ParserBuilder::new()
             .utf8(false)
             .multi_line(true)
@@ -105,7 +105,7 @@ mod tests {
     const LINES: &[u8] = b"sea whale\n\nwhales\xFF\r\nx whale \xE2\x80\nend whale";
 
     fn lines(pattern: &str) -> Option<Vec<usize>> {
-        let candidates = Candidates::of(pattern, false)?;
+        let candidates = Candidates::new(pattern, false)?;
         assert!(candidates.fit(b"a line\n"));
         let mut found = Vec::new();
         let mut from = 0;
@@ -159,9 +159,9 @@ mod tests {
         for pattern in [
             r"\Awhale", r"sea\z", r"a\s", "[^a]", "(?s).", "(?-m)^a", "(?Rm)a$",
         ] {
-            assert!(Candidates::of(pattern, false).is_none(), "{pattern}");
+            assert!(Candidates::new(pattern, false).is_none(), "{pattern}");
         }
-        let at_line_end = Candidates::of("whale$", false).unwrap();
+        let at_line_end = Candidates::new("whale$", false).unwrap();
         assert!(at_line_end.fit(b"whale\n") && !at_line_end.fit(b"whale\r\n"));
     }
 }

@@ -67,7 +67,7 @@ const fn flag(name: &'static str, help: &'static str) -> ParameterSpec {
 }
 
 fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError> {
-    Ok(Box::new(Runner::new(Grep::of(parameters)?)))
+    Ok(Box::new(Runner::new(Grep::from_parameters(parameters)?)))
 }
 
 /// Largest size of a compiled regular expression.
@@ -101,7 +101,7 @@ struct Grep {
 }
 
 impl Grep {
-    fn of(parameters: &Parameters) -> Result<Self, ParameterError> {
+    fn from_parameters(parameters: &Parameters) -> Result<Self, ParameterError> {
         let print = if parameters.is_true("count") {
             Print::Counts
         } else if parameters.is_true("only-matching") {
@@ -112,7 +112,7 @@ impl Grep {
         let regex = compile(parameters)?;
         let invert = parameters.is_true("invert");
         let fold_case = parameters.is_true("fold-case");
-        let candidates = || Candidates::of(parameters.text("pattern"), fold_case);
+        let candidates = || Candidates::new(parameters.text("pattern"), fold_case);
         Ok(Self {
             regex,
             candidates: if invert { None } else { candidates() },
@@ -125,11 +125,11 @@ impl Grep {
 
 /// Partition, split, place in the split.
 type GrepKey = (u32, u32, u64);
-/// [`Place`] explains the numbers.
+/// [`RecordKind`] explains the numbers.
 type GrepValue = (u64, u64, Vec<u8>);
 
 /// The kinds of records. The last number of the key decides which one it is.
-enum Place {
+enum RecordKind {
     /// (file index, offset of the split, name of the file): comes before the lines of a split.
     Header,
     /// (number of the line in the split, 0, line).
@@ -141,8 +141,8 @@ enum Place {
 const HEADER: u64 = 0;
 const TALLY: u64 = u64::MAX;
 
-impl Place {
-    fn of(place: u64) -> Self {
+impl RecordKind {
+    fn from_number(place: u64) -> Self {
         match place {
             HEADER => Self::Header,
             TALLY => Self::Tally,
@@ -427,10 +427,10 @@ impl Reducer<GrepKey, GrepValue> for Printer<'_> {
                 self.add_count(first, second, bytes, out);
                 continue;
             }
-            match Place::of(place) {
-                Place::Header => self.header(first, second, bytes)?,
-                Place::Line => self.line(first, bytes, out),
-                Place::Tally => {
+            match RecordKind::from_number(place) {
+                RecordKind::Header => self.header(first, second, bytes)?,
+                RecordKind::Line => self.line(first, bytes, out),
+                RecordKind::Tally => {
                     self.lines_before += first;
                     self.told_up_to = second;
                 }

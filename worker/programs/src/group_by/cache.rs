@@ -20,14 +20,14 @@ const KEY_BYTES_MAX: usize = 16;
 const MISSES_MIN: u64 = 4_096;
 
 #[derive(Debug, Clone)]
-struct Place {
+struct CacheEntry {
     words: [u64; 2],
     key: Box<[u8]>,
     rows: u64,
     group: Group,
 }
 
-impl Place {
+impl CacheEntry {
     #[cold]
     fn new(key: &[u8], measures: &[Measure]) -> Self {
         Self {
@@ -42,7 +42,7 @@ impl Place {
 #[derive(Debug)]
 pub(super) struct Cache<'t> {
     measures: &'t [Measure],
-    places: Vec<Option<Place>>,
+    places: Vec<Option<CacheEntry>>,
     /// How many more misses are allowed.
     credit: u64,
 }
@@ -75,7 +75,7 @@ impl<'t> Cache<'t> {
         let mixed = words[0].wrapping_mul(0x243F_6A88_85A3_08D3) ^ words[1];
         let mixed = mixed.wrapping_mul(0x1319_8A2E_0370_7345) >> (u64::BITS - PLACE_BITS);
         let home = usize::try_from(mixed).ok()?;
-        let is_own = |place: &Place| place.words == words && place.key.len() == key.len();
+        let is_own = |place: &CacheEntry| place.words == words && place.key.len() == key.len();
         let mut tried = (home..home + TRIES).map(|index| index % PLACES);
         let Some(index) = tried.find(|index| self.places[*index].as_ref().is_none_or(is_own))
         else {
@@ -83,7 +83,7 @@ impl<'t> Cache<'t> {
             return None;
         };
         self.credit += 1;
-        let place = self.places[index].get_or_insert_with(|| Place::new(key, self.measures));
+        let place = self.places[index].get_or_insert_with(|| CacheEntry::new(key, self.measures));
         place.rows += 1;
         Some(&mut place.group)
     }

@@ -5,7 +5,7 @@
 
 use vivat_mapreduce::{CsvHeader, CsvRow, Output, ProgramError, Record};
 
-use super::questions::Asked;
+use super::questions::GroupRequest;
 use crate::ask::Expression;
 use crate::ask::order::{self, FoundKey, OrderKey};
 use crate::sort::best::Best;
@@ -25,7 +25,7 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    pub(super) fn of(asked: &Asked, limit: usize) -> Result<Self, String> {
+    pub(super) fn with_limit(asked: &GroupRequest, limit: usize) -> Result<Self, String> {
         let mut order = order::parse(&asked.limit_by)?;
         let by = order.len();
         order.extend(order::parse(&asked.order)?);
@@ -34,7 +34,7 @@ impl Rules {
             order,
             by,
             limit,
-            missing: Missing::of(&asked.missing),
+            missing: Missing::from_list(&asked.missing),
         })
     }
 
@@ -48,14 +48,14 @@ impl Rules {
 pub(super) struct Chosen<'t> {
     rules: &'t Rules,
     /// The columns of the output, once they are known.
-    found: Option<Found>,
+    found: Option<ChosenGroup>,
     row: CsvRow,
     best: Best,
     key: Vec<u8>,
     buffer: Vec<u8>,
 }
 
-struct Found {
+struct ChosenGroup {
     columns: usize,
     having: Vec<usize>,
     order: Vec<FoundKey>,
@@ -120,12 +120,12 @@ impl<'t> Chosen<'t> {
     }
 }
 
-fn found_in(rules: &Rules, names: &[u8]) -> Result<Found, ProgramError> {
+fn found_in(rules: &Rules, names: &[u8]) -> Result<ChosenGroup, ProgramError> {
     let header = CsvHeader::parse(names, true)?;
     let header = header.ok_or_else(|| ProgramError::new("the result has no columns"))?;
     let having = rules.having.as_ref().map(|it| it.places(&header));
     let order = rules.order.iter().map(|key| key.found(&header));
-    Ok(Found {
+    Ok(ChosenGroup {
         columns: header.names().len(),
         having: having.transpose()?.unwrap_or_default(),
         order: order.collect::<Result<_, _>>()?,

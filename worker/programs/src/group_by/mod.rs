@@ -36,7 +36,7 @@ use crate::table::{MISSING, MULTILINE, text, texts_of};
 use aggregate::{Cell, Group, GroupView};
 use chosen::{Chosen, Rules};
 use plan::{Headers, Plan};
-use questions::Asked;
+use questions::GroupRequest;
 
 pub use aggregate::Function as AggregateFunction;
 use rows::Rows;
@@ -99,9 +99,9 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
 };
 
 fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError> {
-    let asked = Asked::of(parameters)?;
+    let asked = GroupRequest::from_parameters(parameters)?;
     let limit = usize::try_from(parameters.integer(LIMIT.name)).unwrap_or(0);
-    let rules = Rules::of(&asked, limit);
+    let rules = Rules::with_limit(&asked, limit);
     let rules = rules.map_err(|what| parameters.error(ORDER_BY.name, what))?;
     let plan = asked.plan;
     Ok(Box::new(
@@ -120,7 +120,7 @@ fn expand(
     parameters: &Parameters,
     _: InputFormat,
 ) -> Result<Vec<StepSpec>, ParameterError> {
-    let asked = Asked::of(parameters)?;
+    let asked = GroupRequest::from_parameters(parameters)?;
     let plan = &asked.plan;
     let mut group = step.clone();
     group.reducers += u32::from(!plan.book.is_empty());

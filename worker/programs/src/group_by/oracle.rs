@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::aggregate::Function;
 use super::plan::{Aggregate, Headers, Plan};
-use super::questions::Asked;
+use super::questions::GroupRequest;
 use crate::ask::{self, Expression};
 use crate::column_codes::distinct;
 use crate::entry::OracleInput;
@@ -43,24 +43,24 @@ pub(super) fn oracle(
     reducers: u32,
     out: &mut dyn Write,
 ) -> io::Result<()> {
-    let asked = Asked::of(parameters).map_err(io::Error::other)?;
+    let asked = GroupRequest::from_parameters(parameters).map_err(io::Error::other)?;
     let grouped = |inputs: &[OracleInput]| groups(&asked, inputs, reducers, out);
     let viewed = |inputs: &[OracleInput]| ask::oracle::viewed(&asked.view, inputs, grouped);
     united(inputs, |_| Ok(0), viewed)
 }
 
 fn groups(
-    asked: &Asked,
+    asked: &GroupRequest,
     inputs: &[OracleInput],
     reducers: u32,
     out: &mut dyn Write,
 ) -> io::Result<()> {
     let parameters = &asked.parameters;
-    let plan = Plan::of(parameters).map_err(io::Error::other)?;
+    let plan = Plan::from_parameters(parameters).map_err(io::Error::other)?;
     let books = books(&plan, inputs)?;
     let context = Context {
         having: asked.having.as_ref(),
-        missing: Missing::of(&asked.missing),
+        missing: Missing::from_list(&asked.missing),
         plan: &plan,
         books: &books,
     };
@@ -369,7 +369,7 @@ fn of_fractions(function: Function, mut pairs: Vec<(Fraction, Fraction)>) -> Opt
 /// Returns the sum of products. `factors` returns the factors for each pair.
 fn sum_of(pairs: &[(f64, f64)], factors: impl Fn(f64, f64) -> (f64, f64)) -> Big {
     let products = pairs.iter().map(|(a, b)| factors(*a, *b));
-    let products = products.map(|(a, b)| Big::of(a).times(&Big::of(b)));
+    let products = products.map(|(a, b)| Big::from_number(a).times(&Big::from_number(b)));
     products.fold(Big::default(), |sum, product| sum.plus(&product))
 }
 

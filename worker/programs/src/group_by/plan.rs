@@ -4,7 +4,7 @@
 use vivat_mapreduce::{CsvHeader, ProgramError};
 
 use super::aggregate::{Function, Measure};
-use crate::ask::sheet::{Columns, Sheet, Source, UNUSED};
+use crate::ask::sheet::{Columns, NumericColumns, Source, UNUSED};
 use crate::parameters::{ParameterError, Parameters};
 use crate::table::codes::Coded;
 use crate::table::names::{self, Listed, items};
@@ -31,7 +31,7 @@ pub(super) enum Headers {
 #[derive(Debug, Clone)]
 pub(super) struct Plan {
     pub(super) keys: Listed,
-    pub(super) sheet: Sheet,
+    pub(super) sheet: NumericColumns,
     pub(super) aggregates: Vec<Aggregate>,
     pub(super) measures: Vec<Measure>,
     /// Indexes of the ordinal columns in the code book, which is the last part of the output.
@@ -41,15 +41,15 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn of(parameters: &Parameters) -> Result<Self, ParameterError> {
+    pub(super) fn from_parameters(parameters: &Parameters) -> Result<Self, ParameterError> {
         let refuse = |name: &'static str| move |detail| parameters.error(name, detail);
-        let keys = Listed::of(parameters.text("key"));
+        let keys = Listed::from_list(parameters.text("key"));
         if keys.names.is_empty() {
             let what = "it takes names of columns; `key='all'`, in single quotes, puts all rows \
                         into one group";
             return Err(refuse("key")(what.to_owned()));
         }
-        let sheet = Sheet::of(parameters)?;
+        let sheet = NumericColumns::from_parameters(parameters)?;
         let aggregates = items(parameters.text("aggregate"));
         let aggregates: Vec<Aggregate> = aggregates
             .iter()
@@ -234,7 +234,7 @@ impl Aggregate {
         column.chain(&self.weight)
     }
 
-    fn measure(&self, sheet: &Sheet) -> Measure {
+    fn measure(&self, sheet: &NumericColumns) -> Measure {
         // Quantiles are truncated anyway, and counting does not need the number.
         let is_cut = matches!(self.function, Function::Quantile(_) | Function::Count);
         Measure {
@@ -247,7 +247,7 @@ impl Aggregate {
 /// Returns a parameter that would have no effect, and the reason.
 fn idle(
     parameters: &Parameters,
-    sheet: &Sheet,
+    sheet: &NumericColumns,
     aggregates: &[Aggregate],
     book: &[usize],
 ) -> Option<(&'static str, &'static str)> {
@@ -271,7 +271,7 @@ fn idle(
 }
 
 /// Checks that all output columns have different names, and that no derived column is used as text.
-fn check(keys: &[String], aggregates: &[Aggregate], sheet: &Sheet) -> Result<(), String> {
+fn check(keys: &[String], aggregates: &[Aggregate], sheet: &NumericColumns) -> Result<(), String> {
     for (index, aggregate) in aggregates.iter().enumerate() {
         let column = aggregate.column.as_deref().unwrap_or_default();
         let name = &aggregate.name;

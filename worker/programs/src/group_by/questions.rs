@@ -18,7 +18,7 @@ use crate::table::{MISSING, Missing};
 
 /// A group-by whose keys and aggregates are columns.
 #[derive(Debug, Clone)]
-pub(super) struct Asked {
+pub(super) struct GroupRequest {
     /// The parameters without expressions.
     pub(super) parameters: Parameters,
     /// The plan that `parameters` describes.
@@ -164,8 +164,8 @@ impl Columns {
     }
 }
 
-impl Asked {
-    pub(super) fn of(parameters: &Parameters) -> Result<Self, ParameterError> {
+impl GroupRequest {
+    pub(super) fn from_parameters(parameters: &Parameters) -> Result<Self, ParameterError> {
         let refuse = |name: &'static str| move |what| parameters.error(name, what);
         refuse_sql(parameters)?;
         let mut columns = Columns::default();
@@ -186,7 +186,7 @@ impl Asked {
         let plain = parameters
             .with("aggregate", &aggregates.join(", "))
             .with(DERIVE.name, own);
-        let plan = Plan::of(&plain)?;
+        let plan = Plan::from_parameters(&plain)?;
         let mut asked = Self {
             view: View {
                 condition,

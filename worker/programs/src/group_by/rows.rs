@@ -170,7 +170,7 @@ impl Read<'_> {
             kinds.see(kind, offset);
         }
         for source in &self.ranked {
-            let number = *self.doubles.of(*source);
+            let number = *self.doubles.get(*source);
             if !is_kept(number) && !number.is_nan() {
                 self.estimates.add_all(1, offset);
             }
@@ -203,16 +203,16 @@ impl Read<'_> {
                 None => Cell::Text(fields.get(self.file.extremes[index])),
             },
             CellPlan::Double(number, weight) => {
-                let number = *self.doubles.of(number);
-                let weight = weight.map_or(1.0, |it| *self.doubles.of(it));
+                let number = *self.doubles.get(number);
+                let weight = weight.map_or(1.0, |it| *self.doubles.get(it));
                 match number.is_nan() || weight.is_nan() {
                     true => Cell::Missing,
                     false => Cell::Double(number, weight),
                 }
             }
             CellPlan::Decimal(number, weight) => {
-                let number = self.decimals.of(number);
-                let weight = weight.map_or(&Number::ONE, |it| self.decimals.of(it));
+                let number = self.decimals.get(number);
+                let weight = weight.map_or(&Number::ONE, |it| self.decimals.get(it));
                 match number.is_missing() || weight.is_missing() {
                     true => Cell::Missing,
                     false => Cell::Decimal(number, weight),

@@ -3,14 +3,14 @@
 use vivat_mapreduce::{CsvHeader, ProgramError};
 
 use super::aggregate::Function;
-use super::questions::Asked;
+use super::questions::GroupRequest;
 use crate::ask::bound::Bound;
 use crate::ask::view::{Added, View};
 use crate::parameters::{ParameterError, Parameters};
 
 /// How rows are grouped.
 #[derive(Debug, Clone)]
-pub struct Groups(Asked);
+pub struct Groups(GroupRequest);
 
 /// A column of the result, with the positions of the columns that it needs.
 #[derive(Debug, Clone)]
@@ -30,8 +30,8 @@ type Key = Vec<(String, usize)>;
 
 impl Groups {
     /// Returns `None` for quantiles. A query would keep all values of a group in memory.
-    pub(crate) fn of(parameters: &Parameters) -> Result<Option<Self>, ParameterError> {
-        let asked = Asked::of(parameters)?;
+    pub(crate) fn from_parameters(parameters: &Parameters) -> Result<Option<Self>, ParameterError> {
+        let asked = GroupRequest::from_parameters(parameters)?;
         let mut all = asked.plan.aggregates.iter();
         let has_quantile = all.any(|it| matches!(it.function, Function::Quantile(_)));
         Ok((!has_quantile).then_some(Self(asked)))

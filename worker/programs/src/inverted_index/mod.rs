@@ -50,7 +50,7 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
 };
 
 fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError> {
-    let how = Reading::of(parameters);
+    let how = Reading::from_parameters(parameters);
     Ok(if parameters.is_true("positions") {
         Box::new(Runner::new(positions::PositionIndex { how }))
     } else {

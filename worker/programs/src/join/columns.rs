@@ -22,9 +22,9 @@ use crate::table::write::{fields, keep_blank};
 use crate::table::{key_of, texts_of};
 
 /// Returns the key's columns by side, or `None` if the parameters name none.
-pub(super) fn of(parameters: &Parameters) -> Result<Option<[Listed; 2]>, ParameterError> {
-    let left = Listed::of(parameters.text("left-columns"));
-    let right = Listed::of(parameters.text("right-columns"));
+pub(super) fn from_parameters(parameters: &Parameters) -> Result<Option<[Listed; 2]>, ParameterError> {
+    let left = Listed::from_list(parameters.text("left-columns"));
+    let right = Listed::from_list(parameters.text("right-columns"));
     let right = if right.names.is_empty() {
         left.clone()
     } else {

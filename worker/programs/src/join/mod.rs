@@ -117,10 +117,10 @@ const fn field(name: &'static str, help: &'static str) -> ParameterSpec {
 const HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError> {
-    let sides = Sides::of(parameters)?;
+    let sides = Sides::from_parameters(parameters)?;
     let missing = parameters.text("missing").as_bytes().to_vec();
     let keep_left = parameters.text("type") == "left";
-    if let Some(names) = columns::of(parameters)? {
+    if let Some(names) = columns::from_parameters(parameters)? {
         return Ok(Box::new(Runner::new(columns::JoinCsv {
             sides,
             columns: names,
@@ -148,7 +148,7 @@ fn expand(
     parameters: &Parameters,
     format: InputFormat,
 ) -> Result<Vec<StepSpec>, ParameterError> {
-    let sides = Sides::of(parameters).and_then(|_| columns::of(parameters));
+    let sides = Sides::from_parameters(parameters).and_then(|_| columns::from_parameters(parameters));
     let format = step.format(format);
     let is_table = format == InputFormat::Csv;
     let detail = match (sides?.is_some(), is_table) {
@@ -239,9 +239,9 @@ pub struct Keys {
 
 impl Keys {
     /// Returns `None` for a join of lines.
-    pub(crate) fn of(parameters: &Parameters) -> Result<Option<Self>, ParameterError> {
-        let sides = Sides::of(parameters)?;
-        Ok(columns::of(parameters)?.map(|columns| Self {
+    pub(crate) fn from_parameters(parameters: &Parameters) -> Result<Option<Self>, ParameterError> {
+        let sides = Sides::from_parameters(parameters)?;
+        Ok(columns::from_parameters(parameters)?.map(|columns| Self {
             sides,
             columns,
             keeps_left: parameters.text("type") == "left",
@@ -279,7 +279,7 @@ struct Sides {
 }
 
 impl Sides {
-    fn of(parameters: &Parameters) -> Result<Self, ParameterError> {
+    fn from_parameters(parameters: &Parameters) -> Result<Self, ParameterError> {
         let pattern = |name: &str| {
             Pattern::new(parameters.text(name)).map_err(|error| {
                 let detail = format!("it takes a glob: {}", error.msg);

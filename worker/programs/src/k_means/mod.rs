@@ -23,7 +23,7 @@ use crate::ask::{LIMIT, ORDER_BY, WHERE};
 use crate::entry::{Format, ProgramEntry, Steps};
 use crate::number_table::{self, COLUMNS};
 use crate::numbers::{self, Lines};
-use crate::ordered::{Written, ordered};
+use crate::ordered::{ResultTable, ordered};
 use crate::parameters::{ParameterError, ParameterKind, ParameterSpec, Parameters};
 use crate::table::sheet::DERIVE;
 
@@ -126,7 +126,7 @@ fn expand(
     };
     let order = parameters.text(ORDER_BY.name);
     let listed = number_table::listed(parameters);
-    let written = Written {
+    let written = ResultTable {
         columns: match listed {
             Some(listed) => result::columns(listed.saturating_sub(usize::from(is_labelled))),
             None => result::possible_columns(order),

@@ -154,10 +154,10 @@ fn first(sample: &[Vec<f64>], k: usize, seed: u64) -> Vec<Vec<f64>> {
 
 /// Returns the double that is nearest to the exact sum. Numbers below 1e-100 are left out.
 fn exactly(numbers: impl Iterator<Item = f64>) -> f64 {
-    let one = Big::of(1.0);
-    let mut sum = Big::of(0.0).times(&one);
+    let one = Big::from_number(1.0);
+    let mut sum = Big::from_number(0.0).times(&one);
     for number in numbers.filter(|number| number.abs() >= 1e-100) {
-        sum = sum.plus(&Big::of(number).times(&one));
+        sum = sum.plus(&Big::from_number(number).times(&one));
     }
     sum.rounded()
 }

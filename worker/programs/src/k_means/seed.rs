@@ -118,7 +118,7 @@ impl Program for Choose {
             choose: self,
             origin: u64::from(origin_of(context)),
             reader: PointReader::new(display_of(context), self.is_labelled, context.split_offset),
-            of_file: FileColumns::of(context),
+            of_file: FileColumns::from_context(context),
             columns: None,
             rows: BTreeMap::new(),
         })

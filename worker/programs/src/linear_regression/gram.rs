@@ -57,7 +57,7 @@ impl Gram {
     }
 
     /// Returns the sum of the products of two columns.
-    pub(super) fn of(&self, a: usize, b: usize) -> &Exact {
+    pub(super) fn get(&self, a: usize, b: usize) -> &Exact {
         let (row, column) = (a.min(b), a.max(b));
         // Each row of the triangle has one number less than the row above it.
         &self.sums[row * self.columns - row * row.saturating_sub(1) / 2 - row + column]
@@ -103,7 +103,7 @@ mod tests {
         for a in 0..4 {
             for b in 0..4 {
                 let sum: f64 = rows.iter().map(|row| row[a] * row[b]).sum();
-                assert_eq!(whole.of(a, b).round(), sum, "{a} {b}");
+                assert_eq!(whole.get(a, b).round(), sum, "{a} {b}");
             }
         }
         let [mut first, second] = halves;

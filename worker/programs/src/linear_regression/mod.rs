@@ -23,12 +23,12 @@ use vivat_mapreduce::{
 };
 use vivat_shared::job::{InputFormat, StepSpec};
 
-use crate::ask::sheet::{Columns, Numbers, Sheet, Source, UNUSED, codes_of};
+use crate::ask::sheet::{Columns, Numbers, NumericColumns, Source, UNUSED, codes_of};
 use crate::ask::view::View;
 use crate::ask::{self, LIMIT, ORDER_BY, WHERE};
 use crate::column_codes::with_codes;
 use crate::entry::{Format, ProgramEntry, Steps};
-use crate::ordered::{Written, ordered};
+use crate::ordered::{ResultTable, ordered};
 use crate::parameters::{ParameterError, ParameterKind, ParameterSpec, Parameters};
 use crate::table::codes::{Coded, Codes};
 use crate::table::names::{self, names};
@@ -100,12 +100,12 @@ struct Plan {
     target: String,
     features: Vec<String>,
     categories: Vec<Coded>,
-    sheet: Sheet,
+    sheet: NumericColumns,
     options: Options,
 }
 
 impl Plan {
-    fn of(parameters: &Parameters) -> Result<Self, ParameterError> {
+    fn from_parameters(parameters: &Parameters) -> Result<Self, ParameterError> {
         let refuse = |name: &'static str| move |detail| parameters.error(name, detail);
         let target = names::name(parameters.text("target"));
         let features = names(parameters.text("features"));
@@ -122,7 +122,7 @@ impl Plan {
             return Err(refuse("features")(detail.to_owned()));
         }
         names.push(&target);
-        let sheet = Sheet::of(parameters)?;
+        let sheet = NumericColumns::from_parameters(parameters)?;
         for (index, name) in names.iter().enumerate() {
             if names[..index].contains(name) {
                 return Err(refuse("features")(format!("column `{name}` is used twice")));
@@ -183,8 +183,8 @@ struct TextCodes {
 }
 
 fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError> {
-    let plan = Plan::of(parameters)?;
-    let view = View::of(parameters)?.shared();
+    let plan = Plan::from_parameters(parameters)?;
+    let view = View::from_parameters(parameters)?.shared();
     Ok(Box::new(
         Runner::new(LinearRegression { plan }).seeing(view),
     ))
@@ -201,7 +201,7 @@ fn expand(
     parameters: &Parameters,
     _: InputFormat,
 ) -> Result<Vec<StepSpec>, ParameterError> {
-    let plan = Plan::of(parameters)?;
+    let plan = Plan::from_parameters(parameters)?;
     let step = StepSpec {
         // There is only one matrix.
         reducers: 1,
@@ -211,7 +211,7 @@ fn expand(
     let mut columns = Coded::found(plan.coded());
     columns.sort_unstable();
     columns.dedup();
-    let written = Written {
+    let written = ResultTable {
         columns: model::COLUMNS.map(str::to_owned).into(),
         // Without its intercept, the result cannot be mistaken for a model.
         rows: "kind in ('number', 'category')",
@@ -350,10 +350,10 @@ impl Mapper<u32, Vec<u8>> for AddRows<'_> {
             }
         }
         for (source, value) in self.numbers.iter().zip(&mut self.values[1..]) {
-            *value = *self.read.of(*source);
+            *value = *self.read.get(*source);
             is_whole &= !value.is_nan();
         }
-        let target = *self.read.of(self.target);
+        let target = *self.read.read(self.target);
         if !is_whole || target.is_nan() {
             self.gram.left_out += 1;
             self.left_out.add(1);

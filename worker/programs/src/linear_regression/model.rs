@@ -175,11 +175,11 @@ impl Model {
         }
         let category = |(column, texts, coefficients)| Category {
             column,
-            codes: Codes::of(texts),
+            codes: Codes::from_texts(texts),
             coefficients,
         };
         model.categories = texts.into_iter().map(category).collect();
-        let ordinal = |(column, texts)| (column, Codes::of(texts));
+        let ordinal = |(column, texts)| (column, Codes::from_texts(texts));
         model.ordinals = codes.into_iter().map(ordinal).collect();
         Ok(model)
     }

@@ -91,8 +91,8 @@ struct Task {
 }
 
 impl Task {
-    fn of(parameters: &Parameters, inputs: &[OracleInput]) -> io::Result<Self> {
-        let plan = Plan::of(parameters).map_err(io::Error::other)?;
+    fn new(parameters: &Parameters, inputs: &[OracleInput]) -> io::Result<Self> {
+        let plan = Plan::from_parameters(parameters).map_err(io::Error::other)?;
         let mut books = BTreeMap::new();
         for coded in plan.coded() {
             books.insert(
@@ -220,7 +220,7 @@ pub(super) fn regression(
     _: u32,
     out: &mut dyn Write,
 ) -> io::Result<()> {
-    let task = Task::of(parameters, inputs)?;
+    let task = Task::new(parameters, inputs)?;
     let options = task.plan.options;
     let Sums {
         rows,
@@ -329,7 +329,7 @@ pub(super) fn prediction(
         csv::Reader::from_path(Path::new(parameters.text("model"))).map_err(io::Error::other)?;
     let model: Result<Vec<Vec<String>>, csv::Error> = reader.deserialize().collect();
     let model = model.map_err(io::Error::other)?;
-    let missing = Missing::of(parameters.text("missing"));
+    let missing = Missing::from_list(parameters.text("missing"));
     let keep = names::names(parameters.text("keep"));
     let lenient = parameters.text("unseen") == "missing";
     let names: Vec<&str> = keep

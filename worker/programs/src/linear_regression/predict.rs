@@ -12,11 +12,11 @@ use vivat_shared::job::{InputFormat, StepSpec};
 
 use super::model::Model;
 use super::oracle;
-use crate::ask::sheet::{Columns, Numbers, Sheet, Source};
+use crate::ask::sheet::{Columns, Numbers, NumericColumns, Source};
 use crate::ask::view::View;
 use crate::ask::{self, LIMIT, ORDER_BY, WHERE};
 use crate::entry::{Format, ProgramEntry, Steps};
-use crate::ordered::{Written, ordered};
+use crate::ordered::{ResultTable, ordered};
 use crate::parameters::{ParameterError, ParameterKind, ParameterSpec, Parameters};
 use crate::table::codes::{Coded, Codes};
 use crate::table::names::names;
@@ -80,7 +80,7 @@ fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError>
         model: parameters.text("model").to_owned(),
         keep: names(parameters.text("keep")),
         unseen_is_missing: parameters.text("unseen") == "missing",
-        missing: Missing::of(parameters.text("missing")),
+        missing: Missing::from_list(parameters.text("missing")),
     };
     Ok(Box::new(Runner::new(program).seeing(view)))
 }
@@ -93,7 +93,7 @@ fn expand(
 ) -> Result<Vec<StepSpec>, ParameterError> {
     let mut columns = names(parameters.text("keep"));
     columns.push("prediction".to_owned());
-    let written = Written {
+    let written = ResultTable {
         columns,
         rows: "",
         example: "prediction desc",
@@ -172,7 +172,7 @@ impl Program for LinearPredict {
 
 /// A model whose names are resolved to the columns of one file.
 struct Terms {
-    sheet: Sheet,
+    sheet: NumericColumns,
     columns: Columns,
     /// The codes of the ordinal columns.
     codes: Vec<Codes>,
@@ -184,7 +184,7 @@ struct Terms {
 impl Terms {
     fn new(model: &Model, missing: &Missing, header: &CsvHeader) -> Result<Self, ProgramError> {
         let ordinals = model.ordinals.iter();
-        let sheet = Sheet {
+        let sheet = NumericColumns {
             derived: model.derived.clone(),
             ordinals: ordinals
                 .map(|(column, codes)| Coded::declared(column, codes))
@@ -247,7 +247,7 @@ impl Mapper<(u32, u64), Vec<u8>> for Predict<'_> {
         self.read.read(sheet, columns, codes, &values, fields_of)?;
         let mut sum = terms.intercept;
         for (source, coefficient) in &terms.numbers {
-            sum += coefficient * self.read.of(*source);
+            sum += coefficient * self.read.get(*source);
         }
         for (column, codes, coefficients) in &terms.categories {
             let text = fields_of.get(*column);

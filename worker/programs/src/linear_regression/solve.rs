@@ -50,7 +50,7 @@ pub(super) struct Options {
 pub(super) fn fit(gram: &Gram, names: &[String], options: Options) -> Result<Fit, String> {
     let gram = &gram.canonical();
     let (features, target) = (names.len(), names.len() + 1);
-    let rows = gram.of(0, 0).round();
+    let rows = gram.get(0, 0).round();
     if rows == 0.0 {
         return Err(match gram.left_out {
             0 => "there are no rows to learn from".to_owned(),
@@ -58,8 +58,8 @@ pub(super) fn fit(gram: &Gram, names: &[String], options: Options) -> Result<Fit
         });
     }
     let product = |a: usize, b: usize| match options.intercept {
-        true => centred(rows, gram.of(0, a), gram.of(0, b), gram.of(a, b)).canonical(),
-        false => gram.of(a, b).clone(),
+        true => centred(rows, gram.get(0, a), gram.get(0, b), gram.get(a, b)).canonical(),
+        false => gram.get(a, b).clone(),
     };
     let mut system = System {
         products: Vec::with_capacity(features * features),
@@ -82,8 +82,8 @@ pub(super) fn fit(gram: &Gram, names: &[String], options: Options) -> Result<Fit
         false => 0.0,
     };
     let errors = squared_errors(gram, intercept, &coefficients);
-    let sum = gram.of(0, target);
-    let spread = centred(rows, sum, sum, gram.of(target, target)).round() / rows;
+    let sum = gram.get(0, target);
+    let spread = centred(rows, sum, sum, gram.get(target, target)).round() / rows;
     let fit = Fit {
         intercept,
         coefficients,
@@ -101,10 +101,10 @@ pub(super) fn fit(gram: &Gram, names: &[String], options: Options) -> Result<Fit
 
 /// Returns the intercept times the row count: the target's sum minus the features' contributions.
 fn intercept(gram: &Gram, solution: &[(f64, f64)]) -> f64 {
-    let mut left = gram.of(0, solution.len() + 1).clone();
+    let mut left = gram.get(0, solution.len() + 1).clone();
     let mut size = left.round().abs();
     for (index, (high, low)) in solution.iter().enumerate() {
-        let sum = gram.of(0, index + 1);
+        let sum = gram.get(0, index + 1);
         size += (sum.round() * high).abs();
         for part in sum.parts() {
             left.add_product(-part, *high);
@@ -125,7 +125,7 @@ fn squared_errors(gram: &Gram, intercept: f64, coefficients: &[f64]) -> f64 {
     let mut sum = Exact::default();
     for (i, a) in all.iter().enumerate() {
         for (j, b) in all.iter().enumerate() {
-            for part in gram.of(i, j).parts() {
+            for part in gram.get(i, j).parts() {
                 sum.add_product_of_three(*a, *b, part);
             }
         }

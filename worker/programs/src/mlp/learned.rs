@@ -23,7 +23,7 @@ pub(super) struct Learned {
 impl Learned {
     /// Returns the names in a model. Returns `None` if it has learned from lines, or from a table
     /// with several columns of one name.
-    pub(super) fn of(model: &Model) -> Option<Self> {
+    pub(super) fn from_model(model: &Model) -> Option<Self> {
         let line = model.facts.get(FACT)?;
         let header = CsvHeader::parse(line.as_bytes(), true).ok().flatten()?;
         let names = header.names().iter();
@@ -142,7 +142,7 @@ mod tests {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut model = Model::default();
         Learned::note(&names, &mut model);
-        Learned::of(&model)
+        Learned::from_model(&model)
     }
 
     #[test]
@@ -164,6 +164,6 @@ mod tests {
     #[test]
     fn columns_of_one_name_are_not_told_apart_by_it() {
         assert_eq!(learned(&["a", "a", "class"]), None);
-        assert_eq!(Learned::of(&Model::default()), None);
+        assert_eq!(Learned::from_model(&Model::default()), None);
     }
 }

@@ -160,7 +160,7 @@ pub(super) struct Gradient {
 }
 
 impl Net {
-    pub(super) fn of(weights: &Weights) -> Self {
+    pub(super) fn from_weights(weights: &Weights) -> Self {
         let shape = weights.shape;
         let mut v = pad(&weights.v, shape.classes);
         v[shape.classes..padded(shape.classes)].fill(f64::NEG_INFINITY);

@@ -255,7 +255,7 @@ struct Plan {
 }
 
 impl Plan {
-    fn of(parameters: &Parameters, eta: f64) -> Self {
+    fn from_parameters(parameters: &Parameters, eta: f64) -> Self {
         Self {
             epochs: parameters.integer("epochs"),
             eta,
@@ -416,7 +416,7 @@ pub(super) fn train(
     let mut moments = Moments::new(layers.numbers().len());
     let mut eta = parameters.number("eta");
     for round in 1.. {
-        let plan = Plan::of(parameters, eta);
+        let plan = Plan::from_parameters(parameters, eta);
         let mut facts = train_round(&mut layers, &mut moments, &shards, &plan, seed, round);
         let mut plain = layers.clone();
         if is_scaled {

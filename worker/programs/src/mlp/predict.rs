@@ -105,8 +105,8 @@ impl Program for Predict {
         let partition = u64::from(context.split) * u64::from(context.partitions) / splits;
         Ok(Split {
             context,
-            net: Net::of(&weights),
-            of_file: FileColumns::of(context).filter(|_| chosen.is_none()),
+            net: Net::from_weights(&weights),
+            of_file: FileColumns::from_context(context).filter(|_| chosen.is_none()),
             chosen,
             partition: u32::try_from(partition).unwrap_or(0),
             lines: Lines::new(context.split_offset),
@@ -142,7 +142,7 @@ impl Predict {
         model: &Model,
         context: &MapContext<'_>,
     ) -> Result<Option<Box<ChosenColumns>>, ProgramError> {
-        let Some((learned, table)) = Learned::of(model).zip(context.header) else {
+        let Some((learned, table)) = Learned::from_model(model).zip(context.header) else {
             return Ok(None);
         };
         let places = learned.places(table, self.lists_columns)?;

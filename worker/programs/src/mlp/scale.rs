@@ -36,13 +36,13 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
 };
 
 fn build(parameters: &Parameters) -> Built {
-    let program = Look {
+    let program = ScaleMapper {
         classes: usize::try_from(parameters.integer("classes")).unwrap_or(0),
     };
     number_table::built(program, parameters)
 }
 
-struct Look {
+struct ScaleMapper {
     classes: usize,
 }
 
@@ -60,7 +60,7 @@ struct Sums {
     columns: Vec<Column>,
 }
 
-impl Program for Look {
+impl Program for ScaleMapper {
     type Key = u64;
     /// Encoded [`Sums`].
     type Value = Vec<u8>;

@@ -23,7 +23,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub(super) fn of(parameters: &Parameters) -> Self {
+    pub(super) fn from_parameters(parameters: &Parameters) -> Self {
         let whole = |name| usize::try_from(parameters.integer(name)).unwrap_or(0);
         let some = |number: usize| (number > 0).then_some(number);
         let short = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);

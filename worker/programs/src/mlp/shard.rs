@@ -219,7 +219,7 @@ fn lines_of(bytes: &[u8]) -> impl Iterator<Item = Record<'_>> {
 
 /// What a map task sends to the reduce task. The key is the index of the file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) enum Told {
+pub(super) enum ShardResult {
     /// A row of a file that was cut into several splits.
     Row {
         /// Its numbers.

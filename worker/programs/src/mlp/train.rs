@@ -14,7 +14,7 @@ use super::learned::Learned;
 use super::model::Model;
 use super::net::{Moments, Net, Rows, Scale, Weights, fit, real, seed_of};
 use super::settings::{self, Settings};
-use super::shard::{Row, RowReader, Told, Trained, check_places, read_file};
+use super::shard::{Row, RowReader, ShardResult, Trained, check_places, read_file};
 use crate::entry::Built;
 use crate::number_table::{self, FileColumns, SameColumns};
 use crate::numbers::display_of;
@@ -24,7 +24,7 @@ pub(super) fn build(parameters: &Parameters) -> Built {
     settings::check(parameters)?;
     let view = number_table::view_of(parameters)?;
     let program = Train {
-        settings: Settings::of(parameters),
+        settings: Settings::from_parameters(parameters),
         view: view.clone(),
     };
     Ok(Box::new(Runner::new(program).seeing(view)))
@@ -39,7 +39,7 @@ struct Train {
 impl Program for Train {
     /// The index of the file.
     type Key = u64;
-    /// An encoded [`Told`].
+    /// An encoded [`ShardResult`].
     type Value = Vec<u8>;
     type Mapper<'t> = Shard<'t>;
     type Reducer<'t> = Mean<'t>;
@@ -56,7 +56,7 @@ impl Program for Train {
     fn mapper<'t>(&'t self, context: &'t MapContext<'t>) -> Result<Shard<'t>, ProgramError> {
         let is_whole = context.split_offset == 0 && context.split_bytes >= context.file_bytes;
         let classes = self.settings.classes;
-        let base = Base::of(&self.settings, context.broadcast, context.side_files)?;
+        let base = Base::load(&self.settings, context.broadcast, context.side_files)?;
         // All files have the same columns, so one task is enough.
         if context.split == 0
             && let Some((view, header)) = self.view.as_deref().zip(context.header)
@@ -66,7 +66,7 @@ impl Program for Train {
         Ok(Shard {
             context,
             base,
-            columns: FileColumns::of(context),
+            columns: FileColumns::from_context(context),
             reader: RowReader::new(display_of(context), classes, context.split_offset),
             rows: Rows::default(),
             is_whole,
@@ -78,7 +78,7 @@ impl Program for Train {
         Ok(Mean {
             context,
             view: self.view.as_deref(),
-            base: Base::of(&self.settings, context.broadcast, context.side_files)?,
+            base: Base::load(&self.settings, context.broadcast, context.side_files)?,
             columns: SameColumns::default(),
             sum: Trained::default(),
             shards: 0,
@@ -119,7 +119,7 @@ impl Train {
         if base.round > 0 || self.settings.init.is_empty() {
             return Ok(());
         }
-        let checked = match Learned::of(&base.first_model()?) {
+        let checked = match Learned::from_model(&base.first_model()?) {
             Some(learned) => learned.check_places(header),
             None => Ok(()),
         };
@@ -152,7 +152,7 @@ struct Base<'t> {
 }
 
 impl<'t> Base<'t> {
-    fn of(
+    fn load(
         settings: &'t Settings,
         broadcast: &[u8],
         side_files: &'t SideFiles,
@@ -265,7 +265,7 @@ impl<'t> Base<'t> {
             }
             rows.standardise(scale);
         }
-        let mut net = Net::of(&weights);
+        let mut net = Net::from_weights(&weights);
         let course = self.settings.course(self.round);
         let seed = seed_of(self.settings.seed, self.round, shard);
         let moments = self.moments(weights.all().count());
@@ -315,7 +315,7 @@ struct Shard<'t> {
 }
 
 impl Shard<'_> {
-    fn tell(&mut self, told: &Told) -> Result<(), ProgramError> {
+    fn tell(&mut self, told: &ShardResult) -> Result<(), ProgramError> {
         self.told.clear();
         self.told = postcard::to_extend(told, std::mem::take(&mut self.told))
             .map_err(|error| ProgramError::new(format!("a shard cannot be encoded: {error}")))?;
@@ -335,7 +335,7 @@ impl Mapper<u64, Vec<u8>> for Shard<'_> {
         if self.is_whole {
             return self.rows.push(row).map_err(ProgramError::new);
         }
-        let told = Told::Row {
+        let told = ShardResult::Row {
             x: row.x.to_vec(),
             label: row.label,
         };
@@ -347,7 +347,7 @@ impl Mapper<u64, Vec<u8>> for Shard<'_> {
     fn finish<E: Emit<u64, Vec<u8>>>(mut self, emit: &mut E) -> Result<(), ProgramError> {
         let file = u64::from(self.context.file_index);
         if let Some(columns) = self.columns.take() {
-            self.tell(&Told::Columns(columns))?;
+            self.tell(&ShardResult::Columns(columns))?;
             emit.emit(file, &self.told);
         }
         if self.rows.count() == 0 {
@@ -358,7 +358,7 @@ impl Mapper<u64, Vec<u8>> for Shard<'_> {
         }
         let rows = std::mem::take(&mut self.rows);
         let trained = self.base.train(rows, file, self.context.display)?;
-        self.tell(&Told::Trained(trained))?;
+        self.tell(&ShardResult::Trained(trained))?;
         emit.emit(file, &self.told);
         Ok(())
     }
@@ -385,9 +385,9 @@ impl Reducer<u64, Vec<u8>> for Mean<'_> {
         let mut rows = Rows::default();
         while let Some(value) = values.next() {
             match postcard::from_bytes(value) {
-                Ok(Told::Trained(trained)) => self.add(&trained, &name)?,
-                Ok(Told::Columns(columns)) => self.columns.add(columns)?,
-                Ok(Told::Row { x, label }) => rows
+                Ok(ShardResult::Trained(trained)) => self.add(&trained, &name)?,
+                Ok(ShardResult::Columns(columns)) => self.columns.add(columns)?,
+                Ok(ShardResult::Row { x, label }) => rows
                     .push(Row { x: &x, label })
                     .map_err(|detail| ProgramError::new(format!("{name}: {detail}")))?,
                 Err(error) => {
@@ -510,7 +510,7 @@ impl Mean<'_> {
         if rows.features != plain.shape.features {
             return Err(differs(name, rows.features, plain.shape.features));
         }
-        let tally = kernel::judge(&Net::of(plain), &rows, &mut Scratch::default());
+        let tally = kernel::judge(&Net::from_weights(plain), &rows, &mut Scratch::default());
         let count = rows.count() as u64;
         model.note("validation_error", share(tally.errors, count));
         model.note("validation_loss", tally.loss / real(rows.count()));

@@ -23,7 +23,7 @@ pub(crate) struct FileColumns {
 
 impl FileColumns {
     /// Returns the columns if this is the first split of a table. Later splits need not send them.
-    pub(crate) fn of(context: &MapContext<'_>) -> Option<Self> {
+    pub(crate) fn from_context(context: &MapContext<'_>) -> Option<Self> {
         let header = context.header.filter(|_| context.split_offset == 0)?;
         let names = header.names().iter();
         let names = names.map(|name| String::from_utf8_lossy(name).into_owned());

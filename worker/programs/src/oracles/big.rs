@@ -14,7 +14,7 @@ pub(crate) struct Big {
 
 impl Big {
     /// Converts a number to units of 2^-420.
-    pub(crate) fn of(number: f64) -> Self {
+    pub(crate) fn from_number(number: f64) -> Self {
         let bits = number.abs().to_bits();
         let exponent = usize::try_from(bits >> 52).unwrap_or(0);
         if exponent == 0 {

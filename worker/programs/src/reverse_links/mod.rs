@@ -117,7 +117,7 @@ impl FindLinks<'_> {
     fn page<E: Emit<Link, ()>>(&mut self, page: &[u8], emit: &mut E) {
         let html::Links { base, hrefs } = html::links(page);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let mut page = resolve::Page::of(self.source);
+        let mut page = resolve::Page::from_name(self.source);
         if let Some(base) = base {
             page = page.with_base(&text(&base));
         }

@@ -30,7 +30,7 @@ pub(super) enum Page {
 
 impl Page {
     /// Makes a page from its name as it was typed.
-    pub(super) fn of(name: &str) -> Self {
+    pub(super) fn from_name(name: &str) -> Self {
         if is_web(name)
             && let Ok(url) = Url::parse(name)
         {
@@ -56,7 +56,7 @@ impl Page {
     /// `href`.
     pub(super) fn with_base(self, href: &str) -> Self {
         match self.target(href) {
-            Some(base) => Self::of(&base),
+            Some(base) => Self::from_name(&base),
             None => self,
         }
     }
@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     fn target(page: &str, href: &str) -> String {
-        Page::of(page).target(href).unwrap_or_default()
+        Page::from_name(page).target(href).unwrap_or_default()
     }
 
     #[test]
@@ -236,13 +236,13 @@ mod tests {
             "MAILTO:a@b.example",
             "data:,x",
         ] {
-            assert_eq!(Page::of("a.html").target(href), None, "{href}");
+            assert_eq!(Page::from_name("a.html").target(href), None, "{href}");
         }
     }
 
     #[test]
     fn base_element_moves_all_links() {
-        let moved = |page: &str, base: &str| Page::of(page).with_base(base);
+        let moved = |page: &str, base: &str| Page::from_name(page).with_base(base);
         let page = moved("data/tour.html", "https://a.example/town/");
         let expected = "https://a.example/town/b.html";
         assert_eq!(page.target("b.html").as_deref(), Some(expected));

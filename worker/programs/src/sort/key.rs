@@ -87,7 +87,7 @@ pub(super) const BY_NAME: &str = "it is for lines of text; a table is sorted by 
     column: -p csv-column=NAME";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Part {
+enum KeyField {
     Column { before: usize, delimiter: u8 },
     Bytes { start: usize, bytes: usize },
 }
@@ -95,7 +95,7 @@ enum Part {
 /// The rule that says which part of a record is its key, and how keys sort.
 #[derive(Debug, Clone)]
 pub(crate) struct KeyRule {
-    part: Part,
+    part: KeyField,
     /// Name of the key's column in CSV. If it is empty, `part` is used.
     csv_column: String,
     /// What the rows of a table are ordered by. If it is empty, the other fields are used.
@@ -144,15 +144,15 @@ impl KeyRule {
     /// # Errors
     ///
     /// Returns an error that names a parameter if it conflicts with another.
-    pub(crate) fn of(parameters: &Parameters) -> Result<Self, ParameterError> {
+    pub(crate) fn from_parameters(parameters: &Parameters) -> Result<Self, ParameterError> {
         let number = |name: &str| usize::try_from(parameters.integer(name)).unwrap_or(0);
         let (start, bytes) = (number("key-start"), number("key-bytes"));
         let part = match number("column") {
-            0 => Part::Bytes {
+            0 => KeyField::Bytes {
                 start,
                 bytes: if bytes == 0 { usize::MAX } else { bytes },
             },
-            column if start == 0 && bytes == 0 => Part::Column {
+            column if start == 0 && bytes == 0 => KeyField::Column {
                 before: column - 1,
                 delimiter: delimiter(parameters)?,
             },
@@ -162,7 +162,7 @@ impl KeyRule {
             }
         };
         let csv_column = parameters.text("csv-column").to_owned();
-        let whole = Part::Bytes {
+        let whole = KeyField::Bytes {
             start: 0,
             bytes: usize::MAX,
         };
@@ -212,8 +212,8 @@ impl KeyRule {
     #[inline]
     pub(crate) fn is_in_front(&self) -> bool {
         let first = match self.part {
-            Part::Column { before, .. } => before == 0,
-            Part::Bytes { start, .. } => start == 0,
+            KeyField::Column { before, .. } => before == 0,
+            KeyField::Bytes { start, .. } => start == 0,
         };
         let is_plain = self.csv_column.is_empty() && self.order.is_empty();
         first && !self.numeric && !self.reverse && is_plain && !self.by_record
@@ -232,11 +232,11 @@ impl KeyRule {
     #[inline]
     pub(crate) fn part<'r>(&self, record: &'r [u8]) -> &'r [u8] {
         match self.part {
-            Part::Bytes { start, bytes } => {
+            KeyField::Bytes { start, bytes } => {
                 let rest = record.get(start..).unwrap_or_default();
                 &rest[..rest.len().min(bytes)]
             }
-            Part::Column { before, delimiter } => {
+            KeyField::Column { before, delimiter } => {
                 let mut rest = record;
                 for _ in 0..before {
                     match memchr::memchr(delimiter, rest) {
@@ -318,7 +318,7 @@ impl<'t> Keys<'t> {
             (_, None) if !rule.order.is_empty() => {
                 return Err(ProgramError::new("order-by is for format csv"));
             }
-            ("", Some(_)) if matches!(rule.part, Part::Column { .. }) => {
+            ("", Some(_)) if matches!(rule.part, KeyField::Column { .. }) => {
                 return Err(ProgramError::new(format!("column: {BY_NAME}")));
             }
             ("", _) => None,
@@ -366,7 +366,7 @@ impl<'t> Keys<'t> {
     ///
     /// Returns an error if the record's fields do not match the header.
     #[inline]
-    pub(crate) fn of<'k>(
+    pub(crate) fn extract<'k>(
         &'k mut self,
         record: Record<'k>,
     ) -> Result<EncodedPart<'k>, ProgramError> {

@@ -91,7 +91,7 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
 const NOT_NUMBERS: &str = "sort.keys.not-numbers";
 
 fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError> {
-    let rule = KeyRule::of(parameters)?;
+    let rule = KeyRule::from_parameters(parameters)?;
     let limit = usize::try_from(parameters.integer(LIMIT.name)).unwrap_or(0);
     if limit == 0 && !parameters.text(LIMIT_BY.name).is_empty() {
         let detail = "it has an effect only together with a limit: add -p limit=NUMBER";
@@ -404,7 +404,7 @@ impl Split<'_> {
             return Ok(());
         }
         let rule = self.keys.rule;
-        let encoded = self.keys.of(record)?;
+        let encoded = self.keys.extract(record)?;
         if encoded.is_not_number {
             self.not_numbers.add(1);
             self.passed_over.add(record.offset);

@@ -16,7 +16,7 @@ use crate::table::names::name;
 use crate::table::rows::Table;
 
 /// A record: its bytes, its length with the line end, its file and its offset.
-pub(crate) struct Found {
+pub(crate) struct LocatedRecord {
     pub(crate) bytes: Vec<u8>,
     /// The key field of a CSV record.
     csv_key: Option<Vec<u8>>,
@@ -26,7 +26,7 @@ pub(crate) struct Found {
 }
 
 /// Reads all records of all files.
-pub(crate) fn records(parameters: &Parameters, inputs: &[OracleInput]) -> io::Result<Vec<Found>> {
+pub(crate) fn records(parameters: &Parameters, inputs: &[OracleInput]) -> io::Result<Vec<LocatedRecord>> {
     let fixed_bytes = usize::try_from(parameters.integer("record-bytes")).unwrap_or(0);
     let lines = fixed_bytes == 0;
     if is_table(parameters) {
@@ -49,7 +49,7 @@ pub(crate) fn records(parameters: &Parameters, inputs: &[OracleInput]) -> io::Re
             } else {
                 (fixed_bytes.min(rest.len()), fixed_bytes.min(rest.len()))
             };
-            all.push(Found {
+            all.push(LocatedRecord {
                 bytes: rest[..kept].to_vec(),
                 csv_key: None,
                 whole,
@@ -69,7 +69,7 @@ pub(crate) fn is_table(parameters: &Parameters) -> bool {
     has_commas && parameters.integer("column") == 0 || !parameters.text("csv-column").is_empty()
 }
 
-fn csv_records(parameters: &Parameters, inputs: &[OracleInput]) -> io::Result<Vec<Found>> {
+fn csv_records(parameters: &Parameters, inputs: &[OracleInput]) -> io::Result<Vec<LocatedRecord>> {
     let typed = parameters.text("csv-column").trim();
     let mut all = Vec::new();
     for (file, input) in inputs.iter().enumerate() {
@@ -82,7 +82,7 @@ fn csv_records(parameters: &Parameters, inputs: &[OracleInput]) -> io::Result<Ve
                     .or_else(|_| table.column(&name(typed)))?,
             ),
         };
-        all.extend(table.rows.into_iter().map(|mut row| Found {
+        all.extend(table.rows.into_iter().map(|mut row| LocatedRecord {
             csv_key: column.map(|column| row.fields.swap_remove(column)),
             whole: row.text.len(),
             bytes: row.text,
@@ -123,7 +123,7 @@ pub(crate) struct Decimal {
 }
 
 impl Decimal {
-    fn of(sign: &str, whole: &str, part: &str, power: i64) -> Self {
+    fn from_parts(sign: &str, whole: &str, part: &str, power: i64) -> Self {
         let digits = [whole, part].concat();
         let zeros = digits.len() - digits.trim_start_matches('0').len();
         let power = power + i64::try_from(whole.len()).unwrap_or(0);
@@ -196,7 +196,7 @@ impl<'p> OracleKeys<'p> {
         }
     }
 
-    pub(crate) fn of(&self, record: &Found) -> OracleKey {
+    pub(crate) fn extract(&self, record: &LocatedRecord) -> OracleKey {
         let bytes = match &record.csv_key {
             Some(key) => key.clone(),
             None => self.bytes(&record.bytes),
@@ -212,7 +212,7 @@ impl<'p> OracleKeys<'p> {
         if whole.is_empty() && part.is_empty() {
             return OracleKey::NotANumber;
         }
-        OracleKey::Number(Decimal::of(sign, whole, part, power.parse().unwrap_or(0)))
+        OracleKey::Number(Decimal::from_parts(sign, whole, part, power.parse().unwrap_or(0)))
     }
 }
 
@@ -259,7 +259,7 @@ fn by_key(parameters: &Parameters, inputs: &[OracleInput], out: &mut dyn Write) 
     let found = records(parameters, inputs)?;
     let mut sorted: Vec<(OracleKey, Vec<u8>)> = found
         .into_iter()
-        .map(|found| (keys.of(&found), found.bytes))
+        .map(|found| (keys.extract(&found), found.bytes))
         .collect();
     let by_record = parameters.text("ties") == "record";
     sorted.sort_by(|(a, one), (b, other)| {

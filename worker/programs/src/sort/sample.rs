@@ -81,7 +81,7 @@ fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError>
         .unwrap_or(1)
         .max(1);
     let program = SortSample {
-        rule: KeyRule::of(parameters)?,
+        rule: KeyRule::from_parameters(parameters)?,
         parts,
         keys_max: keys_max(parts),
     };
@@ -208,7 +208,7 @@ impl Draw<'_> {
     fn look_up(&mut self, offset: u64, (range, bytes): Around<'_>) -> Result<(), ProgramError> {
         self.found = offset + range.start as u64..offset + range.end as u64;
         let offset = self.found.start;
-        let key = self.keys.of(Record { bytes, offset })?.key;
+        let key = self.keys.extract(Record { bytes, offset })?.key;
         self.key.clear();
         self.key
             .extend_from_slice(&key[..key.len().min(KEY_BYTES_KEPT)]);
@@ -354,7 +354,7 @@ mod tests {
         const FILE_BYTES: u64 = 4 << 20;
         let parts = BTreeMap::from([("parts".to_owned(), "4".to_owned())]);
         let parameters = validate_parameters(&ENTRY, &parts).expect("it takes parts");
-        let rule = KeyRule::of(&parameters).expect("they go together");
+        let rule = KeyRule::from_parameters(&parameters).expect("they go together");
         for seed in (0..4).map(mixed) {
             let draw = Draw {
                 keys: Keys::of_lines(&rule),
@@ -382,7 +382,7 @@ mod tests {
     fn long_line_is_looked_up_once_however_often_it_is_drawn() {
         let parts = BTreeMap::from([("parts".to_owned(), "4".to_owned())]);
         let parameters = validate_parameters(&ENTRY, &parts).expect("it takes parts");
-        let rule = KeyRule::of(&parameters).expect("they go together");
+        let rule = KeyRule::from_parameters(&parameters).expect("they go together");
         let mut text = b"short\n".to_vec();
         text.resize(2_000_000, b'x');
         text.extend_from_slice(b"\nlast\n");

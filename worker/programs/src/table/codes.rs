@@ -22,7 +22,7 @@ pub(crate) struct Codes {
 
 impl Codes {
     /// Makes a code book of these texts, in this order.
-    pub(crate) fn of(texts: Vec<Vec<u8>>) -> Self {
+    pub(crate) fn from_texts(texts: Vec<Vec<u8>>) -> Self {
         let places = (0..).zip(&texts).map(|(place, text)| (text.clone(), place));
         let places = places.collect();
         Self { texts, places }
@@ -53,7 +53,7 @@ impl Coded {
     pub(crate) fn list(list: &str) -> Result<Vec<Self>, String> {
         let mut all: Vec<Self> = Vec::new();
         for item in items(list) {
-            let coded = Self::of(item)?;
+            let coded = Self::from_item(item)?;
             if all.iter().any(|other| other.column == coded.column) {
                 return Err(format!("column `{}` is named twice", coded.column));
             }
@@ -62,7 +62,7 @@ impl Coded {
         Ok(all)
     }
 
-    fn of(item: &str) -> Result<Self, String> {
+    fn from_item(item: &str) -> Result<Self, String> {
         let Some((column, texts)) = names::split_equation(item) else {
             return Ok(Self {
                 column: names::name(item),
@@ -80,7 +80,7 @@ impl Coded {
         }
         Ok(Self {
             column: names::name(column),
-            declared: Some(Codes::of(texts)),
+            declared: Some(Codes::from_texts(texts)),
         })
     }
 
@@ -141,7 +141,7 @@ impl CodeBook {
         }
         let codes = texts.into_iter();
         Ok(Self(
-            codes.map(|(name, it)| (name, Codes::of(it))).collect(),
+            codes.map(|(name, it)| (name, Codes::from_texts(it))).collect(),
         ))
     }
 }

@@ -27,7 +27,7 @@ pub(crate) struct Exact {
 impl Exact {
     /// Returns the sum of these numbers.
     #[cfg(test)]
-    fn of(parts: impl IntoIterator<Item = f64>) -> Self {
+    fn from_parts(parts: impl IntoIterator<Item = f64>) -> Self {
         let mut sum = Self::default();
         for part in parts {
             sum.add(part);
@@ -213,11 +213,11 @@ mod tests {
         ];
         for (terms, expected) in cases {
             assert_eq!(
-                Exact::of(terms.iter().copied()).round(),
+                Exact::from_parts(terms.iter().copied()).round(),
                 expected,
                 "{terms:?}"
             );
-            let backwards = Exact::of(terms.iter().rev().copied());
+            let backwards = Exact::from_parts(terms.iter().rev().copied());
             assert_eq!(backwards.round(), expected, "{terms:?} backwards");
         }
     }
@@ -225,10 +225,10 @@ mod tests {
     #[test]
     fn parts_are_the_same_whatever_order_the_sum_came_in() {
         let terms = [1e16, 0.1, -3e-9, 1.0, -1e16, 7e20, 1e-30, 0.3, -7e20];
-        let forwards = Exact::of(terms).canonical();
-        let backwards = Exact::of(terms.into_iter().rev()).canonical();
+        let forwards = Exact::from_parts(terms).canonical();
+        let backwards = Exact::from_parts(terms.into_iter().rev()).canonical();
         assert_eq!(forwards, backwards);
-        assert_eq!(forwards.round(), Exact::of(terms).round());
+        assert_eq!(forwards.round(), Exact::from_parts(terms).round());
         assert_eq!(Exact::default().canonical(), Exact::default());
     }
 
@@ -239,6 +239,6 @@ mod tests {
         for number in numbers {
             squares.add_product(number, number);
         }
-        assert_eq!(spread(7, &Exact::of(numbers), &squares), 0.0);
+        assert_eq!(spread(7, &Exact::from_parts(numbers), &squares), 0.0);
     }
 }

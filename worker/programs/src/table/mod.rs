@@ -60,7 +60,7 @@ pub(crate) struct Missing {
 
 impl Missing {
     /// Parses the text of the parameter.
-    pub(crate) fn of(list: &str) -> Self {
+    pub(crate) fn from_list(list: &str) -> Self {
         let texts = list.split(',').map(|text| text.trim().as_bytes().to_vec());
         let texts: Vec<_> = texts.collect();
         Self {

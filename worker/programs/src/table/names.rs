@@ -197,7 +197,7 @@ pub(crate) struct Listed {
 }
 
 impl Listed {
-    pub(crate) fn of(list: &str) -> Self {
+    pub(crate) fn from_list(list: &str) -> Self {
         Self {
             names: names(list),
             whole: list.trim().to_owned(),

@@ -71,7 +71,7 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
 const NOT_URL_LINES: &str = "term-vector.not-url-lines";
 
 fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError> {
-    let how = Reading::of(parameters);
+    let how = Reading::from_parameters(parameters);
     let mut stop = HashSet::new();
     let stop_words = stop::text(parameters.text("stop-words"));
     scan_folded(how, stop_words.as_bytes(), &mut Vec::new(), |word| {

@@ -26,7 +26,7 @@ type Fields<'l> = [Cow<'l, [u8]>; NAMES];
 
 /// What is asked of each line.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct LineQuery {
     pub(super) condition: Option<(Expression, Vec<usize>)>,
     /// What is counted in place of a field.
     pub(super) key: Option<(Expression, Vec<usize>)>,
@@ -35,9 +35,9 @@ pub(super) struct Asked {
     pub(super) missing: Missing,
 }
 
-impl Asked {
+impl LineQuery {
     /// Reads the parameters, or returns `None` if they have no expression.
-    pub(super) fn of(parameters: &Parameters) -> Result<Option<Self>, ParameterError> {
+    pub(super) fn from_parameters(parameters: &Parameters) -> Result<Option<Self>, ParameterError> {
         let (names, fields): (Vec<_>, Vec<_>) = names().unzip();
         let header = CsvHeader::parse(names.join(",").as_bytes(), true)
             .ok()
@@ -65,7 +65,7 @@ impl Asked {
             condition,
             key,
             used,
-            missing: Missing::of("-"),
+            missing: Missing::from_list("-"),
         }))
     }
 

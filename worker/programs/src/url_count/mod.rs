@@ -20,7 +20,7 @@ use crate::entry::{Format, ProgramEntry, Steps};
 use crate::parameters::{ParameterError, ParameterKind, ParameterSpec, Parameters};
 use crate::sort;
 use crate::table::text;
-use asked::Asked;
+use asked::LineQuery;
 
 pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
     parameters: &[
@@ -83,7 +83,7 @@ fn build(parameters: &Parameters) -> Result<Box<dyn Executable>, ParameterError>
         field: named.map_or(Field::Url, |(_, field)| field),
         bytes: parameters.is_true("bytes"),
         cuts_query: !parameters.is_true(QUERY.name),
-        asked: Asked::of(parameters)?,
+        asked: LineQuery::from_parameters(parameters)?,
     })))
 }
 
@@ -108,7 +108,7 @@ struct UrlCount {
     bytes: bool,
     /// Whether addresses are counted without their query.
     cuts_query: bool,
-    asked: Option<Asked>,
+    asked: Option<LineQuery>,
 }
 
 impl UrlCount {

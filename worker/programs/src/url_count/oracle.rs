@@ -8,7 +8,7 @@ use regex::bytes::Regex;
 use serde_json::Value;
 use vivat_engine::log::{Times, escaped, unescaped};
 
-use super::asked::{Asked, names};
+use super::asked::{LineQuery, names};
 use crate::ask;
 use crate::entry::OracleInput;
 use crate::oracles::{lines, part_of};
@@ -208,7 +208,7 @@ fn extended(line: &[u8], names: &[Vec<u8>]) -> Option<Line> {
 /// Returns the key to count a line under, or `None` if the condition excludes the line.
 fn asked_key(
     parameters: &Parameters,
-    asked: Option<&Asked>,
+    asked: Option<&LineQuery>,
     (line, has_escapes): &Line,
 ) -> io::Result<Option<Vec<u8>>> {
     let logged = |name: &str| &line[name.trim_start_matches("user-")];
@@ -248,7 +248,7 @@ pub(super) fn oracle(
     out: &mut dyn Write,
 ) -> io::Result<()> {
     let shapes = Shapes::new().map_err(io::Error::other)?;
-    let asked = Asked::of(parameters).map_err(io::Error::other)?;
+    let asked = LineQuery::from_parameters(parameters).map_err(io::Error::other)?;
     let mut sums: BTreeMap<Vec<u8>, (u64, u128)> = BTreeMap::new();
     for input in inputs {
         let mut names: Vec<Vec<u8>> = Vec::new();

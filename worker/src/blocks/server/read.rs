@@ -43,7 +43,7 @@ impl BlockServer {
         let id: BlockId = required(request.block, "block")?.into();
         self.admit(caller, id.dataset, BlockRight::Read, own(request.ticket))?;
         if is_running_log(id) {
-            let end = self.attempts.look(|held| held.log_end(id));
+            let end = self.attempts.read(|held| held.log_end(id));
             return match end {
                 Some(end) => Ok(of_running(id, end.get(LOG_END_BYTES_MAX))),
                 None => Err(not_running()),

@@ -14,7 +14,7 @@ use vivat_shared::ids::DatasetId;
 use vivat_shared::stage::{StageInput, StageSpec};
 
 use super::unreadable;
-use super::writer::Part;
+use super::writer::PartWriter;
 use crate::held::Grant;
 use crate::results::{Journal, Source};
 use crate::runner::{Fault, Runner};
@@ -36,7 +36,7 @@ pub(super) fn stage(slots: u32) -> StageSpec {
     }
 }
 
-pub(super) fn append_journal(part: &mut Part<'_>, journal: &Journal) -> io::Result<()> {
+pub(super) fn append_journal(part: &mut PartWriter<'_>, journal: &Journal) -> io::Result<()> {
     let json = journal.encode();
     part.write_all(&json)?;
     part.write_all(&(json.len() as u64).to_le_bytes())
@@ -45,7 +45,7 @@ pub(super) fn append_journal(part: &mut Part<'_>, journal: &Journal) -> io::Resu
 impl Runner {
     pub(super) fn assemble_dataset(
         &self,
-        mut part: Part<'_>,
+        mut part: PartWriter<'_>,
         grant: &Arc<Grant>,
         parts: DatasetId,
         tasks: u32,
@@ -138,7 +138,7 @@ impl Run {
 
 /// Copies the files that begin in this task's share of all bytes.
 fn copy_share(
-    part: &mut Part<'_>,
+    part: &mut PartWriter<'_>,
     journal: &Journal,
     (task, tasks): (u32, u32),
     opener: &dyn InputOpener,
@@ -169,7 +169,7 @@ fn copy_share(
     runs.iter().try_for_each(|run| run.read(opener, &mut write))
 }
 
-fn write_list(part: &mut Part<'_>, journal: Journal, grant: &Grant) -> io::Result<()> {
+fn write_list(part: &mut PartWriter<'_>, journal: Journal, grant: &Grant) -> io::Result<()> {
     let files = journal.files().map(|it| DatasetFile {
         name: it.name.clone(),
         bytes: it.bytes,

@@ -93,7 +93,7 @@ impl Runner {
             .flatten();
         Ok(Outcome::Staged(Box::new(StagedPlan {
             stages,
-            plan: self.hand_on(grant, (work.output, 0), plan)?,
+            plan: self.store_broadcast(grant, (work.output, 0), plan)?,
             input_bytes,
             counters: [(INPUTS_REUSED.to_owned(), reused.inputs.len() as u64)].into(),
             replaces,
@@ -171,7 +171,7 @@ impl Runner {
             .unwrap_or_default();
         let files = inputs
             .iter()
-            .map(|it| PlannedFile::of(it.file.clone()))
+            .map(|it| PlannedFile::from_file(it.file.clone()))
             .collect();
         let table = self.whole_input(
             grant,
@@ -204,7 +204,7 @@ impl Runner {
             Some(written) => self.earlier_output(grant, written)?.files,
         };
         let split_bytes = reading_of(step)?.table.split_bytes(grant.spec.split_bytes);
-        let combining = Combining::of(&files, split_bytes, Sharing::Nothing);
+        let combining = Combining::for_files(&files, split_bytes, Sharing::Nothing);
         let mut chunks: Vec<PlanChunk> = Vec::new();
         let (_, last) = write_plan(
             self,

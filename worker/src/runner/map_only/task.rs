@@ -20,7 +20,7 @@ use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
 use vivat_shared::stage::StageWork;
 use vivat_shared::task_settings::{self, KEEP_GOING, names_results};
 
-use super::writer::{Part, Writer};
+use super::writer::{PartWriter, Writer};
 use super::{Item, Plan, dataset, keeps_records, unreadable};
 use crate::held::Grant;
 use crate::results::{Journal, Recipe, Record};
@@ -58,7 +58,7 @@ impl Runner {
         work: &StageWork,
         slot: &SlotContext,
     ) -> Result<Result<ReduceReport, EngineError>, Fault> {
-        let part = Part {
+        let part = PartWriter {
             out,
             sums: PartOutput::default(),
         };

@@ -22,12 +22,12 @@ const JOURNAL_INTERVAL: Duration = Duration::from_millis(500);
 const JOURNAL_SHARE: u32 = 20;
 
 /// A task's part, with its size and checksum so far.
-pub(super) struct Part<'t> {
+pub(super) struct PartWriter<'t> {
     pub out: &'t mut dyn Write,
     pub sums: PartOutput,
 }
 
-impl Write for Part<'_> {
+impl Write for PartWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.out.write_all(bytes)?;
         self.sums.bytes += bytes.len() as u64;
@@ -42,7 +42,7 @@ impl Write for Part<'_> {
 
 pub(super) struct Writer<'t> {
     grant: &'t Grant,
-    pub part: Part<'t>,
+    pub part: PartWriter<'t>,
     pub store: Option<Box<dyn ResultStore>>,
     pub has_names: bool,
     pub journal: Journal,
@@ -61,7 +61,7 @@ pub(super) struct Writer<'t> {
 impl<'t> Writer<'t> {
     pub fn new(
         grant: &'t Grant,
-        part: Part<'t>,
+        part: PartWriter<'t>,
         store: Option<Box<dyn ResultStore>>,
         has_names: bool,
     ) -> Self {

@@ -9,7 +9,7 @@ use vivat_shared::attempt::{CommittedPart, OutputIdentity};
 use vivat_shared::cause::FailureCause;
 
 use super::{Manifest, ObjectOutput, SUCCESS, identity};
-use crate::remote::{RemoteError, RemoteObject, patiently, soon};
+use crate::remote::{RemoteError, RemoteObject, retry_for, soon};
 use crate::sink::Origins;
 use crate::sink::manifest::MANIFEST;
 
@@ -84,7 +84,7 @@ impl ObjectOutput {
         for (partition, part) in (0_u32..).zip(parts) {
             let key = self.key(partition, part.attempt);
             let object = self.object(&key)?;
-            let detail = match patiently(|| object.look()).await {
+            let detail = match retry_for(|| object.look()).await {
                 Ok((found, _)) if found.bytes == part.output.bytes => continue,
                 Ok((found, _)) => format!(
                     "{key} has {} bytes, but {} were reported",
@@ -170,8 +170,8 @@ async fn put(object: &RemoteObject, bytes: Vec<u8>, mode: PutMode) -> Result<(),
             .put_opts(&object.path, payload.clone(), options);
         soon(put).await.map(|_| ())
     };
-    match patiently(|| put(mode.clone())).await {
-        Err(RemoteError::Unsupported) => patiently(|| put(PutMode::Overwrite)).await,
+    match retry_for(|| put(mode.clone())).await {
+        Err(RemoteError::Unsupported) => retry_for(|| put(PutMode::Overwrite)).await,
         ended => ended,
     }
 }

@@ -12,7 +12,7 @@ use object_store::{ObjectStoreExt, WriteMultipart};
 use vivat_shared::cause::FailureCause;
 
 use super::{MANIFEST, MANIFEST_BYTES_MAX, ObjectOutput, ObjectPart, SUCCESS, delete};
-use crate::remote::{RemoteError, RemoteObject, patiently, soon};
+use crate::remote::{RemoteError, RemoteObject, retry_for, soon};
 use crate::results::{
     Journal, Listing, PENDING, PendingFile, ResultFile, ResultStore, Stat, is_allowed,
 };
@@ -39,7 +39,7 @@ impl ObjectOutput {
 
     pub(super) async fn list_below(&self, folder: &str) -> Result<Listing, RemoteError> {
         let (top, prefix) = (self.at(folder)?, self.prefix()?);
-        let found = patiently(|| top.store.list(&top.path, true, LISTED_MAX)).await?;
+        let found = retry_for(|| top.store.list(&top.path, true, LISTED_MAX)).await?;
         let found = found
             .iter()
             .filter(|it| it.location != prefix)
@@ -59,7 +59,7 @@ impl ObjectOutput {
 
     async fn bytes_of(&self, key: &str) -> Result<Option<Vec<u8>>, RemoteError> {
         let object = self.at(key)?;
-        match patiently(|| object.read(MANIFEST_BYTES_MAX)).await {
+        match retry_for(|| object.read(MANIFEST_BYTES_MAX)).await {
             Err(RemoteError::NotFound) => Ok(None),
             read => read.map(|(bytes, _)| Some(bytes)),
         }
@@ -96,7 +96,7 @@ impl ObjectOutput {
 
     pub(super) async fn copy_files(&self, journal: &Journal) -> Result<(), RemoteError> {
         let pending = stream::iter(journal.files().filter(|file| file.at.is_some()));
-        let copy = |file| patiently(move || self.copy(file));
+        let copy = |file| retry_for(move || self.copy(file));
         pending
             .map(Ok)
             .try_for_each_concurrent(CALLS_AT_ONCE, copy)

@@ -35,7 +35,7 @@ use vivat_shared::limits::INPUT_FILES_MAX;
 use vivat_shared::stage::is_suffix;
 
 use super::manifest::{MANIFEST, Manifest, ManifestError, SUCCESS};
-use crate::remote::{Location, RemoteError, RemoteObject, Stores, Waiting, patiently, soon};
+use crate::remote::{Location, RemoteError, RemoteObject, Stores, Waiting, retry_for, soon};
 use crate::results::PENDING;
 
 pub(crate) use part::ObjectPart;
@@ -219,7 +219,7 @@ impl ObjectOutput {
     /// Reads the manifest with its metadata, or returns `None` if there is none.
     async fn manifest(&self) -> Result<Option<(Manifest, ObjectMeta)>, RemoteError> {
         let object = self.object(MANIFEST)?;
-        let read = patiently(|| object.read(MANIFEST_BYTES_MAX)).await;
+        let read = retry_for(|| object.read(MANIFEST_BYTES_MAX)).await;
         let (json, meta) = match read {
             Ok(read) => read,
             Err(RemoteError::NotFound) => return Ok(None),
@@ -236,7 +236,7 @@ impl ObjectOutput {
     /// Lists the objects directly below the prefix.
     async fn list(&self) -> Result<Vec<ObjectMeta>, RemoteError> {
         let prefix = self.stores.object(&self.location)?;
-        patiently(|| async {
+        retry_for(|| async {
             let listed = prefix.store.objects.list_with_delimiter(Some(&prefix.path));
             let mut found = soon(listed).await?.objects;
             found.retain(|object| object.location != prefix.path);
@@ -251,7 +251,7 @@ impl ObjectOutput {
         let keep: Vec<&str> = named
             .iter()
             .flat_map(|manifest| manifest.parts())
-            .filter_map(super::manifest::Part::key)
+            .filter_map(super::manifest::ManifestPart::key)
             .collect();
         let unwanted = |object: &ObjectMeta| {
             let name = object.location.filename().unwrap_or_default();
@@ -276,7 +276,7 @@ impl ObjectOutput {
 }
 
 async fn delete(object: &RemoteObject) -> Result<(), RemoteError> {
-    let deleted = patiently(|| soon(object.store.objects.delete(&object.path))).await;
+    let deleted = retry_for(|| soon(object.store.objects.delete(&object.path))).await;
     match deleted {
         Err(RemoteError::NotFound) => Ok(()),
         deleted => deleted,

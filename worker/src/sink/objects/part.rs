@@ -7,7 +7,7 @@ use object_store::multipart::PartId;
 use object_store::{MultipartId, ObjectStoreExt, PutPayload};
 use tokio::task::JoinHandle;
 
-use crate::remote::{RemoteError, RemoteObject, Waiting, patiently, soon};
+use crate::remote::{RemoteError, RemoteObject, Waiting, retry_for, soon};
 
 /// Size of the first pieces: above the 5 MiB that stores require.
 const PIECE_BYTES: usize = 8 * 1024 * 1024;
@@ -60,7 +60,7 @@ impl ObjectPart {
                 let put = object.store.objects.put(&object.path, payload.clone());
                 soon(put).await.map(|_| ())
             };
-            return self.waiting.wait(patiently(put))?;
+            return self.waiting.wait(retry_for(put))?;
         };
         let ended = self.end(&mut upload);
         if ended.is_err() {
@@ -94,7 +94,7 @@ impl ObjectPart {
                 Err(error) => Err(error),
             }
         };
-        self.waiting.wait(patiently(complete))?
+        self.waiting.wait(retry_for(complete))?
     }
 
     /// Starts to send a piece. Waits first if too many are being sent.
@@ -113,7 +113,7 @@ impl ObjectPart {
             };
             let put = || soon(multipart.put_part(&object.path, &id, number, payload.clone()));
             tokio::select! {
-                sent = patiently(put) => sent,
+                sent = retry_for(put) => sent,
                 () = stopped.cancelled() => Err(crate::remote::stopped()),
             }
         };
@@ -141,7 +141,7 @@ impl ObjectPart {
             soon(multipart.create_multipart(&object.path)).await
         };
         Ok(Upload {
-            id: self.waiting.wait(patiently(create))??,
+            id: self.waiting.wait(retry_for(create))??,
             done: Vec::new(),
             under_way: VecDeque::new(),
             begun: 0,

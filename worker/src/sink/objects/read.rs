@@ -10,8 +10,8 @@ use futures_util::StreamExt;
 use vivat_shared::cause::FailureCause;
 
 use super::{MANIFEST, MANIFEST_BYTES_MAX, Manifest, SUCCESS};
-use crate::remote::{Location, RemoteError, RemoteObject, Stores, patiently, shown};
-use crate::sink::manifest::Part;
+use crate::remote::{Location, RemoteError, RemoteObject, Stores, retry_for, shown};
+use crate::sink::manifest::ManifestPart;
 use crate::sink::part_name;
 
 /// How many tries at one part may make no progress, in total.
@@ -51,14 +51,14 @@ impl ObjectResult {
         let failed = |error: RemoteError| error.of_input(&display);
         let prefix = Stores::default().object(&location).map_err(failed)?;
         let (manifest, success) = (prefix.below(MANIFEST), prefix.below(SUCCESS));
-        let read = patiently(|| manifest.read(MANIFEST_BYTES_MAX)).await;
+        let read = retry_for(|| manifest.read(MANIFEST_BYTES_MAX)).await;
         let (json, _) = read.map_err(failed)?;
         let invalid = |detail: &str| FailureCause::InvalidInput {
             path: display.clone(),
             detail: detail.to_owned(),
         };
         let manifest = Manifest::decode(&json).map_err(|error| invalid(&error.to_string()))?;
-        match patiently(|| success.look()).await {
+        match retry_for(|| success.look()).await {
             Ok(_) => {}
             Err(RemoteError::NotFound) => return Err(invalid("the output is not complete")),
             Err(error) => return Err(failed(error)),
@@ -105,7 +105,7 @@ impl ObjectResult {
 
     async fn copy_part(
         &self,
-        part: &Part,
+        part: &ManifestPart,
         write: &mut impl FnMut(&[u8]) -> io::Result<()>,
     ) -> Result<(), ReadError> {
         let Some(key) = part.key() else {
@@ -177,7 +177,7 @@ impl Copy {
     ) -> Result<(), CopyError> {
         let range = self.position..self.bytes;
         let object = &self.object;
-        let got = patiently(|| object.get(Some(range.clone()))).await;
+        let got = retry_for(|| object.get(Some(range.clone()))).await;
         let (_, mut pieces) = got.map_err(ControlFlow::Continue)?;
         while let Some(piece) = pieces.next().await {
             let piece = piece.map_err(ControlFlow::Continue)?;

@@ -168,10 +168,10 @@ impl BlockReader {
     }
 
     /// Reports the copy as damaged and moves it aside.
-    pub(crate) fn condemn(&self, damage: Damage) -> StoreError {
+    pub(crate) fn mark_damaged(&self, damage: Damage) -> StoreError {
         let block = self.summary.id;
         // The result does not matter: if the copy is gone already, nobody else can read it.
-        self.store.condemn(block, self.generation, damage);
+        self.store.mark_damaged(block, self.generation, damage);
         StoreError::Damaged { block, damage }
     }
 
@@ -182,7 +182,7 @@ impl BlockReader {
         if let Err(error) = self.file.read_exact_at(&mut data, at) {
             if error.kind() == io::ErrorKind::UnexpectedEof {
                 let found = self.file.metadata().map_or(at, |metadata| metadata.len());
-                return Err(self.condemn(Damage::Length { found }));
+                return Err(self.mark_damaged(Damage::Length { found }));
             }
             let path = self.store.inner.layout.block(self.summary.id);
             return Err(StoreError::io("read", &path)(error));
@@ -192,7 +192,7 @@ impl BlockReader {
         for ((chunk, expected), number) in chunks.zip(sums).zip(0..) {
             let found = crc32c::crc32c(chunk);
             if found != *expected {
-                return Err(self.condemn(Damage::Chunk {
+                return Err(self.mark_damaged(Damage::Chunk {
                     offset: range.start + number * CHUNK_BYTES,
                     expected: *expected,
                     found,
@@ -228,7 +228,7 @@ impl BlockStream<'_> {
             *sum = crc32c::crc32c_append(*sum, &piece);
             let (found, expected) = (*sum, self.reader.summary.crc32c);
             if self.range.is_empty() && found != expected {
-                return Err(self.reader.condemn(Damage::Whole { expected, found }));
+                return Err(self.reader.mark_damaged(Damage::Whole { expected, found }));
             }
         }
         Ok(piece)

@@ -103,7 +103,7 @@ impl Sums<'_> {
         Typed::new(ident(format!("sum{number}")), data_type)
     }
 
-    fn of(&mut self, function: fn(Expr) -> Expr, value: Expr, data_type: DataType) -> Typed {
+    fn aggregate(&mut self, function: fn(Expr) -> Expr, value: Expr, data_type: DataType) -> Typed {
         let argument = self.argument(value);
         self.call(function(argument), data_type)
     }
@@ -123,8 +123,8 @@ impl Sums<'_> {
         let number = |it: &Column| self.translator.number(it.value.clone(), &it.name);
         let present = column.value.clone().present();
         let value = match aggregate.function {
-            Function::Count => self.of(count, present.expr, DataType::Int64),
-            Function::DistinctCount => self.of(count_distinct, present.expr, DataType::Int64),
+            Function::Count => self.aggregate(count, present.expr, DataType::Int64),
+            Function::DistinctCount => self.aggregate(count_distinct, present.expr, DataType::Int64),
             Function::Sum => self.sum(number(column)?),
             Function::Mean => self.mean(number(column)?),
             Function::WeightedMean => {
@@ -132,9 +132,9 @@ impl Sums<'_> {
                 self.weighted_mean(number(column)?, number(weight)?)?
             }
             Function::Variance => {
-                self.of(var_sample, number(column)?.float().expr, DataType::Float64)
+                self.aggregate(var_sample, number(column)?.float().expr, DataType::Float64)
             }
-            Function::Deviation => self.of(stddev, number(column)?.float().expr, DataType::Float64),
+            Function::Deviation => self.aggregate(stddev, number(column)?.float().expr, DataType::Float64),
             Function::Min => self.extreme(present, &column.name, false)?,
             Function::Max => self.extreme(present, &column.name, true)?,
             Function::First => {
@@ -168,12 +168,12 @@ impl Sums<'_> {
             }
             (None, _) => (number.float().expr, DataType::Float64),
         };
-        self.of(sum, term, data_type)
+        self.aggregate(sum, term, data_type)
     }
 
     /// The quotient of two whole numbers is rounded once: the mean of 0.1, 0.2 and 0.3 is 0.2.
     fn mean(&mut self, number: Typed) -> Typed {
-        let rows = self.of(count, number.expr.clone(), DataType::Int64);
+        let rows = self.aggregate(count, number.expr.clone(), DataType::Int64);
         let (total, rows) = (self.sum(number), rows.float().expr);
         let quotient = match total.data_type {
             DataType::Decimal128(_, places @ 1..=MEAN_PLACES_MAX) => {
@@ -194,8 +194,8 @@ impl Sums<'_> {
     fn weighted_mean(&mut self, number: Typed, weight: Typed) -> Result<Typed> {
         let (number, weight) = (number.float().expr, weight.float().expr);
         let used = when(number.clone().is_not_null(), weight.clone()).end()?;
-        let weights = self.of(sum, used, DataType::Float64).expr;
-        let total = self.of(sum, number * weight, DataType::Float64).expr;
+        let weights = self.aggregate(sum, used, DataType::Float64).expr;
+        let total = self.aggregate(sum, number * weight, DataType::Float64).expr;
         Ok(Typed::new(
             total / nullif(weights, lit(0.0)),
             DataType::Float64,
@@ -204,7 +204,7 @@ impl Sums<'_> {
 
     fn extreme(&mut self, value: Typed, name: &str, is_max: bool) -> Result<Typed> {
         if is_ordered_by_type(&value.data_type) {
-            return Ok(self.of(if is_max { max } else { min }, value.expr, value.data_type));
+            return Ok(self.aggregate(if is_max { max } else { min }, value.expr, value.data_type));
         }
         let (bound, value) = (Bound::of_column(name), calls::text(value, false));
         let arguments = Translator::new(vec![value.clone()], self.scope).arguments(&bound);

@@ -23,7 +23,7 @@ use crate::source::Table;
 
 /// A program with its parameters, and how its result is written.
 #[derive(Debug, Clone)]
-pub(crate) struct Asked {
+pub(crate) struct ProgramQuery {
     pub(crate) question: Question,
     /// The format can hold structs, so they need not become `outer.inner`.
     pub(crate) keeps_structs: bool,
@@ -31,7 +31,7 @@ pub(crate) struct Asked {
     pub(crate) is_in_key_order: bool,
 }
 
-impl Asked {
+impl ProgramQuery {
     /// Returns the plan. `tables` are the one table, or the left and the right one. A small result
     /// is always ordered, because that costs nothing.
     pub(crate) fn plan(&self, tables: &[Table], is_small: bool) -> Result<(LogicalPlan, Layout)> {
@@ -60,7 +60,7 @@ impl Asked {
 }
 
 /// Returns the columns of the result.
-fn shown(asked: &Asked, scope: &Scope) -> Vec<scope::Column> {
+fn shown(asked: &ProgramQuery, scope: &Scope) -> Vec<scope::Column> {
     match asked.keeps_structs {
         true => scope.whole.clone(),
         false => scope.flat(),

@@ -7,7 +7,7 @@ use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlanBuilder, SortEx
 use vivat_programs::question::Order;
 
 use super::scope::{Column, Origin, Rows, Scope};
-use super::{Asked, calls, shown};
+use super::{ProgramQuery, calls, shown};
 
 /// The order of rows for which none is asked.
 #[derive(Debug, Clone, Copy)]
@@ -25,7 +25,7 @@ pub(super) fn is_ordered_by_type(data_type: &DataType) -> bool {
 
 /// Returns the plan of the result, and its columns.
 pub(super) fn ordered(
-    asked: &Asked,
+    asked: &ProgramQuery,
     Rows { plan, mut scope }: Rows,
     natural: Natural,
     is_ordered: bool,

@@ -11,7 +11,7 @@ use vivat_engine::json_object::column_name;
 use vivat_mapreduce::{CsvHeader, ProgramError};
 use vivat_programs::question::Bound;
 
-use super::Asked;
+use super::ProgramQuery;
 use super::calls::{self, Calls, Refusal};
 use super::expression::{Translator, Typed};
 use crate::source::{FILE, HAS_JSON, ROW, SAME_AS, Table};
@@ -38,7 +38,7 @@ pub(super) struct Column {
 
 impl Column {
     /// Returns true if its decimals have more places than they need only because of their type.
-    pub(super) fn is_trimmed(&self, asked: &Asked) -> bool {
+    pub(super) fn is_trimmed(&self, asked: &ProgramQuery) -> bool {
         match self.origin {
             Origin::Stated => false,
             Origin::Inferred | Origin::Json => !asked.keeps_structs,

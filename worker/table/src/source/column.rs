@@ -60,7 +60,7 @@ impl Column {
         };
         Self {
             builder,
-            values: Values::of(&data_type),
+            values: Values::from_data_type(&data_type),
             data_type,
         }
     }
@@ -244,7 +244,7 @@ mod tests {
                 let Some(number) = short_number(text.as_bytes(), places) else {
                     continue;
                 };
-                let mut values = Values::of(&data_type);
+                let mut values = Values::from_data_type(&data_type);
                 values.add(&text);
                 assert_eq!(values.data_type(), data_type, "{text}");
                 assert_eq!(Some(number.into()), decimal(&text, places), "{text}");

@@ -10,7 +10,7 @@ use vivat_shared::attempt::Counters;
 use vivat_shared::passed_over::PassedOver;
 
 use super::column::Column;
-use super::look::{Columns, Seen};
+use super::look::{Columns, RecordCounter};
 use super::text::{Batches, NO_UTF_8};
 use super::values::Values;
 use crate::names::distinct;
@@ -41,8 +41,8 @@ impl Header {
 }
 
 impl Columns for Header {
-    fn read(&mut self, split: &FileSplit, seen: &mut Seen<'_>) -> Result<Counters, EngineError> {
-        split.rows(&mut Looker {
+    fn read(&mut self, split: &FileSplit, seen: &mut RecordCounter<'_>) -> Result<Counters, EngineError> {
+        split.rows(&mut HeaderInspector {
             header: self,
             of_file: Vec::new(),
             seen,
@@ -67,14 +67,14 @@ impl Columns for Header {
     }
 }
 
-struct Looker<'l, 's> {
+struct HeaderInspector<'l, 's> {
     header: &'l mut Header,
     /// The positions of the file's columns.
     of_file: Vec<usize>,
-    seen: &'l mut Seen<'s>,
+    seen: &'l mut RecordCounter<'s>,
 }
 
-impl Rows for Looker<'_, '_> {
+impl Rows for HeaderInspector<'_, '_> {
     fn header(&mut self, header: &[Vec<u8>]) -> Result<(), EngineError> {
         let names = names_of(header).into_iter();
         self.of_file = names.map(|name| self.header.position(name)).collect();

@@ -32,7 +32,7 @@ pub(super) fn with_all_rows(footer: ParquetMetaData) -> Arc<ParquetMetaData> {
 
 /// Spark writes years such as 9999 into 96-bit times. Nanoseconds cannot hold them, and Spark has
 /// none.
-pub(super) fn is_of_spark(footer: &ParquetMetaData) -> bool {
+pub(super) fn is_written_by_spark(footer: &ParquetMetaData) -> bool {
     let mut keys = footer
         .file_metadata()
         .key_value_metadata()
@@ -46,6 +46,6 @@ pub(super) fn schema_of(footer: &ParquetMetaData) -> Result<Schema, ParquetError
     let of_file = footer.file_metadata();
     let schema = parquet_to_arrow_schema(of_file.schema_descr(), of_file.key_value_metadata())?;
     let coarse = Int96Coercer::new(of_file.schema_descr(), &schema, &TimeUnit::Microsecond);
-    let coarse = is_of_spark(footer).then(|| coarse.coerce()).flatten();
+    let coarse = is_written_by_spark(footer).then(|| coarse.coerce()).flatten();
     Ok(coarse.unwrap_or(schema))
 }

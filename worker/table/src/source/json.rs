@@ -17,7 +17,7 @@ use vivat_shared::shown::shown;
 
 use super::HAS_JSON;
 use super::column::{Column, misfit};
-use super::look::{Columns, Seen};
+use super::look::{Columns, RecordCounter};
 use super::text::Batches;
 use super::values::Values;
 
@@ -58,7 +58,7 @@ impl Object {
 }
 
 impl Columns for Object {
-    fn read(&mut self, split: &FileSplit, seen: &mut Seen<'_>) -> Result<Counters, EngineError> {
+    fn read(&mut self, split: &FileSplit, seen: &mut RecordCounter<'_>) -> Result<Counters, EngineError> {
         each_object(split, |json, offset| {
             self.add(json, 0)?;
             if let Some((key, _)) = self.fields.get(FIELDS_MAX) {

@@ -5,15 +5,15 @@ use vivat_engine::{EngineError, FileSplit, WholeFile};
 use vivat_shared::attempt::Counters;
 
 use super::column::Column;
-use super::look::Found;
+use super::look::Inferred;
 use super::text::{Batches, NO_UTF_8};
 
 /// A guess, from which the number of lines is estimated.
 const LINE_BYTES: u64 = 80;
 
-pub(super) fn found(files: &[WholeFile]) -> Found {
+pub(super) fn found(files: &[WholeFile]) -> Inferred {
     let lines = files.iter().map(|it| it.file.bytes / LINE_BYTES + 1).sum();
-    Found::new(vec![Field::new("line", DataType::Utf8, true)], lines, files)
+    Inferred::new(vec![Field::new("line", DataType::Utf8, true)], lines, files)
 }
 
 pub(super) fn read(split: &FileSplit, batches: &mut Batches<'_>) -> Result<Counters, EngineError> {

@@ -25,7 +25,7 @@ const SPLITS_AT_ONCE: usize = 64;
 
 /// What a plan has for looking at its inputs.
 #[derive(Clone, Copy)]
-pub(crate) struct Looking<'t> {
+pub(crate) struct Inspection<'t> {
     pub(crate) runtime: &'t Runtime,
     pub(crate) threads: NonZeroUsize,
     pub(crate) cancel: &'t CancelFlag,
@@ -33,7 +33,7 @@ pub(crate) struct Looking<'t> {
 
 /// What a format has found out about its files.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct Inferred {
     pub(super) schema: SchemaRef,
     pub(super) statistics: Statistics,
     /// The rows, and what the readers passed over.
@@ -45,7 +45,7 @@ pub(super) struct Found {
     pub(super) is_of_spark: bool,
 }
 
-impl Found {
+impl Inferred {
     /// Returns a complete table of about this many rows, by which joins choose their smaller side.
     pub(super) fn new(columns: Vec<Field>, rows: u64, files: &[WholeFile]) -> Self {
         let schema = Arc::new(Schema::new(columns));
@@ -67,16 +67,16 @@ impl Found {
 /// The columns of some records of a text.
 pub(super) trait Columns: Default + Send {
     /// Adds the records of a split, and tells `seen` of each. Returns what it passed over.
-    fn read(&mut self, split: &FileSplit, seen: &mut Seen<'_>) -> Result<Counters, EngineError>;
+    fn read(&mut self, split: &FileSplit, seen: &mut RecordCounter<'_>) -> Result<Counters, EngineError>;
     /// Adds the records that follow.
     fn merge(&mut self, later: Self);
     fn fields(&self) -> Vec<Field>;
-    /// See [`Found::is_undecided`].
+    /// See [`Inferred::is_undecided`].
     fn is_undecided(&self) -> bool;
 }
 
 /// Counts the records of a split while its columns are looked for.
-pub(super) struct Seen<'t> {
+pub(super) struct RecordCounter<'t> {
     cancel: &'t CancelFlag,
     records_max: u64,
     records: u64,
@@ -84,7 +84,7 @@ pub(super) struct Seen<'t> {
     offset: u64,
 }
 
-impl<'t> Seen<'t> {
+impl<'t> RecordCounter<'t> {
     pub(super) fn new(cancel: &'t CancelFlag, records_max: u64) -> Self {
         Self {
             cancel,
@@ -105,22 +105,22 @@ impl<'t> Seen<'t> {
 }
 
 /// An input, while it is looked at.
-pub(crate) struct Looked {
+pub(crate) struct InspectedInput {
     name: String,
     format: Option<TableFormat>,
     settings: Settings,
     files: Vec<WholeFile>,
     /// Where each file may be split.
     cuts: Vec<Vec<u64>>,
-    found: Found,
+    found: Inferred,
 }
 
-impl Looked {
+impl InspectedInput {
     /// Finds the format, and the columns of the first records of each file.
     pub(crate) fn sample(
         (name, input): (String, WholeInput),
         settings: Settings,
-        looking: Looking<'_>,
+        looking: Inspection<'_>,
     ) -> Result<Self, EngineError> {
         // An empty file has no format, and no rows.
         let mut files = input.files;
@@ -146,7 +146,7 @@ impl Looked {
     pub(crate) fn cut(
         &mut self,
         split_bytes: u64,
-        looking: Looking<'_>,
+        looking: Inspection<'_>,
     ) -> Result<(), EngineError> {
         if self.format == Some(TableFormat::Parquet) {
             return Ok(());
@@ -160,7 +160,7 @@ impl Looked {
     }
 
     /// Finds the types from all values, unless they are certain already.
-    pub(crate) fn complete(&mut self, looking: Looking<'_>) -> Result<(), EngineError> {
+    pub(crate) fn complete(&mut self, looking: Inspection<'_>) -> Result<(), EngineError> {
         match self.found.is_complete {
             true => Ok(()),
             false => self.read(u64::MAX, looking),
@@ -213,7 +213,7 @@ impl Looked {
         })
     }
 
-    fn read(&mut self, records_max: u64, looking: Looking<'_>) -> Result<(), EngineError> {
+    fn read(&mut self, records_max: u64, looking: Inspection<'_>) -> Result<(), EngineError> {
         self.found = match self.format {
             Some(TableFormat::JsonLines) => self.columns::<json::Object>(records_max, looking)?,
             Some(_) => self.columns::<csv::Header>(records_max, looking)?,
@@ -225,8 +225,8 @@ impl Looked {
     fn columns<C: Columns>(
         &self,
         records_max: u64,
-        looking: Looking<'_>,
-    ) -> Result<Found, EngineError> {
+        looking: Inspection<'_>,
+    ) -> Result<Inferred, EngineError> {
         let files = self.files.iter().zip(self.planned_files());
         let mut splits = files.flat_map(|(whole, planned)| {
             let ranges: Vec<_> = planned.splits().collect();
@@ -238,7 +238,7 @@ impl Looked {
         });
         let read = |split: &FileSplit| {
             let mut columns = C::default();
-            let mut seen = Seen::new(looking.cancel, records_max);
+            let mut seen = RecordCounter::new(looking.cancel, records_max);
             match columns.read(split, &mut seen) {
                 Err(EngineError::Cancelled) if !looking.cancel.is_cancelled() => {
                     let record_bytes = (seen.offset / seen.records).max(1);
@@ -266,7 +266,7 @@ impl Looked {
         }
         let (fields, keeps_texts) = (all.fields().into_iter(), self.settings.is_of_program);
         let fields = fields.map(|it| if keeps_texts { without_times(it) } else { it });
-        let mut found = Found::new(fields.collect(), rows, &self.files);
+        let mut found = Inferred::new(fields.collect(), rows, &self.files);
         (found.is_complete, found.is_undecided) = (sums.is_some(), all.is_undecided());
         found.counters = sums.unwrap_or_default();
         found

@@ -28,7 +28,7 @@ use vivat_shared::attempt::{Counters, InputFile};
 use vivat_shared::reading::TableFormat;
 
 pub(crate) use self::folders::Extra;
-pub(crate) use self::look::{Looked, Looking};
+pub(crate) use self::look::{InspectedInput, Inspection};
 pub(crate) use self::notes::Notes;
 pub(crate) use self::own::OwnTable;
 pub(crate) use self::scan::{Access, Scan, Table};

@@ -7,7 +7,7 @@ use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use vivat_engine::{CancelFlag, EngineError, FileSplit};
 use vivat_shared::attempt::Counters;
 
-use super::look::{Columns, Seen, without_times};
+use super::look::{Columns, RecordCounter, without_times};
 use super::text::Batches;
 use super::{add_counters, csv};
 use crate::texts::NUMBERS;
@@ -23,7 +23,7 @@ impl OwnTable {
     pub(crate) fn new(splits: Vec<FileSplit>, keeps_texts: bool) -> Result<Self, EngineError> {
         let (mut header, cancel) = (csv::Header::default(), CancelFlag::default());
         for split in &splits {
-            header.read(split, &mut Seen::new(&cancel, u64::MAX))?;
+            header.read(split, &mut RecordCounter::new(&cancel, u64::MAX))?;
         }
         let fields = header.fields().into_iter();
         let fields = fields.map(|it| match it.data_type() {

@@ -24,8 +24,8 @@ use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use vivat_engine::{EngineError, WholeFile};
 use vivat_shared::attempt::counters;
 
-use super::footer::{is_of_spark, schema_of, with_all_rows};
-use super::look::{Found, Looking};
+use super::footer::{is_written_by_spark, schema_of, with_all_rows};
+use super::look::{Inferred, Inspection};
 use super::scan::Opened;
 use super::{Notes, SAME_AS, no_table, on_thread};
 
@@ -37,8 +37,8 @@ const FOOTERS_MAX: usize = 64;
 /// Returns the columns, and for each file where its row groups begin.
 pub(super) fn look(
     files: &[WholeFile],
-    looking: Looking<'_>,
-) -> Result<(Found, Vec<Vec<u64>>), EngineError> {
+    looking: Inspection<'_>,
+) -> Result<(Inferred, Vec<Vec<u64>>), EngineError> {
     // Each column has the first file in which it occurs.
     let mut columns: Vec<(Field, &str)> = Vec::new();
     let (mut footers, mut cuts, mut rows) = (Vec::new(), Vec::new(), 0_u64);
@@ -56,7 +56,7 @@ pub(super) fn look(
         for field in schema.fields() {
             unite(&mut columns, field, (display, &schema))?;
         }
-        has_spark |= is_of_spark(&footer);
+        has_spark |= is_written_by_spark(&footer);
         rows = rows.saturating_add(footer.file_metadata().num_rows().try_into().unwrap_or(0));
         cuts.push(cuts_of(&footer, file.file.bytes));
         footers.extend((files.len() <= FOOTERS_MAX).then_some(footer));
@@ -69,7 +69,7 @@ pub(super) fn look(
     let merged = each.filter(|each| !each.is_empty());
     let merged = merged.and_then(|each| Statistics::try_merge_iter(&each, &schema).ok());
     let columns = schema.fields().iter().map(|field| Field::clone(field));
-    let mut found = Found::new(columns.collect(), rows, files);
+    let mut found = Inferred::new(columns.collect(), rows, files);
     found.statistics = merged.unwrap_or(found.statistics);
     found.is_of_spark = has_spark;
     found.counters = [(counters::MAP_INPUT_RECORDS.to_owned(), rows)].into();
@@ -91,7 +91,7 @@ fn cuts_of(footer: &ParquetMetaData, bytes: u64) -> Vec<u64> {
 fn footer(
     file: &WholeFile,
     notes: &Arc<Notes>,
-    looking: Looking<'_>,
+    looking: Inspection<'_>,
 ) -> Result<(Arc<ParquetMetaData>, Schema), ParquetError> {
     let mut reader = Reader {
         file: file.clone(),
@@ -155,7 +155,7 @@ impl ParquetFileReaderFactory for Readers {
         _: Option<usize>,
         _: &ExecutionPlanMetricsSet,
     ) -> Result<Box<dyn AsyncFileReader + Send>> {
-        let Opened { split, notes, .. } = Opened::of(&entry)?;
+        let Opened { split, notes, .. } = Opened::from_entry(&entry)?;
         let file = split.whole;
         Ok(Box::new(Reader { file, notes }))
     }

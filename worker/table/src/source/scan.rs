@@ -141,11 +141,11 @@ impl Table {
     pub(crate) fn provider(&self, spellings: &Spellings) -> Result<Arc<dyn TableProvider>> {
         let table = Arc::new(self.clone());
         let names = self.columns().iter().map(|field| field.name());
-        if names.clone().all(|name| spellings.of(name) == *name) {
+        if names.clone().all(|name| spellings.resolve(name) == *name) {
             return Ok(table);
         }
         let column = |name: &String| Expr::Column(Column::from_name(name));
-        let renamed = names.map(|name| column(name).alias(spellings.of(name)));
+        let renamed = names.map(|name| column(name).alias(spellings.resolve(name)));
         let scan = LogicalPlanBuilder::scan("files", provider_as_source(table), None)?;
         let plan = scan.project(renamed)?.build()?;
         Ok(Arc::new(ViewTable::new(plan, None)))
@@ -292,7 +292,7 @@ pub(super) struct Opened {
 }
 
 impl Opened {
-    pub(super) fn of(entry: &PartitionedFile) -> Result<Self> {
+    pub(super) fn from_entry(entry: &PartitionedFile) -> Result<Self> {
         let opened = entry.extension::<Self>().cloned();
         opened.ok_or_else(|| internal_datafusion_err!("a scan has lost its file"))
     }
@@ -311,7 +311,7 @@ pub(crate) struct Scan<'p>(&'p FileScanConfig);
 
 impl<'p> Scan<'p> {
     /// Returns the scan, if the operator is one.
-    pub(crate) fn of(plan: &'p Arc<dyn ExecutionPlan>) -> Option<Self> {
+    pub(crate) fn from_plan(plan: &'p Arc<dyn ExecutionPlan>) -> Option<Self> {
         let source = plan.downcast_ref::<DataSourceExec>()?.data_source();
         source.downcast_ref().map(Self)
     }

@@ -146,7 +146,7 @@ struct TextSource {
 
 impl FileOpener for TextSource {
     fn open(&self, entry: PartitionedFile) -> Result<FileOpenFuture> {
-        let (opened, source) = (Opened::of(&entry)?, self.clone());
+        let (opened, source) = (Opened::from_entry(&entry)?, self.clone());
         let schema = self.schema.file_schema();
         let schema = Arc::new(schema.project(&self.projection.file_indices)?);
         let open = async move {

@@ -52,7 +52,7 @@ pub(super) struct Values {
 
 impl Values {
     /// Returns values that have this type, and keep it as long as only such values are added.
-    pub(super) fn of(data_type: &DataType) -> Self {
+    pub(super) fn from_data_type(data_type: &DataType) -> Self {
         let places_of = |unit: &TimeUnit| match unit {
             TimeUnit::Nanosecond => MICRO_PLACES + 1,
             _ => 0,
@@ -133,7 +133,7 @@ impl Values {
             self.whole = self.whole.max(number.whole.len());
             self.places = self.places.max(number.part.len());
         }
-        match ValueKind::of(bytes) {
+        match ValueKind::infer(bytes) {
             ValueKind::Boolean => Kind::Boolean,
             ValueKind::Integer if text.parse::<i64>().is_ok() => Kind::Integer,
             ValueKind::Integer | ValueKind::Decimal => Kind::Decimal,

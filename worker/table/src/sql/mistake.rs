@@ -40,7 +40,7 @@ impl Mistake {
     }
 
     /// Takes the place out of a message of the parser, which has it only as text.
-    pub(crate) fn of_parser(message: &str, text: &str) -> Self {
+    pub(crate) fn from_parser(message: &str, text: &str) -> Self {
         let message = message.trim_start_matches("sql parser error: ");
         let placed = message.rsplit_once(" at Line: ").and_then(|(problem, at)| {
             let (line, column) = at.split_once(", Column: ")?;
@@ -51,7 +51,7 @@ impl Mistake {
     }
 
     /// Words an error of DataFusion for the user.
-    pub(crate) fn of_engine(error: &DataFusionError, text: &str) -> Self {
+    pub(crate) fn from_engine(error: &DataFusionError, text: &str) -> Self {
         let error = error.iter().next().unwrap_or(error);
         let mut span = error.diagnostic().and_then(|it| it.span);
         let problem = match error.find_root() {

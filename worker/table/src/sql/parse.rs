@@ -117,7 +117,7 @@ pub(crate) fn script(text: &str) -> Result<Vec<Parsed>, Mistake> {
 
 fn tokens(text: &str) -> Result<Vec<TokenWithSpan>, Mistake> {
     let tokens = Tokenizer::new(&GenericDialect, text).tokenize_with_location();
-    let mut tokens = tokens.map_err(|error| Mistake::of_parser(&error.to_string(), text))?;
+    let mut tokens = tokens.map_err(|error| Mistake::from_parser(&error.to_string(), text))?;
     tokens.retain(|it| !matches!(it.token, Token::Whitespace(_)));
     Ok(tokens)
 }
@@ -172,7 +172,7 @@ fn one(all: &str, text: String, tokens: &[TokenWithSpan]) -> Result<Parsed, Mist
         datafusion::sql::sqlparser::parser::ParserError::RecursionLimitExceeded => {
             refused(too_deep)
         }
-        error => Mistake::of_parser(
+        error => Mistake::from_parser(
             &error
                 .to_string()
                 .replace("Expected: EOF", "Expected: the end"),

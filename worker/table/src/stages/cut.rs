@@ -104,7 +104,7 @@ impl Cutter {
         if let Some(subqueries) = plan.downcast_ref::<ScalarSubqueryExec>() {
             return self.after_subqueries(subqueries);
         }
-        if let Some(scan) = Scan::of(plan) {
+        if let Some(scan) = Scan::from_plan(plan) {
             let table = scan.table().map(|table| table.name.clone());
             let is_counted = table.is_some_and(|name| self.counted.insert(name));
             return Some(Node::leaf(plan, Role::Scan { is_counted }));
@@ -204,7 +204,7 @@ impl Cutter {
 
     /// Returns true if each task can make these rows faster than a stage could pass them on.
     fn is_cheap(&self, plan: &Plan) -> bool {
-        match (Scan::of(plan), &plan.children()[..]) {
+        match (Scan::from_plan(plan), &plan.children()[..]) {
             (Some(scan), _) => {
                 let is_small = scan
                     .table()

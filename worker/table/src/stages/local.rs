@@ -83,7 +83,7 @@ impl Local<'_> {
             Role::Interleave => chained(plan, first_partitions(each(&|_| own.clone())?)),
             Role::Union => chained(plan, first_partitions(self.united(children, own)?)),
             Role::Scan { is_counted } => {
-                let scan = Scan::of(plan).map(|it| it.for_task(own, &self.access, is_counted));
+                let scan = Scan::from_plan(plan).map(|it| it.for_task(own, &self.access, is_counted));
                 scan.ok_or_else(|| internal_datafusion_err!("a scan is none"))?
             }
             Role::Source => {
@@ -145,7 +145,7 @@ impl Local<'_> {
     fn undivided(&self, plan: &Plan) -> Result<Plan> {
         let mut counted = std::collections::BTreeSet::new();
         let opened = plan.clone().transform_up(|plan| {
-            let opened = Scan::of(&plan).map(|scan| {
+            let opened = Scan::from_plan(&plan).map(|scan| {
                 let is_counted = scan
                     .table()
                     .is_some_and(|it| counted.insert(it.name.clone()));

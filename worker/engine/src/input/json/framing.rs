@@ -52,7 +52,7 @@ pub(in crate::input) fn one_a_line(text: PeekedReader, may_go_on: bool) -> Layer
     let below = Below::new(Box::new(text));
     let code = Elements {
         source: BufReader::with_capacity(READ_BYTES, below.clone()),
-        place: Place::default(),
+        place: Position::default(),
         may_go_on,
     };
     Layer::rewritten(below, Vec::new(), code, unexpected)
@@ -60,7 +60,7 @@ pub(in crate::input) fn one_a_line(text: PeekedReader, may_go_on: bool) -> Layer
 
 struct Elements {
     source: BufReader<Below>,
-    place: Place,
+    place: Position,
     may_go_on: bool,
 }
 
@@ -101,7 +101,7 @@ impl Rewrite for Elements {
 
 /// Where the next byte is.
 #[derive(Debug, Default)]
-struct Place {
+struct Position {
     /// Between the brackets around the records.
     is_in_array: bool,
     /// Number of open brackets within the current record.
@@ -115,7 +115,7 @@ struct Place {
     line_ends: usize,
 }
 
-impl Place {
+impl Position {
     /// Writes a byte if it belongs to a record.
     fn pass(&mut self, byte: u8, text: &mut Vec<u8>) {
         if self.is_quoted {

@@ -49,7 +49,7 @@ pub(crate) fn chosen(
     inputs: &[OracleInput],
     run: impl FnOnce(&[OracleInput]) -> io::Result<()>,
 ) -> io::Result<()> {
-    let view = View::of(parameters).map_err(io::Error::other)?;
+    let view = View::from_parameters(parameters).map_err(io::Error::other)?;
     viewed(&view, inputs, run)
 }
 
@@ -63,16 +63,16 @@ pub(crate) fn arithmetic(
     expression: &Expression,
     column: &dyn Fn(&str) -> ExactValue,
 ) -> ExactValue {
-    fn of(node: &mut Node, columns: &[ExactValue]) -> ExactValue {
+    fn infer_kind(node: &mut Node, columns: &[ExactValue]) -> ExactValue {
         if let Node::Column(index) = node {
             return columns[*index].clone();
         }
-        let parts = node.parts_mut().into_iter().map(|part| of(part, columns));
+        let parts = node.parts_mut().into_iter().map(|part| infer_kind(part, columns));
         let parts: Vec<ExactValue> = parts.collect();
         value::computed(node, &parts)
     }
     let columns: Vec<ExactValue> = expression.columns().map(column).collect();
-    of(&mut expression.node.clone(), &columns)
+    infer_kind(&mut expression.node.clone(), &columns)
 }
 
 /// One row of a result, and the names of its columns.

@@ -125,7 +125,7 @@ impl<'t> Scope<'t> {
 
     pub(super) fn value(&self, expression: &Expression) -> io::Result<Answer> {
         let names: Vec<&str> = expression.columns().collect();
-        self.of(&expression.node, &names)
+        self.evaluate_node(&expression.node, &names)
     }
 
     fn is_missing(&self, value: &Answer) -> bool {
@@ -136,8 +136,8 @@ impl<'t> Scope<'t> {
         }
     }
 
-    fn of(&self, node: &Node, names: &[&str]) -> io::Result<Answer> {
-        let of = |node: &Node| self.of(node, names);
+    fn evaluate_node(&self, node: &Node, names: &[&str]) -> io::Result<Answer> {
+        let of = |node: &Node| self.evaluate_node(node, names);
         let truth = |truth: Option<bool>| truth.map_or(Answer::Missing, Answer::Truth);
         Ok(match node {
             Node::Column(column) => {
@@ -197,13 +197,13 @@ impl<'t> Scope<'t> {
         names: &[&str],
         is_equality: bool,
     ) -> io::Result<Option<Ordering>> {
-        let sides = [self.of(nodes[0], names)?, self.of(nodes[1], names)?];
+        let sides = [self.evaluate_node(nodes[0], names)?, self.evaluate_node(nodes[1], names)?];
         let is_literal = nodes.map(|node| matches!(node, Node::Text(_)));
         compare(&sides, is_literal, self.missing, is_equality)
     }
 
     fn number(&self, node: &Node, names: &[&str]) -> io::Result<Option<ExactValue>> {
-        let value = self.of(node, names)?;
+        let value = self.evaluate_node(node, names)?;
         match value.number() {
             _ if self.missing.is_missing(value.text().as_bytes()) => Ok(None),
             None => wrong("a text is not a number"),
@@ -224,7 +224,7 @@ impl<'t> Scope<'t> {
     }
 
     fn call(&self, function: Function, all: &[Node], names: &[&str]) -> io::Result<Answer> {
-        let of = |place: usize| self.of(&all[place], names);
+        let of = |place: usize| self.evaluate_node(&all[place], names);
         match function {
             Function::If => match (of(0)?.truth()?, all.len()) {
                 (Some(true), _) => of(1),
@@ -259,7 +259,7 @@ impl<'t> Scope<'t> {
     }
 
     fn of_time(&self, function: Function, all: &[Node], names: &[&str]) -> io::Result<Answer> {
-        let of = |place: usize| self.of(&all[place], names);
+        let of = |place: usize| self.evaluate_node(&all[place], names);
         let zone = |place: usize| match all.get(place) {
             Some(Node::Zone(zone)) => Some(zone),
             _ => None,
@@ -313,7 +313,7 @@ impl<'t> Scope<'t> {
     }
 
     fn of_text(&self, function: Function, all: &[Node], names: &[&str]) -> io::Result<Answer> {
-        let values = all.iter().map(|node| self.of(node, names));
+        let values = all.iter().map(|node| self.evaluate_node(node, names));
         let values = values.collect::<io::Result<Vec<_>>>()?;
         if values.iter().any(|value| matches!(value, Answer::Missing)) {
             return Ok(Answer::Missing);

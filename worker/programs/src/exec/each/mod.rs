@@ -112,7 +112,7 @@ fn build(parameters: &Parameters) -> Built {
     if parameters.text(COMMAND).trim().is_empty() {
         return Err(parameters.error(COMMAND, "it is empty".to_owned()));
     }
-    let settings = Settings::of(parameters)?;
+    let settings = Settings::from_parameters(parameters)?;
     let stdout = Some(parameters.text(STDOUT)).filter(|name| !name.is_empty());
     let is_name = |it: &str| is_contained(it) && !template::has(it, FILE) && !uses_out(it);
     if let Some(name) = stdout.filter(|name| !is_name(name)) {
