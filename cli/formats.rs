@@ -5,7 +5,8 @@ use std::path::Path;
 use clap::CommandFactory;
 
 use crate::args::Cli;
-use crate::{config, environment, job_file};
+use crate::config::{self, environment};
+use crate::draft::job_file;
 
 /// Reads a job file, and returns what is wrong with it.
 ///

@@ -57,82 +57,30 @@
 //! }
 //! ```
 
-mod allocator;
+mod access;
 mod app;
 mod args;
-mod chart;
-mod cluster;
 mod commands;
 mod config;
-mod control_socket;
-mod curve;
-mod descriptors;
-mod embedded;
-mod environment;
-mod failed_inputs;
-mod failure;
-mod file_value;
-mod follow;
-mod form;
+mod draft;
 pub mod formats;
-mod help;
-mod identity;
-mod input_names;
-mod inputs;
-mod job_file;
-mod job_text;
-mod joining;
-mod logging;
-mod logs;
-mod parent;
-mod passed_over;
-mod path_params;
-mod paths;
-mod piped;
-mod programs;
-mod progress;
-mod quantity;
-mod query;
-mod reading;
-mod sandbox;
-mod sequential;
-mod signals;
-mod spec;
-mod stages;
-mod stored_jobs;
-mod suggest;
+mod process;
 #[cfg(test)]
 mod surface_tests;
-#[cfg(all(target_os = "linux", not(feature = "portable")))]
-#[path = "linux.rs"]
-mod system;
-#[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
-#[path = "portable.rs"]
-mod system;
-mod table;
-mod task_flags;
-mod terminal;
-mod timeline;
-mod ui;
-mod unrecognised;
-mod worker_dirs;
-mod worker_names;
-mod worker_settings;
 
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command, CommandFactory, FromArgMatches};
+use vivat_view::failure::{Failure, exit};
 
 use app::App;
 use args::{Cli, FlagSources};
 use config::ConfigFile;
-use failure::{Failure, exit};
 
 /// The binary's allocator, because workers pass many small pieces between threads.
 pub use mimalloc::MiMalloc as Allocator;
-use vivat_programs::exec;
 pub use vivat_programs::{
     Build, Built, Executable, Format, Oracle, OracleInput, ParameterError, ParameterKind,
     ParameterSpec, Parameters, ProgramEntry, Runner, built,
@@ -165,12 +113,12 @@ impl Vivat {
     pub fn run(mut self) -> ExitCode {
         // With huge pages, each thread's part of the heap takes at least 2 MiB. That adds up to
         // more than half of a small process's memory. So this precedes the first allocation.
-        system::allow_huge_pages(false);
-        if std::env::args_os().nth(1).as_deref() == Some(exec::SUPERVISOR_ARGUMENT.as_ref()) {
-            return exec::supervise();
+        process::system::allow_huge_pages(false);
+        if std::env::args_os().nth(1).as_deref() == Some(vivat_exec::SUPERVISOR_ARGUMENT.as_ref()) {
+            return vivat_exec::supervise();
         }
         // A binary that had a program of this name before Vivat did keeps its own.
-        for entry in [vivat_table::ENTRY, exec::EACH_ENTRY] {
+        for entry in [vivat_table::ENTRY, vivat_exec::EACH_ENTRY] {
             if self.programs.iter().all(|own| own.name != entry.name) {
                 self.programs.push(entry);
             }
@@ -186,15 +134,18 @@ impl Vivat {
 
 fn run_command() -> ExitCode {
     commands::completion::answer_shell();
-    descriptors::raise();
+    process::descriptors::raise();
     let arguments: Vec<OsString> = std::env::args_os().collect();
     match parse(&arguments) {
         Ok(invocation) => {
             if matches!(invocation.cli.command, args::Command::Worker(_)) {
-                allocator::restart_with_short_purge_delay(&arguments);
+                process::allocator::restart_with_short_purge_delay(&arguments);
             }
             // Queries fill large hash tables with new memory, and this process may run them.
-            system::allow_huge_pages(matches!(invocation.cli.command, args::Command::Sql(_)));
+            process::system::allow_huge_pages(matches!(
+                invocation.cli.command,
+                args::Command::Sql(_)
+            ));
             run(invocation)
         }
         Err(Parsed::Text(code)) => code,
@@ -220,7 +171,7 @@ enum Parsed {
 }
 
 fn parse(arguments: &[OsString]) -> Result<Invocation, Parsed> {
-    let grammar = environment::name_all(Cli::command());
+    let grammar = config::environment::name_all(Cli::command());
     let config = match config::locate(arguments) {
         Some((path, must_exist)) => {
             config::load(&path, must_exist, &grammar).map_err(Parsed::Failed)?
@@ -231,8 +182,11 @@ fn parse(arguments: &[OsString]) -> Result<Invocation, Parsed> {
     let matches = grammar
         .try_get_matches_from_mut(arguments)
         .map_err(|error| {
-            let grammar = config::inject(environment::name_all(Cli::command()), &config);
-            explain(&help::with_layout(error, grammar, arguments), arguments)
+            let grammar = config::inject(config::environment::name_all(Cli::command()), &config);
+            explain(
+                &args::help::with_layout(error, grammar, arguments),
+                arguments,
+            )
         })?;
     let cli = Cli::from_arg_matches(&matches).map_err(|error| explain(&error, arguments))?;
     let (path, innermost) = innermost(&matches);
@@ -259,7 +213,7 @@ fn run(invocation: Invocation) -> ExitCode {
         Ok(app) => app,
         Err(failure) => return report(&failure, json, false),
     };
-    let result = logging::start(&cli.command, app.verbose, app.paint_err).and_then(|()| {
+    let result = process::logging::start(&cli.command, app.verbose, app.paint_err).and_then(|()| {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .build()
@@ -267,7 +221,7 @@ fn run(invocation: Invocation) -> ExitCode {
         let result = runtime.block_on(async {
             match commands::dispatch(&app, cli.command, &given).await {
                 Ok(()) => Ok(()),
-                Err(failure) => Err(worker_names::name_workers(&app, failure).await),
+                Err(failure) => Err(app::name_workers(&app, failure).await),
             }
         });
         // What still runs on blocking threads ends with the process.

@@ -16,13 +16,13 @@ use vivat_programs::{ParameterKind, ProgramEntry};
 use vivat_shared::cause::FailureCause;
 
 use crate::args::{Cli, FlagSources};
-use crate::spec::Draft;
-use crate::{config, environment, formats, job_file};
+use crate::config::{self, environment};
+use crate::draft::{Draft, job_file};
+use crate::formats;
+use lists::{Lines, check, compare, released};
 
 #[path = "../tests/surface/lists.rs"]
 mod lists;
-
-use lists::{Lines, check, compare, released};
 
 const AS_ALIAS: &str = "keep it: what is renamed as an alias, a default as it was";
 const AS_IT_WAS: &str = "keep it as it was: programs of users rely on it";
@@ -157,7 +157,7 @@ fn released_programs_take_their_parameters() {
     let all = all.chain(vivat_programs::hidden());
     let all = all.chain([&vivat_table::ENTRY]);
     // Only some binaries have the program that runs modules: it has a list of its own.
-    let is_module = |entry: &&ProgramEntry| entry.name == vivat_programs::exec::MODULE_NAME;
+    let is_module = |entry: &&ProgramEntry| entry.name == vivat_exec::MODULE_NAME;
     let (modules, others): (Vec<_>, Vec<_>) = all.partition(is_module);
     let lines = |entries: Vec<&'static ProgramEntry>| -> Lines {
         entries.into_iter().flat_map(lines_of_program).collect()
@@ -204,7 +204,7 @@ fn released_errors_have_their_words_and_exit_codes() {
         .map(|(_, [name, code])| (name, code))
         .collect();
     now.extend(codes.iter().map(|(_, code)| format!("exit code {code}")));
-    let errors = Regex::new(r#""([a-z-]+)",\s*(?:crate::failure::)?exit::([A-Z_]+)"#).unwrap();
+    let errors = Regex::new(r#""([a-z-]+)",\s*(?:vivat_view::failure::)?exit::([A-Z_]+)"#).unwrap();
     for (_, [word, name]) in errors.captures_iter(&sources).map(|found| found.extract()) {
         let code = codes.iter().find(|(known, _)| *known == name);
         let (_, code) = code.unwrap_or_else(|| panic!("exit::{name} has no number"));
@@ -218,10 +218,7 @@ fn released_variables_and_counters_have_their_names() {
     let names = [
         ("cli", r#""(VIVAT_[A-Z_]+)""#),
         ("worker/src", r#""(VIVAT_[A-Z_]+)""#),
-        (
-            "worker/programs/src",
-            r#""((?:VIVAT|mapreduce)_[A-Za-z_]+)""#,
-        ),
+        ("worker/exec/src", r#""((?:VIVAT|mapreduce)_[A-Za-z_]+)""#),
         (
             "shared/src/attempt",
             r#"pub const [A-Z_]+: &str = "([a-z.]+)";"#,

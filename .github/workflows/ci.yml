@@ -44,5 +44,5 @@ jobs:
       # The tests of the other crates need Linux: its mounts, FUSE and /proc.
       - run: >-
           cargo test --locked -p vivat-shared -p vivat-core -p vivat-mapreduce
-          -p vivat-engine -p vivat-programs
+          -p vivat-engine -p vivat-exec -p vivat-programs
       - run: cargo test --locked -p vivat-client --lib host

@@ -8,8 +8,7 @@ use vivat_identity::Validity;
 use vivat_shared::caller::Principal;
 use vivat_shared::identity::{Access, Name, Role};
 use vivat_shared::joining::TokenId;
-
-use crate::quantity::{ParseQuantityError, TimeSpan};
+use vivat_view::quantity::{ParseQuantityError, TimeSpan};
 
 /// Minimum number of digits that name a key. With fewer, a typing error could name another key.
 const KEY_DIGITS_MIN: usize = 8;

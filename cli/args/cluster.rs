@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use vivat_shared::identity::Identity;
 use vivat_shared::ids::Seat;
+use vivat_view::quantity::TimeSpan;
 
 use super::admission::{
     AllowArgs, JoinArgs, PartyCommand, RevokeArgs, TokenCommand, certificate_life,
 };
 use super::process::Peer;
-use crate::quantity::TimeSpan;
 
 /// `vivat cluster ...`
 #[derive(Debug, Subcommand)]

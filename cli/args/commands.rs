@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use clap::{ArgAction, Args};
 use vivat_shared::commands::{CommandRules, SandboxMode};
 use vivat_shared::resources::{Device, Resources};
+use vivat_view::quantity::ByteSize;
 
 use super::settings::switch;
-use crate::quantity::ByteSize;
 
 /// Flags of `vivat worker` for user programs.
 #[derive(Debug, Clone, Args)]

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use vivat_shared::identity::Name;
 use vivat_shared::job::InputFormat;
-use vivat_shared::reading::TableFormat;
+use vivat_shared::reading::Layout;
 use vivat_shared::sharing::SharedWith;
+use vivat_view::quantity::ByteSize;
 
 use super::job::ResultFormat;
 use super::reading::{FormatArg, formats};
-use crate::quantity::ByteSize;
 
 /// Maximum size of a block, which is kept in memory while it is sent.
 const BLOCK_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -196,10 +196,10 @@ pub struct PutArgs {
 /// Parses `--format`. The stored format only decides where blocks may end.
 fn stored_format(text: &str) -> Result<InputFormat, String> {
     let format: FormatArg = text.parse()?;
-    Ok(match format.table {
-        TableFormat::Csv => format.input,
-        TableFormat::JsonLines | TableFormat::Log => InputFormat::Text,
-        TableFormat::Parquet => InputFormat::Fixed(1),
+    Ok(match format.table.layout() {
+        Layout::Csv => format.input,
+        Layout::JsonLines | Layout::Log => InputFormat::Text,
+        Layout::Typed(_) => InputFormat::Fixed(1),
     })
 }
 
@@ -250,7 +250,7 @@ pub enum ValueCommand {
 fn block_size(text: &str) -> Result<ByteSize, String> {
     let size: ByteSize = text
         .parse()
-        .map_err(|error: crate::quantity::ParseQuantityError| error.to_string())?;
+        .map_err(|error: vivat_view::quantity::ParseQuantityError| error.to_string())?;
     if (1..=BLOCK_BYTES_MAX).contains(&size.0) {
         return Ok(size);
     }

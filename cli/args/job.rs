@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use vivat_programs::exec;
 use vivat_shared::ids::JobId;
 use vivat_shared::job_query::{JobFilter, JobOrder, JobQuery};
 use vivat_shared::view::JobState;
+use vivat_view::parse::{parse_job, parse_state};
+use vivat_view::quantity::{Moment, TimeSpan};
 
 use super::data::ShareArgs;
 use super::settings::{JobArgs, Param};
-use crate::quantity::{Moment, TimeSpan};
 
 /// `vivat run`
 #[derive(Debug, Args)]
@@ -98,10 +98,10 @@ impl ProgramArgs {
         let Some(value) = self.wasm.take() else {
             return (self, None);
         };
-        let program = exec::MODULE_NAME.to_owned();
+        let program = vivat_exec::MODULE_NAME.to_owned();
         let first = std::mem::replace(&mut self.program, program);
         self.inputs.insert(0, first);
-        let key = exec::MODULE.to_owned();
+        let key = vivat_exec::MODULE.to_owned();
         (self, Some(Param { key, value }))
     }
 }
@@ -269,13 +269,6 @@ impl ListArgs {
     }
 }
 
-/// Parses the word for a job's state.
-pub fn parse_state(text: &str) -> Result<JobState, String> {
-    let mut all = JobState::ALL.into_iter();
-    all.find(|state| state.word() == text)
-        .ok_or_else(|| "queued, running, succeeded, failed or cancelled".to_owned())
-}
-
 /// `vivat job report`
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Example:\n  vivat job report job-17 --html job-17.html")]
@@ -364,15 +357,6 @@ pub struct JobWait {
     /// Stop waiting after this time; the job keeps running
     #[arg(long, value_name = "TIME")]
     pub timeout: Option<TimeSpan>,
-}
-
-/// Parses a job id as it is printed, or its number alone.
-pub fn parse_job(text: &str) -> Result<JobId, String> {
-    if let Ok(number) = text.parse() {
-        return Ok(JobId(number));
-    }
-    text.parse()
-        .map_err(|_| "a job id is needed, like job-17".to_owned())
 }
 
 /// Returns the job file's path if the first word of `run` or `submit` names a job file.

@@ -9,6 +9,8 @@ pub mod commands;
 pub mod data;
 pub mod describe;
 pub mod each;
+pub mod file_value;
+pub mod help;
 pub mod job;
 pub mod mrjob;
 pub mod process;
@@ -360,7 +362,7 @@ pub enum GenCommand {
 pub struct GenArgs {
     /// Bytes to write
     #[arg(long, value_name = "BYTES", default_value = "1MiB")]
-    pub size: crate::quantity::ByteSize,
+    pub size: vivat_view::quantity::ByteSize,
     /// The same seed gives the same bytes
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub seed: u64,
@@ -453,5 +455,23 @@ impl<'a> FlagSources<'a> {
             let _was_there = flags.try_clear_id(id);
         }
         fields.update_from_arg_matches_mut(&mut flags)
+    }
+}
+
+/// A switch that `--NAME=false` turns off, so that a typed flag can override a file.
+trait Switch {
+    fn switch(self) -> Self;
+}
+
+impl Switch for clap::Arg {
+    fn switch(self) -> Self {
+        self.action(clap::ArgAction::Set)
+            .num_args(0..=1)
+            .require_equals(true)
+            .default_missing_value("true")
+            .default_value("false")
+            .hide_default_value(true)
+            .hide_possible_values(true)
+            .value_name("BOOL")
     }
 }

@@ -119,3 +119,55 @@ impl KnownArgs {
             .collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::args::{Cli, Command};
+
+    fn args(words: &[&str]) -> MrjobArgs {
+        match Cli::parse_from(["vivat", "mrjob"].iter().chain(words)).command {
+            Command::Mrjob(args) => *args,
+            other => panic!("not the command that was typed: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn arguments_behind_two_dashes_are_the_scripts_own() {
+        let args = args(&["s.py", "a", "b", "--reducers", "2", "--", "--top", "3", "c"]);
+        assert_eq!(args.script, "s.py");
+        assert_eq!(args.inputs, ["a", "b"]);
+        assert_eq!(args.arguments, ["--top", "3", "c"]);
+        assert_eq!(args.job.reducers, 2);
+    }
+
+    #[test]
+    fn options_of_mrjob_mean_the_same_before_the_two_dashes() {
+        let args = args(&[
+            "s.py",
+            "a",
+            "-D",
+            "x=1",
+            "--jobconf",
+            "y=2",
+            "--no-output",
+            "--output-dir",
+            "o",
+            "-r",
+            "hadoop",
+            "--no-conf",
+        ]);
+        let expected = [
+            "--jobconf=x=1",
+            "--jobconf=y=2",
+            "--output-dir=o",
+            "--runner=hadoop",
+            "--no-cat-output",
+            "--no-conf",
+        ];
+        assert_eq!(args.known.words(), expected);
+        assert_eq!(args.inputs, ["a"]);
+    }
+}

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use clap::{ArgAction, Args};
-
+use clap::Args;
+use vivat_engine::SegmentCompression;
 use vivat_shared::dataset::check_name;
 use vivat_shared::networks::Networks;
-use vivat_worker::{Hours, SegmentCompression};
+use vivat_view::parse::endpoint;
+use vivat_view::quantity::{ByteSize, Cores, TimeSpan};
+use vivat_worker::Hours;
 
+use super::Switch;
 use super::admission::{WorkerJoinArgs, certificate_life};
 use super::commands::CommandArgs;
-use crate::quantity::{ByteSize, Cores, TimeSpan};
 
 /// `vivat dev`
 #[derive(Debug, Clone, Args)]
@@ -50,30 +52,10 @@ pub struct DevArgs {
     #[arg(long, value_name = "PORT", default_value_t = 7070)]
     pub port: u16,
     /// Show the cluster in a browser (`vivat ui`)
-    #[arg(
-        long,
-        action = ArgAction::Set,
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "true",
-        default_value = "false",
-        hide_default_value = true,
-        hide_possible_values = true,
-        value_name = "BOOL"
-    )]
+    #[arg(long, switch())]
     pub ui: bool,
     /// Do not restart a child process that died
-    #[arg(
-        long,
-        action = ArgAction::Set,
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "true",
-        default_value = "false",
-        hide_default_value = true,
-        hide_possible_values = true,
-        value_name = "BOOL"
-    )]
+    #[arg(long, switch())]
     pub no_restart: bool,
 }
 
@@ -361,17 +343,6 @@ impl std::str::FromStr for Peer {
 fn probability(text: &str) -> Result<f64, String> {
     let read = text.parse().ok().filter(|p: &f64| (0.0..=1.0).contains(p));
     read.ok_or_else(|| format!("`{text}` is not a probability, 0 to 1, like 0.2"))
-}
-
-/// Checks that a text is `HOST:PORT`.
-pub fn endpoint(text: &str) -> Result<String, String> {
-    let expected = || format!("`{text}` is not HOST:PORT, like 127.0.0.1:7070");
-    let (host, port) = text.rsplit_once(':').ok_or_else(expected)?;
-    let plain = !host.is_empty() && !host.contains(|c: char| c.is_whitespace() || c == '/');
-    if !plain || port.parse::<u16>().is_err() {
-        return Err(expected());
-    }
-    Ok(text.to_owned())
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! Arguments that say how an input is written.
 
-use clap::{ArgAction, Args};
+use clap::Args;
 use serde::Deserialize;
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{Decimal, Quote, Reading, Sign, TableFormat};
 
-use crate::file_value::{scalar, text};
+use super::Switch;
+use super::file_value::{scalar, text};
 
 /// Lists the formats that `--format` accepts, for help and errors.
 pub(super) fn formats() -> String {
@@ -47,17 +48,7 @@ pub struct ReadingArgs {
     #[serde(alias = "skip_lines")]
     pub skip_lines: Option<u32>,
     /// The table has no header; its columns are column1, column2, ...
-    #[arg(
-        long,
-        action = ArgAction::Set,
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "true",
-        default_value = "false",
-        hide_default_value = true,
-        hide_possible_values = true,
-        value_name = "BOOL"
-    )]
+    #[arg(long, switch())]
     #[serde(alias = "no_header", deserialize_with = "scalar::<bool, _, _>")]
     pub no_header: bool,
     /// Skip the lines of a table that begin with this

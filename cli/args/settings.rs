@@ -7,10 +7,11 @@ use clap::{ArgAction, Args};
 use serde::Deserialize;
 use vivat_shared::job::Policy;
 use vivat_shared::resources::Resources;
+use vivat_view::quantity::{ByteSize, TimeSpan};
 
+use super::Switch;
+use super::file_value::{scalar, text};
 use super::reading::{FormatArg, ReadingArgs, formats};
-use crate::file_value::{scalar, text};
-use crate::quantity::{ByteSize, TimeSpan};
 
 /// Parses `on` or `off`.
 pub(super) fn switch(text: &str) -> Result<bool, String> {
@@ -109,44 +110,14 @@ pub struct JobArgs {
     )]
     pub speculation: bool,
     /// Replace an output that exists
-    #[arg(
-        long,
-        action = ArgAction::Set,
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "true",
-        default_value = "false",
-        hide_default_value = true,
-        hide_possible_values = true,
-        value_name = "BOOL"
-    )]
+    #[arg(long, switch())]
     pub overwrite: bool,
     /// Leave out inputs on which a command fails, and exit with 8
-    #[arg(
-        long,
-        action = ArgAction::Set,
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "true",
-        default_value = "false",
-        hide_default_value = true,
-        hide_possible_values = true,
-        value_name = "BOOL"
-    )]
+    #[arg(long, switch())]
     #[serde(alias = "keep_going")]
     pub keep_going: bool,
     /// Replace the output of `each`, but run only inputs that are new, changed or failed
-    #[arg(
-        long,
-        action = ArgAction::Set,
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "true",
-        default_value = "false",
-        hide_default_value = true,
-        hide_possible_values = true,
-        value_name = "BOOL"
-    )]
+    #[arg(long, switch())]
     pub reuse: bool,
     /// What each task needs: cores=2,memory=3GiB,gpu=1
     #[arg(long, value_name = "NAME=AMOUNT,...")]

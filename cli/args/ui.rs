@@ -1,11 +1,11 @@
 //! Arguments of the commands that show a cluster live.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use clap::{ArgAction, Args};
+use clap::Args;
+use vivat_view::quantity::TimeSpan;
 
-use crate::quantity::TimeSpan;
+use super::Switch;
 
 /// `vivat ui`
 #[derive(Debug, Clone, Default, Args)]
@@ -29,24 +29,8 @@ pub struct UiArgs {
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     pub host: Vec<String>,
     /// Print the address only, and do not open a browser
-    #[arg(
-        long,
-        action = ArgAction::Set,
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "true",
-        default_value = "false",
-        hide_default_value = true,
-        hide_possible_values = true,
-        value_name = "BOOL"
-    )]
+    #[arg(long, switch())]
     pub no_browser: bool,
-}
-
-impl UiArgs {
-    /// The address that is tried first.
-    pub const LISTEN_DEFAULT: SocketAddr =
-        SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 8070);
 }
 
 /// `vivat top`

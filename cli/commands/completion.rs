@@ -12,10 +12,10 @@ use clap_complete::env::{CompleteEnv, Shells};
 use vivat_client::{ClientError, LeaderClient};
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::shown::shown;
+use vivat_view::failure::Failure;
 
 use crate::app::App;
 use crate::args::{Cli, FlagSources};
-use crate::failure::Failure;
 
 /// The script sets it to the name of its shell.
 const VARIABLE: &str = "VIVAT_COMPLETE";
@@ -117,7 +117,12 @@ fn datasets(_typed: &str) -> Choices {
     let datasets = ask(async |client| client.list_datasets().await).unwrap_or_default();
     datasets
         .into_iter()
-        .map(|it| (it.name, crate::quantity::ByteSize(it.bytes).to_string()))
+        .map(|it| {
+            (
+                it.name,
+                vivat_view::quantity::ByteSize(it.bytes).to_string(),
+            )
+        })
         .collect()
 }
 

@@ -1,14 +1,14 @@
 //! `vivat config view`: every setting, its value, and where it comes from.
 
 use clap::{Arg, Command, CommandFactory};
-use serde_json::json;
+use serde::Serialize;
+use vivat_view::failure::Failure;
 
 use crate::app::App;
 use crate::args::{Cli, FlagSources, Print, Rank};
-use crate::config::{ConfigFile, Entry, key_of, settable};
-use crate::environment;
-use crate::failure::Failure;
+use crate::config::{ConfigFile, Entry, environment, key_of, settable};
 
+#[derive(Serialize)]
 struct Setting {
     table: String,
     key: String,
@@ -39,25 +39,10 @@ pub fn view(
         })
     });
     if app.print.is_json() {
-        let list: Vec<_> = settings
-            .iter()
-            .map(|setting| {
-                json!({
-                    "table": setting.table,
-                    "key": setting.key,
-                    "values": setting.values,
-                    "origin": setting.origin,
-                })
-            })
-            .collect();
-        return app.json_list(&list);
+        return app.json_list(&settings);
     }
     if app.print == Print::Name {
-        let names: String = settings
-            .iter()
-            .map(|setting| format!("{}\n", dotted(setting)))
-            .collect();
-        return app.data(&names);
+        return app.lines(settings.iter().map(dotted));
     }
     app.data(&toml(&settings, origin, &app.config, only.is_none()))
 }

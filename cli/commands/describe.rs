@@ -4,25 +4,25 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use vivat_client::host;
+use vivat_engine::{ColumnDescription, UNKNOWN_ENCODING};
+use vivat_files::source::{DescribedFiles, describe_files, describe_url};
 use vivat_shared::job::{InputFormat, InputPattern, Visibility};
 use vivat_shared::reading::{PREFIX, Reading, TableFormat};
 use vivat_shared::shown::{shown, thousands};
-use vivat_worker::{
-    ColumnDescription, DescribedFiles, UNKNOWN_ENCODING, describe_files, describe_url,
-};
+use vivat_view::failure::Failure;
+use vivat_view::format::quoted;
+use vivat_view::quantity::ByteSize;
 
 use crate::app::App;
+use crate::app::table::{TextTable, facts, number, text};
 use crate::args::Print;
 use crate::args::describe::DescribeArgs;
 use crate::args::reading::ReadingArgs;
 use crate::commands::data;
-use crate::commands::job::quoted;
-use crate::failure::Failure;
-use crate::inputs;
-use crate::paths::{self, Location, LocationKind};
-use crate::quantity::ByteSize;
-use crate::reading::check_reading;
-use crate::table::{TextTable, number, text};
+use crate::draft::inputs;
+use crate::draft::paths::{self, Location, LocationKind};
+use crate::draft::reading::check_reading;
+use crate::process::temporary_dir;
 
 /// How much of a dataset is fetched. This is more than is inspected, so the reader never hits the
 /// end of a truncated compressed file.
@@ -72,14 +72,10 @@ pub async fn describe(app: &App, args: DescribeArgs) -> Result<(), Failure> {
         found.extend(DescribedInput::at(&place, groups));
     }
     match app.print {
-        Print::Json | Print::Ndjson => {
-            let found: Vec<Value> = found.iter().map(form).collect();
-            app.json_list(&found)
-        }
+        Print::Json | Print::Ndjson => app.json_list(found.iter().map(form)),
         Print::Name => {
             let columns = found.iter().flat_map(|it| &it.files.description.columns);
-            let names: String = columns.map(|column| format!("{}\n", column.name)).collect();
-            app.data(&names)
+            app.lines(columns.map(|column| &column.name))
         }
         Print::Table | Print::Wide => {
             for (index, found) in found.iter().enumerate() {
@@ -127,8 +123,7 @@ async fn of_dataset(
     reading: &Reading,
 ) -> Result<Vec<DescribedFiles>, Failure> {
     let name = place.path.trim_start_matches(vivat_shared::dataset::SCHEME);
-    let directory = tempfile::tempdir()
-        .map_err(|error| Failure::failed(format!("cannot make a temporary directory: {error}")))?;
+    let directory = temporary_dir("vivat-")?;
     let front = data::front(app, name, directory.path().to_owned(), FETCHED_BYTES).await?;
     let pattern = InputPattern {
         path: front.place.to_string_lossy().into_owned(),
@@ -249,11 +244,7 @@ fn print(app: &App, found: &DescribedInput, flags: &str) -> Result<(), Failure> 
         let bad = thousands(description.bad_records);
         lines.push(("not read", format!("{bad}, which do not fit the format")));
     }
-    let lines = lines
-        .iter()
-        .map(|(name, value)| format!("{name:<12} {value}\n"));
-    let lines: String = lines.collect();
-    app.data(&format!("{}\n\n{lines}", shown(&found.name)))?;
+    app.lines([&*shown(&found.name), "", &facts(lines, 13)])?;
     if description.columns.is_empty() {
         return Ok(());
     }

@@ -5,11 +5,11 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 use vivat_programs::generate;
+use vivat_view::failure::Failure;
+use vivat_view::quantity::ByteSize;
 
 use crate::app::App;
 use crate::args::{GenArgs, GenCommand};
-use crate::failure::Failure;
-use crate::quantity::ByteSize;
 
 /// Writes sample data.
 pub fn run(app: &App, command: GenCommand) -> Result<(), Failure> {

@@ -1,11 +1,11 @@
 //! `vivat health`: checks the master or worker of a directory.
 
 use serde_json::json;
+use vivat_view::failure::Failure;
 
 use crate::app::App;
 use crate::args::process::HealthArgs;
-use crate::control_socket::{self, Question};
-use crate::failure::Failure;
+use crate::process::control_socket::{self, Question};
 
 /// Runs the command.
 pub async fn health(app: &App, args: HealthArgs) -> Result<(), Failure> {

@@ -2,50 +2,34 @@
 //! if it fails.
 
 mod cluster;
-mod cluster_admission;
-mod cluster_check;
-mod cluster_credit;
-mod cluster_identity;
-mod cluster_init;
-mod cluster_join;
-mod cluster_masters;
-mod cluster_snapshot;
 pub mod completion;
 mod config_view;
-mod confirm;
 mod data;
 mod describe;
 mod dev;
-mod each;
-mod fit;
 mod r#gen;
 mod health;
 mod job;
 mod master;
 mod mrjob;
 mod node;
-pub mod output;
 mod program;
 mod relay;
+mod result;
 mod run;
-mod run_as;
-mod screen;
 mod service;
 mod share;
-mod spreadsheet;
 mod sql;
-mod submit;
-mod table_file;
 mod top;
 mod ui;
-mod upload;
 mod value;
 mod worker;
+
+use vivat_view::failure::Failure;
 
 use crate::app::App;
 use crate::args::job::JobCommand;
 use crate::args::{Command, ConfigCommand, FlagSources};
-use crate::failure::Failure;
 
 /// Runs the command.
 ///
@@ -64,9 +48,9 @@ pub async fn dispatch(app: &App, command: Command, given: &FlagSources<'_>) -> R
     }
     match command {
         Command::Run(args) => run::run(app, args, given).await,
-        Command::Submit(args) => submit::submit(app, args, given).await,
+        Command::Submit(args) => run::submit::submit(app, args, given).await,
         Command::Sql(args) => sql::sql(app, &args, given).await,
-        Command::Each(args) => each::each(app, *args, given).await,
+        Command::Each(args) => run::each::each(app, *args, given).await,
         Command::Describe(args) => describe::describe(app, args).await,
         Command::Mrjob(args) => mrjob::mrjob(app, *args, given).await,
         Command::Job { command } => job::job(app, command, given).await,
@@ -88,6 +72,6 @@ pub async fn dispatch(app: &App, command: Command, given: &FlagSources<'_>) -> R
             ConfigCommand::View { origin, only } => config_view::view(app, origin, only, given),
         },
         Command::Completion { shell } => completion::completion(app, shell),
-        Command::Man { directory } => crate::help::write_man_pages(&directory),
+        Command::Man { directory } => crate::args::help::write_man_pages(&directory),
     }
 }

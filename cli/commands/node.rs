@@ -5,36 +5,59 @@ use std::time::Duration;
 use serde_json::json;
 use vivat_client::enrolment::MemberView;
 use vivat_client::{LeaderClient, NodeView};
-use vivat_shared::commands::refuses_commands;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::WorkerId;
 use vivat_shared::shown::shown;
-use vivat_shared::view::{RELEASE_LABEL, WorkerState, WorkerView};
+use vivat_shared::view::WorkerState;
+use vivat_view::failure::{Failure, exit};
+use vivat_view::format;
+use vivat_view::node::{Node, held};
+use vivat_view::quantity::{ByteSize, TimeSpan};
+use vivat_view::worker_names::{IDENTITY_PREFIX, find, label_of, namesake};
 
 use crate::app::App;
-use crate::args::Print;
+use crate::app::table::{Column, facts, number, or_dash, state, text};
 use crate::args::cluster::NodeCommand;
-use crate::failure::{Failure, exit};
-use crate::form;
-use crate::quantity::{ByteSize, TimeSpan};
-use crate::signals::Interrupt;
-use crate::table::{TextTable, number, state, text};
-use crate::worker_names::{IDENTITY_PREFIX, find, label_of, namesake};
-use crate::worker_settings;
+use crate::process::signals::wait_within;
+
+const COLUMNS: &[Column<NodeView>] = &[
+    Column::Usual("WORKER", |it| text(it.worker.worker_id)),
+    Column::Usual("NAME", |it| or_dash(Some(&it.name))),
+    Column::Usual("STATE", |it| state(it.worker.state.word())),
+    Column::Usual("BUSY", |it| {
+        text(format!("{}/{}", it.worker.busy, it.worker.slots))
+    }),
+    Column::Usual("HEARD", |it| match format::loss(it) {
+        Some(loss) => text(format!("{} {loss}", it.worker.state.word())),
+        None => or_dash(it.worker.last_heartbeat_ms.map(|ms| format!("{ms} ms ago"))),
+    }),
+    Column::Usual("ADDRESS", |it| text(&it.worker.address)),
+    Column::Wide("EPOCH", |it| number(it.worker.epoch.0)),
+    Column::Wide("PID", |it| number(it.worker.pid)),
+    Column::Wide("SCORE", |it| number(it.worker.score)),
+    Column::Wide("DISK", |it| text(disk(it))),
+    Column::Wide("LABELS", |it| text(format::labels(it))),
+    Column::Wide("REASON", |it| text(&it.worker.reason)),
+];
 
 /// How often a draining worker is polled.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// A silent worker is reported after this time, which is more than two heartbeats.
 const SILENCE_TOLD_MS: u64 = 2_500;
-/// The time limit if none is given.
-const ENDLESS: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// Runs the command.
 pub async fn node(app: &App, command: NodeCommand) -> Result<(), Failure> {
     let client = app.client()?;
     match command {
-        NodeCommand::List => list(app, &client.list_workers().await?),
-        NodeCommand::Show(worker) => show(app, &named(app, &client, &worker.worker).await?),
+        NodeCommand::List => {
+            let nodes = client.list_workers().await?;
+            app.list(&nodes, Node::new, COLUMNS, "no workers are registered")
+        }
+        NodeCommand::Show(worker) => {
+            let view = named(app, &client, &worker.worker).await?;
+            let node = Node::new(&view);
+            app.show(&node, view.worker.worker_id, &facts(node.facts(), 9))
+        }
         NodeCommand::Drain {
             worker,
             wait,
@@ -46,16 +69,15 @@ pub async fn node(app: &App, command: NodeCommand) -> Result<(), Failure> {
             let deadline = deadline.map(|TimeSpan(deadline)| deadline);
             client.drain_worker(worker, true, deadline).await?;
             if wait {
-                let limit = timeout.map(|TimeSpan(limit)| limit);
-                return await_empty(app, &client, &node, limit).await;
+                return await_empty(app, &client, &node, timeout).await;
             }
-            told(app, &look(&client, worker).await?, "drains")
+            print(app, &fetch(&client, worker).await?, "drains")
         }
         NodeCommand::Resume(worker) => {
             let node = named(app, &client, &worker.worker).await?;
             let worker = node.worker.worker_id;
             client.drain_worker(worker, false, None).await?;
-            told(app, &look(&client, worker).await?, "is in service")
+            print(app, &fetch(&client, worker).await?, "is in service")
         }
         NodeCommand::Remove { worker, force } => remove(app, &client, &worker.worker, force).await,
     }
@@ -101,7 +123,7 @@ async fn remove(app: &App, client: &LeaderClient, typed: &str, force: bool) -> R
     } else if let Some(taken) = name_stays_taken(&members, &node.name) {
         app.note(&taken);
     }
-    told(app, node, "is removed")
+    print(app, node, "is removed")
 }
 
 /// Returns the workers. If the named worker is drained and silent, it was probably stopped just
@@ -173,7 +195,7 @@ async fn free_name(
     app.print_change(&json!({"name": name}), name, "is free")
 }
 
-async fn look(client: &LeaderClient, worker: WorkerId) -> Result<NodeView, Failure> {
+async fn fetch(client: &LeaderClient, worker: WorkerId) -> Result<NodeView, Failure> {
     let (nodes, id) = (client.list_workers().await?, worker.to_string());
     let found = find(&nodes, &id).ok_or_else(|| missing(&nodes, &id))?;
     Ok(nodes[found].clone())
@@ -208,12 +230,9 @@ fn missing(nodes: &[NodeView], typed: &str) -> Failure {
     Failure::new("worker-not-found", exit::NOT_FOUND, message).hint(hint)
 }
 
-fn told(app: &App, node: &NodeView, what: &str) -> Result<(), Failure> {
-    let name = match app.print {
-        Print::Name => node.worker.worker_id.to_string(),
-        Print::Json | Print::Ndjson | Print::Table | Print::Wide => label_of(node),
-    };
-    app.print_change(&form::node(node), &name, what)
+fn print(app: &App, node: &NodeView, what: &str) -> Result<(), Failure> {
+    let text = format!("{} {what}", label_of(node));
+    app.show(&Node::new(node), node.worker.worker_id, &text)
 }
 
 /// Waits until the worker can be stopped. The worker keeps draining even if the wait ends early.
@@ -221,230 +240,47 @@ async fn await_empty(
     app: &App,
     client: &LeaderClient,
     node: &NodeView,
-    limit: Option<Duration>,
+    limit: Option<TimeSpan>,
 ) -> Result<(), Failure> {
     let (worker, called) = (node.worker.worker_id, label_of(node));
     let goes_on = format!(
         "it keeps draining: `vivat node drain {worker} --wait` waits again, `vivat node \
          resume {worker}` takes it back into service"
     );
-    let mut interrupt = Interrupt::new()?;
-    let deadline = tokio::time::sleep(limit.unwrap_or(ENDLESS));
-    tokio::pin!(deadline);
-    let mut told_before = String::new();
-    let mut looks = tokio::time::interval(LOOK_INTERVAL);
-    loop {
-        tokio::select! {
-            biased;
-            () = interrupt.wait() => {
-                let message = format!("no longer waiting for {called}");
-                return Err(Failure::new("interrupted", exit::INTERRUPTED, message).hint(goes_on));
+    let mut noted = String::new();
+    let emptied = async {
+        loop {
+            let node = fetch(client, worker).await?;
+            if node.drain.may_go {
+                return print(app, &node, "can be stopped");
             }
-            () = &mut deadline => {
-                let limit = TimeSpan(limit.unwrap_or_default());
-                let message = format!("{called} is still needed after {limit}: {told_before}");
-                return Err(Failure::timeout(message).hint(goes_on));
-            }
-            _ = looks.tick() => {
-                let node = look(client, worker).await?;
-                if node.drain.may_go {
-                    return told(app, &node, "can be stopped");
+            match node.worker.state {
+                WorkerState::Draining => {}
+                WorkerState::Stopped => return print(app, &node, "has stopped"),
+                WorkerState::Live => {
+                    let message = format!("{called} is in service again: somebody resumed it");
+                    return Err(Failure::conflict(message));
                 }
-                if node.worker.state == WorkerState::Stopped {
-                    return told(app, &node, "has stopped");
-                }
-                if let Some(ended) = not_draining(&node) {
-                    return Err(ended);
-                }
-                let holds = format!("holds {}", held(&node));
-                if holds != told_before {
-                    app.note(&format!("{called}: {holds}"));
-                    told_before = holds;
+                WorkerState::Lost => {
+                    let message = format!("{called} is lost: {}", node.worker.reason);
+                    let hint = "`vivat data check` tells whether a block is lost with it";
+                    return Err(Failure::failed(message).hint(hint));
                 }
             }
+            let holds = format!("holds {}", held(&node));
+            if holds != noted {
+                app.note(&format!("{called}: {holds}"));
+                noted = holds;
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
         }
-    }
-}
-
-/// Returns a failure if the worker no longer drains, because somebody resumed it or it is lost.
-fn not_draining(node: &NodeView) -> Option<Failure> {
-    let called = label_of(node);
-    match node.worker.state {
-        WorkerState::Draining | WorkerState::Stopped => None,
-        WorkerState::Live => Some(Failure::conflict(format!(
-            "{called} is in service again: somebody resumed it"
-        ))),
-        WorkerState::Lost => Some(
-            Failure::failed(format!("{called} is lost: {}", node.worker.reason))
-                .hint("`vivat data check` tells whether a block is lost with it"),
-        ),
-    }
-}
-
-/// Names what the worker still holds.
-fn held(node: &NodeView) -> String {
-    let drain = &node.drain;
-    let counts = [
-        (u64::from(drain.attempts_held), "attempts"),
-        (drain.blocks_only_here, "blocks that only it has"),
-        (drain.segments_needed, "segments that jobs need"),
-    ];
-    let held: Vec<String> = counts
-        .iter()
-        .filter(|(count, _)| *count > 0)
-        .map(|(count, what)| format!("{count} {what}"))
-        .collect();
-    if held.is_empty() {
-        "nothing".to_owned()
-    } else {
-        held.join(", ")
-    }
-}
-
-fn show(app: &App, node: &NodeView) -> Result<(), Failure> {
-    let worker = &node.worker;
-    match app.print {
-        Print::Json | Print::Ndjson => return app.json(&form::node(node)),
-        Print::Name => return app.data(&format!("{}\n", worker.worker_id)),
-        Print::Table | Print::Wide => {}
-    }
-    let heard = worker
-        .last_heartbeat_ms
-        .map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms ago"));
-    let mut lines = vec![
-        ("worker", worker.worker_id.to_string()),
-        ("name", name(node).to_owned()),
-        ("state", standing(node)),
-        ("epoch", worker.epoch.0.to_string()),
-        ("address", worker.address.clone()),
-        ("pid", worker.pid.to_string()),
-        ("host name", form::host_name(node).to_owned()),
-        ("host", node.host.0.clone()),
-        ("vivat", release(worker)),
-        ("busy", format!("{} of {} slots", worker.busy, worker.slots)),
-        ("heard", heard),
-        ("score", worker.score.to_string()),
-        ("labels", form::labels(node)),
-        ("holds", held(node)),
-    ];
-    if let Some((mode, missing)) = form::sandbox(node) {
-        let missing = match missing[..] {
-            [] => String::new(),
-            [..] => format!(", without {}", missing.join(", ")),
-        };
-        let effect = match refuses_commands(&worker.labels) {
-            true => ": it runs no commands",
-            false => "",
-        };
-        lines.push(("sandbox", format!("{mode}{missing}{effect}")));
-    }
-    lines.extend(worker_settings::lines(node));
-    if let Some(limit) = node.held_by {
-        lines.push(("held by", limit.word().to_owned()));
-    }
-    if node.drain.disk_bytes > 0 {
-        let used = ByteSize(node.drain.disk_used_bytes);
-        let all = ByteSize(node.drain.disk_bytes);
-        lines.push(("disk", format!("{used} of {all} used by blocks")));
-    }
-    let text: String = lines
-        .iter()
-        .map(|(name, value)| format!("{name:<9}{value}").trim_end().to_owned() + "\n")
-        .collect();
-    app.data(&text)
-}
-
-fn standing(node: &NodeView) -> String {
-    let worker = &node.worker;
-    let word = worker.state.word();
-    match worker.state {
-        WorkerState::Live => word.to_owned(),
-        WorkerState::Draining if node.drain.may_go => format!("{word}, can be stopped"),
-        WorkerState::Draining => word.to_owned(),
-        WorkerState::Lost | WorkerState::Stopped => {
-            format!("{word} {}: {}", lost_since(node), worker.reason)
-        }
-    }
-}
-
-/// Says since when a worker is gone.
-pub fn lost_since(node: &NodeView) -> String {
-    node.lost_for_ms.map_or_else(String::new, |for_ms| {
-        let ago = TimeSpan(Duration::from_millis(for_ms));
-        format!(
-            "since {}",
-            node.lost_at_ms.map_or_else(|| ago.to_string(), form::clock)
-        )
-    })
-}
-
-/// Returns the worker's name, or a dash if it has none.
-fn name(node: &NodeView) -> &str {
-    match node.name.as_str() {
-        "" => "-",
-        name => name,
-    }
-}
-
-fn release(worker: &WorkerView) -> String {
-    let told = worker.labels.get(RELEASE_LABEL).cloned();
-    // Workers of 0.1.0 do not report their release.
-    told.unwrap_or_else(|| "0.1.0".to_owned())
-}
-
-fn list(app: &App, nodes: &[NodeView]) -> Result<(), Failure> {
-    let wide = match app.print {
-        Print::Json | Print::Ndjson => {
-            let nodes: Vec<_> = nodes.iter().map(form::node).collect();
-            return app.json_list(&nodes);
-        }
-        Print::Name => {
-            let names: String = nodes
-                .iter()
-                .map(|node| format!("{}\n", node.worker.worker_id))
-                .collect();
-            return app.data(&names);
-        }
-        Print::Table => false,
-        Print::Wide => true,
     };
-    let mut heads = vec!["WORKER", "NAME", "STATE", "BUSY", "HEARD", "ADDRESS"];
-    if wide {
-        heads.extend(["EPOCH", "PID", "SCORE", "DISK", "LABELS", "REASON"]);
-    }
-    let mut sheet = TextTable::new(app, &heads);
-    for node in nodes {
-        sheet.row(row(node, wide));
-    }
-    sheet.print(app, "no workers are registered")
-}
-
-fn row(node: &NodeView, wide: bool) -> Vec<comfy_table::Cell> {
-    let worker = &node.worker;
-    let heard = match (worker.last_heartbeat_ms, form::loss(node)) {
-        (_, Some(loss)) => format!("{} {loss}", worker.state.word()),
-        (Some(ms), None) => format!("{ms} ms ago"),
-        (None, None) => "-".to_owned(),
-    };
-    let mut cells = vec![
-        text(worker.worker_id),
-        text(name(node)),
-        state(worker.state.word()),
-        text(format!("{}/{}", worker.busy, worker.slots)),
-        text(heard),
-        text(&worker.address),
-    ];
-    if wide {
-        cells.extend([
-            number(worker.epoch.0),
-            number(worker.pid),
-            number(worker.score),
-            text(disk(node)),
-            text(form::labels(node)),
-            text(&worker.reason),
-        ]);
-    }
-    cells
+    wait_within(limit, &called, &goes_on, emptied)
+        .await?
+        .unwrap_or_else(|limit| {
+            let message = format!("{called} is still needed after {limit}: {noted}");
+            Err(Failure::timeout(message).hint(goes_on))
+        })
 }
 
 /// Returns how much of its disk space for blocks a worker uses, or nothing if it has not reported

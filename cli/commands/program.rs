@@ -1,97 +1,88 @@
 //! `vivat program list|show`
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use vivat_programs::{ProgramEntry, catalogue};
+use vivat_view::failure::Failure;
 
 use crate::app::App;
+use crate::app::table::{Column, text};
 use crate::args::{Print, ProgramCommand};
-use crate::failure::Failure;
-use crate::programs;
-use crate::table::{TextTable, text};
+use crate::draft::programs;
+
+const COLUMNS: &[Column<Program>] = &[
+    Column::Usual("PROGRAM", |it| text(it.name)),
+    Column::Usual("FORMATS", |it| text(it.formats.join(", "))),
+    Column::Usual("WHAT IT DOES", |it| text(it.summary)),
+];
+
+const PARAMETERS: &[Column<Parameter>] = &[
+    Column::Usual("PARAMETER", |it| text(it.name)),
+    Column::Usual("DEFAULT", |it| {
+        text(it.default.unwrap_or("(must be given)"))
+    }),
+    Column::Usual("TAKES", |it| text(&it.takes)),
+    Column::Usual("MEANING", |it| text(it.help)),
+];
 
 /// Runs the command.
 pub fn program(app: &App, command: ProgramCommand) -> Result<(), Failure> {
     match command {
-        ProgramCommand::List => list(app),
-        ProgramCommand::Show { name } => show(app, programs::find(&name)?),
+        ProgramCommand::List => {
+            let programs = Vec::from_iter(catalogue().iter().map(Program::new));
+            app.list(&programs, |it| it, COLUMNS, "no programs")
+        }
+        ProgramCommand::Show { name } => show(app, &Program::new(programs::find(&name)?)),
     }
 }
 
-fn list(app: &App) -> Result<(), Failure> {
+fn show(app: &App, it: &Program) -> Result<(), Failure> {
+    let (name, summary, formats) = (it.name, it.summary, it.formats.join(", "));
+    let head = format!(
+        "{name}: {summary}\n\nformats  {formats}\nexample  {}\n",
+        it.example
+    );
+    app.show(it, name, &head)?;
     match app.print {
-        Print::Json | Print::Ndjson => {
-            let programs: Vec<_> = catalogue().iter().map(form).collect();
-            app.json_list(&programs)
-        }
-        Print::Name => {
-            let names: String = catalogue()
-                .iter()
-                .map(|entry| format!("{}\n", entry.name))
-                .collect();
-            app.data(&names)
-        }
         Print::Table | Print::Wide => {
-            let mut sheet = TextTable::new(app, &["PROGRAM", "FORMATS", "WHAT IT DOES"]);
-            for entry in catalogue() {
-                sheet.row([
-                    text(entry.name),
-                    text(formats(entry).join(", ")),
-                    text(entry.summary),
-                ]);
-            }
-            sheet.print(app, "no programs")
+            app.table(&it.parameters, PARAMETERS, "it takes no parameters")
+        }
+        Print::Json | Print::Ndjson | Print::Name => Ok(()),
+    }
+}
+
+#[derive(Serialize)]
+struct Program {
+    name: &'static str,
+    summary: &'static str,
+    formats: Vec<String>,
+    parameters: Vec<Parameter>,
+    example: &'static str,
+}
+
+#[derive(Serialize)]
+struct Parameter {
+    name: &'static str,
+    r#type: &'static str,
+    takes: String,
+    default: Option<&'static str>,
+    help: &'static str,
+}
+
+impl Program {
+    fn new(entry: &ProgramEntry) -> Self {
+        let parameters = entry.parameters.iter().map(|it| Parameter {
+            name: it.name,
+            r#type: it.kind.word(),
+            takes: it.kind.describe(),
+            default: it.default,
+            help: it.help,
+        });
+        Self {
+            name: entry.name,
+            summary: entry.summary,
+            formats: entry.formats.iter().map(ToString::to_string).collect(),
+            parameters: parameters.collect(),
+            example: entry.example,
         }
     }
-}
-
-fn show(app: &App, entry: &ProgramEntry) -> Result<(), Failure> {
-    match app.print {
-        Print::Json | Print::Ndjson => return app.json(&form(entry)),
-        Print::Name => return app.data(&format!("{}\n", entry.name)),
-        Print::Table | Print::Wide => {}
-    }
-    app.data(&format!(
-        "{}: {}\n\nformats  {}\nexample  {}\n\n",
-        entry.name,
-        entry.summary,
-        formats(entry).join(", "),
-        entry.example
-    ))?;
-    let mut sheet = TextTable::new(app, &["PARAMETER", "DEFAULT", "TAKES", "MEANING"]);
-    for parameter in entry.parameters {
-        sheet.row([
-            text(parameter.name),
-            text(parameter.default.unwrap_or("(must be given)")),
-            text(parameter.kind.describe()),
-            text(parameter.help),
-        ]);
-    }
-    sheet.print(app, "it takes no parameters")
-}
-
-fn formats(entry: &ProgramEntry) -> Vec<String> {
-    entry.formats.iter().map(ToString::to_string).collect()
-}
-
-fn form(entry: &ProgramEntry) -> Value {
-    let parameters: Vec<Value> = entry
-        .parameters
-        .iter()
-        .map(|parameter| {
-            json!({
-                "name": parameter.name,
-                "type": parameter.kind.word(),
-                "takes": parameter.kind.describe(),
-                "default": parameter.default,
-                "help": parameter.help,
-            })
-        })
-        .collect();
-    json!({
-        "name": entry.name,
-        "summary": entry.summary,
-        "formats": formats(entry),
-        "parameters": parameters,
-        "example": entry.example,
-    })
 }

@@ -17,10 +17,10 @@ use tokio::time::{sleep, timeout};
 use vivat_client::LeaderClient;
 use vivat_ground::relay::read_hello;
 use vivat_identity::Dialled;
+use vivat_view::failure::Failure;
 
 use crate::app::App;
-use crate::failure::Failure;
-use crate::signals::Interrupt;
+use crate::process::signals::Interrupt;
 
 const CONNECTIONS_MAX: usize = 1_024;
 const BUFFER_BYTES: usize = 64 * 1024;

@@ -12,13 +12,14 @@ use std::{env, fs};
 
 use clap::CommandFactory;
 use vivat_identity::files;
+use vivat_view::failure::{Failure, exit};
 
 use crate::app::App;
 use crate::args::process::WorkerArgs;
 use crate::args::service::{InstallArgs, ScopeArgs, ServiceCommand};
 use crate::args::{self, Cli};
-use crate::failure::{Failure, exit};
-use crate::{Invocation, Parsed, config, environment};
+use crate::config::{self, environment};
+use crate::{Invocation, Parsed};
 
 const UNIT: &str = include_str!("../../deploy/systemd/vivat-worker.service");
 const NAME: &str = "vivat-worker.service";
@@ -83,7 +84,7 @@ fn install(app: &App, args: &InstallArgs) -> Result<(), Failure> {
     if let (_, Some(token)) = without_token(&worker_flags()) {
         let text = format!("VIVAT_WORKER_JOIN={token}\n");
         let written = files::replace(&path.with_extension(TOKEN_FILE), &text);
-        written.map_err(|error| crate::identity::unusable(&error))?;
+        written.map_err(Failure::from)?;
     }
     fs::write(&path, unit).map_err(|error| {
         let failure = Failure::file("write", &path, &error);

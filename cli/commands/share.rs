@@ -2,28 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::json;
-use vivat_client::LeaderClient;
+use serde_json::value::Serializer;
+use vivat_client::{LeaderClient, json};
 use vivat_shared::caller::Sort;
 use vivat_shared::ids::JobId;
 use vivat_shared::sharing::{ALL, SharedWith};
+use vivat_view::failure::Failure;
 
 use crate::app::App;
-use crate::failure::Failure;
-use crate::form;
 
 /// Shares a dataset, or stops sharing it.
 pub async fn dataset(app: &App, name: &str, with: Option<&SharedWith>) -> Result<(), Failure> {
     let client = app.client()?;
     client.share_dataset(name, with).await?;
-    let answer = json!({
-        "name": name,
-        "shared_with": form::shared_with(with),
-        "may_change": form::may_change(with),
-    });
-    app.print_change(&answer, name, &became(with))?;
-    tell_unknown(app, &client, with).await;
-    Ok(())
+    report(app, &client, ("name", name), with).await
 }
 
 /// Shares a job, or stops sharing it.
@@ -34,15 +26,7 @@ pub async fn job(
     with: Option<&SharedWith>,
 ) -> Result<(), Failure> {
     client.share_job(job, with).await?;
-    let name = job.to_string();
-    let answer = json!({
-        "job_id": name,
-        "shared_with": form::shared_with(with),
-        "may_change": form::may_change(with),
-    });
-    app.print_change(&answer, &name, &became(with))?;
-    tell_unknown(app, client, with).await;
-    Ok(())
+    report(app, client, ("job_id", &job.to_string()), with).await
 }
 
 /// Warns of unknown client names. Anyone who later joins under a mistyped name would get access.
@@ -67,9 +51,17 @@ async fn tell_unknown(app: &App, client: &LeaderClient, with: Option<&SharedWith
     }
 }
 
-fn became(with: Option<&SharedWith>) -> String {
-    with.map_or_else(
-        || "is not shared".to_owned(),
-        |with| format!("is shared with {with}"),
-    )
+/// Prints with whom something is shared now. Its id is in the JSON's field `key`.
+async fn report(
+    app: &App,
+    client: &LeaderClient,
+    (key, id): (&str, &str),
+    with: Option<&SharedWith>,
+) -> Result<(), Failure> {
+    let mut answer = json::sharing(&with.cloned(), Serializer).unwrap_or_default();
+    answer[key] = id.into();
+    let became = with.map(|with| format!("is shared with {with}"));
+    app.print_change(&answer, id, became.as_deref().unwrap_or("is not shared"))?;
+    tell_unknown(app, client, with).await;
+    Ok(())
 }

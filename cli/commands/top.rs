@@ -9,16 +9,17 @@ use jiff::Zoned;
 use vivat_client::{ClientOptions, ClusterView, JobPage, LeaderClient, NodeView};
 use vivat_shared::shown::{shown, thousands};
 use vivat_shared::view::JobView;
+use vivat_view::cluster::{Cluster, running_first, status, why_no_leader};
+use vivat_view::failure::Failure;
+use vivat_view::job::Job;
+use vivat_view::node::Node;
+use vivat_view::quantity::TimeSpan;
+use vivat_view::{format, worker_names};
 
 use crate::app::App;
+use crate::app::screen::Screen;
 use crate::args::ui::TopArgs;
-use crate::cluster::{status, running_first, why_no_leader};
-use crate::commands::screen::Screen;
-use crate::failure::Failure;
-use crate::form;
-use crate::quantity::TimeSpan;
-use crate::signals::Interrupt;
-use crate::worker_names;
+use crate::process::signals::Interrupt;
 
 /// Maximum number of workers that are listed. Busy workers come first.
 const WORKERS_MAX: usize = 16;
@@ -62,10 +63,10 @@ async fn once(app: &App, client: &LeaderClient, jobs: u32) -> Result<(), Failure
     let look = Frame::take(client, jobs, false).await?;
     if app.print.is_json() {
         let names = worker_names::from_nodes(&look.nodes);
-        let jobs = look.jobs.jobs.iter().map(|job| form::job(job, &names));
+        let jobs = look.jobs.jobs.iter().map(|job| Job::new(job, &names));
         return app.json(&serde_json::json!({
-            "cluster": form::cluster(&look.cluster),
-            "nodes": look.nodes.iter().map(form::node).collect::<Vec<_>>(),
+            "cluster": Cluster::new(&look.cluster),
+            "nodes": look.nodes.iter().map(Node::new).collect::<Vec<_>>(),
             "jobs": jobs.collect::<Vec<_>>(),
         }));
     }
@@ -133,17 +134,8 @@ impl Frame {
             "{now}  {leader}, {answering} of {} masters answer",
             cluster.masters.len()
         ));
-        line(format!(
-            "workers {} live, {} draining, {} stopped, {} lost   \
-             jobs {} queued, {} running, {} finished",
-            cluster.workers_live,
-            cluster.workers_draining,
-            cluster.workers_stopped,
-            cluster.workers_lost,
-            cluster.jobs_queued,
-            cluster.jobs_running,
-            thousands(cluster.jobs_finished.into()),
-        ));
+        let Cluster { workers, jobs, .. } = Cluster::new(cluster);
+        line(format!("workers {workers}   jobs {jobs}"));
         line(String::new());
         if cluster.leader_seat.is_none() {
             line("only a leader knows the workers and jobs".to_owned());
@@ -176,7 +168,7 @@ impl Frame {
 fn of_node(node: &NodeView) -> String {
     let worker = &node.worker;
     let busy = format!("{}/{}", worker.busy, worker.slots);
-    let remark = match form::loss(node) {
+    let remark = match format::loss(node) {
         Some(loss) => format!("{} {}", worker.state.word(), shown(&loss)),
         None => node.held_by.map_or("", |limit| limit.word()).to_owned(),
     };
@@ -191,15 +183,15 @@ fn of_node(node: &NodeView) -> String {
 fn of_job(job: &JobView) -> String {
     let done =
         |done: u32, all: u32| format!("{}/{}", thousands(done.into()), thousands(all.into()));
-    let time = form::took(job).map_or_else(
-        || form::age(job.submitted_at_ms),
+    let time = format::took(job).map_or_else(
+        || format::age(job.submitted_at_ms),
         |took| TimeSpan(took).to_string(),
     );
     let reason = match job.state.is_final() {
         true => String::new(),
         false => shown(&job.reason).into_owned(),
     };
-    let now = [form::granted_of(job), reason];
+    let now = [format::granted_of(job), reason];
     let now: Vec<String> = now.into_iter().filter(|text| !text.is_empty()).collect();
     let now = now.join(", ");
     format!(

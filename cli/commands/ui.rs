@@ -5,17 +5,23 @@ use std::process::{Command, Stdio};
 
 use serde_json::json;
 use vivat_client::LeaderClient;
+use vivat_pages::{ServerOptions, Ui};
+use vivat_view::failure::Failure;
 
 use crate::app::App;
 use crate::args::ui::UiArgs;
-use crate::failure::Failure;
-use crate::signals::Interrupt;
-use crate::ui::Ui;
+use crate::process::signals::Interrupt;
 
 /// Runs the command until Ctrl-C.
 pub async fn ui(app: &App, args: UiArgs) -> Result<(), Failure> {
     let mut interrupt = Interrupt::new()?;
-    let ui = Ui::start(&app.client()?, &args).await?;
+    let options = ServerOptions {
+        listen: args.listen,
+        password_file: args.password_file,
+        certificate: args.certificate,
+        host: args.host,
+    };
+    let ui = Ui::start(&app.client()?, &options).await?;
     let address = ui.address();
     if app.print.is_json() {
         app.json(&json!({"address": address, "password": ui.new_password()}))?;
@@ -48,13 +54,13 @@ fn tell_password(app: &App, ui: &Ui) {
 ///
 /// If there is no free port.
 pub async fn serve_in_background(app: &App, client: &LeaderClient) -> Result<PageServer, Failure> {
-    let ui = Ui::start(client, &UiArgs::default()).await?;
+    let ui = Ui::start(client, &ServerOptions::default()).await?;
     let address = ui.address();
     app.note(&format!("the page is at {address}"));
     open(&address);
     Ok(PageServer(tokio::spawn(async move {
         if let Err(failure) = ui.serve().await {
-            crate::app::note(&failure.message);
+            crate::process::terminal::note(&failure.message);
         }
     })))
 }

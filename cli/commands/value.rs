@@ -8,17 +8,24 @@ use std::path::Path;
 
 use serde_json::json;
 use vivat_client::data::ValueView;
+use vivat_client::json::timestamp;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_shared::dataset::check_name;
 use vivat_shared::limits::VALUE_BYTES_MAX;
+use vivat_view::failure::Failure;
+use vivat_view::format;
+use vivat_view::quantity::ByteSize;
 
 use crate::app::App;
-use crate::args::Print;
+use crate::app::table::{Column, number, text};
 use crate::args::data::ValueCommand;
-use crate::failure::Failure;
-use crate::form;
-use crate::quantity::ByteSize;
-use crate::table::{TextTable, number, text};
+
+const COLUMNS: &[Column<ValueView>] = &[
+    Column::Usual("NAME", |it| text(&it.name)),
+    Column::Usual("VERSION", |it| number(it.version)),
+    Column::Usual("SIZE", |it| number(ByteSize(it.bytes))),
+    Column::Usual("AGE", |it| number(format::age(it.written_at_ms))),
+];
 
 /// Runs the command.
 pub async fn value(app: &App, command: ValueCommand) -> Result<(), Failure> {
@@ -35,12 +42,12 @@ pub async fn value(app: &App, command: ValueCommand) -> Result<(), Failure> {
                     "name": name,
                     "version": value.version,
                     "bytes": value.bytes.len(),
-                    "written_at": form::time(value.written_at_ms),
+                    "written_at": timestamp(value.written_at_ms),
                     "value": String::from_utf8_lossy(&value.bytes),
                     "is_text": std::str::from_utf8(&value.bytes).is_ok(),
                 }));
             }
-            let mut out = crate::terminal::stdout()?;
+            let mut out = crate::process::terminal::stdout()?;
             out.write_all(&value.bytes)
                 .and_then(|()| out.flush())
                 .map_err(|error| Failure::output(&error))
@@ -50,7 +57,11 @@ pub async fn value(app: &App, command: ValueCommand) -> Result<(), Failure> {
             if_version,
             yes: _,
         } => remove(app, &name, if_version).await,
-        ValueCommand::Ls => list(app, &app.client()?.list_values().await?),
+        ValueCommand::Ls => {
+            let values = app.client()?.list_values().await?;
+            let when_empty = "there are no values: `vivat value put` makes one";
+            app.list(&values, |it| it, COLUMNS, when_empty)
+        }
     }
 }
 
@@ -60,11 +71,9 @@ async fn put(
     typed: OsString,
     if_version: Option<u64>,
 ) -> Result<(), Failure> {
-    check_name("NAME", name)
-        .map_err(|error| Failure::usage(format!("{}: {}", error.field, error.problem)))?;
+    check_name("NAME", name)?;
     let client = app.client()?;
-    let read = tokio::task::spawn_blocking(move || bytes_of(&typed)).await;
-    let bytes = read.map_err(|error| Failure::failed(error.to_string()))??;
+    let bytes = tokio::task::spawn_blocking(move || bytes_of(&typed)).await??;
     if bytes.len() > VALUE_BYTES_MAX {
         return Err(Failure::usage(format!(
             "a value has at most {}, and this one has more",
@@ -77,11 +86,8 @@ async fn put(
     let version = client
         .put_value(&key(), name, bytes.into(), if_version)
         .await?;
-    match app.print {
-        Print::Json | Print::Ndjson => app.json(&json!({"name": name, "version": version})),
-        Print::Name => app.data(&format!("{name}\n")),
-        Print::Table | Print::Wide => app.data(&format!("version {version}\n")),
-    }
+    let json = json!({"name": name, "version": version});
+    app.show(&json, name, &format!("version {version}"))
 }
 
 /// Returns the typed value, or the content of the file that it names. Reads at most one byte more
@@ -115,43 +121,6 @@ async fn remove(app: &App, name: &str, if_version: Option<u64>) -> Result<(), Fa
         Err(error) => return Err(error.into()),
     }
     app.print_change(&json!({"name": name}), name, "removed")
-}
-
-fn list(app: &App, values: &[ValueView]) -> Result<(), Failure> {
-    match app.print {
-        Print::Json | Print::Ndjson => {
-            let values: Vec<_> = values
-                .iter()
-                .map(|value| {
-                    json!({
-                        "name": value.name,
-                        "version": value.version,
-                        "bytes": value.bytes,
-                        "written_at": form::time(value.written_at_ms),
-                    })
-                })
-                .collect();
-            return app.json_list(&values);
-        }
-        Print::Name => {
-            let names: String = values
-                .iter()
-                .map(|value| format!("{}\n", value.name))
-                .collect();
-            return app.data(&names);
-        }
-        Print::Table | Print::Wide => {}
-    }
-    let mut sheet = TextTable::new(app, &["NAME", "VERSION", "SIZE", "AGE"]);
-    for value in values {
-        sheet.row([
-            text(&value.name),
-            number(value.version),
-            number(ByteSize(value.bytes)),
-            number(form::age(value.written_at_ms)),
-        ]);
-    }
-    sheet.print(app, "there are no values: `vivat value put` makes one")
 }
 
 /// Returns a key for this command, so that a try whose answer was lost does not write twice.

@@ -9,7 +9,7 @@
 # Each has one binary and what it links to: no shell, no package manager. It runs as user
 # 65532 with a root file system that nobody needs to write to; all state is in /var/lib/vivat.
 # To run programs of other languages on workers, copy /vivat into an image that has them:
-# docs/operations.md shows it.
+# docs/setup.md shows it.
 
 # Where the binary comes from: `source` or `outside`. For `outside`, the build's context has image/
 # with /vivat and what it links to, and an empty state/.

@@ -5,15 +5,17 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
+use vivat_disk::FileLock;
 
 use crate::identity::Identity;
 use crate::storage::memory_log::SyncMode;
 use crate::storage::{
-    DirLock, LogStore, MemoryLog, SledLog, SnapshotFiles, SnapshotStore, StorageError,
-    StoredSnapshot,
+    LogStore, MemoryLog, SledLog, SnapshotFiles, SnapshotStore, StorageError, StoredSnapshot,
+    lock_directory,
 };
 
 /// A disk. All calls block.
@@ -58,7 +60,7 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,
-    lock: Mutex<Option<DirLock>>,
+    lock: Mutex<Option<FileLock>>,
     taken: Arc<Notify>,
 }
 
@@ -83,8 +85,8 @@ impl Directory {
 
 impl Disk for Directory {
     fn take(&self) -> Result<(), StorageError> {
-        let taken = DirLock::take(&self.path)?;
-        *self.lock.lock().unwrap_or_else(PoisonError::into_inner) = Some(taken);
+        let taken = lock_directory(&self.path)?;
+        *self.lock.lock() = Some(taken);
         self.taken.notify_one();
         Ok(())
     }
@@ -103,7 +105,7 @@ impl Disk for Directory {
 
     fn log(&self) -> Result<Arc<dyn LogStore>, StorageError> {
         let log = SledLog::open(&self.path.join("log"))?;
-        let mut lock = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lock = self.lock.lock();
         // The log keeps the lock, because it is closed last.
         Ok(match lock.take() {
             Some(lock) => Arc::new(log.holding(lock)),
@@ -129,13 +131,6 @@ struct Files {
     snapshot: Option<StoredSnapshot>,
 }
 
-impl Memory {
-    fn files(&self) -> MutexGuard<'_, Files> {
-        // A panic cannot leave a file half written.
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Default for Memory {
     fn default() -> Self {
         Self {
@@ -158,11 +153,11 @@ impl Disk for Memory {
     }
 
     fn identity(&self) -> Result<Option<Identity>, StorageError> {
-        Ok(self.files().identity)
+        Ok(self.files.lock().identity)
     }
 
     fn save_identity(&self, identity: &Identity) -> Result<(), StorageError> {
-        self.files().identity = Some(*identity);
+        self.files.lock().identity = Some(*identity);
         Ok(())
     }
 
@@ -177,7 +172,7 @@ impl Disk for Memory {
 
 impl SnapshotStore for Memory {
     fn save(&self, snapshot: &StoredSnapshot) -> Result<(), StorageError> {
-        let mut files = self.files();
+        let mut files = self.files.lock();
         // A newer snapshot may have been saved in the meantime. Keep it.
         let have = files.snapshot.as_ref().map_or(0, |have| have.index);
         if have <= snapshot.index {
@@ -187,6 +182,6 @@ impl SnapshotStore for Memory {
     }
 
     fn newest(&self) -> Result<Option<StoredSnapshot>, StorageError> {
-        Ok(self.files().snapshot.clone())
+        Ok(self.files.lock().snapshot.clone())
     }
 }

@@ -7,54 +7,14 @@ use std::fmt;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use prometheus_client::encoding::{EncodeLabelSet, text};
+use prometheus_client::encoding::text;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::gauge::{Atomic, ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 use vivat_shared::ids::Seat;
 
 use crate::raft::{MaxLatencies, Straggler};
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct StateLabel {
-    state: &'static str,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct VerdictLabel {
-    verdict: &'static str,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct StragglerLabel {
-    seat: u32,
-    reason: &'static str,
-}
-
-impl StragglerLabel {
-    fn new(seat: Seat, straggler: &Straggler) -> Self {
-        Self {
-            seat: seat.0,
-            reason: straggler.reason.word(),
-        }
-    }
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct SeatLabel {
-    seat: u32,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ClusterLabel {
-    cluster: String,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ReasonLabel {
-    reason: &'static str,
-}
 
 /// The values that are read at each request.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -93,35 +53,16 @@ pub(crate) struct Snapshot {
     pub(crate) jobs: Vec<(&'static str, u64)>,
 }
 
-/// A gauge of an unsigned number.
-type Level = Gauge<u64, AtomicU64>;
-type Seconds = Gauge<f64, AtomicU64>;
+/// Counters with one label: its name and its value.
+type Counters = Family<[(&'static str, &'static str); 1], Counter>;
+type Labels = Vec<(&'static str, String)>;
 
-/// Every metric of a master process.
+/// The counters of a master process.
+#[derive(Debug, Default)]
 pub struct Metrics {
-    registry: Registry,
-    term: Level,
-    leads: Level,
-    applied_index: Level,
-    committed_index: Level,
-    proposals_waiting: Level,
-    pulls_waiting: Level,
-    tasks_waiting: Level,
-    jobs_unstored: Level,
-    leader_silence: Level,
-    snapshots: Level,
-    snapshot_copied: Level,
-    snapshot_written: Level,
-    not_following: Family<StragglerLabel, Level>,
-    in_seconds: InSeconds,
-    certificate_expiry: Family<SeatLabel, Seconds>,
-    authority_expiry: Family<SeatLabel, Seconds>,
-    cluster: Family<ClusterLabel, Level>,
-    workers: Family<StateLabel, Level>,
-    jobs: Family<StateLabel, Level>,
-    finished: Family<VerdictLabel, Counter>,
-    calls_refused: Family<ReasonLabel, Counter>,
-    joinings: Family<VerdictLabel, Counter>,
+    finished: Counters,
+    calls_refused: Counters,
+    joinings: Counters,
     /// Commands proposed by this replica as leader.
     pub(crate) commands: Counter,
     /// Attempts granted while this replica led.
@@ -142,167 +83,61 @@ pub struct Metrics {
     pub(crate) workers_sent_on: Counter,
 }
 
-/// Durations in seconds, as Prometheus wants them. The same values also exist in other units, under
-/// the names that were released first.
-#[derive(Default)]
-struct InSeconds {
-    leader_silence: Seconds,
-    snapshot_copied: Seconds,
-    snapshot_written: Seconds,
-    not_following: Family<StragglerLabel, Seconds>,
-}
-
-impl InSeconds {
-    fn register(&self, registry: &mut Registry) {
-        for (name, help, gauge) in [
-            (
-                "leader_silence_longest_seconds",
-                "Longest time between two messages of one leader in one term",
-                &self.leader_silence,
-            ),
-            (
-                "snapshot_copied_longest_seconds",
-                "Longest time that nothing was applied because the state was copied",
-                &self.snapshot_copied,
-            ),
-            (
-                "snapshot_written_longest_seconds",
-                "Longest time to encode a snapshot and write it to disk",
-                &self.snapshot_written,
-            ),
-        ] {
-            registry.register(name, help, gauge.clone());
-        }
-        registry.register(
-            "not_following_seconds",
-            "For how long a master that votes has not followed the leader, and why",
-            self.not_following.clone(),
-        );
-    }
-
-    fn set(&self, snapshot: &Snapshot) {
-        let seconds = |us: u64| Duration::from_micros(us).as_secs_f64();
-        let longest = snapshot.longest;
-        self.leader_silence.set(seconds(longest.silence_us));
-        self.snapshot_copied
-            .set(seconds(longest.snapshot_copied_us));
-        self.snapshot_written
-            .set(seconds(longest.snapshot_written_us));
-        self.not_following.clear();
-        for (seat, straggler) in &snapshot.stragglers {
-            let for_seconds = Duration::from_millis(straggler.for_ms).as_secs_f64();
-            self.not_following
-                .get_or_create(&StragglerLabel::new(*seat, straggler))
-                .set(for_seconds);
-        }
-    }
-}
-
-impl fmt::Debug for Metrics {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Metrics").finish_non_exhaustive()
-    }
-}
-
-impl Default for Metrics {
-    fn default() -> Self {
-        let metrics = Self {
-            registry: Registry::with_prefix("vivat_master"),
-            term: Level::default(),
-            leads: Level::default(),
-            applied_index: Level::default(),
-            committed_index: Level::default(),
-            proposals_waiting: Level::default(),
-            pulls_waiting: Level::default(),
-            tasks_waiting: Level::default(),
-            jobs_unstored: Level::default(),
-            leader_silence: Level::default(),
-            snapshots: Level::default(),
-            snapshot_copied: Level::default(),
-            snapshot_written: Level::default(),
-            not_following: Family::default(),
-            in_seconds: InSeconds::default(),
-            certificate_expiry: Family::default(),
-            authority_expiry: Family::default(),
-            cluster: Family::default(),
-            workers: Family::default(),
-            jobs: Family::default(),
-            finished: Family::default(),
-            calls_refused: Family::default(),
-            joinings: Family::default(),
-            commands: Counter::default(),
-            attempts_granted: Counter::default(),
-            attempts_revoked: Counter::default(),
-            grants_refused: Counter::default(),
-            taken_back: Counter::default(),
-            backups: Counter::default(),
-            workers_expired: Counter::default(),
-            elections: Counter::default(),
-            workers_sent_on: Counter::default(),
-        };
-        metrics.registered()
-    }
-}
-
 impl Metrics {
-    fn registered(mut self) -> Self {
-        let levels = self
-            .levels()
-            .map(|(name, help, level)| (name, help, level.clone()));
-        let counters = self
-            .counters()
-            .map(|(name, help, counter)| (name, help, counter.clone()));
-        let registry = &mut self.registry;
-        for (name, help, level) in levels {
-            registry.register(name, help, level);
-        }
-        registry.register(
-            "not_following_ms",
-            "For how long a master that votes has not followed the leader, and why",
-            self.not_following.clone(),
-        );
-        self.in_seconds.register(registry);
-        registry.register(
-            "certificate_expiry_timestamp_seconds",
-            "When this master's certificate expires, in seconds since 1970",
-            self.certificate_expiry.clone(),
-        );
-        registry.register(
-            "authority_expiry_timestamp_seconds",
-            "When the authority expires, in seconds since 1970",
-            self.authority_expiry.clone(),
-        );
-        registry.register(
-            "cluster_info",
-            "Always 1; the label has the cluster's id",
-            self.cluster.clone(),
-        );
-        registry.register("workers", "Workers by state", self.workers.clone());
-        registry.register("jobs", "Jobs by state", self.jobs.clone());
-        let finished = self.finished.clone();
-        registry.register(
-            "attempts_finished",
-            "Outcomes of attempts, by verdict",
-            finished,
-        );
-        registry.register(
-            "calls_refused",
-            "Calls refused because of their caller, by reason",
-            self.calls_refused.clone(),
-        );
-        registry.register(
-            "joinings",
-            "Tries to join, by verdict",
-            self.joinings.clone(),
-        );
-        for (name, help, counter) in counters {
-            registry.register(name, help, counter);
-        }
-        self
+    /// Returns the counter of accepted or refused outcomes.
+    pub(crate) fn attempts_finished(&self, accepted: bool) -> Counter {
+        let verdict = if accepted { "accepted" } else { "refused" };
+        self.finished.get_or_create(&[("verdict", verdict)]).clone()
     }
 
-    fn counters(&self) -> [(&'static str, &'static str, &Counter); 9] {
-        [
+    /// Counts a call that was refused because of its caller.
+    pub(crate) fn refuse_call(&self, code: tonic::Code) {
+        let reason = if code == tonic::Code::Unauthenticated {
+            "no-identity"
+        } else if code == tonic::Code::ResourceExhausted {
+            "too-often"
+        } else {
+            "not-allowed"
+        };
+        self.calls_refused
+            .get_or_create(&[("reason", reason)])
+            .inc();
+    }
+
+    /// Counts a join request. The label is `joined`, or the reason for the refusal.
+    pub(crate) fn count_joining(&self, verdict: &'static str) {
+        self.joinings.get_or_create(&[("verdict", verdict)]).inc();
+    }
+
+    /// Renders all metrics as text.
+    pub(crate) fn render(&self, snapshot: &Snapshot) -> Result<String, fmt::Error> {
+        let mut registry = Registry::with_prefix("vivat_master");
+        snapshot.register_counts(&mut registry);
+        snapshot.register_latencies(&mut registry);
+        snapshot.register_labelled(&mut registry);
+        self.register(&mut registry);
+        let mut body = String::new();
+        text::encode(&mut body, &registry)?;
+        Ok(body)
+    }
+
+    fn register(&self, registry: &mut Registry) {
+        for (name, help, family) in [
+            (
+                "attempts_finished",
+                "Outcomes of attempts, by verdict",
+                &self.finished,
+            ),
+            (
+                "calls_refused",
+                "Calls refused because of their caller, by reason",
+                &self.calls_refused,
+            ),
+            ("joinings", "Tries to join, by verdict", &self.joinings),
+        ] {
+            registry.register(name, help, family.clone());
+        }
+        for (name, help, counter) in [
             ("commands", "Commands proposed", &self.commands),
             (
                 "attempts_granted",
@@ -328,141 +163,133 @@ impl Metrics {
                 "Worker calls answered with not leader",
                 &self.workers_sent_on,
             ),
-        ]
+        ] {
+            registry.register(name, help, counter.clone());
+        }
     }
+}
 
-    fn levels(&self) -> [(&'static str, &'static str, &Level); 12] {
-        [
-            ("term", "Raft term", &self.term),
+impl Snapshot {
+    fn register_counts(&self, registry: &mut Registry) {
+        for (name, help, count) in [
+            ("term", "Raft term", self.term),
             (
                 "leads",
                 "1 while this replica's leader services are open",
-                &self.leads,
+                self.leads.into(),
             ),
             (
                 "applied_index",
                 "Last applied log entry",
-                &self.applied_index,
+                self.applied_index,
             ),
             (
                 "committed_index",
                 "Last log entry known to be committed",
-                &self.committed_index,
+                self.committed_index,
             ),
             (
                 "proposals_waiting",
                 "Requests that wait for an entry",
-                &self.proposals_waiting,
+                self.proposals_waiting,
             ),
             (
                 "pulls_waiting",
                 "Pulls of workers that wait for work",
-                &self.pulls_waiting,
+                self.pulls_waiting,
             ),
             (
                 "tasks_waiting",
                 "Maps and reduces that could run now if there were more slots",
-                &self.tasks_waiting,
+                self.tasks_waiting,
             ),
             (
                 "jobs_unstored",
                 "Ended jobs that stay because the last try to store them failed",
-                &self.jobs_unstored,
-            ),
-            (
-                "leader_silence_longest_us",
-                "Longest time between two messages of one leader in one term",
-                &self.leader_silence,
+                self.jobs_unstored,
             ),
             (
                 "snapshots_written",
                 "Snapshots written by this process",
-                &self.snapshots,
+                self.longest.snapshots,
             ),
-            (
-                "snapshot_copied_longest_us",
-                "Longest time that nothing was applied because the state was copied",
-                &self.snapshot_copied,
-            ),
-            (
-                "snapshot_written_longest_us",
-                "Longest time to encode a snapshot and write it to disk",
-                &self.snapshot_written,
-            ),
-        ]
-    }
-
-    /// Returns the counter of accepted or refused outcomes.
-    pub(crate) fn attempts_finished(&self, accepted: bool) -> Counter {
-        let verdict = if accepted { "accepted" } else { "refused" };
-        self.finished
-            .get_or_create(&VerdictLabel { verdict })
-            .clone()
-    }
-
-    /// Counts a call that was refused because of its caller.
-    pub(crate) fn refuse_call(&self, code: tonic::Code) {
-        let reason = if code == tonic::Code::Unauthenticated {
-            "no-identity"
-        } else if code == tonic::Code::ResourceExhausted {
-            "too-often"
-        } else {
-            "not-allowed"
-        };
-        self.calls_refused
-            .get_or_create(&ReasonLabel { reason })
-            .inc();
-    }
-
-    /// Counts a join request. The label is `joined`, or the reason for the refusal.
-    pub(crate) fn count_joining(&self, verdict: &'static str) {
-        self.joinings.get_or_create(&VerdictLabel { verdict }).inc();
-    }
-
-    /// Renders all metrics as text.
-    pub(crate) fn render(&self, snapshot: &Snapshot) -> Result<String, fmt::Error> {
-        self.term.set(snapshot.term);
-        self.leads.set(u64::from(snapshot.leads));
-        self.applied_index.set(snapshot.applied_index);
-        self.committed_index.set(snapshot.committed_index);
-        self.proposals_waiting.set(snapshot.proposals_waiting);
-        self.pulls_waiting.set(snapshot.pulls_waiting);
-        self.tasks_waiting.set(snapshot.tasks_waiting);
-        self.jobs_unstored.set(snapshot.jobs_unstored);
-        let longest = snapshot.longest;
-        self.leader_silence.set(longest.silence_us);
-        self.snapshots.set(longest.snapshots);
-        self.snapshot_copied.set(longest.snapshot_copied_us);
-        self.snapshot_written.set(longest.snapshot_written_us);
-        self.not_following.clear();
-        for (seat, straggler) in &snapshot.stragglers {
-            self.not_following
-                .get_or_create(&StragglerLabel::new(*seat, straggler))
-                .set(straggler.for_ms);
-        }
-        self.in_seconds.set(snapshot);
-        let expiries = [
-            (&self.certificate_expiry, snapshot.certificate_until),
-            (&self.authority_expiry, snapshot.authority_until),
-        ];
-        for (gauge, until) in expiries.iter().filter_map(|it| Some((it.0, it.1?))) {
-            let (seat, until) = (snapshot.seat, Duration::from_secs(until).as_secs_f64());
-            gauge.get_or_create(&SeatLabel { seat }).set(until);
-        }
-        let cluster = snapshot.cluster.clone();
-        self.cluster.get_or_create(&ClusterLabel { cluster }).set(1);
-        for (family, levels) in [
-            (&self.workers, &snapshot.workers),
-            (&self.jobs, &snapshot.jobs),
         ] {
-            for &(state, count) in levels {
-                family.get_or_create(&StateLabel { state }).set(count);
-            }
+            registry.register(name, help, ConstGauge::new(count));
         }
-        let mut body = String::new();
-        text::encode(&mut body, &self.registry)?;
-        Ok(body)
     }
+
+    /// Each time has a name in seconds, as Prometheus wants it, and a released one in another unit.
+    fn register_latencies(&self, registry: &mut Registry) {
+        for (name, help, us) in [
+            (
+                "leader_silence_longest",
+                "Longest time between two messages of one leader in one term",
+                self.longest.silence_us,
+            ),
+            (
+                "snapshot_copied_longest",
+                "Longest time that nothing was applied because the state was copied",
+                self.longest.snapshot_copied_us,
+            ),
+            (
+                "snapshot_written_longest",
+                "Longest time to encode a snapshot and write it to disk",
+                self.longest.snapshot_written_us,
+            ),
+        ] {
+            let seconds = Duration::from_micros(us).as_secs_f64();
+            registry.register(format!("{name}_us"), help, ConstGauge::new(us));
+            registry.register(format!("{name}_seconds"), help, ConstGauge::new(seconds));
+        }
+        let lags = self.stragglers.iter().map(|(seat, it)| {
+            let (seat, reason) = (seat.0.to_string(), it.reason.word().to_owned());
+            (vec![("seat", seat), ("reason", reason)], it.for_ms)
+        });
+        let help = "For how long a master that votes has not followed the leader, and why";
+        registry.register("not_following_ms", help, gauges(lags.clone()));
+        let lags = lags.map(|(labels, ms)| (labels, Duration::from_millis(ms).as_secs_f64()));
+        registry.register("not_following_seconds", help, gauges(lags));
+    }
+
+    fn register_labelled(&self, registry: &mut Registry) {
+        for (name, help, until) in [
+            (
+                "certificate_expiry_timestamp_seconds",
+                "When this master's certificate expires, in seconds since 1970",
+                self.certificate_until,
+            ),
+            (
+                "authority_expiry_timestamp_seconds",
+                "When the authority expires, in seconds since 1970",
+                self.authority_until,
+            ),
+        ] {
+            let seat = vec![("seat", self.seat.to_string())];
+            let until = until.map(|until| (seat, Duration::from_secs(until).as_secs_f64()));
+            registry.register(name, help, gauges(until));
+        }
+        let cluster = gauges([(vec![("cluster", self.cluster.clone())], 1_u64)]);
+        let help = "Always 1; the label has the cluster's id";
+        registry.register("cluster_info", help, cluster);
+        for (name, help, counts) in [
+            ("workers", "Workers by state", &self.workers),
+            ("jobs", "Jobs by state", &self.jobs),
+        ] {
+            let counts = counts.iter().map(|it| (vec![("state", it.0.into())], it.1));
+            registry.register(name, help, gauges(counts));
+        }
+    }
+}
+
+fn gauges<N>(values: impl IntoIterator<Item = (Labels, N)>) -> Family<Labels, Gauge<N, AtomicU64>>
+where
+    AtomicU64: Atomic<N>,
+{
+    let family = Family::<Labels, Gauge<N, AtomicU64>>::default();
+    for (labels, value) in values {
+        family.get_or_create(&labels).set(value);
+    }
+    family
 }
 
 #[cfg(test)]

@@ -4,9 +4,9 @@
 //! within its kind, so kind and name together identify a [`Principal`]. What a client creates
 //! belongs to its name, whatever its access level.
 
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::identity::{Access, Identity, Name, ParseIdentityError, Role};
@@ -46,7 +46,8 @@ impl From<Role> for Sort {
 }
 
 /// An identity without its access level: `worker/attic`, `client/alice`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
+#[display("{}/{}", self.sort.word(), self.name)]
 pub struct Principal {
     /// The kind of identity. The name is unique within it.
     pub sort: Sort,
@@ -60,12 +61,6 @@ impl From<&Identity> for Principal {
             sort: identity.role.into(),
             name: identity.name.clone(),
         }
-    }
-}
-
-impl fmt::Display for Principal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.sort.word(), self.name)
     }
 }
 

@@ -4,8 +4,7 @@
 //! could help, and [`FailureCause::hint`] says what the user can do. The command line derives its
 //! exit code from the variant. No code looks at a cause's text.
 
-use std::fmt;
-
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{AttemptId, JobId, WorkerId};
@@ -132,7 +131,7 @@ pub enum FailureCause {
         detail: String,
     },
     /// More bad records were skipped than the job allows.
-    #[error("{skipped} bad records were skipped, {skipped_max} may be")]
+    #[error("{skipped} bad records were skipped, but the limit is {skipped_max}")]
     TooManySkipped {
         /// How many were skipped.
         skipped: u64,
@@ -242,7 +241,8 @@ impl FailureCause {
 }
 
 /// The slice of input that an attempt was reading.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
+#[display("{} bytes {}..{}", shown(&self.path), self.offset, self.offset + self.bytes)]
 pub struct InputRange {
     /// As the user wrote it.
     pub path: String,
@@ -250,18 +250,6 @@ pub struct InputRange {
     pub offset: u64,
     /// Length in bytes.
     pub bytes: u64,
-}
-
-impl fmt::Display for InputRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} bytes {}..{}",
-            shown(&self.path),
-            self.offset,
-            self.offset + self.bytes
-        )
-    }
 }
 
 /// Why a job failed, for people and for scripts.

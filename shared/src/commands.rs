@@ -2,17 +2,18 @@
 //! needs.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::job::StepSpec;
 use crate::settings::{COMMAND_NETWORK_LABEL, OFF};
 
 /// Whether commands are confined.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Display)]
+#[display("{}", self.word())]
 pub enum SandboxMode {
     /// All parts of the sandbox must work, or commands aren't run; see
     /// [`SandboxPart::is_required`] for the exception.
@@ -33,12 +34,6 @@ impl SandboxMode {
             Self::BestEffort => "best-effort",
             Self::Off => "off",
         }
-    }
-}
-
-impl fmt::Display for SandboxMode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
     }
 }
 
@@ -207,18 +202,13 @@ impl SandboxPart {
 }
 
 /// A part that a machine lacks, and why.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
+#[display("{} ({})", self.part.word(), self.why)]
 pub struct MissingPart {
     /// The part.
     pub part: SandboxPart,
     /// Why, in a few words.
     pub why: String,
-}
-
-impl fmt::Display for MissingPart {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.part.word(), self.why)
-    }
 }
 
 #[cfg(test)]

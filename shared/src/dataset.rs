@@ -4,6 +4,7 @@
 //! of records. Small files share a block, a large file has many. A long list of files is stored in
 //! blocks of its own, after the data.
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{BlockId, DatasetId, WorkerId};
@@ -67,7 +68,8 @@ pub struct DatasetFile {
 }
 
 /// What `get` creates from a dataset.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Display)]
+#[display(rename_all = "lowercase")]
 pub enum Shape {
     /// One file, because the dataset came from one source.
     File,

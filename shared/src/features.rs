@@ -6,32 +6,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::compat::IMPLIED_FEATURES;
 use crate::job::StepSpec;
 use crate::reading::{PREFIX, Reading};
-use crate::stage;
-use crate::task_settings;
 use crate::view::RELEASE_LABEL;
+use crate::{stage, task_settings};
 
 /// The label with the features and the settings of steps that came after release 0.2.0.
 pub const FEATURES_LABEL: &str = "setting.features";
-
-/// What every worker since release 0.2.0 has. Workers of 0.1.0 have none of it, and name no
-/// release.
-const SINCE_0_2_0: [&str; 13] = [
-    "combined-files",
-    "tickets",
-    "as-is",
-    "comment-lines",
-    "decimal",
-    "delimiter",
-    "encoding",
-    "escape",
-    "format",
-    "log-pattern",
-    "names",
-    "quote",
-    "skip-lines",
-];
 
 /// Something that a worker can do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +51,9 @@ pub fn announce(labels: &mut BTreeMap<String, String>) {
     let all = Feature::ALL.map(Feature::word).into_iter();
     let all = all.chain(stage::PROGRAMS).chain(Reading::names());
     let all = all.chain(task_settings::NAMES);
-    let later: Vec<&str> = all.filter(|word| !SINCE_0_2_0.contains(word)).collect();
+    let later: Vec<&str> = all
+        .filter(|word| !IMPLIED_FEATURES.contains(word))
+        .collect();
     let release = env!("CARGO_PKG_VERSION");
     labels.insert(RELEASE_LABEL.to_owned(), release.to_owned());
     labels.insert(FEATURES_LABEL.to_owned(), later.join(","));
@@ -107,7 +91,7 @@ impl<'l> Features<'l> {
     }
 
     fn has_word(self, word: &str) -> bool {
-        if SINCE_0_2_0.contains(&word) {
+        if IMPLIED_FEATURES.contains(&word) {
             return self.0.contains_key(RELEASE_LABEL);
         }
         let announced = self.0.get(FEATURES_LABEL);

@@ -6,6 +6,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 /// Prefix of every identity's URI. It doesn't name the cluster, because each cluster has an
@@ -28,8 +29,9 @@ pub struct ParseIdentityError {
 
 /// A user-chosen name: 1 to 63 characters from `a-z`, `0-9`, `-`, `_` and `.`, beginning with a
 /// letter or a digit. This makes it safe in paths, URIs and logs.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
 #[serde(try_from = "String", into = "String")]
+#[display("{_0}")]
 pub struct Name(String);
 
 impl Name {
@@ -37,12 +39,6 @@ impl Name {
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
-    }
-}
-
-impl fmt::Display for Name {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 
@@ -138,7 +134,8 @@ impl fmt::Display for Role {
 }
 
 /// A role and a name: `worker/attic`, `client/admin/alice`, `master/0`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
+#[display("{role}/{name}")]
 pub struct Identity {
     /// The role.
     pub role: Role,
@@ -164,12 +161,6 @@ impl Identity {
             Some(text) => text.parse(),
             None => Err(not_an_identity(uri)),
         }
-    }
-}
-
-impl fmt::Display for Identity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.role, self.name)
     }
 }
 

@@ -6,6 +6,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 /// A text that isn't an id of the expected form.
@@ -33,14 +34,11 @@ fn parse_number<T: FromStr>(
 }
 
 /// A job. Ids grow in the order of submission.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("job-{_0}")]
 pub struct JobId(pub u64);
-
-impl fmt::Display for JobId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "job-{}", self.0)
-    }
-}
 
 impl FromStr for JobId {
     type Err = ParseIdError;
@@ -51,14 +49,11 @@ impl FromStr for JobId {
 }
 
 /// A worker. The id belongs to its `--dir`, and stays the same when the worker registers again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("worker-{_0}")]
 pub struct WorkerId(pub u32);
-
-impl fmt::Display for WorkerId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "worker-{}", self.0)
-    }
-}
 
 impl FromStr for WorkerId {
     type Err = ParseIdError;
@@ -69,14 +64,11 @@ impl FromStr for WorkerId {
 }
 
 /// One registration of a worker. Requests with an older epoch are refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("epoch-{_0}")]
 pub struct Epoch(pub u64);
-
-impl fmt::Display for Epoch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "epoch-{}", self.0)
-    }
-}
 
 impl FromStr for Epoch {
     type Err = ParseIdError;
@@ -87,14 +79,11 @@ impl FromStr for Epoch {
 }
 
 /// A Raft member. The id is never used again after the member's disk is lost.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("node-{_0}")]
 pub struct NodeId(pub u64);
-
-impl fmt::Display for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "node-{}", self.0)
-    }
-}
 
 impl FromStr for NodeId {
     type Err = ParseIdError;
@@ -105,14 +94,11 @@ impl FromStr for NodeId {
 }
 
 /// A master's place in the configuration (`--id`, the StatefulSet's ordinal).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("seat-{_0}")]
 pub struct Seat(pub u32);
-
-impl fmt::Display for Seat {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "seat-{}", self.0)
-    }
-}
 
 impl FromStr for Seat {
     type Err = ParseIdError;
@@ -123,14 +109,9 @@ impl FromStr for Seat {
 }
 
 /// A cluster. The id is created with the cluster, and every call between masters carries it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
+#[display("{_0:032x}")]
 pub struct ClusterId(pub u128);
-
-impl fmt::Display for ClusterId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", self.0)
-    }
-}
 
 impl fmt::Debug for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -156,7 +137,10 @@ impl FromStr for ClusterId {
 }
 
 /// What a task does in its round.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("{}", self.word())]
 pub enum TaskKind {
     /// Lists the inputs and cuts the splits.
     Plan,
@@ -198,14 +182,11 @@ impl TaskKind {
     }
 }
 
-impl fmt::Display for TaskKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
-    }
-}
-
 /// One round of one step of a job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("{job}.{step}.{round}")]
 pub struct RoundId {
     /// The job.
     pub job: JobId,
@@ -215,14 +196,11 @@ pub struct RoundId {
     pub round: u32,
 }
 
-impl fmt::Display for RoundId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}", self.job, self.step, self.round)
-    }
-}
-
 /// One split (map), one partition (reduce), or one of the control tasks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("{round}.{kind}-{index}")]
 pub struct TaskId {
     /// The round that it belongs to.
     pub round: RoundId,
@@ -244,14 +222,11 @@ impl TaskId {
     }
 }
 
-impl fmt::Display for TaskId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}-{}", self.round, self.kind, self.index)
-    }
-}
-
 /// One numbered attempt at a task; `job-17.0.0.map-3.1` in text and in file names.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("{task}.{number}")]
 pub struct AttemptId {
     /// The task.
     pub task: TaskId,
@@ -264,12 +239,6 @@ impl AttemptId {
     #[must_use]
     pub fn job(&self) -> JobId {
         self.task.round.job
-    }
-}
-
-impl fmt::Display for AttemptId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.task, self.number)
     }
 }
 
@@ -318,7 +287,10 @@ fn parse_attempt(text: &str) -> Option<AttemptId> {
 }
 
 /// One map attempt's sorted records for one partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("{attempt}/{partition}")]
 pub struct SegmentId {
     /// The map attempt that wrote it.
     pub attempt: AttemptId,
@@ -326,21 +298,12 @@ pub struct SegmentId {
     pub partition: u32,
 }
 
-impl fmt::Display for SegmentId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.attempt, self.partition)
-    }
-}
-
 /// A dataset. The id is created when its `put` begins, and never used again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("dataset-{_0}")]
 pub struct DatasetId(pub u64);
-
-impl fmt::Display for DatasetId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "dataset-{}", self.0)
-    }
-}
 
 impl FromStr for DatasetId {
     type Err = ParseIdError;
@@ -352,18 +315,15 @@ impl FromStr for DatasetId {
 
 /// A block of a dataset; `dataset-4.block-17` in text. All replicas of an id have the same bytes:
 /// different bytes need a different index.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("{dataset}.block-{index}")]
 pub struct BlockId {
     /// The dataset.
     pub dataset: DatasetId,
     /// The block's number in the dataset. Never used again for other bytes.
     pub index: u64,
-}
-
-impl fmt::Display for BlockId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.block-{}", self.dataset, self.index)
-    }
 }
 
 impl FromStr for BlockId {
@@ -387,18 +347,15 @@ impl FromStr for BlockId {
 
 /// A worker and its registration. Requests carry both, so that requests from an old registration
 /// can be refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("{worker} ({epoch})")]
 pub struct WorkerEpoch {
     /// The worker.
     pub worker: WorkerId,
     /// Its registration.
     pub epoch: Epoch,
-}
-
-impl fmt::Display for WorkerEpoch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.worker, self.epoch)
-    }
 }
 
 #[cfg(test)]

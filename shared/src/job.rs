@@ -4,16 +4,15 @@
 //! alive, and its paths are absolute.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
-use crate::dataset;
 use crate::ids::{JobId, ParseIdError};
-use crate::limits;
 use crate::notify::Notify;
 use crate::reading::TABLE_OF_STEP;
+use crate::{dataset, limits};
 
 /// Default number of partitions.
 pub const REDUCERS_DEFAULT: u32 = 4;
@@ -116,7 +115,8 @@ impl OutputLocation {
 }
 
 /// How bytes are split into records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Display)]
+#[display(rename_all = "kebab-case")]
 pub enum InputFormat {
     /// Lines.
     Text,
@@ -125,18 +125,8 @@ pub enum InputFormat {
     /// Each file is one record.
     WholeFile,
     /// Records of this many bytes.
+    #[display("fixed:{_0}")]
     Fixed(u32),
-}
-
-impl fmt::Display for InputFormat {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Text => f.write_str("text"),
-            Self::Csv => f.write_str("csv"),
-            Self::WholeFile => f.write_str("whole-file"),
-            Self::Fixed(bytes) => write!(f, "fixed:{bytes}"),
-        }
-    }
 }
 
 impl FromStr for InputFormat {
@@ -162,7 +152,8 @@ impl FromStr for InputFormat {
 }
 
 /// How the scheduler chooses among workers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, Display)]
+#[display(rename_all = "kebab-case")]
 pub enum Policy {
     /// Where the data is. The task waits for such a worker only for a limited time.
     #[default]
@@ -175,18 +166,6 @@ pub enum Policy {
     Random,
     /// The worker with the highest observed throughput.
     Score,
-}
-
-impl fmt::Display for Policy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Locality => "locality",
-            Self::LeastLoaded => "least-loaded",
-            Self::RoundRobin => "round-robin",
-            Self::Random => "random",
-            Self::Score => "score",
-        })
-    }
 }
 
 impl FromStr for Policy {

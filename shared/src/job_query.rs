@@ -1,7 +1,8 @@
 //! Filters and sort orders for lists of jobs.
 
-use std::fmt;
 use std::str::FromStr;
+
+use derive_more::Display;
 
 use crate::ids::ParseIdError;
 use crate::view::JobState;
@@ -24,7 +25,8 @@ pub struct JobFilter {
 }
 
 /// What a list of jobs is sorted by.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Display)]
+#[display("{}", self.word())]
 pub enum JobOrder {
     /// The time of submission.
     #[default]
@@ -75,12 +77,6 @@ impl JobOrder {
             Self::Reduces => "reduces",
             Self::Granted => "granted",
         }
-    }
-}
-
-impl fmt::Display for JobOrder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
     }
 }
 

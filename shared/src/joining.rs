@@ -7,6 +7,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::ParseIdError;
@@ -55,14 +56,11 @@ impl FromStr for Digest {
 }
 
 /// The id of a token for joining the cluster. The id isn't secret.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("token-{_0}")]
 pub struct TokenId(pub u64);
-
-impl fmt::Display for TokenId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "token-{}", self.0)
-    }
-}
 
 impl FromStr for TokenId {
     type Err = ParseIdError;

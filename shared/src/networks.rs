@@ -7,6 +7,8 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
+use derive_more::Display;
+
 /// The worker label that lists these networks. Absent if jobs may reach every network.
 pub const NETWORKS_LABEL: &str = "url-networks";
 
@@ -40,7 +42,8 @@ const INTERNAL: [Network; 15] = [
 ];
 
 /// A network in CIDR notation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+#[display("{address}/{bits}")]
 struct Network {
     address: IpAddr,
     /// How many leading bits its addresses have in common.
@@ -90,12 +93,6 @@ impl FromStr for Network {
             return Err(expected());
         }
         Ok(Self { address, bits })
-    }
-}
-
-impl fmt::Display for Network {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.address, self.bits)
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::fmt;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ClusterId, JobId};
@@ -78,7 +79,8 @@ impl fmt::Display for Notify {
 }
 
 /// Identifies one ending of a job. A job that is retried ends more than once.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display)]
+#[display("{cluster}.{job}.{ending}")]
 pub struct EventId {
     /// The cluster, because job numbers are unique only within a cluster.
     pub cluster: ClusterId,
@@ -86,12 +88,6 @@ pub struct EventId {
     pub job: JobId,
     /// Counts the ends of the job, from 0.
     pub ending: u32,
-}
-
-impl fmt::Display for EventId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}", self.cluster, self.job, self.ending)
-    }
 }
 
 /// The content of a notification.

@@ -121,8 +121,7 @@ impl PassedOver {
     /// Returns the end of a sentence about `count` of them, as in "3 of 60,000 lines were passed
     /// over ...".
     ///
-    /// The text for one record also goes over the wire. Clients of release 0.2.0 recognise the
-    /// reason by it.
+    /// If a text for one record changes, [`crate::compat::wire_text`] must keep the released one.
     #[must_use]
     pub fn said(self, count: u64) -> &'static str {
         let (one, many) = match self {
@@ -139,8 +138,8 @@ impl PassedOver {
                 "were passed over: they repeat the header",
             ),
             Self::NoNumber => (
-                "stands before all numbers: its key is not one",
-                "stand before all numbers: their keys are none",
+                "was sorted first, because its key is not a number",
+                "were sorted first, because their keys are not numbers",
             ),
             Self::NoUtf8 => ("is not UTF-8", "are not UTF-8"),
             Self::Unsplit => (
@@ -204,7 +203,7 @@ impl PassedOver {
 /// Writes the text for one such record.
 impl fmt::Display for PassedOver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.said(1))
+        f.write_str(crate::compat::wire_text(*self))
     }
 }
 

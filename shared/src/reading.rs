@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use self::setting::{Setting, Value};
@@ -31,6 +32,20 @@ pub enum TableFormat {
     Log,
     /// Parquet.
     Parquet,
+}
+
+/// How the rows of a format are found. Readers go by this, so that a new format of a known layout
+/// needs only its decoder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Layout {
+    /// Text with separated fields.
+    Csv,
+    /// Text with JSON objects.
+    JsonLines,
+    /// Text with a record in each line.
+    Log,
+    /// A binary file that states its types, and begins with these bytes.
+    Typed(&'static [u8]),
 }
 
 impl TableFormat {
@@ -65,10 +80,36 @@ impl TableFormat {
     /// work.
     #[must_use]
     pub fn split_bytes(self, of_text: u64) -> u64 {
-        match self {
-            Self::Csv | Self::JsonLines | Self::Log => of_text,
-            Self::Parquet => (of_text / 4).max(1),
+        match self.is_typed() {
+            true => (of_text / 4).max(1),
+            false => of_text,
         }
+    }
+
+    /// Returns how its rows are found.
+    #[must_use]
+    pub fn layout(self) -> Layout {
+        match self {
+            Self::Csv => Layout::Csv,
+            Self::JsonLines => Layout::JsonLines,
+            Self::Log => Layout::Log,
+            Self::Parquet => Layout::Typed(b"PAR1"),
+        }
+    }
+
+    /// Returns true for a binary format that states its types.
+    #[must_use]
+    pub fn is_typed(self) -> bool {
+        matches!(self.layout(), Layout::Typed(_))
+    }
+
+    /// Returns the binary format whose magic bytes begin `front`, and the bytes after them.
+    #[must_use]
+    pub fn from_magic(front: &[u8]) -> Option<(Self, &[u8])> {
+        Self::NAMED.iter().find_map(|(_, it)| match it.layout() {
+            Layout::Typed(magic) => Some((*it, front.strip_prefix(magic)?)),
+            Layout::Csv | Layout::JsonLines | Layout::Log => None,
+        })
     }
 }
 
@@ -173,21 +214,13 @@ impl FromStr for Quote {
 }
 
 /// A decimal sign.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+#[display(rename_all = "lowercase")]
 pub enum Decimal {
     /// `.`
     Point,
     /// `,`
     Comma,
-}
-
-impl fmt::Display for Decimal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Point => "point",
-            Self::Comma => "comma",
-        })
-    }
 }
 
 impl FromStr for Decimal {
@@ -274,7 +307,7 @@ impl Reading {
     }
 
     /// Returns the names of the settings that this release knows.
-    pub(crate) fn names() -> impl Iterator<Item = &'static str> {
+    pub fn names() -> impl Iterator<Item = &'static str> {
         Self::default().settings().map(|(name, _)| name).into_iter()
     }
 

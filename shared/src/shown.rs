@@ -53,9 +53,14 @@ pub fn thousands(number: u64) -> String {
 pub fn with_sources(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
-    while let Some(error) = source {
-        text = format!("{text}: {error}");
-        source = error.source();
+    while let Some(inner) = source {
+        let inner_text = inner.to_string();
+        // A transparent error has the same text as its source.
+        if !text.ends_with(&inner_text) {
+            text.push_str(": ");
+            text.push_str(&inner_text);
+        }
+        source = inner.source();
     }
     text
 }

@@ -2,10 +2,9 @@
 //! workspace, and the `vivat` binary that it builds can run a whole cluster with the program.
 
 use std::collections::BTreeMap;
-use std::env;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs};
 
 use crate::harness::{DEADLINE, Process, describe, output_bytes};
 use crate::process_life::await_export;
@@ -127,4 +126,20 @@ fn the_templates_vivat_runs_its_program_on_a_cluster_of_its_own() {
     assert!(names.is_sorted(), "{names:?}");
     dev.terminate();
     dev.await_end(DEADLINE);
+}
+
+/// Cargo builds the example of the first release, unchanged, against today's crates.
+#[test]
+fn the_released_example_program_still_builds_and_runs() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let input = format!("{ROOT}/data/input/harbour.txt");
+    let released = binary().with_file_name("released-program");
+    let mut run = own(&released, folder.path(), &["run", "line-lengths", &input]);
+    let output = run.output().expect("it was built");
+    assert!(output.status.success(), "{}", describe(&output));
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let mut found: Vec<&str> = printed.lines().collect();
+    found.sort_unstable();
+    let text = fs::read_to_string(input).expect("it is in the checkout");
+    assert_eq!(found, counted(&text));
 }

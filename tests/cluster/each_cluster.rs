@@ -43,8 +43,8 @@ fn run(cluster: &Cluster, line: &str, exit: i32) -> Output {
 fn gated(cluster: &Cluster) -> &'static str {
     (0..20).for_each(|it| write(cluster.dir(), &format!("in/{it:02}"), it.to_string()));
     let dir = cluster.dir().display();
-    let wait =
-        format!("until test $(wc -l <{dir}/calls) -le 10 -o -e {dir}/open; do sleep .05; done");
+    let hold = format!("echo >>{dir}/held; until test -e {dir}/open; do sleep .05; done");
+    let wait = format!("test $(wc -l <{dir}/calls) -le 10 || {{ {hold}; }}");
     write(
         cluster.dir(),
         "gated.sh",
@@ -61,10 +61,15 @@ fn calls(cluster: &Cluster) -> Vec<String> {
 /// Waits until each slot is held at the gate, and all other calls were accepted.
 fn await_gate(cluster: &Cluster, slots: usize) -> usize {
     let mut accepted = 0;
+    // A call that is not accepted yet may also have passed the gate, so held calls say so.
     await_true("all slots are held", || {
+        let held = fs::read_to_string(cluster.path("held")).unwrap_or_default();
+        held.lines().count() >= slots
+    });
+    await_true("all other calls are accepted", || {
         let job = parse(&run(cluster, "job show job-1 -o json", 0));
         accepted = usize::try_from(job["reduce"]["completed"].as_u64().unwrap_or(0)).unwrap_or(0);
-        calls(cluster).len() > 10 && calls(cluster).len() == accepted + slots
+        calls(cluster).len() == accepted + slots
     });
     accepted
 }

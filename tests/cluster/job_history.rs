@@ -16,15 +16,11 @@ use crate::harness::{Cluster, Extras, Shape, command_of, describe};
 /// More jobs with long texts than one answer of a leader has room for.
 const LONG_JOBS: usize = 600;
 
-/// Returns the command lines of a section of `docs/operations.md`.
-fn documented(title: &str) -> Vec<String> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/operations.md");
+/// Returns the command lines of `docs/job-history.md`.
+fn documented() -> Vec<String> {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/job-history.md");
     let page = fs::read_to_string(page).expect("it is in the checkout");
-    let section = page
-        .split("\n## ")
-        .find(|section| section.starts_with(title));
-    let section = section.unwrap_or_else(|| panic!("no section `{title}`"));
-    let lines = section.lines().filter(|line| line.starts_with("vivat "));
+    let lines = page.lines().filter(|line| line.starts_with("vivat "));
     lines.map(str::to_owned).collect()
 }
 
@@ -81,7 +77,7 @@ fn ended_jobs_are_stored_and_asked_by_the_lines_of_the_docs() {
     ];
     refused(&cluster, 1, &[&["submit", "--wait"][..], &sum].concat());
 
-    let lines = documented("Keep the history of jobs");
+    let lines = documented();
     let [store, ask] = lines.as_slice() else {
         panic!("one line stores the list, and one asks: {lines:?}");
     };

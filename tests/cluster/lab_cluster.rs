@@ -5,10 +5,9 @@
 //! tell that test to run a worker.
 
 use std::collections::BTreeMap;
-use std::env;
-use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+use std::{env, fs};
 
 use rustix::process::{Signal, set_parent_process_death_signal};
 use vivat_ground::Transport;

@@ -113,8 +113,8 @@ fn job_files_give_what_the_oracles_and_what_other_tools_give() {
 }
 
 #[test]
-fn every_question_of_the_docs_is_answered_as_the_oracles_answer_it() {
-    let page = Path::new(ROOT).join("docs/questions.md");
+fn every_example_question_is_answered_as_the_oracles_answer_it() {
+    let page = Path::new(ROOT).join("data/examples/questions.sh");
     let page = fs::read_to_string(page).expect("it is in the checkout");
     let lines: Vec<&str> = page
         .lines()

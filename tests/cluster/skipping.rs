@@ -193,7 +193,7 @@ fn one_bad_record_more_than_allowed_fails_the_job_with_all_that_were_skipped() {
     let id = bench.submit(&["--skip-bad-records", "4"]);
     let (view, message) = bench.assert_failed(&id, "too-many-skipped");
     assert!(
-        message.contains("5 bad records were skipped, 4 may be"),
+        message.contains("5 bad records were skipped, but the limit is 4"),
         "{message}"
     );
     assert!(message.contains("--skip-bad-records"), "{message}");

@@ -7,9 +7,8 @@ use serde_json::Value;
 
 use crate::harness::{Cluster, Extras, Shape, Ui, parse};
 
-/// The first attempt of the last map never ends, so it needs a backup.
-const MAPPER: &str = r#"-pmapper=read line; echo $line; sleep 1
-    case $mapreduce_task_attempt_id in *map-9.1) sleep 1000;; esac"#;
+/// Each map takes at least a second.
+const MAPPER: &str = "-pmapper=read line; echo $line; sleep 1";
 
 fn timeline(cluster: &Cluster, job: &str) -> Vec<Value> {
     serde_json::from_slice(&cluster.run(&["job", "timeline", job, "-o=json"])).expect("a list")
@@ -66,7 +65,7 @@ fn no_attempt_is_forgotten_when_a_worker_and_the_leader_die() {
         .map(|it| format!("{}.{}", it["task"], it["attempt"]))
         .collect();
     assert_eq!(ids.len() as u64, ended.attempts("started"), "{rows:#?}");
-    assert!(ended.attempts("killed") > 0 && ended.attempts("reruns_of_completed") > 0);
+    assert!(ended.attempts("lost") > 0 && ended.attempts("reruns_of_completed") > 0);
     for row in before.iter().filter(is_done) {
         assert!(rows.contains(row), "{row}");
     }

@@ -6,8 +6,7 @@ use std::path::Path;
 use std::process::Output;
 use std::time::{Duration, SystemTime};
 
-use vivat_identity::files;
-use vivat_identity::{Authority, Credential, Validity};
+use vivat_identity::{Authority, Credential, Validity, files};
 
 use crate::faults::await_true;
 use crate::harness::{
@@ -51,7 +50,7 @@ fn a_process_in_clear_is_reached_from_this_machine_alone() {
     assert_refused(&refused, 2, &["0.0.0.0:", "identity.pem"]);
 }
 
-/// Follows `docs/operations.md` from an empty directory to a master that other machines can reach.
+/// Follows `docs/setup.md` from an empty directory to a master that other machines can reach.
 #[test]
 fn cluster_that_is_initialized_by_hand_answers_its_administrator_alone() {
     let dir = tempfile::tempdir().expect("a temporary directory");

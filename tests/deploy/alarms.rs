@@ -25,6 +25,8 @@ fn alarms_dashboard_and_autoscaler_rest_on_metrics_that_masters_tell() {
         assert!(!asked.is_empty(), "{file} uses no metrics");
         for name in asked {
             let registered = format!("\"{}\"", name.trim_end_matches("_total"));
+            // The longest times are registered in two units, which are appended to their names.
+            let registered = registered.replace("_longest_seconds", "_longest");
             assert!(metrics.contains(&registered), "{file}: no metric {name}");
         }
     }
@@ -42,13 +44,13 @@ fn alarms_tell_clusters_apart() {
 
 #[test]
 fn every_alarm_is_explained_to_whoever_is_woken_by_it() {
-    let runbook = read("docs/operations.md");
+    let runbook = read("docs/alarms.md");
     let alarms = found(r"alert: (\w+)", &read(ALARMS));
     assert!(!alarms.is_empty(), "no alarms");
     for alarm in alarms {
         assert!(
-            runbook.contains(&format!("### {alarm}\n")),
-            "docs/operations.md does not explain {alarm}"
+            runbook.contains(&format!("## {alarm}\n")),
+            "docs/alarms.md does not explain {alarm}"
         );
     }
 }

@@ -165,7 +165,7 @@ fn with_secrets(overlay: &str) -> TempDir {
     let copied = command.arg("-r").arg(source).arg(copy.path()).status();
     assert!(copied.is_ok_and(|copied| copied.success()), "{command:?}");
     let overlays = copy.path().join("k8s/overlays");
-    // The folder does not exist yet, as in the instructions of docs/operations.md.
+    // The folder does not exist yet, as in the instructions of docs/kubernetes.md.
     let secrets = overlays.join(overlay).join("secrets");
     let mut init = Command::new(env!("CARGO_BIN_EXE_vivat"));
     init.args(["cluster", "init", "--life", "8760h", "--dir"])

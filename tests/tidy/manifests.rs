@@ -30,7 +30,8 @@ const NETWORK: &[&str] = &[
 
 /// A crate, the dependencies that it must not have, and the reason. A trailing `*`
 /// matches every name that starts this way.
-const MUST_NOT_USE: [(&str, &[&str], &str); 9] = [
+const MUST_NOT_USE: [(&str, &[&str], &str); 10] = [
+    ("worker/exec", NETWORK, "commands are run without a runtime"),
     (
         "shared",
         &["vivat-*", "tokio*", "tonic*", "prost*", "openraft", "sled"],
@@ -66,13 +67,20 @@ const MUST_NOT_USE: [(&str, &[&str], &str); 9] = [
             "vivat-worker",
             "vivat-engine",
             "vivat-programs",
+            "vivat-table",
             "vivat-mapreduce",
         ],
         "masters never open user data or run user code",
     ),
     (
         "worker",
-        &["vivat-master", "vivat-core", "openraft", "sled"],
+        &[
+            "vivat-master",
+            "vivat-core",
+            "vivat-table",
+            "openraft",
+            "sled",
+        ],
         "a worker knows the masters by the wire only",
     ),
     (
@@ -91,14 +99,13 @@ const MUST_NOT_USE: [(&str, &[&str], &str); 9] = [
 /// Dependencies that only one crate may have.
 const OWNED: [(&str, &str); 8] = [
     ("datafusion", "worker/table"),
-    // Only the binary links DataFusion.
-    ("vivat-table", ""),
+    ("maud", "cli/pages"),
     ("openraft", "master"),
     ("sled", "master"),
     ("protox", "proto"),
     ("clap", ""),
-    ("landlock", "worker/programs"),
-    ("seccompiler", "worker/programs"),
+    ("landlock", "worker/exec"),
+    ("seccompiler", "worker/exec"),
 ];
 
 /// Returns the violations of the rules above.

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use vivat_engine::SegmentCompression;
+use vivat_files::rules::Rules;
 use vivat_ground::{Environment, Listener};
 use vivat_programs::ProgramEntry;
 use vivat_shared::commands::CommandRules;
@@ -13,9 +14,8 @@ use vivat_shared::files::OpenFiles;
 use vivat_shared::networks::Networks;
 use vivat_shared::resources::{CORES, Device, MEMORY, Resources};
 
-use crate::rules::{Rules, command_memory_bytes};
-
 use crate::hours::Hours;
+use crate::system::memory_bytes;
 
 /// Default memory of one slot, in bytes: 256 MiB.
 pub const SLOT_MEMORY_BYTES_DEFAULT: usize = 256 * 1024 * 1024;
@@ -146,7 +146,7 @@ impl WorkerConfig {
             programs,
             files,
             &self.dir,
-            self.slots,
+            command_memory_bytes(self.slots),
         );
         rules.environments.clone_from(&self.environments);
         rules
@@ -185,5 +185,27 @@ impl WorkerConfig {
             environment: Environment::default(),
             pace: || Duration::ZERO,
         }
+    }
+}
+
+/// All commands together may use this part of the machine's memory.
+const MEMORY_SHARE: (u64, u64) = (3, 4);
+
+/// Returns the memory limit of one command when `commands` run at once.
+#[must_use]
+pub fn command_memory_bytes(commands: u32) -> u64 {
+    memory_bytes() / MEMORY_SHARE.1 * MEMORY_SHARE.0 / u64::from(commands.max(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_have_a_share_of_the_memory_and_no_more() {
+        let mut config = WorkerConfig::new("worker".into(), Vec::new());
+        config.slots = 2;
+        let one = config.rules().commands.memory_bytes.unwrap();
+        assert!(one > 0 && one * 2 < memory_bytes(), "{one}");
     }
 }

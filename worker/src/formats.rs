@@ -1,9 +1,9 @@
 //! Decoders of the files that a worker reads, as functions on bytes, for fuzzing and format tests.
 
+use vivat_files::sink::Manifest;
 use vivat_shared::ids::AttemptId;
 
 use crate::dir::{decode_cells, decode_note, encode_note};
-use crate::sink::Manifest;
 
 /// Decodes a `_manifest.json` and encodes it again. Returns `None` if it is damaged or of a newer
 /// format.

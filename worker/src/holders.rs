@@ -1,9 +1,9 @@
 //! Keeps channels to other workers, by address.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 use vivat_ground::Transport;
 use vivat_identity::Dialled;
@@ -36,7 +36,7 @@ impl Holders {
     /// Returns the channel to an address. It connects lazily. Returns `None` if the address does
     /// not parse.
     pub(crate) fn get(&self, address: &str) -> Option<Channel> {
-        let mut channels = self.lock();
+        let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(address) {
             return Some(channel.clone());
         }
@@ -58,11 +58,6 @@ impl Holders {
 
     /// Drops a channel after a transport error. The next call opens a new one.
     pub(crate) fn give_up(&self, address: &str) {
-        self.lock().remove(address);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Channel>> {
-        // Nothing panics under this lock.
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
+        self.channels.lock().remove(address);
     }
 }

@@ -20,16 +20,10 @@ mod limits;
 mod listen;
 mod load;
 mod metrics;
-mod remote;
-mod results;
-mod reuse;
-mod rules;
 mod runner;
 mod session;
 mod shared_attempts;
 mod shuffle;
-mod sink;
-mod source;
 mod start_error;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[path = "linux.rs"]
@@ -39,28 +33,12 @@ mod system;
 mod system;
 mod worker;
 
+pub use self::config::command_memory_bytes;
 pub use config::{
     BLOCK_REPORT_INTERVAL_DEFAULT, Listen, SCRUB_BYTES_PER_SECOND_DEFAULT,
     SLOT_MEMORY_BYTES_DEFAULT, WorkerConfig,
 };
 pub use dir::DirError;
 pub use hours::{Hours, ParseHoursError};
-pub use remote::display_url;
-pub use results::is_marker;
-pub use reuse::{Reason, preview_reuse, relative_name};
-pub use rules::command_memory_bytes;
-pub use sink::objects::{ObjectResult, ReadError};
-pub use source::history::refuse as refuse_history;
-pub use source::{
-    Cutting, DescribedFiles, GLOB_CHARACTERS, InputPreview, Preview, Sharing, ExistingOutput, UrlFile,
-    UrlReader, alternatives, describe_files, describe_url, list_inputs, other_table_format,
-    preview, readable, existing_output,
-};
 pub use start_error::StartError;
-pub use vivat_engine::disk::is_full as is_disk_full;
-pub use vivat_engine::typed::begins_like_parquet;
-pub use vivat_engine::{
-    ColumnDescription, Compression, Count, Description, EngineError, SegmentCompression,
-    UNKNOWN_ENCODING, check_log_pattern, knows_encoding,
-};
 pub use worker::{Worker, WorkerHandle};

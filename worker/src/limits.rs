@@ -1,8 +1,8 @@
 //! Applies the limits that a machine's owner sets, and reports which one is the bottleneck.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use vivat_ground::{Throttle, WallClock};
 use vivat_shared::view::WorkerLimit;
@@ -84,10 +84,7 @@ impl Limits {
 
     fn since_last(&self) -> Duration {
         let now = Instant::now();
-        let mut looked_at = self
-            .looked_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut looked_at = self.looked_at.lock();
         now.saturating_duration_since(std::mem::replace(&mut *looked_at, now))
     }
 }

@@ -7,8 +7,7 @@
 //! worker may run thousands of tiny attempts a second, and waking a thread costs as much as one
 //! such attempt.
 
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
-
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::Notify;
 
 use crate::held::{Held, Room, SlotKind, StartedAttempt};
@@ -99,12 +98,12 @@ impl SharedAttempts {
 
     /// Reads the set.
     pub(crate) fn read<T>(&self, look: impl FnOnce(&Held) -> T) -> T {
-        look(&self.lock().held)
+        look(&self.held.lock().held)
     }
 
     /// Changes the set and wakes every thread and task that the change concerns.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Held) -> T) -> T {
-        let mut state = self.lock();
+        let mut state = self.held.lock();
         let result = change(&mut state.held);
         let wake = state.wake(self.slots);
         drop(state);
@@ -131,9 +130,13 @@ impl SharedAttempts {
 
     /// Blocks a slot's thread until there is an attempt for it. Returns `None` when the worker
     /// ends. `before_wait` runs once, if there is no attempt yet.
-    pub(crate) fn next(&self, kind: SlotKind, before_wait: impl FnOnce()) -> Option<StartedAttempt> {
+    pub(crate) fn next(
+        &self,
+        kind: SlotKind,
+        before_wait: impl FnOnce(),
+    ) -> Option<StartedAttempt> {
         let mut before_wait = Some(before_wait);
-        let mut state = self.lock();
+        let mut state = self.held.lock();
         loop {
             if state.ended {
                 return None;
@@ -147,7 +150,7 @@ impl SharedAttempts {
             if let Some(before_wait) = before_wait.take() {
                 drop(state);
                 before_wait();
-                state = self.lock();
+                state = self.held.lock();
                 continue;
             }
             let ready = match kind {
@@ -155,7 +158,7 @@ impl SharedAttempts {
                 SlotKind::Task => &self.task_ready,
             };
             *state.idle(kind) += 1;
-            state = ready.wait(state).unwrap_or_else(PoisonError::into_inner);
+            ready.wait(&mut state);
             *state.idle(kind) -= 1;
         }
     }
@@ -177,7 +180,7 @@ impl SharedAttempts {
 
     /// Returns `None` if there is no attempt yet, and `Some(None)` if the worker ends.
     fn try_next(&self, kind: SlotKind) -> Option<Option<StartedAttempt>> {
-        let mut state = self.lock();
+        let mut state = self.held.lock();
         if state.ended {
             return Some(None);
         }
@@ -196,7 +199,7 @@ impl SharedAttempts {
             // Registered before looking, so that no change in between is missed.
             outgrown.as_mut().enable();
             let is_outgrown = {
-                let mut state = self.lock();
+                let mut state = self.held.lock();
                 state.asked = Some(asked);
                 asked.is_outgrown_by(state.held.room(), self.slots)
             };
@@ -214,7 +217,7 @@ impl SharedAttempts {
             tokio::pin!(gathered);
             gathered.as_mut().enable();
             let gathers = {
-                let mut state = self.lock();
+                let mut state = self.held.lock();
                 state.gathering = state.held.gathers();
                 state.gathering
             };
@@ -246,15 +249,10 @@ impl SharedAttempts {
 
     /// Tells the slots to return once they have finished what they run.
     pub(crate) fn end(&self) {
-        self.lock().ended = true;
+        self.held.lock().ended = true;
         self.task_ready.notify_all();
         self.control_ready.notify_all();
         self.changed.notify_waiters();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        // Attempts' panics are caught outside the lock; nothing under it panics.
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

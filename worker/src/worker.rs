@@ -118,7 +118,13 @@ impl Worker {
             load: Load::new(config.load_probability),
         }));
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-        let threads = start_slots(&runner, &config.environment, config.slots, config.pace, &tasks)?;
+        let threads = start_slots(
+            &runner,
+            &config.environment,
+            config.slots,
+            config.pace,
+            &tasks,
+        )?;
         let (registered, watched) = watch::channel(None);
         let shut_out = ShutOut::default();
         if let Some(address) = config.metrics {
@@ -269,10 +275,7 @@ fn introduction(
     mut labels: std::collections::BTreeMap<String, String>,
 ) -> Introduction {
     features::announce(&mut labels);
-    let host_name = rustix::system::uname()
-        .nodename()
-        .to_string_lossy()
-        .into_owned();
+    let host_name = vivat_client::host::host_name();
     labels.insert(HOST_NAME_LABEL.to_owned(), host_name);
     Introduction {
         uid: dir.uid().to_owned(),

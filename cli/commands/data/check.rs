@@ -1,14 +1,15 @@
 //! `vivat data check`: compares the directory of datasets with the workers' disks.
 
+use serde::Serialize;
 use vivat_client::data::{Audit, DifferenceKind, Workers, audit};
+use vivat_view::data as form;
+use vivat_view::failure::{Failure, exit};
+use vivat_view::quantity::{ByteSize, counted};
+use vivat_view::worker_names::{self, WorkerNames};
 
 use crate::app::App;
+use crate::app::table::{TextTable, or_dash, text};
 use crate::args::Print;
-use crate::failure::{Failure, exit};
-use crate::form::data as form;
-use crate::quantity::ByteSize;
-use crate::table::{TextTable, text};
-use crate::worker_names::{self, WorkerNames, label};
 
 /// Runs the command.
 pub async fn check(app: &App, name: Option<&str>) -> Result<(), Failure> {
@@ -20,27 +21,42 @@ pub async fn check(app: &App, name: Option<&str>) -> Result<(), Failure> {
 }
 
 fn print(app: &App, audit: &Audit, names: &WorkerNames) -> Result<(), Failure> {
+    let differences = audit.differences.iter().map(|it| Problem {
+        kind: it.kind.word(),
+        dataset: it.dataset.clone(),
+        block: it.block.map(|block| block.to_string()),
+        worker: it.worker.map(|worker| worker.to_string()),
+        worker_name: it.worker.and_then(|worker| names.get(&worker).cloned()),
+        problem: it.problem.clone(),
+    });
     if app.print.is_json() {
-        return app.json(&form::audit(audit, names));
+        return app.json(&Report {
+            datasets: audit.datasets,
+            blocks: audit.blocks,
+            copies: audit.copies,
+            bytes: audit.bytes,
+            differences: differences.collect(),
+            forgotten: form::forgotten(&audit.forgotten, names),
+        });
     }
     let mut sheet = TextTable::new(app, &["PROBLEM", "DATASET", "BLOCK", "WORKER", "MORE"]);
-    for difference in &audit.differences {
-        let shown = |value: Option<String>| text(value.unwrap_or_else(|| "-".to_owned()));
+    for it in differences {
+        let named = |text: String| worker_names::in_text(&text, names);
         sheet.row([
-            text(difference.kind.word()),
-            shown(difference.dataset.clone()),
-            shown(difference.block.map(|block| block.to_string())),
-            shown(difference.worker.map(|worker| label(worker, names))),
-            text(worker_names::in_text(&difference.problem, names)),
+            text(it.kind),
+            or_dash(it.dataset),
+            or_dash(it.block),
+            or_dash(it.worker.map(named)),
+            text(named(it.problem)),
         ]);
     }
     if app.print != Print::Name && !audit.differences.is_empty() {
-        sheet.print(app, "")?;
+        sheet.print_all(app)?;
     }
     app.note(&format!(
         "{} and {} compared, {} ({}) read",
-        form::count(audit.datasets, "dataset"),
-        form::count(audit.blocks, "block"),
+        counted(audit.datasets, "dataset"),
+        counted(audit.blocks, "block"),
         form::count_copies(audit.copies),
         ByteSize(audit.bytes)
     ));
@@ -75,7 +91,7 @@ fn check_audit(audit: &Audit) -> Result<(), Failure> {
             exit::FAILED,
             format!(
                 "directory and disks differ: {}",
-                form::count(others.len() as u64, "difference")
+                counted(others.len() as u64, "difference")
             ),
         )
         .hint(hint));
@@ -89,6 +105,26 @@ fn check_audit(audit: &Audit) -> Result<(), Failure> {
         .hint("`vivat node list` shows who is there; check again"));
     }
     Ok(())
+}
+
+#[derive(Serialize)]
+struct Report {
+    datasets: u64,
+    blocks: u64,
+    copies: u64,
+    bytes: u64,
+    differences: Vec<Problem>,
+    forgotten: Vec<form::Forgotten>,
+}
+
+#[derive(Serialize)]
+struct Problem {
+    kind: &'static str,
+    dataset: Option<String>,
+    block: Option<String>,
+    worker: Option<String>,
+    worker_name: Option<String>,
+    problem: String,
 }
 
 #[cfg(test)]

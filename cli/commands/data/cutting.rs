@@ -16,9 +16,9 @@ use vivat_shared::dataset::DatasetFile;
 use vivat_shared::job::InputFormat;
 use vivat_shared::shown::shown;
 use vivat_store::cut::{BLOCK_BYTES_MAX, CutBlock, CutError, Cutter, Sizes};
+use vivat_view::failure::Failure;
 
 use super::sources::{Origin, Source};
-use crate::failure::Failure;
 
 /// How much is read at once.
 const PIECE_BYTES: u64 = 512 * 1024;

@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use tokio::runtime::Handle;
+use vivat_engine::Compression;
+use vivat_engine::typed::typed_format;
 use vivat_shared::dataset::Shape;
-use vivat_worker::{Compression, begins_like_parquet};
+use vivat_view::failure::Failure;
 
 use super::get::{Checked, Fetched, Target, open};
 use crate::app::App;
-use crate::failure::Failure;
 
 /// How many bytes are checked to tell whether a file is text.
 const TEXT_BYTES: usize = 1024;
@@ -98,7 +99,7 @@ fn seems_text(bytes: &[u8]) -> bool {
         // The last character may be incomplete, because the text is cut there.
         Err(error) => error.error_len().is_none(),
     };
-    is_utf_8 && !front.contains(&0) && !begins_like_parquet(front)
+    is_utf_8 && !front.contains(&0) && typed_format(front).is_none()
 }
 
 #[cfg(test)]

@@ -14,13 +14,12 @@ use vivat_client::LeaderClient;
 use vivat_client::data::{DatasetReader, DatasetView, Workers};
 use vivat_shared::dataset::{DatasetFile, Shape, is_contained};
 use vivat_shared::shown::shown;
+use vivat_view::failure::{Failure, exit};
+use vivat_view::quantity::{ByteSize, TimeSpan, counted};
 
-use super::transfer::{Transferred, Transfer};
 use crate::app::App;
-use crate::failure::{Failure, exit};
-use crate::form::data as form;
-use crate::quantity::{ByteSize, TimeSpan};
-use crate::signals::Interrupt;
+use crate::app::transfer::{Transfer, Transferred};
+use crate::process::signals::Interrupt;
 
 /// How often progress is updated.
 const TICK: Duration = Duration::from_millis(100);
@@ -51,7 +50,7 @@ pub(super) async fn open(client: &LeaderClient, name: &str) -> Result<Fetched, F
 /// Prints the files, one after the other.
 pub async fn cat(app: &App, name: &str) -> Result<(), Failure> {
     let fetched = open(&app.client()?, name).await?;
-    let mut out = crate::terminal::stdout()?;
+    let mut out = crate::process::terminal::stdout()?;
     let runtime = Handle::current();
     let printing = tokio::task::spawn_blocking(move || {
         let Fetched {
@@ -68,9 +67,7 @@ pub async fn cat(app: &App, name: &str) -> Result<(), Failure> {
         }
         checked.end(|_, _| Ok(()))
     });
-    printing
-        .await
-        .map_err(|error| Failure::failed(error.to_string()))?
+    printing.await?
 }
 
 /// Fetches a dataset to a path that does not exist yet.
@@ -80,7 +77,7 @@ pub async fn get(app: &App, name: &str, dest: &Path) -> Result<(), Failure> {
     app.note(&format!(
         "{name}: {} in {} fetched to {} in {}",
         ByteSize(view.bytes),
-        form::count(view.files, "file"),
+        counted(view.files, "file"),
         shown(&dest.to_string_lossy()),
         TimeSpan(began.elapsed())
     ));
@@ -120,17 +117,17 @@ pub(super) async fn fetch(app: &App, name: &str, dest: &Path) -> Result<DatasetV
                 break Err(given_up(name));
             }
             _ = ticks.tick() => {
-                let standing = Transferred {
+                let done = Transferred {
                     bytes: watch.written.load(Ordering::Relaxed),
                     total: Some(view.bytes),
                     blocks: 0,
                 };
                 let gap = leadership.borrow().gone_for();
-                transfer.tick(standing, gap);
+                transfer.tick(done, gap);
             }
         }
     };
-    transfer.finish();
+    drop(transfer);
     outcome?;
     beside.commit()?;
     Ok(view)

@@ -8,7 +8,6 @@ mod prune;
 mod put;
 mod sources;
 mod table;
-mod transfer;
 
 pub use front::front;
 pub use get::{cat, get};
@@ -16,21 +15,46 @@ pub use put::{put, put_sources};
 pub use sources::{Origin, Source, Sources};
 pub use table::{fetch_parts, get_table};
 
-use vivat_client::data::{BlockCopy, BlockView, DatasetView};
+use vivat_client::data::DatasetView;
 use vivat_proto::v1::error_detail::Kind;
-use vivat_shared::identity::Name;
-use vivat_shared::sharing::SharedWith;
+use vivat_view::data::{self as form, Block, Dataset};
+use vivat_view::failure::Failure;
+use vivat_view::format::age;
+use vivat_view::quantity::ByteSize;
+use vivat_view::worker_names::{self, WorkerNames};
 
 use crate::app::App;
-use crate::args::Print;
+use crate::app::confirm::confirm;
+use crate::app::table::{Column, number, or_dash, text};
 use crate::args::data::DataCommand;
-use crate::commands::confirm::confirm;
 use crate::commands::share;
-use crate::failure::Failure;
-use crate::form::{age, data as form};
-use crate::quantity::ByteSize;
-use crate::table::{TextTable, number, text};
-use crate::worker_names::{self, WorkerNames};
+
+const COLUMNS: &[Column<DatasetView>] = &[
+    Column::Usual("NAME", |it| text(&it.name)),
+    Column::Usual("SIZE", |it| number(ByteSize(it.bytes))),
+    Column::Usual("FILES", |it| number(it.files)),
+    Column::Usual("BLOCKS", |it| number(it.blocks)),
+    Column::Usual("COPIES", copies),
+    Column::Usual("AGE", |it| number(age(it.created_at_ms))),
+    Column::Usual("OWNER", |it| or_dash(it.owner.as_ref())),
+    Column::Wide("ID", |it| text(it.id)),
+    Column::Wide("FORMAT", |it| text(it.format)),
+    Column::Wide("SHAPE", |it| text(it.shape)),
+    Column::Wide("JOB", |it| or_dash(it.job)),
+    Column::Wide("SHARED WITH", |it| or_dash(it.shared_with.as_ref())),
+];
+
+const BLOCK_COLUMNS: &[Column<Block>] = &[
+    Column::Usual("BLOCK", |it| text(&it.block)),
+    Column::Usual("BYTES", |it| number(it.bytes.0)),
+    Column::Usual("CHECKSUM", |it| text(&it.checksum)),
+    Column::Usual("WORKERS", |it| {
+        let mut words = it.holders.clone();
+        words.extend(it.holders.is_empty().then(|| "none".to_owned()));
+        words.extend(it.copying.as_ref().map(|copy| copy.route.clone()));
+        text(words.join(", "))
+    }),
+];
 
 /// Runs the command.
 pub async fn data(app: &App, command: DataCommand) -> Result<(), Failure> {
@@ -63,12 +87,10 @@ pub async fn data(app: &App, command: DataCommand) -> Result<(), Failure> {
             let client = app.client()?;
             let (view, _) = client.get_dataset(&name).await?;
             let blocks = client.list_all_blocks(view.id).await?;
-            places(
-                app,
-                &blocks,
-                &view.copying,
-                &worker_names::fetch(&client).await,
-            )
+            let names = worker_names::fetch(&client).await;
+            let blocks = Vec::from_iter(blocks.iter().map(|it| Block::new(it, &view, &names)));
+            let when_empty = "it has no blocks: all its files are empty";
+            app.list(&blocks, |it| it, BLOCK_COLUMNS, when_empty)
         }
         DataCommand::Check { name } => check::check(app, name.as_deref()).await,
         DataCommand::Prune { yes } => prune::prune(app, yes).await,
@@ -76,77 +98,17 @@ pub async fn data(app: &App, command: DataCommand) -> Result<(), Failure> {
 }
 
 fn list(app: &App, datasets: &[DatasetView], names: &WorkerNames) -> Result<(), Failure> {
-    let wide = match app.print {
-        Print::Json | Print::Ndjson => {
-            let datasets = datasets.iter().map(|it| form::dataset(it, names));
-            return app.json_list(&datasets.collect::<Vec<_>>());
-        }
-        Print::Name => {
-            let names: String = datasets
-                .iter()
-                .map(|dataset| format!("{}\n", dataset.name))
-                .collect();
-            return app.data(&names);
-        }
-        Print::Table => false,
-        Print::Wide => true,
-    };
-    let mut heads = vec!["NAME", "SIZE", "FILES", "BLOCKS", "COPIES", "AGE", "OWNER"];
-    if wide {
-        heads.extend(["ID", "FORMAT", "SHAPE", "JOB", "SHARED WITH"]);
-    }
-    let mut sheet = TextTable::new(app, &heads);
+    let when_empty = "there are no datasets: `vivat data put` makes one";
+    app.list(datasets, |it| Dataset::new(it, names), COLUMNS, when_empty)?;
     for dataset in datasets {
-        sheet.row(row(dataset, wide));
+        for copy in Dataset::new(dataset, names).copying {
+            app.footnote(&format!("{}: {copy}", dataset.name));
+        }
     }
-    sheet.print(app, "there are no datasets: `vivat data put` makes one")?;
-    tell_copying(app, datasets, names);
+    if let Some(missing) = form::missing_copies(datasets) {
+        app.footnote(&format!("missing copies: {missing}"));
+    }
     Ok(())
-}
-
-/// Says which copies are being made, and how many are missing.
-fn tell_copying(app: &App, datasets: &[DatasetView], names: &WorkerNames) {
-    let mut lines = Vec::new();
-    for dataset in datasets {
-        for copy in &dataset.copying {
-            lines.push(format!(
-                "{}: {} ({}) is {}",
-                dataset.name,
-                copy.block.id,
-                ByteSize(copy.block.bytes),
-                form::route(copy, names)
-            ));
-        }
-    }
-    let missing = form::missing_copies(datasets);
-    lines.extend(missing.map(|missing| format!("missing copies: {missing}")));
-    if !lines.is_empty() {
-        app.note(&lines.join("\n"));
-    }
-}
-
-fn row(dataset: &DatasetView, wide: bool) -> Vec<comfy_table::Cell> {
-    let mut cells = vec![
-        text(&dataset.name),
-        number(ByteSize(dataset.bytes)),
-        number(dataset.files),
-        number(dataset.blocks),
-        copies(dataset),
-        number(age(dataset.created_at_ms)),
-        text(dataset.owner.as_ref().map_or("-", Name::as_str)),
-    ];
-    if wide {
-        let job = dataset.job.map(|job| job.to_string());
-        let shared_with = dataset.shared_with.as_ref().map(SharedWith::to_string);
-        cells.extend([
-            text(dataset.id),
-            text(dataset.format),
-            text(form::shape(dataset.shape)),
-            text(job.unwrap_or_else(|| "-".to_owned())),
-            text(shared_with.unwrap_or_else(|| "-".to_owned())),
-        ]);
-    }
-    cells
 }
 
 /// Returns how many copies are wanted, and how many blocks lack some.
@@ -157,45 +119,6 @@ fn copies(dataset: &DatasetView) -> comfy_table::Cell {
         (0, short) => text(format!("{wanted}, {short} short")).fg(comfy_table::Color::Yellow),
         (lost, _) => text(format!("{wanted}, {lost} lost")).fg(comfy_table::Color::Red),
     }
-}
-
-fn places(
-    app: &App,
-    blocks: &[BlockView],
-    copying: &[BlockCopy],
-    names: &WorkerNames,
-) -> Result<(), Failure> {
-    match app.print {
-        Print::Json | Print::Ndjson => {
-            let blocks = blocks.iter().map(|it| form::block(it, copying, names));
-            return app.json_list(&blocks.collect::<Vec<_>>());
-        }
-        Print::Name => {
-            let ids: String = blocks
-                .iter()
-                .map(|block| format!("{}\n", block.summary.id))
-                .collect();
-            return app.data(&ids);
-        }
-        Print::Table | Print::Wide => {}
-    }
-    let mut sheet = TextTable::new(app, &["BLOCK", "BYTES", "CHECKSUM", "WORKERS"]);
-    for block in blocks {
-        let mut workers = form::workers(block, names);
-        let lost = form::lost_workers(block, names);
-        workers.extend(lost.into_iter().map(|worker| format!("{worker} (lost)")));
-        if workers.is_empty() {
-            workers.push("none".to_owned());
-        }
-        workers.extend(form::copy_of(block, copying).map(|it| form::route(it, names)));
-        sheet.row([
-            text(block.summary.id),
-            number(block.summary.bytes),
-            text(form::checksum(block.summary.crc32c)),
-            text(workers.join(", ")),
-        ]);
-    }
-    sheet.print(app, "it has no blocks: all its files are empty")
 }
 
 async fn remove(app: &App, name: &str, yes: bool) -> Result<(), Failure> {

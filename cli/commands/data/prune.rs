@@ -2,13 +2,13 @@
 
 use serde_json::json;
 use vivat_client::data::{Workers, find_forgotten};
+use vivat_view::data as form;
+use vivat_view::failure::Failure;
+use vivat_view::worker_names::{self, label};
 
 use crate::app::App;
+use crate::app::confirm::confirm;
 use crate::args::Print;
-use crate::commands::confirm::confirm;
-use crate::failure::Failure;
-use crate::form::data as form;
-use crate::worker_names::{self, label};
 
 /// Runs the command.
 pub async fn prune(app: &App, yes: bool) -> Result<(), Failure> {
@@ -38,10 +38,7 @@ pub async fn prune(app: &App, yes: bool) -> Result<(), Failure> {
         Print::Json | Print::Ndjson => {
             app.json(&json!({"removed": form::forgotten(&found.copies, &names)}))
         }
-        Print::Name => {
-            let ids = found.copies.keys().map(|worker| format!("{worker}\n"));
-            app.data(&ids.collect::<String>())
-        }
+        Print::Name => app.lines(found.copies.keys()),
         Print::Table | Print::Wide if found.copies.is_empty() => {
             app.data("nothing to remove: no worker has blocks of forgotten datasets\n")
         }

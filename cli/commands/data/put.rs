@@ -11,18 +11,19 @@ use vivat_client::data::{
 };
 use vivat_shared::dataset::{DatasetSpec, check_name};
 use vivat_shared::limits::INPUT_FILES_MAX;
+use vivat_view::data::Dataset;
+use vivat_view::failure::{Failure, exit};
+use vivat_view::quantity::{ByteSize, TimeSpan, counted};
+use vivat_view::worker_names::WorkerNames;
 
 use super::cutting::{Cut, Cutting, Watch};
 use super::sources::{self, Sources};
-use super::transfer::{Transferred, Transfer};
-use crate::app::{App, note};
+use crate::app::App;
+use crate::app::transfer::{Transfer, Transferred};
 use crate::args::Print;
 use crate::args::data::PutArgs;
-use crate::failure::{Failure, exit};
-use crate::form::data as form;
-use crate::quantity::{ByteSize, TimeSpan};
-use crate::signals::Interrupt;
-use crate::worker_names::WorkerNames;
+use crate::process::signals::Interrupt;
+use crate::process::terminal::note;
 
 /// How often progress is updated.
 const TICK: Duration = Duration::from_millis(100);
@@ -31,11 +32,9 @@ const ABANDON_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs the command.
 pub async fn put(app: &App, args: PutArgs) -> Result<(), Failure> {
-    check_name("NAME", &args.name)
-        .map_err(|error| Failure::usage(format!("{}: {}", error.field, error.problem)))?;
+    check_name("NAME", &args.name)?;
     let typed = args.sources.clone();
-    let found = tokio::task::spawn_blocking(move || sources::find(&typed)).await;
-    let sources = found.map_err(|error| Failure::failed(error.to_string()))??;
+    let sources = tokio::task::spawn_blocking(move || sources::find(&typed)).await??;
     put_sources(app, args, sources).await
 }
 
@@ -78,7 +77,7 @@ pub async fn put_sources(app: &App, args: PutArgs, sources: Sources) -> Result<(
     };
     let mut transfer = Transfer::new(app, &args.name);
     let outcome = putting.run(sources, &mut interrupt, &mut transfer).await;
-    transfer.finish();
+    drop(transfer);
     let short_blocks = match outcome {
         Ok(short_blocks) => short_blocks,
         // The dataset is sealed after all: the answer was lost, or came too late.
@@ -86,8 +85,13 @@ pub async fn put_sources(app: &App, args: PutArgs, sources: Sources) -> Result<(
         Err(failure) => return Err(failure),
     };
     let (view, _) = client.get_dataset(&args.name).await?;
-    if view.bytes == 0 && args.sources.iter().any(|it| it == crate::piped::TYPED) {
-        app.note(crate::piped::EMPTY);
+    if view.bytes == 0
+        && args
+            .sources
+            .iter()
+            .any(|it| it == crate::draft::piped::TYPED)
+    {
+        app.note(crate::draft::piped::EMPTY);
     }
     report(app, &view, short_blocks, began.elapsed())
 }
@@ -148,7 +152,7 @@ impl Putting<'_> {
                 }
                 _ = ticks.tick() => {
                     let gap = leadership.borrow().gone_for();
-                    transfer.tick(standing(&progress, &watch, total), gap);
+                    transfer.tick(done(&progress, &watch, total), gap);
                 }
             }
         }
@@ -161,8 +165,7 @@ impl Putting<'_> {
         watch: Arc<Watch>,
     ) -> Result<u32, Failure> {
         let cutting = Cutting::new(self.spec.format, self.block_bytes, sender, watch);
-        let cut = tokio::task::spawn_blocking(move || cutting.run(&sources.files)).await;
-        let mut cut = cut.map_err(|error| Failure::failed(error.to_string()))??;
+        let mut cut = tokio::task::spawn_blocking(move || cutting.run(&sources.files)).await??;
         let listed = files_fit_the_log(&cut.files);
         let list_blocks = if listed {
             0
@@ -214,7 +217,7 @@ impl Putting<'_> {
 const LIST_BYTES_MIN: u64 = 1024 * 1024;
 
 /// Counts only bytes that were sent. Bytes that were merely read may still be lost.
-fn standing(progress: &SendProgress, watch: &Watch, total: Option<u64>) -> Transferred {
+fn done(progress: &SendProgress, watch: &Watch, total: Option<u64>) -> Transferred {
     let read = watch.read.load(Ordering::Relaxed);
     Transferred {
         bytes: progress.bytes().min(read),
@@ -232,15 +235,15 @@ fn report(app: &App, view: &DatasetView, short_blocks: u32, took: Duration) -> R
         ));
     }
     match app.print {
-        Print::Json | Print::Ndjson => app.json(&form::dataset(view, &WorkerNames::new())),
+        Print::Json | Print::Ndjson => app.json(&Dataset::new(view, &WorkerNames::new())),
         Print::Name => app.data(&format!("{}\n", view.name)),
         Print::Table | Print::Wide => {
             app.note(&format!(
                 "{}: {} in {} and {}, put in {}",
                 view.name,
                 ByteSize(view.bytes),
-                form::count(view.files, "file"),
-                form::count(u64::from(view.blocks), "block"),
+                counted(view.files, "file"),
+                counted(u64::from(view.blocks), "block"),
                 TimeSpan(took)
             ));
             Ok(())

@@ -11,14 +11,14 @@ use std::fs::{self, FileType};
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
+use vivat_files::source::{GLOB_CHARACTERS, UrlFile};
 use vivat_shared::dataset::{Shape, is_contained};
 use vivat_shared::job::{InputFormat, is_url};
 use vivat_shared::limits::PATH_BYTES_MAX;
 use vivat_shared::shown::shown;
-use vivat_worker::{GLOB_CHARACTERS, UrlFile};
+use vivat_view::failure::Failure;
 
-use crate::failure::Failure;
-use crate::paths::{Location, canonical_url};
+use crate::draft::paths::{Location, canonical_url};
 
 /// How deep directories may be nested. Only a loop of mounts goes deeper.
 const DEPTH_MAX: usize = 200;
@@ -198,7 +198,7 @@ impl SourceFinder {
         let wrong =
             |error: &dyn Display| Failure::usage(format!("source `{}`: {error}", shown(pattern)));
         let mut matches = Vec::new();
-        for pattern in vivat_worker::alternatives(pattern).map_err(|error| wrong(&error))? {
+        for pattern in vivat_files::source::alternatives(pattern).map_err(|error| wrong(&error))? {
             matches.extend(glob::glob(&pattern).map_err(|error| wrong(&error))?);
         }
         let root = fixed_part(pattern);
@@ -238,7 +238,7 @@ impl SourceFinder {
 
     /// Adds the files at a URL. Several files are named by their paths below the folder they share.
     fn add_url(&mut self, url: &str) -> Result<Kind, Failure> {
-        let listed = UrlFile::list(url).map_err(|cause| Failure::from(&cause))?;
+        let listed = UrlFile::list(url)?;
         let root = match listed.as_slice() {
             [_] => None,
             several => common_folder(several.iter().map(UrlFile::display)),
@@ -309,7 +309,7 @@ impl SourceFinder {
         let fail = |error: io::Error| Failure::file("read", directory, &error);
         if depth > DEPTH_MAX {
             return Err(Failure::usage(format!(
-                "{} lies more than {DEPTH_MAX} directories deep",
+                "{} is more than {DEPTH_MAX} directories deep",
                 shown(&directory.to_string_lossy())
             )));
         }
@@ -372,7 +372,7 @@ fn name_of(name: &OsStr, path: &Path) -> Result<String, Failure> {
         Some(name) => Ok(name.to_owned()),
         None => Err(Failure::new(
             "name-not-text",
-            crate::failure::exit::USAGE,
+            vivat_view::failure::exit::USAGE,
             format!(
                 "the name of {} is not UTF-8, but names in a dataset must be",
                 shown(&path.to_string_lossy())

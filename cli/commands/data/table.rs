@@ -9,12 +9,12 @@ use vivat_client::LeaderClient;
 use vivat_client::data::DatasetView;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_shared::shown::shown;
+use vivat_view::failure::Failure;
 
 use super::get::{StagedPath, fetch};
 use crate::app::App;
 use crate::args::job::ResultFormat;
-use crate::commands::{output, table_file};
-use crate::failure::Failure;
+use crate::commands::result::{parts, table_file};
 
 /// Fetches the table to a file that does not exist yet.
 pub async fn get_table(
@@ -48,7 +48,7 @@ pub async fn fetch_parts(app: &App, name: &str, directory: &Path) -> Result<Vec<
     let place = directory.join("result");
     fetch(app, name, &place).await?;
     match place.is_dir() {
-        true => output::numbered(&place),
+        true => parts::numbered(&place),
         false => Ok(vec![place]),
     }
 }

@@ -8,11 +8,10 @@ use std::process::{ExitStatus, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 use tokio::sync::mpsc;
-
-use crate::args::process::DevArgs;
-use crate::failure::Failure;
+use vivat_view::failure::Failure;
 
 use super::layout::Layout;
+use crate::args::process::DevArgs;
 
 /// Whether a child is a master or a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

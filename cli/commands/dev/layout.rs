@@ -4,22 +4,21 @@
 //! A port is reserved by a socket that is bound and never listens. The kernel does not assign such
 //! a port to a process that asks for any free port, but a child can still bind it by its number.
 
-use std::fs::{self, File};
+use std::fs::{self};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpSocket;
+use vivat_disk::FileLock;
 use vivat_identity::Validity;
 use vivat_identity::files::{AUTHORITY_FILE, IDENTITY_FILE};
 use vivat_shared::identity::{Identity, Role as Part};
-use vivat_store::FileLock;
-
-use crate::args::process::DevArgs;
-use crate::failure::Failure;
-use crate::identity::{self, ADMIN_FILE};
+use vivat_view::failure::Failure;
 
 use super::child::Role;
+use crate::access::identity::{self, ADMIN_FILE};
+use crate::args::process::DevArgs;
 
 const MEMORY: &str = "dev.json";
 const LOCK: &str = "dev.lock";
@@ -155,7 +154,7 @@ impl Layout {
             fs::create_dir_all(&directory)
                 .map_err(|error| Failure::file("make", &directory, &error))?;
         }
-        issue().map_err(|error| identity::unusable(&error))
+        issue()
     }
 
     /// Returns the directory of the children's logs.
@@ -271,8 +270,7 @@ impl Ports {
 
 fn lock(directory: &Path) -> Result<FileLock, Failure> {
     let path = directory.join(LOCK);
-    let file = File::create(&path).map_err(|error| Failure::file("write", &path, &error))?;
-    let lock = FileLock::take(file).map_err(|error| Failure::file("lock", &path, &error))?;
+    let lock = FileLock::take(&path).map_err(|error| Failure::file("lock", &path, &error))?;
     lock.ok_or_else(|| {
         let taken = format!("another `vivat dev` runs in {}", directory.display());
         Failure::conflict(taken).hint("choose another --dir")

@@ -11,7 +11,7 @@ mod child;
 mod layout;
 
 use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitStatus;
 use std::time::Duration;
 
@@ -20,15 +20,16 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use vivat_client::LeaderClient;
 use vivat_shared::view::WorkerState;
+use vivat_view::failure::{Failure, exit};
 
-use crate::app::{App, note};
+use crate::access::identity;
+use crate::app::App;
+use crate::app::table::{TextTable, number, text};
 use crate::args::process::DevArgs;
 use crate::commands::ui::{PageServer, serve_in_background};
-use crate::failure::{Failure, exit};
-use crate::identity;
-use crate::signals::Interrupt;
-use crate::table::{TextTable, number, text};
-
+use crate::process::signals::Interrupt;
+use crate::process::temporary_dir;
+use crate::process::terminal::note;
 use child::{Child, Role};
 use layout::Layout;
 
@@ -46,16 +47,15 @@ const END_TIMEOUT: Duration = Duration::from_secs(5);
 /// Runs the cluster until Ctrl-C or SIGTERM.
 pub async fn dev(app: &App, args: DevArgs) -> Result<(), Failure> {
     let mut interrupt = Interrupt::new()?;
-    let scratch = match &args.dir {
-        Some(_) => None,
-        None => Some(scratch()?),
+    let scratch;
+    let directory = match &args.dir {
+        Some(directory) => directory.as_path(),
+        None => {
+            scratch = temporary_dir("vivat-dev-")?;
+            scratch.path()
+        }
     };
-    let directory = match (&args.dir, &scratch) {
-        (Some(directory), _) => directory.clone(),
-        (None, Some(scratch)) => scratch.path().to_owned(),
-        (None, None) => PathBuf::new(),
-    };
-    let layout = Layout::open(&directory, &args)?;
+    let layout = Layout::open(directory, &args)?;
     layout.issue_identities()?;
     let (deaths, died) = mpsc::channel(layout.members.len() * 2);
     let mut cluster = DevCluster {
@@ -74,13 +74,6 @@ pub async fn dev(app: &App, args: DevArgs) -> Result<(), Failure> {
     };
     cluster.end().await;
     outcome
-}
-
-fn scratch() -> Result<tempfile::TempDir, Failure> {
-    tempfile::Builder::new()
-        .prefix("vivat-dev-")
-        .tempdir()
-        .map_err(|error| Failure::failed(format!("cannot make a temporary directory: {error}")))
 }
 
 struct DevCluster<'a> {

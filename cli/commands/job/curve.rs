@@ -1,18 +1,17 @@
 //! `vivat job curve`: shows the metrics of a job's rounds, as a table or as a drawing.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use serde_json::{Value, json};
 use vivat_shared::shown::shown;
-use vivat_shared::view::{JobView, RoundView};
+use vivat_shared::view::JobView;
+use vivat_view::curve::{names, readable, svg};
+use vivat_view::failure::Failure;
+use vivat_view::progress::Round;
+use vivat_view::quantity::TimeSpan;
 
 use crate::app::App;
+use crate::app::table::{TextTable, number, text};
 use crate::args::Print;
-use crate::curve::{names, readable, svg};
-use crate::failure::Failure;
-use crate::quantity::TimeSpan;
-use crate::table::{TextTable, number, text};
 
 /// Prints or draws the metrics.
 pub fn curve(app: &App, job: &JobView, svg: Option<PathBuf>) -> Result<(), Failure> {
@@ -20,30 +19,10 @@ pub fn curve(app: &App, job: &JobView, svg: Option<PathBuf>) -> Result<(), Failu
         return draw(app, job, &path);
     }
     match app.print {
-        Print::Json | Print::Ndjson => {
-            let rows: Vec<Value> = job.rounds.iter().map(row).collect();
-            app.json_list(&rows)
-        }
-        Print::Name => {
-            let names: String = names(&job.rounds)
-                .iter()
-                .map(|name| format!("{name}\n"))
-                .collect();
-            app.data(&names)
-        }
+        Print::Json | Print::Ndjson => app.json_list(job.rounds.iter().map(Round::new)),
+        Print::Name => app.lines(names(&job.rounds)),
         Print::Table | Print::Wide => table(app, job),
     }
-}
-
-fn row(round: &RoundView) -> Value {
-    let metrics = round.metrics.iter();
-    let metrics = metrics.map(|(name, metric)| (name.clone(), json!(metric.value())));
-    json!({
-        "step": round.step,
-        "round": round.round,
-        "seconds": Duration::from_millis(round.elapsed_ms).as_secs_f64(),
-        "metrics": metrics.collect::<serde_json::Map<_, _>>(),
-    })
 }
 
 /// Prints the rounds with their metrics.
@@ -61,7 +40,7 @@ pub fn table(app: &App, job: &JobView) -> Result<(), Failure> {
     let heads: Vec<&str> = heads.iter().map(String::as_str).collect();
     let mut sheet = TextTable::new(app, &heads);
     for round in &job.rounds {
-        let took = TimeSpan(Duration::from_millis(round.elapsed_ms));
+        let took = TimeSpan::from_ms(round.elapsed_ms);
         let metric = |name: &&str| {
             let metric = round.metrics.get(*name);
             number(metric.map_or_else(|| "-".to_owned(), |it| readable(it.value())))

@@ -1,21 +1,20 @@
 //! `vivat job failures`: lists the inputs that a job has left out.
 
-use serde_json::json;
 use vivat_client::LeaderClient;
 use vivat_shared::ids::JobId;
 use vivat_shared::shown::shown;
+use vivat_view::failed_inputs;
+use vivat_view::failure::{Failure, exit};
 
 use crate::app::App;
 use crate::args::Print;
-use crate::failed_inputs;
-use crate::failure::{Failure, exit};
 
 /// Prints each with its cause and the end of its log.
 pub async fn failures(app: &App, client: &LeaderClient, job: JobId) -> Result<(), Failure> {
     let view = client.get_job(job).await?;
     let inputs = failed_inputs::list(client, &view).await?;
     if app.print.is_json() {
-        app.json_list(&inputs.iter().map(|it| json!(it)).collect::<Vec<_>>())?;
+        app.json_list(&inputs)?;
     }
     for failed in &inputs {
         let input = shown(&failed.input);

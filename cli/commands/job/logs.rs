@@ -4,25 +4,23 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 use vivat_client::data::Workers;
+use vivat_client::json::timestamp;
 use vivat_client::{LeaderClient, NodeView};
 use vivat_shared::ids::{AttemptId, JobId};
 use vivat_shared::logs::LogEntry;
 use vivat_shared::shown::shown;
 use vivat_shared::timeline::AttemptEnd;
+use vivat_view::failure::Failure;
+use vivat_view::logs::{Log, RunningLogs, text};
+use vivat_view::timeline::result;
+use vivat_view::worker_names::{self, NamedWorker, WorkerNames, label};
 
+use super::unlogged::{self, Unlogged};
 use crate::app::App;
 use crate::args::Print;
 use crate::args::job::LogsArgs;
-use crate::failure::Failure;
-use crate::form;
-use crate::logs::{RunningLogs, text};
-use crate::timeline::result;
-use crate::worker_names::{self, WorkerNames, label};
-
-use super::unlogged::{self, Unlogged};
 
 /// How long the command waits for the logs of all running attempts. Their workers may be out of
 /// reach from here.
@@ -45,8 +43,7 @@ pub async fn logs(app: &App, client: &LeaderClient, args: LogsArgs) -> Result<()
     unlogged.retain(|it| is_meant(it.run.span.attempt, &args));
     entries.retain(|entry| is_meant(entry.attempt, &args));
     if entries.is_empty() && unlogged.is_empty() {
-        let filtered = args.task.is_some() || args.attempt.is_some();
-        if filtered {
+        if args.task.is_some() || args.attempt.is_some() {
             return Err(Failure::not_found(format!(
                 "no attempt at that task of {job} runs, failed or wrote to its standard error"
             ))
@@ -64,7 +61,7 @@ pub async fn logs(app: &App, client: &LeaderClient, args: LogsArgs) -> Result<()
     if app.print == Print::Name {
         let names = entries.iter().map(|entry| entry.attempt);
         let names = names.chain(unlogged.iter().map(|it| it.run.span.attempt));
-        return app.data(&names.map(|name| format!("{name}\n")).collect::<String>());
+        return app.lines(names);
     }
     let workers = Workers::of(client).await?;
     let names = worker_names::from_nodes(&nodes);
@@ -72,7 +69,7 @@ pub async fn logs(app: &App, client: &LeaderClient, args: LogsArgs) -> Result<()
     for entry in &entries {
         let (text, problem) = text(client, &workers, entry, args.tail).await;
         if app.print.is_json() {
-            objects.push(object(entry, &text, problem.as_deref(), &names));
+            objects.push(Log::stored(entry, (text, problem), &names));
             continue;
         }
         let mut printed = head(entry, &names);
@@ -88,7 +85,12 @@ pub async fn logs(app: &App, client: &LeaderClient, args: LogsArgs) -> Result<()
     let so_far = written_so_far(client, &workers, job, &unlogged, &nodes).await;
     for (attempt, so_far) in unlogged.iter().zip(&so_far) {
         if app.print.is_json() {
-            objects.push(object_without_log(attempt, so_far, &names));
+            let run = &attempt.run;
+            let worker = NamedWorker::new(run.span.worker, &names);
+            let mut log = Log::new(run.span.attempt, worker, result(run), so_far.clone());
+            log.ended_at = attempt.ended_at_ms.map(timestamp);
+            log.status.clone_from(&attempt.status);
+            objects.push(log);
         } else {
             app.data(&without_log(attempt, so_far, &names))?;
         }
@@ -187,47 +189,6 @@ fn without_log(attempt: &Unlogged, so_far: &str, names: &WorkerNames) -> String 
         Some(_) => "(no log of it was kept)\n",
     });
     text
-}
-
-/// Like [`without_log`], but as JSON with the fields of [`object`].
-fn object_without_log(attempt: &Unlogged, so_far: &str, names: &WorkerNames) -> serde_json::Value {
-    let span = &attempt.run.span;
-    json!({
-        "attempt": span.attempt.to_string(),
-        "task": span.attempt.task.to_string(),
-        "worker_id": span.worker.to_string(),
-        "worker_name": names.get(&span.worker),
-        "ended_at": attempt.ended_at_ms.map(form::time),
-        "state": result(&attempt.run),
-        "status": attempt.status,
-        "problem": "",
-        "bytes": so_far.len(),
-        "truncated": false,
-        "text": so_far,
-        "only_the_end_because": null,
-    })
-}
-
-fn object(
-    entry: &LogEntry,
-    text: &str,
-    problem: Option<&str>,
-    names: &WorkerNames,
-) -> serde_json::Value {
-    json!({
-        "attempt": entry.attempt.to_string(),
-        "task": entry.attempt.task.to_string(),
-        "worker_id": entry.worker.to_string(),
-        "worker_name": names.get(&entry.worker),
-        "ended_at": form::time(entry.at_ms),
-        "state": entry.end.word(),
-        "status": "",
-        "problem": entry.problem,
-        "bytes": entry.bytes,
-        "truncated": entry.truncated,
-        "text": text,
-        "only_the_end_because": problem,
-    })
 }
 
 #[cfg(test)]

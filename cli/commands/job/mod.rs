@@ -6,6 +6,7 @@ mod logs;
 mod output;
 mod plan;
 mod plan_reuse;
+mod plan_view;
 mod plan_workers;
 mod report;
 mod retry;
@@ -20,17 +21,18 @@ use vivat_shared::attempt::counters::settled;
 use vivat_shared::ids::JobId;
 use vivat_shared::shown::shown;
 use vivat_shared::view::{JobState, WaitReason};
+use vivat_view::failure::Failure;
+use vivat_view::worker_names::{self, WorkerNames};
 
 use crate::app::App;
+use crate::app::progress::Progress;
+use crate::app::table::{TextTable, number, text};
 use crate::args::job::JobCommand;
 use crate::args::{FlagSources, Print};
 use crate::commands::share;
-use crate::failure::Failure;
-use crate::table::{TextTable, number, text};
-use crate::worker_names::{self, WorkerNames};
 
 pub use curve::table as rounds_table;
-pub use show::{find, quoted, summary};
+pub use show::{find, summary};
 pub use wait::{end_of, wait_for};
 
 /// Runs the command.
@@ -46,8 +48,10 @@ pub async fn job(app: &App, command: JobCommand, given: &FlagSources<'_>) -> Res
         JobCommand::Plan(args) => plan::plan(app, *args, given).await,
         JobCommand::Show(job) => show::show(app, &client, job.job).await,
         JobCommand::Report(args) => report::report(app, &client, args).await,
-        JobCommand::Watch(wait) => wait::watch(app, &client, wait).await,
-        JobCommand::Wait(wait) => wait::wait(app, &client, wait).await,
+        JobCommand::Watch(wait) => {
+            wait::wait(app, &client, wait, Progress::with_counters(app)).await
+        }
+        JobCommand::Wait(wait) => wait::wait(app, &client, wait, Progress::new(app)).await,
         JobCommand::Why(job) => why(app, &client, job.job).await,
         JobCommand::Cancel { job, yes: _ } => cancel(app, &client, job.job).await,
         JobCommand::Share { job, share } => {
@@ -124,10 +128,7 @@ async fn counters(app: &App, client: &LeaderClient, job: JobId) -> Result<(), Fa
     let sums = settled(&view.counters);
     match app.print {
         Print::Json | Print::Ndjson => return app.json(&sums),
-        Print::Name => {
-            let names: String = sums.keys().map(|name| format!("{name}\n")).collect();
-            return app.data(&names);
-        }
+        Print::Name => return app.lines(sums.keys()),
         Print::Table | Print::Wide => {}
     }
     let mut sheet = TextTable::new(app, &["COUNTER", "SUM"]);

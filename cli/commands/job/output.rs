@@ -9,12 +9,13 @@ use vivat_shared::shown::shown;
 use vivat_shared::stage::part_suffix;
 use vivat_shared::task_settings::writes_files;
 use vivat_shared::view::JobView;
+use vivat_view::failure::Failure;
+use vivat_view::hints::check_success;
 
 use crate::app::App;
 use crate::args::job::OutputArgs;
-use crate::commands::{data, output, table_file};
-use crate::failure::Failure;
-use crate::follow::check_success;
+use crate::commands::data;
+use crate::commands::result::{parts, table_file};
 
 /// Prints the parts in their order, or one table that is made of them.
 pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Result<(), Failure> {
@@ -25,8 +26,8 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
     let Some(format) = args.output_format else {
         return match view.output.strip_prefix(SCHEME) {
             Some(dataset) => data::cat(app, dataset).await,
-            None if is_url(&view.output) => output::print_objects(&view.output).await,
-            None => output::print_parts(Path::new(&view.output_path)),
+            None if is_url(&view.output) => parts::print_objects(&view.output).await,
+            None => parts::print_parts(Path::new(&view.output_path)),
         };
     };
     table_file::check_result(spec.as_ref())?;
@@ -34,8 +35,8 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
     let scratch = table_file::scratch()?;
     let parts = match view.output.strip_prefix(SCHEME) {
         Some(dataset) => data::fetch_parts(app, dataset, scratch.path()).await?,
-        None if is_url(&view.output) => output::fetch_objects(&view.output, scratch.path()).await?,
-        None => output::parts(Path::new(&view.output_path))?,
+        None if is_url(&view.output) => parts::fetch_objects(&view.output, scratch.path()).await?,
+        None => parts::parts(Path::new(&view.output_path))?,
     };
     table_file::print(app, parts, format).await
 }

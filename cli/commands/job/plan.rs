@@ -1,38 +1,34 @@
 //! `vivat job plan`: shows what a job would do. It sends and writes nothing.
 
-use std::fmt::Write as _;
 use std::path::Path;
 
-use serde_json::{Value, json};
 use vivat_client::data::DatasetView;
 use vivat_client::{ClientError, LeaderClient, host};
+use vivat_files::source::{
+    Cutting, ExistingOutput, InputPreview, Sharing, UrlFile, existing_output, preview,
+};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::dataset::SCHEME;
+use vivat_shared::ids::JobId;
 use vivat_shared::job::{JobSpec, OutputLocation, StepInput};
-use vivat_shared::shown::shown;
-use vivat_shared::task_settings::{self, REUSE, is_map_only};
-use vivat_worker::{Cutting, InputPreview, Preview, Sharing, ExistingOutput, UrlFile, preview, existing_output};
+use vivat_view::failure::{Failure, exit};
+use vivat_view::quantity::ByteSize;
+use vivat_view::query;
 
 use super::plan_reuse::Reuse;
-use super::plan_workers::Workers;
+use super::plan_view::{Input, Plan, Replaced, Step};
+use super::plan_workers::candidates;
 use crate::app::App;
+use crate::app::table::facts;
+use crate::args::FlagSources;
 use crate::args::job::PlanArgs;
-use crate::args::{FlagSources, Print};
-use crate::embedded;
-use crate::failure::{Failure, exit};
-use crate::paths;
-use crate::quantity::{ByteSize, counted};
-use crate::query;
-use crate::reading::reading_of;
-use crate::spec::{Draft, sharing};
-use crate::worker_names::label_of;
-
-/// How many inputs are listed one by one: a shell may have expanded a glob to thousands.
-const INPUTS_TOLD_MAX: usize = 64;
+use crate::commands::run::embedded;
+use crate::commands::run::submit::needs_upload;
+use crate::draft::reading::reading_of;
+use crate::draft::{Draft, paths, sharing};
 
 /// Prints the plan.
 pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    crate::commands::each::take_command(&mut args)?;
+    crate::commands::run::each::take_command(&mut args)?;
     let draft = Draft::new(args.what, &args.job, given, &paths::current_dir()?)?;
     let client = match &app.cluster {
         Some(_) => Some(app.client()?),
@@ -44,32 +40,47 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
         output.unwrap_or(OutputLocation::Dataset { name: None }),
         &host,
     )?;
-    let (workers, slots) = match &client {
-        Some(client) => {
-            let workers = Workers::fetch(client, &draft).await?;
-            let slots = workers.slots();
-            (workers, slots)
-        }
-        None => (Workers::default(), embedded::slots()),
+    let files: Vec<&Path> = draft.files_of_this_host().collect();
+    let (nodes, uploads) = match &client {
+        Some(it) => (it.list_workers().await?, needs_upload(it, &files).await?),
+        None => (Vec::new(), false),
     };
-    let inputs = inputs(&spec, client.as_ref(), slots).await?;
+    let workers = candidates(&nodes, spec.clone(), !files.is_empty() && !uploads);
+    let slots = workers.iter().filter(|it| it.fits).map(|it| it.slots).sum();
+    let client = client.as_ref();
+    let found = inputs(&spec, client, client.map_or(embedded::slots(), |_| slots)).await?;
     let action = match &draft.output {
-        Some(_) => action(&spec, client.as_ref()).await?,
+        Some(_) => action(&spec, client).await?,
         None => OutputAction::Unnamed,
     };
-    let found = Plan {
-        reuse: Reuse::find(&draft, &spec, client.as_ref(), workers.needs_upload).await?,
-        spec,
-        inputs,
+    let inputs = spec.inputs.iter().map(|it| &it.display).zip(found.patterns);
+    let steps = spec.steps.iter().map(|step| Step {
+        program: &step.program,
+        parameters: &step.parameters,
+        splits: (step.input == StepInput::Job).then_some(found.sum.splits),
+        parts: step.reducers,
+        rounds_max: step.rounds_max,
+    });
+    let plan = Plan {
+        spec: &spec,
+        inputs: Vec::from_iter(inputs.map(|(input, found)| Input { input, found })),
+        sum: found.sum,
+        steps: steps.collect(),
+        parts: spec.steps.last().map_or(0, |step| step.reducers),
         workers,
+        slots,
         embedded: client.is_none(),
-        action,
+        uploads,
+        // The job's id names only an output that has no name.
+        output: draft.output.as_ref().map(|_| spec.output.display(JobId(0))),
+        output_action: action.word(),
+        replaced: match action {
+            OutputAction::Replaced { files, bytes } => Some(Replaced { files, bytes }),
+            OutputAction::Unnamed | OutputAction::Created | OutputAction::Refused { .. } => None,
+        },
+        reuse: Reuse::find(&draft, &spec, client, uploads).await?,
     };
-    match app.print {
-        Print::Json | Print::Ndjson => app.json(&found.form()),
-        Print::Name => app.data(&format!("{}\n", found.spec.name)),
-        Print::Table | Print::Wide => app.data(&found.text()),
-    }
+    app.show(&plan, &spec.name, &facts(plan.facts(action.text()), 10))
 }
 
 async fn inputs(
@@ -93,7 +104,7 @@ async fn inputs(
         },
     };
     let found = preview(&spec.inputs, cutting, client).await;
-    let mut found = found.map_err(|cause| Failure::from(&cause))?;
+    let mut found = found?;
     // A query has no maps.
     if query::has_no_maps(&spec.steps) {
         let all = found.patterns.iter_mut().chain([&mut found.sum]);
@@ -187,7 +198,7 @@ async fn objects(url: &str) -> Result<Option<(u64, u64)>, Failure> {
         Err(cause) => Err(Failure::new(
             "output-unreachable",
             exit::TEMPORARY,
-            format!("cannot look at the output: {cause}"),
+            format!("cannot list the output: {cause}"),
         )),
     }
 }
@@ -205,198 +216,4 @@ fn size_of(directory: &Path) -> (u64, u64) {
             }
         })
         .fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
-}
-
-/// What is known of a job before it is submitted.
-struct Plan {
-    spec: JobSpec,
-    inputs: InputPreview,
-    workers: Workers,
-    /// `run` would start a cluster of its own.
-    embedded: bool,
-    reuse: Option<Reuse>,
-    action: OutputAction,
-}
-
-impl Plan {
-    /// Returns the number of map tasks of a step, if it is known before the previous step has run.
-    fn splits(&self, step: usize) -> Option<u32> {
-        match self.spec.steps[step].input {
-            StepInput::Job => Some(self.inputs.sum.splits),
-            StepInput::Step(_) => None,
-        }
-    }
-
-    fn parts(&self) -> u32 {
-        self.spec.steps.last().map_or(0, |step| step.reducers)
-    }
-
-    fn form(&self) -> Value {
-        let (spec, sum) = (&self.spec, self.inputs.sum);
-        let inputs = spec.inputs.iter().zip(&self.inputs.patterns);
-        let inputs = inputs.map(|(input, found)| {
-            json!({
-                "input": input.display,
-                "files": found.files,
-                "bytes": found.bytes,
-                "splits": found.splits,
-            })
-        });
-        let steps = (0..spec.steps.len()).map(|number| {
-            let step = &spec.steps[number];
-            json!({
-                "program": step.program,
-                "parameters": step.parameters,
-                "splits": self.splits(number),
-                "parts": step.reducers,
-                "rounds_max": step.rounds_max,
-            })
-        });
-        let workers = self.workers.nodes.iter().map(|node| {
-            let unfit = self.workers.unfit(node);
-            json!({
-                "worker_id": node.worker.worker_id.to_string(),
-                "worker_name": Some(&node.name).filter(|name| !name.is_empty()),
-                "slots": node.worker.slots,
-                "fits": unfit.is_none(),
-                "reason": unfit,
-            })
-        });
-        let replaced = match self.action {
-            OutputAction::Replaced { files, bytes } => json!({"files": files, "bytes": bytes}),
-            OutputAction::Unnamed | OutputAction::Created | OutputAction::Refused { .. } => Value::Null,
-        };
-        json!({
-            "name": spec.name,
-            "comment": spec.comment,
-            "source": spec.source,
-            "size_hint_bytes": spec.size_hint_bytes,
-            "format": spec.format.to_string(),
-            "split_bytes": spec.split_bytes,
-            "inputs": inputs.collect::<Vec<_>>(),
-            "files": sum.files,
-            "bytes": sum.bytes,
-            "splits": sum.splits,
-            "steps": steps.collect::<Vec<_>>(),
-            "parts": self.parts(),
-            "workers": workers.collect::<Vec<_>>(),
-            "slots": self.workers.slots(),
-            "embedded": self.embedded,
-            "brought_over": self.workers.needs_upload,
-            "output": self.named_output(),
-            "output_fate": self.action.word(),
-            "replaced": replaced,
-            "reuse": self.reuse.as_ref().map(Reuse::form),
-        })
-    }
-
-    fn named_output(&self) -> Option<String> {
-        match &self.spec.output {
-            OutputLocation::Directory { display, .. } => Some(display.clone()),
-            OutputLocation::Dataset { name } => name.as_ref().map(|name| format!("{SCHEME}{name}")),
-            OutputLocation::Objects { url } => Some(url.clone()),
-        }
-    }
-
-    fn text(&self) -> String {
-        let (spec, sum) = (&self.spec, self.inputs.sum);
-        let mut lines = vec![("name", shown(&spec.name).into_owned())];
-        for (head, text) in [("comment", &spec.comment), ("source", &spec.source)] {
-            if !text.is_empty() {
-                lines.push((head, shown(text).into_owned()));
-            }
-        }
-        lines.push(("input", self.input_text(sum)));
-        if spec.inputs.len() > 1 {
-            let inputs = spec.inputs.iter().zip(&self.inputs.patterns);
-            for (input, found) in inputs.take(INPUTS_TOLD_MAX) {
-                lines.push(("", format!("{}: {}", shown(&input.display), preview_text(*found))));
-            }
-            let more = spec.inputs.len().saturating_sub(INPUTS_TOLD_MAX);
-            if more > 0 {
-                lines.push(("", format!("and {more} more")));
-            }
-        }
-        let cut = format!("{}, cut every {}", spec.format, ByteSize(spec.split_bytes));
-        lines.push(("format", cut));
-        for (number, step) in spec.steps.iter().enumerate() {
-            let reads = match self.splits(number) {
-                Some(splits) => counted(u64::from(splits), "split"),
-                None => format!("what step {number} writes"),
-            };
-            let mut text = format!("{}: {reads}", step.program);
-            if is_map_only(step) {
-                text = format!("{}: no shuffle", step.program);
-            } else if step.has_stages() {
-                text = format!(
-                    "{}: a query, whose plan decides on the stages",
-                    step.program
-                );
-            } else {
-                let _infallible = write!(text, ", {}", counted(u64::from(step.reducers), "part"));
-            }
-            if step.rounds_max > 1 {
-                let _infallible = write!(text, ", at most {} rounds", step.rounds_max);
-            }
-            lines.push((if number == 0 { "steps" } else { "" }, text));
-        }
-        if spec
-            .steps
-            .iter()
-            .any(|step| task_settings::has(step, REUSE))
-        {
-            let unknown = || "only the workers can compare these files".to_owned();
-            lines.push((
-                "reuse",
-                self.reuse.as_ref().map_or_else(unknown, Reuse::text),
-            ));
-        }
-        lines.push(("workers", self.workers_text()));
-        for node in &self.workers.nodes {
-            if let Some(reason) = self.workers.unfit(node) {
-                lines.push(("", format!("not {}: {reason}", label_of(node))));
-            }
-        }
-        let output = self.named_output();
-        let output = output.map_or_else(|| "not named".to_owned(), |it| shown(&it).into_owned());
-        lines.push(("output", format!("{output}: {}", self.action.text())));
-        let mut text = String::new();
-        for (head, value) in lines {
-            let _infallible = writeln!(text, "{head:<10}{value}");
-        }
-        text
-    }
-
-    fn input_text(&self, sum: Preview) -> String {
-        let mut text = preview_text(sum);
-        if let Some(hint) = self.spec.size_hint_bytes {
-            let _infallible = write!(text, "; expected {}", ByteSize(hint));
-        }
-        text
-    }
-
-    fn workers_text(&self) -> String {
-        if self.embedded {
-            return "no cluster is named: `run` starts one, with a slot per core".to_owned();
-        }
-        let fit = self.workers.fit().count() as u64;
-        let slots = counted(u64::from(self.workers.slots()), "slot");
-        let mut text = match fit {
-            0 => "none is suitable: the job would wait or be refused".to_owned(),
-            1 => format!("1 fits, {slots}"),
-            _ => format!("{fit} fit, {slots}"),
-        };
-        if self.workers.needs_upload {
-            text.push_str("; the files of this machine are copied to the cluster first");
-        }
-        text
-    }
-}
-
-fn preview_text(found: Preview) -> String {
-    let (files, splits) = (
-        counted(found.files, "file"),
-        counted(u64::from(found.splits), "split"),
-    );
-    format!("{files}, {}, {splits}", ByteSize(found.bytes))
 }

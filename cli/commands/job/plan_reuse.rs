@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use serde::{Serialize, Serializer};
 use vivat_client::LeaderClient;
+use vivat_files::reuse::{Reason, preview_reuse};
 use vivat_shared::job::JobSpec;
-use vivat_worker::{Reason, preview_reuse};
+use vivat_view::failure::Failure;
+use vivat_view::quantity::counted;
 
-use crate::commands::fit::replaced_dataset;
-use crate::failure::Failure;
-use crate::paths::LocationKind;
-use crate::quantity::counted;
-use crate::spec::{Draft, build_program};
+use crate::commands::run::fit::replaced_dataset;
+use crate::draft::paths::LocationKind;
+use crate::draft::{Draft, build_program};
 
 /// Each reason with its field in JSON and its words. The last two let no input run.
 const REASONS: [(Reason, &str, &str); 8] = [
@@ -61,8 +61,14 @@ impl Reuse {
             Some(client) => replaced_dataset(client, draft).await?,
             None => None,
         };
-        let counts = preview_reuse(spec.clone(), build_program(&spec.steps[0])?.1, client, replaced).await;
-        Ok(Some(Self(counts.map_err(|cause| Failure::from(&cause))?)))
+        let counts = preview_reuse(
+            spec.clone(),
+            build_program(&spec.steps[0])?.1,
+            client,
+            replaced,
+        )
+        .await;
+        Ok(Some(Self(counts?)))
     }
 
     fn count(&self, reason: Reason) -> u64 {
@@ -71,13 +77,6 @@ impl Reuse {
 
     fn to_run(&self) -> u64 {
         self.0.values().sum::<u64>() - self.count(Reason::UpToDate) - self.count(Reason::Gone)
-    }
-
-    pub fn form(&self) -> Value {
-        let counts = REASONS
-            .iter()
-            .map(|(reason, field, _)| (*field, self.count(*reason)));
-        counts.chain([("to_run", self.to_run())]).collect()
     }
 
     pub fn text(&self) -> String {
@@ -90,5 +89,12 @@ impl Reuse {
             counted(self.to_run(), "input"),
             found.join(", ")
         )
+    }
+}
+
+impl Serialize for Reuse {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let counts = REASONS.iter().map(|it| (it.1, self.count(it.0)));
+        out.collect_map(counts.chain([("to_run", self.to_run())]))
     }
 }

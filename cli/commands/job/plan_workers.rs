@@ -1,72 +1,69 @@
-//! What `job plan` says of the workers: which of them a job can use.
+//! What `job plan` says of the workers: which of them the scheduler would use.
 
-use std::path::{Path, PathBuf};
-
-use vivat_client::{LeaderClient, NodeView, host};
-use vivat_shared::job::StepSpec;
+use serde::Serialize;
+use vivat_client::{NodeView, host};
+use vivat_shared::ids::{JobId, RoundId, TaskId, TaskKind};
+use vivat_shared::job::{JobSpec, OutputLocation, Visibility};
+use vivat_shared::permission;
 use vivat_shared::resources::Resources;
 use vivat_shared::view::WorkerState;
+use vivat_view::worker_names::{self, NamedWorker};
 
-use crate::commands::submit::needs_upload;
-use crate::failure::Failure;
-use crate::spec::Draft;
-use crate::worker_settings::{opens, runs};
-
-/// The workers of a cluster, and what decides which of them this job can use.
-#[derive(Debug, Default)]
-pub struct Workers {
-    pub nodes: Vec<NodeView>,
-    /// The job's local files are copied to the cluster first, so any worker can run it.
-    pub needs_upload: bool,
-    /// The job's local files.
-    files: Vec<PathBuf>,
-    steps: Vec<StepSpec>,
+/// A worker, and why the job cannot use it.
+#[derive(Serialize)]
+pub struct Candidate {
+    #[serde(flatten)]
+    pub worker: NamedWorker,
+    pub slots: u32,
+    pub fits: bool,
+    pub reason: Option<&'static str>,
 }
 
-impl Workers {
-    pub async fn fetch(client: &LeaderClient, draft: &Draft) -> Result<Self, Failure> {
-        let files: Vec<&Path> = draft.files_of_this_host().collect();
-        Ok(Self {
-            nodes: client.list_workers().await?,
-            needs_upload: needs_upload(client, &files).await?,
-            files: files.into_iter().map(Path::to_owned).collect(),
-            steps: draft.steps.clone(),
-        })
-    }
-
-    /// Returns why a worker would get none of the job's tasks, or `None` if it can get some.
-    pub fn unfit(&self, node: &NodeView) -> Option<&'static str> {
-        match node.worker.state {
-            WorkerState::Lost => Some("lost"),
-            WorkerState::Stopped => Some("stopped"),
-            WorkerState::Draining => Some("draining"),
-            WorkerState::Live => {
-                let has = Resources::from_labels(&node.worker.labels);
-                let reads_here = !self.files.is_empty() && !self.needs_upload;
-                if reads_here && node.host != host::identity() {
-                    Some("it does not see the paths of this machine")
-                } else if reads_here && !opens(node, &self.files) {
-                    Some("it does not open the job's files (--files)")
-                } else if !self.steps.iter().any(|step| runs(node, step)) {
-                    Some("its settings forbid the job's programs")
-                } else if !self
-                    .steps
-                    .iter()
-                    .any(|step| has.covers(&Resources::from_step(step)))
-                {
-                    Some("it lacks what the tasks need (--resources)")
-                } else {
-                    None
-                }
-            }
+/// Checks each worker. `reads_here` is true if workers would open files of this machine.
+pub fn candidates(nodes: &[NodeView], mut spec: JobSpec, reads_here: bool) -> Vec<Candidate> {
+    if !reads_here {
+        // Local files become datasets, which every worker can read.
+        spec.inputs
+            .retain(|it| it.visibility == Visibility::Everyone);
+        spec.side_files
+            .retain(|it| it.location.visibility == Visibility::Everyone);
+        if let OutputLocation::Directory { visibility, .. } = &spec.output
+            && *visibility != Visibility::Everyone
+        {
+            spec.output = OutputLocation::Dataset { name: None };
         }
     }
+    let names = worker_names::from_nodes(nodes);
+    let candidate = |node: &NodeView| {
+        let reason = refusal(node, &spec, reads_here);
+        Candidate {
+            worker: NamedWorker::new(node.worker.worker_id, &names),
+            slots: node.worker.slots,
+            fits: reason.is_none(),
+            reason,
+        }
+    };
+    nodes.iter().map(candidate).collect()
+}
 
-    pub fn fit(&self) -> impl Iterator<Item = &NodeView> {
-        self.nodes.iter().filter(|node| self.unfit(node).is_none())
+/// Returns why the worker can run none of the job's steps.
+fn refusal(node: &NodeView, spec: &JobSpec, reads_here: bool) -> Option<&'static str> {
+    if node.worker.state != WorkerState::Live {
+        return Some(node.worker.state.word());
     }
-
-    pub fn slots(&self) -> u32 {
-        self.fit().map(|node| node.worker.slots).sum()
+    if reads_here && node.host != host::identity() {
+        return Some("it does not see the paths of this machine");
     }
+    let (labels, job, round) = (&node.worker.labels, JobId(0), 0);
+    let refusals = (0..).zip(&spec.steps).map(|(step, _)| {
+        let task = TaskId {
+            round: RoundId { job, step, round },
+            kind: TaskKind::Map,
+            index: 0,
+        };
+        let lacks = !Resources::from_labels(labels).covers(&Resources::for_task(spec, task));
+        permission::refusal(labels, spec, task)
+            .or(lacks.then_some("it lacks what the tasks need (--resources)"))
+    });
+    refusals.collect::<Option<Vec<_>>>()?.first().copied()
 }

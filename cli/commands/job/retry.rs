@@ -2,13 +2,13 @@
 
 use serde_json::json;
 use vivat_client::LeaderClient;
+use vivat_view::failure::Failure;
+use vivat_view::format;
 
 use super::{summary, wait_for};
 use crate::app::App;
+use crate::app::progress::Progress;
 use crate::args::job::RetryArgs;
-use crate::failure::Failure;
-use crate::form;
-use crate::quantity::TimeSpan;
 
 /// Retries, and waits when asked to.
 pub async fn retry(app: &App, client: &LeaderClient, args: RetryArgs) -> Result<(), Failure> {
@@ -25,15 +25,12 @@ pub async fn retry(app: &App, client: &LeaderClient, args: RetryArgs) -> Result<
         let id = job.to_string();
         return app.print_change(&json!({"job_id": id, "step": step}), &id, &became);
     }
-    let timeout = args.timeout.map(|TimeSpan(limit)| limit);
-    let view = wait_for(app, client, job, timeout).await?;
-    if app.print.is_json() {
-        app.json(&form::job_of(client, &view).await)?;
-    }
-    if let Some(start) = form::retry_start(&view) {
+    let view = wait_for(app, client, job, args.timeout, Progress::new(app)).await?;
+    app.job_json(client, &view).await?;
+    if let Some(start) = format::retry_start(&view) {
         app.note(&format!("{job} {start}"));
     }
-    crate::failed_inputs::check(client, &view).await?;
+    vivat_view::failed_inputs::check(client, &view).await?;
     app.note(&summary(&view));
     Ok(())
 }

@@ -2,18 +2,31 @@
 
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
 use vivat_client::LeaderClient;
 use vivat_shared::activity::AttemptRun;
 use vivat_shared::ids::JobId;
+use vivat_view::chart::{self, Drawing};
+use vivat_view::failure::Failure;
+use vivat_view::timeline::{Attempt, Attempts, all_runs, seconds};
+use vivat_view::worker_names::{self, WorkerNames};
 
 use crate::app::App;
-use crate::args::Print;
-use crate::chart::{self, Drawing};
-use crate::failure::Failure;
-use crate::table::{TextTable, number, text};
-use crate::timeline::{Attempts, all_runs, result, row, seconds};
-use crate::worker_names::{self, WorkerNames, label};
+use crate::app::table::{Column, number, text};
+
+const COLUMNS: &[Column<Attempt>] = &[
+    Column::Id(|it| text(it.id)),
+    Column::Usual("TASK", |it| text(it.id.task)),
+    Column::Usual("ATTEMPT", |it| number(it.id.number)),
+    Column::Usual("WORKER", |it| text(&it.worker_label)),
+    Column::Usual("START", |it| number(seconds(it.start_ms))),
+    Column::Usual("WAITED", |it| number(seconds(it.waited_ms))),
+    Column::Usual("RAN", |it| number(it.ran())),
+    Column::Usual("END", |it| {
+        number(it.end_ms.map_or_else(String::new, seconds))
+    }),
+    Column::Usual("RESULT", |it| text(it.result)),
+    Column::Usual("INPUT", |it| text(it.input.as_deref().unwrap_or_default())),
+];
 
 /// Prints the timeline, or draws it into a file. With `slowest`, prints only that many attempts.
 pub async fn timeline(
@@ -69,47 +82,7 @@ fn draw(
 
 /// Prints attempts in the given order.
 fn print(app: &App, shown: &Attempts, names: &WorkerNames) -> Result<(), Failure> {
-    match app.print {
-        Print::Json | Print::Ndjson => {
-            let rows: Vec<Value> = shown
-                .runs
-                .iter()
-                .map(|run| row(run, shown, names))
-                .collect();
-            app.json_list(&rows)
-        }
-        Print::Name => {
-            let names = shown
-                .runs
-                .iter()
-                .map(|run| format!("{}\n", run.span.attempt));
-            app.data(&names.collect::<String>())
-        }
-        Print::Table | Print::Wide => table(app, shown, names),
-    }
-}
-
-fn table(app: &App, shown: &Attempts, names: &WorkerNames) -> Result<(), Failure> {
-    let heads = [
-        "TASK", "ATTEMPT", "WORKER", "START", "WAITED", "RAN", "END", "RESULT", "INPUT",
-    ];
-    let mut sheet = TextTable::new(app, &heads);
-    for run in &shown.runs {
-        let span = &run.span;
-        sheet.row([
-            text(span.attempt.task),
-            number(span.attempt.number),
-            text(label(span.worker, names)),
-            number(seconds(span.began_ms)),
-            number(seconds(run.waited_ms(shown.end_ms))),
-            number(shown.ran(run)),
-            number(span.ended_ms.map_or_else(String::new, seconds)),
-            text(result(run)),
-            text(shown.input(run)),
-        ]);
-    }
-    sheet.print(
-        app,
-        "no attempt has started yet, or the job is too old for a timeline",
-    )
+    let rows = Vec::from_iter(shown.runs.iter().map(|run| shown.row(run, names)));
+    let when_empty = "no attempt has started yet, or the job is too old for a timeline";
+    app.list(&rows, |it| it, COLUMNS, when_empty)
 }

@@ -8,9 +8,8 @@ use vivat_client::{LeaderClient, NodeView};
 use vivat_shared::activity::AttemptRun;
 use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind};
 use vivat_shared::timeline::AttemptEnd;
-
-use crate::failure::Failure;
-use crate::timeline::{all_runs, live_runs};
+use vivat_view::failure::Failure;
+use vivat_view::timeline::{all_runs, live_runs};
 
 /// In jobs with more attempts than this, only running attempts are searched, because listing the
 /// ended ones would take many calls.

@@ -3,37 +3,29 @@
 //! `describe.py` asks the script for its steps. Each becomes a step of `exec` in a job file, which
 //! runs like any other. Only the report at its end is in mrjob's format.
 
-mod describe;
-mod job;
-mod jobconf;
 mod printing;
-mod report;
 
 use std::path::Path;
 
 use vivat_client::host;
+use vivat_mrjob::describe::{Described, Question};
+use vivat_mrjob::job::{self, JobText};
 use vivat_shared::view::{JobState, JobView};
+use vivat_view::failure::Failure;
+use vivat_view::hints::check_success;
 
 use crate::app::App;
 use crate::args::FlagSources;
 use crate::args::job::ProgramArgs;
 use crate::args::mrjob::MrjobArgs;
-use crate::failure::Failure;
-use crate::follow::check_success;
-use crate::paths;
-use crate::spec::Draft;
-
-use describe::{Described, Question};
-use job::JobText;
+use crate::draft::{Draft, paths};
+use crate::process::temporary_dir;
 use printing::Printing;
 
 /// Runs the command.
 pub async fn mrjob(app: &App, mut args: MrjobArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
     let here = paths::current_dir()?;
-    let scratch = tempfile::Builder::new()
-        .prefix("vivat-mrjob-")
-        .tempdir()
-        .map_err(|error| Failure::failed(format!("cannot make a temporary directory: {error}")))?;
+    let scratch = temporary_dir("vivat-mrjob-")?;
     let near = is_near(app).await?;
     let question = Question {
         python: args.python.clone(),
@@ -42,7 +34,8 @@ pub async fn mrjob(app: &App, mut args: MrjobArgs, given: &FlagSources<'_>) -> R
         near,
     };
     let directory = scratch.path().to_owned();
-    let asked = tokio::task::spawn_blocking(move || describe::ask(&question, &directory));
+    let asked =
+        tokio::task::spawn_blocking(move || vivat_mrjob::describe::ask(&question, &directory));
     let asked = asked
         .await
         .map_err(|_| Failure::failed("the script could not be asked for its steps"))?;
@@ -58,8 +51,18 @@ pub async fn mrjob(app: &App, mut args: MrjobArgs, given: &FlagSources<'_>) -> R
         }
         Described::Help(text) => return app.data(&text),
     };
-    let parameters = std::mem::take(&mut args.job.params);
-    let text = JobText::new(&description, &args, &parameters, near)?;
+    let parameters: Vec<_> = args
+        .job
+        .params
+        .drain(..)
+        .map(|it| (it.key, it.value))
+        .collect();
+    let typed = job::Invocation {
+        script: args.script.clone(),
+        inputs: args.inputs.clone(),
+        name: args.job.name.clone(),
+    };
+    let text = JobText::new(&description, &typed, &parameters, near)?;
     text.warnings.iter().for_each(|warning| app.note(warning));
     let draft = draft(&text, &args, given, scratch.path(), &here)?;
     let steps = draft.steps.len();
@@ -118,11 +121,11 @@ async fn is_near(app: &App) -> Result<bool, Failure> {
 
 /// Prints the counters of a job that ended. If it failed, returns why.
 fn told(app: &App, job: &JobView, steps: usize) -> Result<(), Failure> {
-    if let Some(counters) = report::counters(&job.counters) {
+    if let Some(counters) = vivat_mrjob::report::counters(&job.counters) {
         app.note(&counters);
     }
     if let (JobState::Failed, Some(failure)) = (job.state, &job.failure) {
-        return Err(report::failure(job, failure, steps));
+        return Err(vivat_mrjob::report::failure(job, failure, steps));
     }
     check_success(job)
 }

@@ -4,15 +4,16 @@ use std::path::Path;
 
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::view::JobView;
+use vivat_view::failure::Failure;
+use vivat_view::quantity::TimeSpan;
 
 use crate::app::App;
+use crate::commands::data;
 use crate::commands::job::summary;
+use crate::commands::result::parts;
 use crate::commands::run::{OnEnd, run_draft};
-use crate::commands::{data, output};
-use crate::failure::Failure;
-use crate::paths::{Location, LocationKind};
-use crate::quantity::TimeSpan;
-use crate::spec::{Draft, local_output};
+use crate::draft::paths::{Location, LocationKind};
+use crate::draft::{Draft, local_output};
 
 /// What happens to the result, compared with `vivat run`.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,8 +79,8 @@ impl Printing {
 
 async fn print(app: &App, output: &Location) -> Result<(), Failure> {
     match output.kind {
-        LocationKind::Files => output::print_parts(Path::new(&output.path)),
+        LocationKind::Files => parts::print_parts(Path::new(&output.path)),
         LocationKind::Dataset => data::cat(app, output.path.trim_start_matches(SCHEME)).await,
-        LocationKind::Url => output::print_objects(&output.path).await,
+        LocationKind::Url => parts::print_objects(&output.path).await,
     }
 }

@@ -10,20 +10,20 @@ use vivat_shared::stage::PART_SUFFIX;
 use vivat_table::{
     Action, Catalog, ENTRY, Mistake, PARTITIONS, PARTS_FORMAT, QUERY, Query, TABLES,
 };
+use vivat_view::failure::Failure;
+use vivat_view::hints::check_success;
 
+use super::result::file::ResultFile;
+use super::result::{parts, table_file};
+use super::run::submit;
 use crate::app::App;
 use crate::args::FlagSources;
 use crate::args::job::ProgramArgs;
 use crate::args::settings::Param;
 use crate::args::sql::SqlArgs;
 use crate::commands::run::run_draft;
-use crate::commands::run_as::ResultFile;
-use crate::commands::{output, submit, table_file};
-use crate::failure::Failure;
-use crate::follow::check_success;
-use crate::paths;
-use crate::piped::{self, Piped};
-use crate::spec::{Draft, local_output};
+use crate::draft::piped::{self, Piped};
+use crate::draft::{Draft, local_output, paths};
 
 const PARQUET: &str = "parquet";
 
@@ -140,7 +140,7 @@ impl Session<'_> {
         run_draft(app, draft, args.job.timeout, &check_success).await?;
         match (written, result) {
             (Some(written), _) => written.write(app).await,
-            (None, Some(result)) => show::result(app, &output::parts(&result)?),
+            (None, Some(result)) => show::result(app, &parts::parts(&result)?),
             (None, None) => Ok(()),
         }
     }

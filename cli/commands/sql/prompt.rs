@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
+use vivat_view::failure::Failure;
 
 use super::Session;
-use crate::failure::{Failure, exit};
-use crate::signals::Interrupt;
+use crate::process::signals::Interrupt;
 
 const GREETING: &str = "End each statement with `;`. Ctrl-C cancels it, and Ctrl-D leaves.";
 /// What people type to leave other prompts.
@@ -39,7 +39,7 @@ pub async fn run(session: &mut Session<'_>) -> Result<(), Failure> {
             () = signals.ending() => {
                 // The editor's thread ends with the process, and would leave the terminal raw.
                 let _gone = settings.map(|it| tcsetattr(io::stdin(), OptionalActions::Now, &it));
-                return Err(Failure::new("interrupted", exit::INTERRUPTED, ""));
+                return Err(Failure::interrupted(""));
             }
         };
         editor = read.1;
@@ -53,7 +53,7 @@ pub async fn run(session: &mut Session<'_>) -> Result<(), Failure> {
             tracing::debug!(error = %error, "the history is not saved");
         }
         if let Err(failure) = session.run(&text).await {
-            crate::app::note(failure.render_text(session.app.paint_err).trim_end());
+            crate::process::terminal::note(failure.render_text(session.app.paint_err).trim_end());
         }
     }
 }

@@ -6,10 +6,10 @@ use comfy_table::{Cell, CellAlignment, Color};
 use serde_json::json;
 use vivat_shared::shown::{shown, thousands};
 use vivat_table::Preview;
+use vivat_view::failure::Failure;
 
 use crate::app::App;
-use crate::failure::Failure;
-use crate::table::{self, TextTable};
+use crate::app::table::{self, TextTable};
 
 /// More rows than this help nobody in a terminal.
 const ROWS_MAX: usize = 1_000;
@@ -58,7 +58,7 @@ pub fn tables(app: &App, tables: &[(String, String)]) -> Result<(), Failure> {
     if app.print.is_json() {
         let tables = tables.iter();
         let tables = tables.map(|(name, input)| json!({"name": name, "input": input}));
-        return app.json_list(&tables.collect::<Vec<_>>());
+        return app.json_list(tables.collect::<Vec<_>>());
     }
     let mut sheet = TextTable::new(app, &["NAME", "INPUT"]);
     for (name, input) in tables {

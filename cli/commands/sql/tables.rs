@@ -5,10 +5,10 @@ use std::fs;
 use std::path::Path;
 
 use vivat_table::Catalog;
+use vivat_view::failure::Failure;
 
 use crate::args::sql::SqlArgs;
-use crate::failure::Failure;
-use crate::paths::{self, Location, LocationKind};
+use crate::draft::paths::{self, Location, LocationKind};
 
 /// Returns the named tables. `--table` wins over a file of `--tables`.
 ///

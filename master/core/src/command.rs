@@ -28,7 +28,7 @@ use vivat_shared::submission::Submission;
 
 use crate::level::Level;
 
-pub use admission::{AdmissionCommand, Party, JoinProof, Verifier};
+pub use admission::{AdmissionCommand, JoinProof, Party, Verifier};
 pub use batch::Batch;
 pub use data::{DataCommand, DatasetSeal};
 pub use event::Event;
@@ -241,7 +241,7 @@ pub enum Command {
     /// Commands about the masters' seats.
     Seat(SeatCommand),
     /// Records what the user typed for a job that was submitted in the same entry. Since
-    /// [`Level::DESCRIBED_JOBS`].
+    /// [`Level::V0_2`].
     DescribeJob {
         /// The key of the submission.
         key: String,
@@ -259,22 +259,22 @@ pub enum Command {
         needs: String,
     },
     /// Removes a worker that isn't connected, and frees its name. Only proposed from
-    /// [`Level::REMOVED_WORKERS`] on.
+    /// [`Level::V0_2`] on.
     RemoveWorker {
         /// The worker.
         worker: WorkerId,
         /// Whether to remove it even if it has the only copy of some blocks.
         with_blocks: bool,
     },
-    /// Commands about who else may read datasets and jobs. Since [`Level::SHARING`].
+    /// Commands about who else may read datasets and jobs. Since [`Level::V0_2`].
     Share(ShareCommand),
-    /// Forgets the finished tasks that a job keeps for a retry. Since [`Level::KEPT_TASKS`].
+    /// Forgets the finished tasks that a job keeps for a retry. Since [`Level::V0_3`].
     DropKeptTasks {
         /// The job.
         job: JobId,
     },
     /// Records that a worker has copied the segments of another one, and is their holder from now
-    /// on. Since [`Level::HANDOVER`].
+    /// on. Since [`Level::V0_3`].
     MoveSegments {
         /// The worker that had them.
         from: WorkerEpoch,
@@ -293,7 +293,7 @@ pub struct Grant {
     /// The worker; its epoch must be current.
     pub worker: WorkerEpoch,
     /// Whether this is a second attempt beside a running one. The task must then have exactly one
-    /// attempt. Before [`Level::OWN_BACKUPS`] that attempt must be on another worker.
+    /// attempt. Before [`Level::V0_2`] that attempt must be on another worker.
     pub backup: bool,
 }
 

@@ -43,59 +43,13 @@ use serde::{Deserialize, Serialize};
 pub struct Level(pub u32);
 
 impl Level {
-    /// What the user typed for a job is recorded with it.
-    pub const DESCRIBED_JOBS: Self = Self(1);
-    /// A job fails if it recognises nothing in its input. Records that are passed over count once,
-    /// however often they are read.
-    pub const JUDGED_INPUT: Self = Self(1);
-    /// A split may cover several files.
-    pub const COMBINED_FILES: Self = Self(1);
-    /// Two owners may use the same key.
-    pub const OWNED_KEYS: Self = Self(1);
-    /// The state knows each key of a member, and a single one can be revoked.
-    pub const MEMBER_KEYS: Self = Self(1);
-    /// A worker that was drained counts as stopped when it is gone, not as lost.
-    pub const STOPPED_WORKERS: Self = Self(1);
-    /// Workers that aren't connected can be removed, and their names can be freed.
-    pub const REMOVED_WORKERS: Self = Self(1);
-    /// Datasets and jobs can be shared. A dataset can be removed if only other owners' jobs read
-    /// it.
-    pub const SHARING: Self = Self(1);
-    /// A map's input includes the block in which its last record may end. If a job fails because it
-    /// cannot reach its input, the failure names the workers that have it.
-    pub const WHOLE_INPUT: Self = Self(1);
-    /// After a restore from a backup, datasets that are newer than the backup can be given up.
-    /// Workers then delete their blocks.
-    pub const FORGOTTEN_DATASETS: Self = Self(1);
-    /// Every master issues tickets to workers.
-    pub const WORKER_TICKETS: Self = Self(1);
-    /// Revocations are refused if workers could no longer get all of them in one message.
-    pub const BOUNDED_REVOCATIONS: Self = Self(1);
-    /// Each member's credit is recorded.
-    pub const CREDIT: Self = Self(1);
-    /// The name of a lost worker can be given to a worker with a different key.
-    pub const REPLACED_WORKERS: Self = Self(1);
-    /// A task may get its second attempt on the worker that runs the first.
-    pub const OWN_BACKUPS: Self = Self(1);
-    /// A dataset of ended jobs is sealed in the same step in which the jobs are forgotten.
-    pub const STORED_JOBS: Self = Self(1);
-    /// Entries and snapshots have a list of the fields that were added to their types.
-    pub const ADDED_FIELDS: Self = Self(2);
-    /// The records of a repeated map are compared with those before.
-    pub const CHECKED_MAPS: Self = Self(2);
-    /// The maps of a lost worker run again only after it has had a moment to return.
-    pub const AWAITED_SEGMENTS: Self = Self(2);
-    /// A job that fails or is cancelled keeps its finished tasks for a retry.
-    pub const KEPT_TASKS: Self = Self(2);
-    /// Segments and the blocks of unfinished outputs can be copied to other workers.
-    pub const HANDOVER: Self = Self(2);
+    /// What release 0.2.0 added.
+    pub const V0_2: Self = Self(1);
+    /// What release 0.3.0 added.
+    pub const V0_3: Self = Self(2);
 
-    /// The plan of a step may append stages.
-    pub const STAGES: Self = Self(2);
-    /// The timeline has every attempt, with its input and measured times. Clock times are kept.
-    pub const WHOLE_TIMELINE: Self = Self(2);
     /// The newest level that this program reads and writes.
-    pub const NEWEST: Self = Self(2);
+    pub const NEWEST: Self = Self::V0_3;
 
     /// Returns the first version of vivat that reads this level, or this program's own version if
     /// it does not know the level.

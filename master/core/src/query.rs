@@ -68,7 +68,7 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
         TaskKind::Plan => Work::Plan {
             datasets: job.datasets.clone(),
             previous: job.step_read(),
-            may_combine: state.level() >= Level::COMBINED_FILES
+            may_combine: state.level() >= Level::V0_2
                 && !state
                     .older_workers
                     .iter()
@@ -372,9 +372,7 @@ pub fn writes_to(state: &State, name: &Name, dataset: DatasetId) -> bool {
 /// known workers show them. Lost workers count too, because they may come back.
 #[must_use]
 pub fn workers_need_tickets(state: &State) -> bool {
-    state.level() >= Level::WORKER_TICKETS
-        && !state.workers.is_empty()
-        && state.older_workers.is_empty()
+    state.level() >= Level::V0_2 && !state.workers.is_empty() && state.older_workers.is_empty()
 }
 
 /// Returns a job's specification.

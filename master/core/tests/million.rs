@@ -282,7 +282,13 @@ fn jobs_are_found_among_ten_thousand() {
     let find = |query: &JobQuery| {
         let began = Instant::now();
         let nobody = vivat_core::LivenessView::default();
-        let found = vivat_core::view::find_jobs(&state, &nobody, &Caller::Local, query, 100);
+        let found = vivat_core::view::TextSearch::new(&query.filter.text).find_jobs(
+            &state,
+            &nobody,
+            &Caller::Local,
+            query,
+            100,
+        );
         println!(
             "{:?} {:?}: {:?}",
             query.order,
@@ -372,7 +378,13 @@ fn pages_of_a_sorted_list_make_up_the_whole_list() {
                 from,
                 ..JobQuery::default()
             };
-            let found = vivat_core::view::find_jobs(&state, &nobody, &Caller::Local, &query, limit);
+            let found = vivat_core::view::TextSearch::new(&query.filter.text).find_jobs(
+                &state,
+                &nobody,
+                &Caller::Local,
+                &query,
+                limit,
+            );
             let rows = found.jobs.into_iter().map(|job| (job.name, job.job_id));
             rows.collect::<Vec<_>>()
         };

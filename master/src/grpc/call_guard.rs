@@ -1,9 +1,10 @@
 //! Decides who may call this master: callers must be allowed by the table of rules, must not be
 //! shut out, and must keep to a rate limit.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::Status;
 use vivat_core::State;
@@ -72,10 +73,7 @@ impl CallGuard {
             Role::Master | Role::Worker | Role::Client(Access::Admin) => return Ok(()),
         }
         let who = Principal::from(identity);
-        let mut rate_limiter = self
-            .rate_limiter
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut rate_limiter = self.rate_limiter.lock();
         if rate_limiter.allows(&who, Instant::now()) {
             return Ok(());
         }

@@ -217,7 +217,7 @@ impl ClusterService for Services {
         request: Request<v1::RemoveWorkerRequest>,
     ) -> Result<Response<v1::RemoveWorkerResponse>, Status> {
         let (caller, request) = opened(request)?;
-        self.check_level(Level::REMOVED_WORKERS)?;
+        self.check_level(Level::V0_2)?;
         let command: Command = match request.worker {
             0 => AdmissionCommand::FreeName {
                 name: request.name.parse().map_err(|_| {

@@ -20,7 +20,7 @@ impl Services {
         &self,
         request: &v1::ListCreditsRequest,
     ) -> Result<v1::ListCreditsResponse, Status> {
-        self.check_level(Level::CREDIT)?;
+        self.check_level(Level::V0_2)?;
         let after = match request.after.as_str() {
             "" => None,
             after => Some(principal(after)?),

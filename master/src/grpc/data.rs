@@ -286,7 +286,7 @@ impl DataService for Services {
         request: Request<v1::RemoveForgottenRequest>,
     ) -> Result<Response<v1::RemoveForgottenResponse>, Status> {
         let (caller, request) = opened(request)?;
-        self.check_level(Level::FORGOTTEN_DATASETS)?;
+        self.check_level(Level::V0_2)?;
         let until = DatasetId(request.until);
         self.change(&caller, DataCommand::RemoveForgotten { until })
             .await?;
@@ -346,7 +346,7 @@ impl Services {
 
     /// Proposes a change to who may read or modify a job or a dataset.
     pub(super) async fn share(&self, caller: &Caller, command: ShareCommand) -> Result<(), Status> {
-        self.check_level(Level::SHARING)?;
+        self.check_level(Level::V0_2)?;
         self.change(caller, command).await?;
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
-use vivat_core::command::{AdmissionCommand, Party, Rejection, Reply, JoinProof, Verifier};
+use vivat_core::command::{AdmissionCommand, JoinProof, Party, Rejection, Reply, Verifier};
 use vivat_core::state::{Member, MemberKey, Token};
 use vivat_core::{Level, State};
 use vivat_identity::party::PasswordKey;
@@ -280,7 +280,7 @@ impl EnrolmentService for Services {
             let problem = "you cannot revoke the key that you use: use another identity".to_owned();
             return Err(self.status(Rejection::NotAllowed { problem }.into()));
         }
-        self.check_level(Level::MEMBER_KEYS)?;
+        self.check_level(Level::V0_2)?;
         let command = AdmissionCommand::RevokeKey {
             who: who.clone(),
             key,
@@ -328,7 +328,11 @@ impl Services {
     }
 
     /// Admits an applicant under its name, and issues a certificate for it.
-    async fn join(&self, shown: JoinProof, applicant: &Applicant) -> Result<v1::Credentials, Status> {
+    async fn join(
+        &self,
+        shown: JoinProof,
+        applicant: &Applicant,
+    ) -> Result<v1::Credentials, Status> {
         self.authority()?;
         let leader = self.leader()?;
         let (identity, key) = (&applicant.identity, applicant.key);
@@ -380,7 +384,7 @@ impl Services {
         let is_meant = refusal == JoinRefusal::NameTaken
             && shown == JoinProof::Password
             && applicant.identity.role == Role::Worker
-            && self.raft.level() >= Level::REPLACED_WORKERS;
+            && self.raft.level() >= Level::V0_2;
         is_meant.then(|| AdmissionCommand::ReplaceLost {
             name: applicant.identity.name.clone(),
             key: applicant.key,

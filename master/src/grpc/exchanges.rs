@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use vivat_identity::party::Common;
 
@@ -60,19 +60,19 @@ impl Default for Exchanges {
 impl Exchanges {
     /// Counts a call without an identity. Returns false if there were too many.
     pub(super) fn may_call(&self, address: Option<IpAddr>) -> bool {
-        self.state().calls.allows(&address, Instant::now())
+        self.0.lock().calls.allows(&address, Instant::now())
     }
 
     /// Counts a password try. Returns false if there were too many.
     pub(super) fn may_try(&self, address: Option<IpAddr>) -> bool {
-        let (mut state, now) = (self.state(), Instant::now());
+        let (mut state, now) = (self.0.lock(), Instant::now());
         state.by_address.allows(&address, now) && state.of_all.allows(&(), now)
     }
 
     /// Stores the first half of an exchange. Its random number reveals nothing about other
     /// exchanges.
     pub(super) fn begin(&self, common: Common) -> u64 {
-        let (mut state, now) = (self.state(), Instant::now());
+        let (mut state, now) = (self.0.lock(), Instant::now());
         state
             .under_way
             .retain(|_, (began, _)| now.duration_since(*began) < EXCHANGE_DEADLINE);
@@ -89,12 +89,7 @@ impl Exchanges {
 
     /// Removes and returns the first half of an exchange, unless it has expired.
     pub(super) fn end(&self, exchange: u64) -> Option<Common> {
-        let (began, common) = self.state().under_way.remove(&exchange)?;
+        let (began, common) = self.0.lock().under_way.remove(&exchange)?;
         (began.elapsed() < EXCHANGE_DEADLINE).then_some(common)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        // A panic cannot leave this data half changed, so a poisoned lock is usable.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

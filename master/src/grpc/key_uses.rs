@@ -5,9 +5,10 @@
 //! client that calls a follower soon calls the leader too.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use vivat_core::Level;
 use vivat_core::command::AdmissionCommand;
 use vivat_shared::caller::{Holder, Principal};
@@ -45,7 +46,7 @@ impl KeyUses {
             admission.member(&who).is_none() || admission.wants_key_use(&who, key, now_ms)
         });
         if is_wanted {
-            let mut uses = self.lock();
+            let mut uses = self.0.lock();
             if uses.len() < USES_MAX {
                 uses.insert((who, key));
             }
@@ -53,12 +54,7 @@ impl KeyUses {
     }
 
     fn take(&self) -> Uses {
-        std::mem::take(&mut *self.lock())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Uses> {
-        // Nothing panics while it holds this lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        std::mem::take(&mut *self.0.lock())
     }
 }
 
@@ -75,7 +71,7 @@ pub(super) async fn run(uses: Arc<KeyUses>, raft: Handle, gate: Gate) {
             let admission = state.admission();
             used.retain(|(who, key)| admission.wants_key_use(who, *key, now_ms));
         });
-        if used.is_empty() || raft.level() < Level::MEMBER_KEYS {
+        if used.is_empty() || raft.level() < Level::V0_2 {
             continue;
         }
         let note = AdmissionCommand::NoteKeys { used };

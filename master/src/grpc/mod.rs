@@ -22,9 +22,10 @@ mod tickets;
 mod values;
 mod workers;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -32,7 +33,6 @@ use tonic::transport::Server;
 use tonic_health::server::{HealthReporter, health_reporter};
 use vivat_ground::{Guard, Listener};
 use vivat_identity::Authority;
-use vivat_proto::FILE_DESCRIPTOR_SET;
 use vivat_proto::v1::cluster_service_server::ClusterServiceServer;
 use vivat_proto::v1::data_service_server::DataServiceServer;
 use vivat_proto::v1::enrolment_service_server::EnrolmentServiceServer;
@@ -45,12 +45,13 @@ use vivat_shared::limits::MESSAGE_BYTES_MAX;
 
 use self::asked::opened;
 use self::call_guard::CallGuard;
-pub(crate) use self::exchanges::Exchanges;
 use self::key_uses::KeyUses;
-pub(crate) use self::shut_out::ShutOutList;
 use crate::leader::{Gate, Leader, LeaderError};
 use crate::metrics::Metrics;
 use crate::raft::Handle;
+
+pub(crate) use self::exchanges::Exchanges;
+pub(crate) use self::shut_out::ShutOutList;
 
 /// Maximum number of concurrent requests on one connection. Flow control holds back the rest. A
 /// worker has one pull, one report and its streams.
@@ -115,11 +116,11 @@ pub(crate) struct LastRedirect {
 
 impl LastRedirect {
     fn note(&self) {
-        *self.at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.at.lock() = Some(Instant::now());
     }
 
     fn ago_ms(&self) -> Option<u64> {
-        let at = *self.at.lock().unwrap_or_else(PoisonError::into_inner);
+        let at = *self.at.lock();
         at.map(|at| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 }
@@ -173,7 +174,7 @@ pub(crate) async fn serve(
     let (reporter, health) = health_reporter();
     let reporting = tokio::spawn(report_health(reporter, services.gate.clone()));
     let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
+        .register_encoded_file_descriptor_set(vivat_proto::FILE_DESCRIPTOR_SET)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()
         .map_err(ServeError::Reflection)?;

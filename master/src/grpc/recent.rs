@@ -1,9 +1,10 @@
 //! Answers that are the same for every worker. They are computed at most twice a second, however
 //! many workers ask.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long an answer is reused. A worker asks about once a second.
@@ -22,8 +23,7 @@ impl<T> Default for Recent<T> {
 impl<T> Recent<T> {
     /// Returns the cached answer, or computes a new one if it is too old.
     pub(super) fn get(&self, compute: impl FnOnce() -> T) -> Arc<T> {
-        // A panic cannot leave this data half changed, so a poisoned lock is usable.
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         if let Some((at, answer)) = &*last
             && at.elapsed() < AGE_MAX
         {

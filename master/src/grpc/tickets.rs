@@ -119,7 +119,7 @@ impl Services {
         }
         Err(Status::failed_precondition(format!(
             "this worker's vivat is too old for the cluster: install vivat {} or later",
-            Level::WORKER_TICKETS.needs()
+            Level::V0_2.needs()
         )))
     }
 }

@@ -18,7 +18,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio_util::sync::CancellationToken;
 use vivat_core::{State, view};
-use vivat_ground::{Arriving, Caller, Listener, Authentication};
+use vivat_ground::{Arriving, Authentication, Caller, Listener};
 use vivat_identity::Keyring;
 use vivat_shared::view::{JobState, WorkerState};
 

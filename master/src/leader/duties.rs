@@ -4,9 +4,10 @@
 //! kept, so that no segment is probed twice at once.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use vivat_core::command::Command;
 use vivat_core::duties;
@@ -85,7 +86,7 @@ pub(super) async fn run(leader: Arc<Leader>) {
 impl Leader {
     fn investigate(self: &Arc<Self>, probing: &Probing, suspect: Suspect) {
         {
-            let mut now = probing.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut now = probing.lock();
             if now.len() >= PROBES_MAX || !now.insert(suspect) {
                 return;
             }
@@ -97,10 +98,7 @@ impl Leader {
                 () = leader.closed.cancelled() => {}
                 () = leader.judge_segment(suspect) => {}
             }
-            probing
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .remove(&suspect);
+            probing.lock().remove(&suspect);
         });
     }
 

@@ -13,9 +13,10 @@
 //! gets no messages from its workers. So leases resume with their remaining time in the same term,
 //! and start afresh in a new term.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};

@@ -42,9 +42,10 @@ mod worker_queues;
 mod yielding;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -57,6 +58,16 @@ use vivat_shared::caller::Caller;
 use vivat_shared::ids::{AttemptId, JobId, WorkerEpoch, WorkerId};
 use vivat_shared::view::{AttemptStatus, WorkerLimit};
 
+use self::alarm::Alarm;
+use self::proposer::{Proposer, Share};
+use self::searches::Searches;
+use self::sessions::Sessions;
+use self::stored_jobs::Storing;
+use self::summaries::Summaries;
+use crate::metrics::Metrics;
+use crate::raft;
+use crate::raft::backup::Backup;
+
 pub use error::LeaderError;
 pub use gate::Gate;
 pub(crate) use lifecycle::Lifecycle;
@@ -68,16 +79,6 @@ pub use sessions::{Delivery, Progress};
 pub use stored_jobs::UnstoredJobs;
 pub(crate) use summaries::SummaryKey;
 pub use watch::JobUpdate;
-
-use self::alarm::Alarm;
-use self::proposer::{Proposer, Share};
-use self::searches::Searches;
-use self::sessions::Sessions;
-use self::stored_jobs::Storing;
-use self::summaries::Summaries;
-use crate::metrics::Metrics;
-use crate::raft;
-use crate::raft::backup::Backup;
 
 /// Maximum number of streams of segment locations that a leader serves at once.
 const SEGMENT_STREAMS_MAX: usize = 16_384;
@@ -414,7 +415,7 @@ impl Leader {
     fn sessions(&self) -> MutexGuard<'_, Sessions> {
         // Sessions are plain data. A panic between two assignments leaves at worst a stale waiting
         // pull, which its own deadline ends.
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sessions.lock()
     }
 }
 

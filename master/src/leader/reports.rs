@@ -12,10 +12,9 @@ use vivat_shared::dataset::ReplicatedBlock;
 use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
 use vivat_shared::run_time::RunReport;
 
-use super::Leader;
 use super::ahead::Ahead;
 use super::error::LeaderError;
-use super::proposer;
+use super::{Leader, proposer};
 
 /// The answer to one report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -127,7 +126,7 @@ impl Leader {
     /// Replaces an outcome that some masters cannot decode yet. No honest worker reports one.
     fn readable(&self, outcome: Outcome) -> Outcome {
         let is_of_stages = matches!(outcome, Outcome::Staged(_) | Outcome::Outdated { .. });
-        if is_of_stages && self.raft.level() < Level::STAGES {
+        if is_of_stages && self.raft.level() < Level::V0_3 {
             return broken("its step has no stages".to_owned());
         }
         outcome

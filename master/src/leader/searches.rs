@@ -4,8 +4,7 @@
 //! takes a few milliseconds, during which no entry is applied. So recent searches are cached, and a
 //! repeated search checks only new jobs.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::{Mutex, MutexGuard};
 use vivat_core::view::{JobsFound, TextSearch};
 use vivat_shared::caller::Caller;
 use vivat_shared::job_query::JobQuery;
@@ -24,7 +23,7 @@ pub(super) struct Searches(Mutex<Vec<TextSearch>>);
 impl Searches {
     fn kept(&self) -> MutexGuard<'_, Vec<TextSearch>> {
         // Nothing panics while the lock is held.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Removes and returns the cached search for a text, or starts a new one.

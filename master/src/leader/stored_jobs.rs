@@ -7,8 +7,8 @@
 //! again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use vivat_core::command::{DataCommand, DatasetSeal, Rejection};
 use vivat_core::{Level, State, duties};
 use vivat_shared::dataset::DatasetFile;
@@ -41,7 +41,10 @@ impl Leader {
     /// Returns the ended jobs that are past the retention limits, the oldest first.
     #[must_use]
     pub fn unstored_jobs(&self) -> Vec<JobId> {
-        let (retention, now_ms) = (self.settings.retention, self.raft.environment().clock.now_ms());
+        let (retention, now_ms) = (
+            self.settings.retention,
+            self.raft.environment().clock.now_ms(),
+        );
         self.raft
             .read(|state| duties::forgettable(state, retention, now_ms))
     }
@@ -60,8 +63,8 @@ impl Leader {
         jobs: BTreeMap<JobId, u64>,
     ) -> Result<(), LeaderError> {
         // Masters of the previous release cannot read the command.
-        if self.raft.level() < Level::STORED_JOBS {
-            return Err(Rejection::NeedsLevel(Level::STORED_JOBS).into());
+        if self.raft.level() < Level::V0_2 {
+            return Err(Rejection::NeedsLevel(Level::V0_2).into());
         }
         let seal = DatasetSeal {
             blocks: 1,
@@ -112,8 +115,8 @@ impl Leader {
 
     fn storing(&self) -> MutexGuard<'_, Tries> {
         // Nothing panics while the lock is held.
-        let tries = self.storing.0.lock();
-        tries.unwrap_or_else(PoisonError::into_inner)
+
+        self.storing.0.lock()
     }
 
     /// Logs a warning if jobs are forgotten without having been stored.

@@ -24,8 +24,8 @@ impl Leader {
         spec: JobSpec,
         typed: Option<Submission>,
     ) -> Result<Reply, LeaderError> {
-        if spec.steps.iter().any(StepSpec::has_stages) && self.raft.level() < Level::STAGES {
-            let needs = Level::STAGES.needs();
+        if spec.steps.iter().any(StepSpec::has_stages) && self.raft.level() < Level::V0_3 {
+            let needs = Level::V0_3.needs();
             let refusal = Rejection::InvalidSpec(SpecError {
                 field: "step".to_owned(),
                 problem: format!(
@@ -35,7 +35,7 @@ impl Leader {
             });
             return super::only(vec![Reply::Rejected(refusal)]);
         }
-        let typed = typed.filter(|_| self.raft.level() >= Level::DESCRIBED_JOBS);
+        let typed = typed.filter(|_| self.raft.level() >= Level::V0_2);
         let describe = typed.map(|typed| Command::DescribeJob {
             key: key.clone(),
             submission: typed.shortened(),

@@ -6,9 +6,10 @@
 //! each caller.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use vivat_core::command::Rejection;
@@ -79,13 +80,8 @@ impl Summaries {
         }
     }
 
-    fn made(&self) -> MutexGuard<'_, BTreeMap<SummaryKey, CachedSummary>> {
-        // Nothing panics while the lock is held.
-        self.made.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn find(&self, key: SummaryKey, mark: &JobMark) -> Option<Arc<JobSummary>> {
-        let made = self.made();
+        let made = self.made.lock();
         let found = made.get(&key).filter(|made| made.is_good_at(mark))?;
         Some(Arc::clone(&found.summary))
     }
@@ -105,7 +101,7 @@ impl Summaries {
         if new.took < QUICK {
             return;
         }
-        let mut made = self.made();
+        let mut made = self.made.lock();
         made.insert(key, new);
         if made.len() > KEPT_MAX {
             // Scrubbing through a job's timeline caches many moments. Evict them first.

@@ -2,8 +2,8 @@
 //! so it is not in the log, and a new leader begins anew.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use vivat_proto::v1::{GetUsageResponse, MachineLoad, UsageSample};
 use vivat_shared::ids::{AttemptId, JobId, WorkerId};
@@ -58,7 +58,7 @@ impl UsageHistory {
     /// Returns the current interval, and the samples without those that are too old.
     fn lock(&self) -> (u32, MutexGuard<'_, Samples>) {
         // Nothing panics while the lock is held.
-        let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut samples = self.samples.lock();
         let now =
             u32::try_from(self.began.elapsed().as_secs()).unwrap_or(u32::MAX) / INTERVAL_SECONDS;
         if samples.sums.keys().next_back() != Some(&now) {

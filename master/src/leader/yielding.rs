@@ -78,7 +78,7 @@ async fn saw_a_worker(transport: &Transport, address: &str, lately: Duration) ->
             .worker_sent_on_ms
             .is_some_and(|ago_ms| Duration::from_millis(ago_ms) < lately),
         Ok(Err(error)) => {
-            tracing::debug!(address, error = %error, "a master did not say who came to it");
+            tracing::debug!(address, %error, "a master did not report which workers called it");
             false
         }
         Err(_elapsed) => false,

@@ -225,12 +225,6 @@ impl MasterHandle {
         &self.addresses
     }
 
-    /// Returns the identity of this master.
-    #[must_use]
-    pub fn identity(&self) -> Identity {
-        self.identity
-    }
-
     /// Returns the handle of its Raft.
     #[must_use]
     pub fn raft(&self) -> &Handle {

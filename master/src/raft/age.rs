@@ -1,7 +1,6 @@
 //! The cluster's age, measured by this process's monotonic clock. See [`vivat_core::age`].
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use vivat_core::AgeClock;
 
@@ -24,7 +23,7 @@ impl Age {
         let monotonic_ms = self.started.elapsed().as_millis();
         let monotonic_ms = u64::try_from(monotonic_ms).unwrap_or(u64::MAX);
         // The clock is three numbers, which a panic cannot leave half written.
-        let mut clock = self.clock.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clock = self.clock.lock();
         clock.read(term, state_age_ms, monotonic_ms)
     }
 }

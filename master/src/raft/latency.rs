@@ -2,9 +2,9 @@
 //! to a follower.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::types::Vote;
@@ -51,7 +51,7 @@ impl LatencyRecord {
     /// heard from none.
     pub fn leaderless(&self) -> Duration {
         // No code panics while it holds this lock.
-        let heard = *self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = *self.heard.lock();
         heard.map_or(self.since, |(_, at)| at).elapsed()
     }
 
@@ -59,7 +59,7 @@ impl LatencyRecord {
     pub fn heard(&self, vote: &Vote) {
         let now = Instant::now();
         // No code panics while it holds this lock.
-        let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.heard.lock();
         if let Some((before, at)) = *heard
             && before == *vote
         {
@@ -72,7 +72,7 @@ impl LatencyRecord {
     /// Returns how long ago the leader that this vote is for sent its last message, or `None` if it
     /// has sent none yet.
     pub fn silence(&self, vote: &Vote) -> Option<Duration> {
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = self.heard.lock();
         let (_, at) = heard.as_ref().filter(|(before, _)| before == vote)?;
         Some(at.elapsed())
     }

@@ -7,14 +7,15 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
 use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use openraft::entry::RaftEntry;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 use vivat_core::command::Applied;
@@ -23,13 +24,12 @@ use vivat_failpoint::point;
 use vivat_ground::Threads;
 
 use super::api::{AppliedEvents, AppliedMembership};
-use super::codec;
 use super::latency::LatencyRecord;
-use super::membership;
 use super::replay::Replay;
 use super::types::{
     ApplyReply, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
+use super::{codec, membership};
 use crate::storage::{SnapshotStore, StoredSnapshot};
 
 /// Maximum number of entries that are applied while the lock is held.
@@ -96,7 +96,7 @@ impl Shared {
         self.panicked.subscribe()
     }
 
-    // A panic in `apply` poisons the lock, and then stops the core and the process. Until then
+    // A panic in `apply` stops the core and the process. Until then
     // readers may see the state as it was left.
     /// Locks the state against `apply` and returns it.
     ///
@@ -113,17 +113,17 @@ impl Shared {
         };
         assert!(outer != here, "this thread has locked the state already");
         Locked {
-            state: self.state.read().unwrap_or_else(PoisonError::into_inner),
+            state: self.state.read(),
             outer,
         }
     }
 
     fn state_mut(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 
     fn position(&self) -> MutexGuard<'_, Position> {
-        self.position.lock().unwrap_or_else(PoisonError::into_inner)
+        self.position.lock()
     }
 
     /// Returns the membership that was applied last.
@@ -154,9 +154,7 @@ impl Shared {
     }
 
     fn points(&self) -> MutexGuard<'_, VecDeque<HashPoint>> {
-        self.hash_points
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.hash_points.lock()
     }
 
     fn note_hash_point(&self, point: HashPoint) {

@@ -8,13 +8,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream::{self, BoxStream};
-use futures_util::{Stream, StreamExt, future};
+use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::base::BoxFuture;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
@@ -23,6 +22,7 @@ use openraft::raft::{
     StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -123,7 +123,7 @@ impl Connection {
         let route = self.failures.load(Ordering::Relaxed) % routes.len();
         let address = routes.swap_remove(route);
         // No code panics while it holds this lock.
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         if let Some(client) = clients.get(&address) {
             return Ok(client.clone());
         }
@@ -298,7 +298,7 @@ impl Connection {
         let term = first.vote.leader_id.term;
         let sent = Arc::new(AtomicU64::new(0));
         let counted = Arc::clone(&sent);
-        let messages = stream::once(future::ready(first))
+        let messages = stream::once(futures_util::future::ready(first))
             .chain(input)
             .map(move |rpc| {
                 counted.fetch_add(1, Ordering::Relaxed);

@@ -11,9 +11,9 @@
 //! off from a healthy follower.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 use vivat_ground::Transport;
@@ -187,7 +187,7 @@ impl Peers {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Seat, Peer>> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.peers.lock()
     }
 
     /// Returns every configured seat.

@@ -6,6 +6,7 @@
 use std::fmt;
 
 use bytes::Bytes;
+use derive_more::Display;
 use openraft::impls::leader_id_std;
 use openraft::type_config::alias;
 use serde::de::{Error, SeqAccess, Visitor};
@@ -36,7 +37,8 @@ pub type CommittedLeaderId = alias::CommittedLeaderIdOf<TypeConfig>;
 /// An encoded [`Proposal`].
 /// A proposal is encoded once, before it is proposed. So the log, each follower's stream and
 /// openraft's queues share the bytes, and its size is known before Raft sees it.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Display)]
+#[display("{} bytes", self.0.len())]
 pub struct Payload(pub Bytes);
 
 impl Payload {
@@ -54,12 +56,6 @@ impl Payload {
 impl fmt::Debug for Payload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Payload({} bytes)", self.0.len())
-    }
-}
-
-impl fmt::Display for Payload {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes", self.0.len())
     }
 }
 

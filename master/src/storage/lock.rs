@@ -4,54 +4,27 @@
 //! like any other error, and two masters on one disk deserve a clear message. The kernel releases
 //! the lock when the process ends, for whatever reason.
 
-use std::fs::{File, OpenOptions};
 use std::path::Path;
 
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
+use vivat_disk::FileLock;
 
 use super::StorageError;
 use super::durable_file::{create_directory, io};
 
 const FILE: &str = "lock";
 
-/// The exclusive right to use a directory, until it is dropped.
-#[derive(Debug)]
-pub struct DirLock {
-    file: File,
-}
-
-impl DirLock {
-    /// Creates the directory if it does not exist, and locks it.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`StorageError::DirInUse`] if another process has locked it, or another `DirLock` of
-    /// this process.
-    pub fn take(directory: &Path) -> Result<Self, StorageError> {
-        create_directory(directory)?;
-        let path = directory.join(FILE);
-        let file = OpenOptions::new()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(&path)
-            .map_err(io("open", &path))?;
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Self { file }),
-            Err(Errno::WOULDBLOCK) => Err(StorageError::DirInUse {
-                path: directory.to_owned(),
-            }),
-            Err(error) => Err(io("lock", &path)(error.into())),
-        }
-    }
-}
-
-impl Drop for DirLock {
-    fn drop(&mut self) {
-        // Closing is not enough: a child process has a copy of the file until it runs its program.
-        let _closed_anyway = flock(&self.file, FlockOperation::Unlock);
-    }
+/// Creates the directory if it does not exist, and locks it.
+///
+/// # Errors
+///
+/// Returns [`StorageError::DirInUse`] if it is locked already.
+pub fn lock_directory(directory: &Path) -> Result<FileLock, StorageError> {
+    create_directory(directory)?;
+    let path = directory.join(FILE);
+    let lock = FileLock::take(&path).map_err(io("lock", &path))?;
+    lock.ok_or_else(|| StorageError::DirInUse {
+        path: directory.to_owned(),
+    })
 }
 
 #[cfg(test)]
@@ -62,13 +35,12 @@ mod tests {
     fn directory_is_given_once_and_again_after_the_first_lets_go() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("new");
-        let first = DirLock::take(&path).unwrap();
+        let first = lock_directory(&path).unwrap();
         assert!(matches!(
-            DirLock::take(&path),
+            lock_directory(&path),
             Err(StorageError::DirInUse { .. })
         ));
-        let _of_a_child = first.file.try_clone().unwrap();
         drop(first);
-        assert!(DirLock::take(&path).is_ok());
+        assert!(lock_directory(&path).is_ok());
     }
 }

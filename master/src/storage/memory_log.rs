@@ -7,9 +7,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::{Done, LogStore, MetaKey, Record, StorageError};
@@ -119,10 +120,6 @@ impl MemoryLog {
         }
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Makes all writes durable, and calls their callbacks.
     pub fn sync(&self) {
         self.sync_first(usize::MAX);
@@ -132,7 +129,7 @@ impl MemoryLog {
     /// began before the later writes.
     pub fn sync_first(&self, writes: usize) {
         let waiting: Vec<Done> = {
-            let mut inner = self.inner();
+            let mut inner = self.inner.lock();
             let count = writes.min(inner.unsynced.len());
             let synced: Vec<_> = inner.unsynced.drain(..count).collect();
             let apply = |(write, done)| {
@@ -149,7 +146,7 @@ impl MemoryLog {
     /// Returns how many writes are not durable yet.
     #[must_use]
     pub fn unsynced(&self) -> usize {
-        self.inner().unsynced.len()
+        self.inner.lock().unsynced.len()
     }
 
     /// Waits until there is a write that is not durable.
@@ -166,7 +163,7 @@ impl MemoryLog {
     /// Returns the log that the next process finds. This one must not be used again.
     #[must_use]
     pub fn crash(&self, loss: Loss) -> Self {
-        let inner = self.inner();
+        let inner = self.inner.lock();
         let mut image = inner.synced.clone();
         match loss {
             Loss::All => {}
@@ -197,7 +194,7 @@ impl MemoryLog {
             return;
         }
         let mode = {
-            let mut inner = self.inner();
+            let mut inner = self.inner.lock();
             inner.written.apply(&write);
             inner.unsynced.push_back((write, done));
             inner.mode
@@ -218,7 +215,7 @@ impl LogStore for MemoryLog {
         if range.is_empty() {
             return Some(Vec::new());
         }
-        let inner = self.inner();
+        let inner = self.inner.lock();
         let records = inner.written.records.range(range);
         let records = records.map(|(index, bytes)| Record {
             index: *index,
@@ -232,7 +229,7 @@ impl LogStore for MemoryLog {
     }
 
     fn range(&self) -> Range<u64> {
-        let inner = self.inner();
+        let inner = self.inner.lock();
         inner.written.first..inner.written.next()
     }
 
@@ -254,11 +251,11 @@ impl LogStore for MemoryLog {
     }
 
     fn meta(&self, key: MetaKey) -> Option<Bytes> {
-        self.inner().written.metas.get(&key).cloned()
+        self.inner.lock().written.metas.get(&key).cloned()
     }
 
     fn keep_from(&self, entries_max: u64, bytes_max: u64, entries_min: u64) -> u64 {
-        let inner = self.inner();
+        let inner = self.inner.lock();
         let (mut entries, mut bytes) = (0, 0);
         for record in inner.written.records.values().rev() {
             let more = bytes + record.len() as u64;

@@ -25,7 +25,7 @@ pub mod sled_log;
 pub mod snapshot_file;
 pub mod start_snapshots;
 
-pub use lock::DirLock;
+pub use lock::lock_directory;
 pub use memory_log::MemoryLog;
 pub use sled_log::SledLog;
 pub use snapshot_file::{SnapshotFiles, StoredSnapshot};

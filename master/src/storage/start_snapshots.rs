@@ -3,7 +3,9 @@
 //! A start needs it three times: to check the log against it, to restore the state, and to tell
 //! Raft which entries it covers. Otherwise each step would read and check the whole file again.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::{SnapshotStore, StorageError, StoredSnapshot};
 
@@ -26,12 +28,7 @@ impl StartSnapshots {
 
     /// Frees the memory. From now on snapshots are read from the disk.
     pub fn release(&self) {
-        *self.kept() = None;
-    }
-
-    fn kept(&self) -> MutexGuard<'_, Option<StoredSnapshot>> {
-        // A panic cannot leave it half changed.
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.newest.lock() = None;
     }
 }
 
@@ -42,7 +39,7 @@ impl SnapshotStore for StartSnapshots {
     }
 
     fn newest(&self) -> Result<Option<StoredSnapshot>, StorageError> {
-        let kept = self.kept().clone();
+        let kept = self.newest.lock().clone();
         if kept.is_some() {
             return Ok(kept);
         }
@@ -50,7 +47,7 @@ impl SnapshotStore for StartSnapshots {
     }
 
     fn newest_index(&self) -> Result<Option<u64>, StorageError> {
-        let kept = self.kept().as_ref().map(|kept| kept.index);
+        let kept = self.newest.lock().as_ref().map(|kept| kept.index);
         if kept.is_some() {
             return Ok(kept);
         }

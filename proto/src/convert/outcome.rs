@@ -53,8 +53,7 @@ impl From<SkippedRecord> for v1::SkippedRecord {
 impl From<v1::SkippedRecord> for SkippedRecord {
     fn from(record: v1::SkippedRecord) -> Self {
         let is_meant = |reason: &PassedOver| match record.passed_over.as_str() {
-            // Workers and masters of release 0.2.0 send only the text.
-            "" => reason.said(1) == record.problem,
+            "" => vivat_shared::compat::wire_text(*reason) == record.problem,
             word => reason.word() == word,
         };
         Self {

@@ -4,8 +4,8 @@
 //! delays every later request, while a new one doesn't.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 use vivat_identity::Dialled;
 
@@ -44,7 +44,7 @@ impl Channels {
     /// Returns the channel to an endpoint, which connects at its first request. Returns `None` if
     /// `endpoint` can't be parsed.
     pub(crate) fn get(&self, endpoint: &str) -> Option<Built> {
-        let mut pool = self.lock();
+        let mut pool = self.pool.lock();
         if let Some(built) = pool.built.get(endpoint) {
             return Some(built.clone());
         }
@@ -68,7 +68,7 @@ impl Channels {
     /// Drops a broken channel, so that the next request creates a new one. Does nothing if another
     /// caller has replaced it already.
     pub(crate) fn give_up(&self, endpoint: &str, broken: &Built) {
-        let mut pool = self.lock();
+        let mut pool = self.pool.lock();
         if pool
             .built
             .get(endpoint)
@@ -76,13 +76,5 @@ impl Channels {
         {
             pool.built.remove(endpoint);
         }
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Pool> {
-        // Nothing panics between two related changes, so the map is consistent even if the lock was
-        // poisoned.
-        self.pool
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 }

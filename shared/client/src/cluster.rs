@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use serde::Serialize;
 use tonic::Streaming;
 use vivat_proto::v1;
 use vivat_shared::identity::Name;
@@ -12,19 +13,21 @@ use vivat_shared::timeline::Election;
 use vivat_shared::view::{WorkerLimit, WorkerView};
 
 use crate::error::ClientError;
-use crate::jobs::timed;
 use crate::leader::LeaderClient;
+use crate::services::{Cluster, timed};
 
 /// A master, as seen by the master that answered.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct MasterView {
     /// Its number in the configuration (`--id`).
+    #[serde(rename = "id")]
     pub seat: Seat,
     /// Its Raft node id.
     pub node_id: NodeId,
     /// `leader`, `follower`, `candidate`, `learner` or `unreachable`.
     pub role: String,
     /// The address for clients and workers, `HOST:PORT`.
+    #[serde(rename = "address")]
     pub client_address: String,
     /// The address for other masters.
     pub raft_address: String,
@@ -48,19 +51,21 @@ pub struct MasterView {
     /// Chained hash at `hash_index`, 16 hexadecimal digits.
     pub state_hash: String,
     /// Chained hash by index, at recent multiples of 64.
+    #[serde(skip)]
     pub hash_points: BTreeMap<u64, u64>,
     /// Its version; empty when it does not answer.
     pub version: String,
     /// The newest cluster level that it can read.
     pub reads_level: u32,
     /// The last applied index and the chained hash there. Masters of release 0.1.0 don't report it.
+    #[serde(skip)]
     pub newest_hash: Option<(u64, u64)>,
     /// Set if it is a voter and doesn't follow the leader.
     pub not_following: Option<NotFollowing>,
 }
 
 /// A voter that doesn't follow the leader.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NotFollowing {
     /// Milliseconds since it last followed.
     pub for_ms: u64,
@@ -69,14 +74,16 @@ pub struct NotFollowing {
 }
 
 /// A master that is being added or removed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SeatChangeView {
     /// The number of the master in the configuration.
+    #[serde(rename = "id")]
     pub seat: Seat,
     /// Raft address of the master that may join; `None` if the master is being removed, or if its
     /// replacement was cancelled.
     pub joins_at: Option<String>,
     /// Whether a replacement was cancelled, so that the master stays.
+    #[serde(rename = "cancelled")]
     pub is_cancelled: bool,
 }
 
@@ -139,7 +146,7 @@ pub struct NodeView {
 }
 
 /// What a worker still has that others may need.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct DrainView {
     /// Number of attempts that it holds and that haven't ended.
     pub attempts_held: u32,
@@ -219,20 +226,12 @@ impl LeaderClient {
         worker: Option<WorkerId>,
     ) -> Result<v1::GetUsageResponse, ClientError> {
         let worker = worker.map(|it| it.0);
-        self.call_leader(|channel, timeout| async move {
-            let request = timed(v1::GetUsageRequest { worker }, timeout);
-            crate::cluster_service(channel).get_usage(request).await
-        })
-        .await
+        let message = v1::GetUsageRequest { worker };
+        self.ask(Cluster::get_usage, message).await
     }
 
     async fn workers(&self, message: v1::ListWorkersRequest) -> Result<Vec<NodeView>, ClientError> {
-        let answer = self
-            .call_leader(|channel, timeout| async move {
-                let request = timed(message, timeout);
-                crate::cluster_service(channel).list_workers(request).await
-            })
-            .await?;
+        let answer = self.ask(Cluster::list_workers, message).await?;
         answer.workers.into_iter().map(node_view).collect()
     }
 
@@ -244,14 +243,8 @@ impl LeaderClient {
     /// The same as [`LeaderClient::call`].
     pub async fn transfer_leader(&self, to: Option<Seat>) -> Result<Seat, ClientError> {
         let to_seat = to.map(|seat| seat.0);
-        let answer = self
-            .call_leader(|channel, timeout| async move {
-                let request = timed(v1::TransferLeaderRequest { to_seat }, timeout);
-                crate::cluster_service(channel)
-                    .transfer_leader(request)
-                    .await
-            })
-            .await?;
+        let message = v1::TransferLeaderRequest { to_seat };
+        let answer = self.ask(Cluster::transfer_leader, message).await?;
         Ok(Seat(answer.leader_seat))
     }
 
@@ -272,15 +265,7 @@ impl LeaderClient {
             raft_address: raft_address.unwrap_or_default(),
             although_it_answers,
         };
-        self.call_leader(|channel, timeout| {
-            let request = timed(message.clone(), timeout);
-            async move {
-                crate::cluster_service(channel)
-                    .replace_master(request)
-                    .await
-            }
-        })
-        .await?;
+        self.ask(Cluster::replace_master, message).await?;
         Ok(())
     }
 
@@ -291,13 +276,8 @@ impl LeaderClient {
     /// The same as [`LeaderClient::call`]. Refused if the master isn't being replaced, or if the
     /// new master is already a voter.
     pub async fn cancel_replacement(&self, seat: Seat) -> Result<(), ClientError> {
-        let cancelled = self.call_leader(|channel, timeout| async move {
-            let request = timed(v1::CancelReplacementRequest { seat: seat.0 }, timeout);
-            crate::cluster_service(channel)
-                .cancel_replacement(request)
-                .await
-        });
-        cancelled
+        let message = v1::CancelReplacementRequest { seat: seat.0 };
+        self.ask(Cluster::cancel_replacement, message)
             .await
             .map_err(|error| error.or_too_old("cannot cancel a replacement"))?;
         Ok(())
@@ -313,11 +293,7 @@ impl LeaderClient {
             seat: seat.0,
             raft_address,
         };
-        self.call_leader(|channel, timeout| {
-            let request = timed(message.clone(), timeout);
-            async move { crate::cluster_service(channel).add_master(request).await }
-        })
-        .await?;
+        self.ask(Cluster::add_master, message).await?;
         Ok(())
     }
 
@@ -327,11 +303,8 @@ impl LeaderClient {
     ///
     /// The same as [`LeaderClient::call`]. Refused if the remaining masters aren't a majority.
     pub async fn remove_master(&self, seat: Seat) -> Result<(), ClientError> {
-        self.call_leader(|channel, timeout| async move {
-            let request = timed(v1::RemoveMasterRequest { seat: seat.0 }, timeout);
-            crate::cluster_service(channel).remove_master(request).await
-        })
-        .await?;
+        let message = v1::RemoveMasterRequest { seat: seat.0 };
+        self.ask(Cluster::remove_master, message).await?;
         Ok(())
     }
 
@@ -342,13 +315,8 @@ impl LeaderClient {
     ///
     /// The same as [`LeaderClient::call`].
     pub async fn save_snapshot(&self) -> Result<Streaming<v1::SaveSnapshotResponse>, ClientError> {
-        self.call_leader(|channel, _timeout| async move {
-            // The request has no deadline, because that would also limit the time for reading the
-            // stream.
-            let request = v1::SaveSnapshotRequest {};
-            crate::cluster_service(channel).save_snapshot(request).await
-        })
-        .await
+        let request = || tonic::Request::new(v1::SaveSnapshotRequest {});
+        self.ask_with(Cluster::save_snapshot, request).await
     }
 
     /// Drains a worker, or ends draining. A draining worker gets no new attempts, and its unique
@@ -370,17 +338,12 @@ impl LeaderClient {
                 .unwrap_or(u64::MAX)
                 .max(1)
         });
-        self.call_leader(|channel, timeout| async move {
-            let message = v1::DrainWorkerRequest {
-                worker: worker.0,
-                draining,
-                deadline_ms,
-            };
-            crate::cluster_service(channel)
-                .drain_worker(timed(message, timeout))
-                .await
-        })
-        .await?;
+        let message = v1::DrainWorkerRequest {
+            worker: worker.0,
+            draining,
+            deadline_ms,
+        };
+        self.ask(Cluster::drain_worker, message).await?;
         Ok(())
     }
 
@@ -419,12 +382,9 @@ impl LeaderClient {
     }
 
     async fn forget_worker(&self, message: v1::RemoveWorkerRequest) -> Result<(), ClientError> {
-        self.call_leader(|channel, timeout| {
-            let request = timed(message.clone(), timeout);
-            async move { crate::cluster_service(channel).remove_worker(request).await }
-        })
-        .await
-        .map_err(|error| error.or_too_old("cannot remove workers"))?;
+        self.ask(Cluster::remove_worker, message)
+            .await
+            .map_err(|error| error.or_too_old("cannot remove workers"))?;
         Ok(())
     }
 
@@ -434,32 +394,12 @@ impl LeaderClient {
     ///
     /// The same as [`LeaderClient::call`].
     pub async fn commit_noop(&self) -> Result<NoopCommit, ClientError> {
-        let answer = self
-            .call_leader(|channel, timeout| async move {
-                let request = timed(v1::CommitNoopRequest {}, timeout);
-                crate::cluster_service(channel).commit_noop(request).await
-            })
-            .await?;
+        let message = v1::CommitNoopRequest {};
+        let answer = self.ask(Cluster::commit_noop, message).await?;
         Ok(NoopCommit {
             index: answer.index,
             term: answer.term,
         })
-    }
-
-    /// Like [`LeaderClient::call`], with the budget and timeout from the options. The closure gets
-    /// the timeout, so that it can set it in its request.
-    pub(crate) async fn call_leader<T, F, Fut>(&self, call: F) -> Result<T, ClientError>
-    where
-        F: Fn(tonic::transport::Channel, Duration) -> Fut,
-        Fut: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    {
-        let options = self.options();
-        let answer = self
-            .call(options.call_budget, options.try_timeout, |channel| {
-                call(channel, options.try_timeout)
-            })
-            .await?;
-        Ok(answer.into_inner())
     }
 }
 
@@ -495,6 +435,7 @@ fn seat_change(change: v1::SeatChange) -> SeatChangeView {
 
 fn master_view(master: v1::Master) -> MasterView {
     MasterView {
+        version: crate::compat::version(&master),
         seat: Seat(master.seat),
         node_id: NodeId(master.node_id),
         role: master.role,
@@ -514,11 +455,7 @@ fn master_view(master: v1::Master) -> MasterView {
             .into_iter()
             .map(|point| (point.index, point.hash))
             .collect(),
-        // Release 0.1.0 didn't report its version.
-        version: match master.reachable {
-            true if master.version.is_empty() => "0.1.0".to_owned(),
-            _ => master.version,
-        },
+
         reads_level: master.reads_level,
         newest_hash: master.newest_hash.map(|point| (point.index, point.hash)),
         not_following: master.not_following_ms.map(|for_ms| NotFollowing {
@@ -541,7 +478,7 @@ fn node_view(worker: v1::Worker) -> Result<NodeView, ClientError> {
         disk_bytes: worker.disk_bytes,
         disk_used_bytes: worker.disk_used_bytes,
     };
-    let worker = worker.try_into().map_err(ClientError::bad_answer)?;
+    let worker = worker.try_into()?;
     Ok(NodeView {
         worker,
         host,

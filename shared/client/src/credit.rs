@@ -4,8 +4,8 @@ use vivat_proto::v1;
 use vivat_shared::caller::Principal;
 
 use crate::error::ClientError;
-use crate::jobs::timed;
 use crate::leader::LeaderClient;
+use crate::services::Cluster;
 
 /// Number of members in one page.
 const CREDITS_LISTED: u32 = 500;
@@ -51,10 +51,7 @@ impl LeaderClient {
                 limit: CREDITS_LISTED,
             };
             let answer = self
-                .call_leader(|channel, timeout| {
-                    let request = timed(request.clone(), timeout);
-                    async move { crate::cluster_service(channel).list_credits(request).await }
-                })
+                .ask(Cluster::list_credits, request)
                 .await
                 .map_err(|error| error.or_too_old("does not add up what members give"))?;
             all.extend(answer.credits.iter().filter_map(credit_view));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tonic::{Code, Status};
 use vivat_identity::refusal;
-use vivat_proto::error::detail_of;
+use vivat_proto::error::{WireError, detail_of};
 use vivat_proto::v1::NotLeader;
 use vivat_proto::v1::error_detail::Kind;
 
@@ -99,30 +99,6 @@ impl ClientError {
         }
     }
 
-    /// Replaces the error with one that names `lack`, if the leader is too old to know the request.
-    /// On a secured cluster, such a leader answers `PERMISSION_DENIED` without a typed reason.
-    pub(crate) fn or_too_old(self, lack: &str) -> Self {
-        let is_unknown = match &self {
-            Self::Refused(status) => {
-                status.code() == Code::Unimplemented
-                    || (status.code() == Code::PermissionDenied && detail_of(status).is_none())
-            }
-            Self::NoLeader { .. } | Self::BadAnswer { .. } => false,
-        };
-        if !is_unknown {
-            return self;
-        }
-        Self::too_old(lack)
-    }
-
-    /// Creates an error for a leader that is too old. A newer leader refuses with the same code
-    /// while another master is too old.
-    pub(crate) fn too_old(lack: &str) -> Self {
-        Self::Refused(Box::new(Status::failed_precondition(format!(
-            "the leader runs release 0.1.0, which {lack}: upgrade all masters, then try again"
-        ))))
-    }
-
     /// Creates an error for an answer that lacks a required part.
     pub(crate) fn bad_answer(problem: impl ToString) -> Self {
         Self::BadAnswer {
@@ -209,6 +185,12 @@ pub(crate) fn classify(status: &Status) -> TryOutcome {
         | Code::Internal
         | Code::DataLoss
         | Code::Unauthenticated => TryOutcome::Final,
+    }
+}
+
+impl From<WireError> for ClientError {
+    fn from(error: WireError) -> Self {
+        Self::bad_answer(error)
     }
 }
 

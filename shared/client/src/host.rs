@@ -47,6 +47,12 @@ fn boot_told_by(sysctl: &str) -> Option<HostIdentity> {
     is_known.then(|| HostIdentity(boot.trim().to_owned()))
 }
 
+/// Returns the machine's own name.
+pub fn host_name() -> String {
+    let system = rustix::system::uname();
+    system.nodename().to_string_lossy().into_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

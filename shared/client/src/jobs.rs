@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use tonic::Request;
+use serde::Serialize;
 use vivat_proto::convert::timeline::inputs_from_wire;
+use vivat_proto::error::collect;
 use vivat_proto::v1;
 use vivat_shared::activity::{JobMoment, JobSummary};
 use vivat_shared::ids::JobId;
@@ -16,11 +17,14 @@ use vivat_shared::view::JobView;
 
 use crate::error::ClientError;
 use crate::leader::LeaderClient;
+use crate::services::Jobs;
+use crate::{compat, json};
 
 /// A submission that is committed in the log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Submitted {
     /// The job.
+    #[serde(rename = "job_id", serialize_with = "json::text")]
     pub job: JobId,
     /// False if an earlier request used the same key. `job` is then the job that it created.
     pub created: bool,
@@ -100,12 +104,7 @@ impl LeaderClient {
             spec: Some(spec.clone().into()),
             submission: typed.map(Into::into),
         };
-        let answer = self
-            .call_leader(|channel, timeout| {
-                let request = timed(request.clone(), timeout);
-                async move { crate::job_service(channel).submit_job(request).await }
-            })
-            .await?;
+        let answer = self.ask(Jobs::submit_job, request).await?;
         Ok(Submitted {
             job: JobId(answer.job),
             created: answer.created,
@@ -133,15 +132,12 @@ impl LeaderClient {
     ) -> Result<(JobView, Option<JobSpec>), ClientError> {
         let answer = self.job_answer(job).await?;
         let spec = answer.spec.map(JobSpec::try_from).transpose();
-        Ok((view(answer.job)?, spec.map_err(ClientError::bad_answer)?))
+        Ok((view(answer.job)?, spec?))
     }
 
     async fn job_answer(&self, job: JobId) -> Result<v1::GetJobResponse, ClientError> {
-        self.call_leader(|channel, timeout| async move {
-            let request = timed(v1::GetJobRequest { job: job.0 }, timeout);
-            crate::job_service(channel).get_job(request).await
-        })
-        .await
+        let message = v1::GetJobRequest { job: job.0 };
+        self.ask(Jobs::get_job, message).await
     }
 
     /// Returns the jobs that match a query.
@@ -151,26 +147,12 @@ impl LeaderClient {
     /// The same as [`LeaderClient::call`]. Also refused if the leader is too old to filter or sort.
     pub async fn find_jobs(&self, query: &JobQuery) -> Result<JobPage, ClientError> {
         let message = v1::ListJobsRequest::from(query.clone());
-        let answer = self
-            .call_leader(|channel, timeout| {
-                let request = timed(message.clone(), timeout);
-                async move { crate::job_service(channel).list_jobs(request).await }
-            })
-            .await?;
-        let jobs = answer.jobs.into_iter().map(|job| view(Some(job)));
-        let jobs: Vec<JobView> = jobs.collect::<Result<_, _>>()?;
-        let count = u32::try_from(jobs.len()).unwrap_or(u32::MAX);
-        let newest = JobQuery {
-            limit: query.limit,
-            ..JobQuery::default()
-        };
-        if answer.total < count && *query != newest {
-            return Err(ClientError::too_old("cannot filter or sort jobs"));
-        }
+        let mut answer = self.ask(Jobs::list_jobs, message).await?;
+        compat::complete(&mut answer, query)?;
         Ok(JobPage {
-            jobs,
-            matching: answer.matching.max(count),
-            total: answer.total.max(count),
+            jobs: collect(answer.jobs)?,
+            matching: answer.matching,
+            total: answer.total,
             unstored: answer.unstored_jobs.map(Into::into),
         })
     }
@@ -183,18 +165,13 @@ impl LeaderClient {
     ///
     /// The same as [`LeaderClient::call`].
     pub async fn applied_index(&self) -> Result<u64, ClientError> {
-        let answer = self
-            .call_leader(|channel, timeout| async move {
-                let message = v1::ListJobsRequest {
-                    // Older leaders ignore `only_index` and return jobs.
-                    limit: 1,
-                    only_index: true,
-                    ..v1::ListJobsRequest::default()
-                };
-                let request = timed(message, timeout);
-                crate::job_service(channel).list_jobs(request).await
-            })
-            .await?;
+        let message = v1::ListJobsRequest {
+            // Older leaders ignore `only_index` and return jobs.
+            limit: 1,
+            only_index: true,
+            ..v1::ListJobsRequest::default()
+        };
+        let answer = self.ask(Jobs::list_jobs, message).await?;
         Ok(answer.applied_index)
     }
 
@@ -237,17 +214,14 @@ impl LeaderClient {
         slowest: u32,
         at_ms: Option<u32>,
     ) -> Result<JobSummary, ClientError> {
+        let message = v1::SummarizeJobRequest {
+            job: job.0,
+            columns,
+            slowest,
+            at_ms,
+        };
         let answer = self
-            .call_leader(|channel, timeout| async move {
-                let message = v1::SummarizeJobRequest {
-                    job: job.0,
-                    columns,
-                    slowest,
-                    at_ms,
-                };
-                let request = timed(message, timeout);
-                crate::job_service(channel).summarize_job(request).await
-            })
+            .ask(Jobs::summarize_job, message)
             .await
             .map_err(|error| error.or_too_old("has no summaries"))?;
         answer.try_into().map_err(ClientError::bad_answer)
@@ -265,21 +239,14 @@ impl LeaderClient {
         at_ms: u32,
         limit: u32,
     ) -> Result<(Vec<AttemptSpan>, bool), ClientError> {
-        let answer = self
-            .call_leader(|channel, timeout| async move {
-                let message = v1::GetTimelineRequest {
-                    job: job.0,
-                    from: 0,
-                    limit,
-                    at_ms: Some(at_ms),
-                };
-                let request = timed(message, timeout);
-                crate::job_service(channel).get_timeline(request).await
-            })
-            .await?;
-        let spans = answer.spans.into_iter().map(AttemptSpan::try_from);
-        let spans = spans.collect::<Result<_, _>>();
-        Ok((spans.map_err(ClientError::bad_answer)?, answer.more))
+        let message = v1::GetTimelineRequest {
+            job: job.0,
+            from: 0,
+            limit,
+            at_ms: Some(at_ms),
+        };
+        let answer = self.ask(Jobs::get_timeline, message).await?;
+        Ok((collect(answer.spans)?, answer.more))
     }
 
     /// Returns jobs, newest first. With `limit` 0 the server chooses the number.
@@ -302,11 +269,8 @@ impl LeaderClient {
     /// The same as [`LeaderClient::call`]. The leader may refuse with `UnknownJob`, `TooLate` or
     /// `JobEnded`.
     pub async fn cancel_job(&self, job: JobId) -> Result<(), ClientError> {
-        self.call_leader(|channel, timeout| async move {
-            let request = timed(v1::CancelJobRequest { job: job.0 }, timeout);
-            crate::job_service(channel).cancel_job(request).await
-        })
-        .await?;
+        let message = v1::CancelJobRequest { job: job.0 };
+        self.ask(Jobs::cancel_job, message).await?;
         Ok(())
     }
 
@@ -322,12 +286,7 @@ impl LeaderClient {
             job: job.0,
             key: key.to_owned(),
         };
-        let answer = self
-            .call_leader(|channel, timeout| {
-                let request = timed(message.clone(), timeout);
-                async move { crate::job_service(channel).retry_job(request).await }
-            })
-            .await?;
+        let answer = self.ask(Jobs::retry_job, message).await?;
         Ok(answer.step)
     }
 
@@ -370,15 +329,8 @@ impl LeaderClient {
             from,
             limit: 0,
         };
-        let answer = self
-            .call_leader(|channel, timeout| async move {
-                let request = timed(message, timeout);
-                crate::job_service(channel).list_logs(request).await
-            })
-            .await?;
-        let entries = answer.entries.into_iter().map(LogEntry::try_from);
-        let entries = entries.collect::<Result<_, _>>();
-        Ok((entries.map_err(ClientError::bad_answer)?, answer.more))
+        let answer = self.ask(Jobs::list_logs, message).await?;
+        Ok((collect(answer.entries)?, answer.more))
     }
 
     /// Returns why a job is waiting.
@@ -387,12 +339,8 @@ impl LeaderClient {
     ///
     /// The same as [`LeaderClient::call`]. The leader may refuse with `UnknownJob`.
     pub async fn explain_job(&self, job: JobId) -> Result<Explanation, ClientError> {
-        let answer = self
-            .call_leader(|channel, timeout| async move {
-                let request = timed(v1::ExplainJobRequest { job: job.0 }, timeout);
-                crate::job_service(channel).explain_job(request).await
-            })
-            .await?;
+        let message = v1::ExplainJobRequest { job: job.0 };
+        let answer = self.ask(Jobs::explain_job, message).await?;
         Ok(Explanation {
             reason: answer.reason,
             lines: answer.lines,
@@ -410,22 +358,17 @@ impl LeaderClient {
         let (mut spans, mut inputs) = (BTreeMap::new(), BTreeMap::new());
         let mut from = 0_u32;
         loop {
-            let answer = self
-                .call_leader(|channel, timeout| async move {
-                    let message = v1::GetTimelineRequest {
-                        job: job.0,
-                        from,
-                        limit: 0,
-                        at_ms: None,
-                    };
-                    let request = timed(message, timeout);
-                    crate::job_service(channel).get_timeline(request).await
-                })
-                .await?;
+            let message = v1::GetTimelineRequest {
+                job: job.0,
+                from,
+                limit: 0,
+                at_ms: None,
+            };
+            let answer = self.ask(Jobs::get_timeline, message).await?;
             let count = answer.spans.len();
             inputs.extend(inputs_from_wire(answer.inputs));
             for span in answer.spans {
-                let span = AttemptSpan::try_from(span).map_err(ClientError::bad_answer)?;
+                let span = AttemptSpan::try_from(span)?;
                 spans.insert(span.attempt, span);
             }
             if !answer.more || count == 0 {
@@ -438,13 +381,6 @@ impl LeaderClient {
             from = from.saturating_add(u32::try_from(count).unwrap_or(u32::MAX));
         }
     }
-}
-
-/// Creates a request with a deadline, which is also sent to the server.
-pub(crate) fn timed<T>(message: T, timeout: std::time::Duration) -> Request<T> {
-    let mut request = Request::new(message);
-    request.set_timeout(timeout);
-    request
 }
 
 pub(crate) fn view(job: Option<v1::Job>) -> Result<JobView, ClientError> {

@@ -6,9 +6,10 @@
 //! continues. So two masters that name each other cost two tries and a pause, not an endless loop.
 
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -19,7 +20,7 @@ use vivat_identity::{Dialled, Refusal};
 
 use crate::backoff::Backoff;
 use crate::channels::Channels;
-use crate::error::{ClientError, TryOutcome, is_distrust, classify};
+use crate::error::{ClientError, TryOutcome, classify, is_distrust};
 use crate::leadership::LeaderView;
 use crate::options::ClientOptions;
 
@@ -104,13 +105,13 @@ impl LeaderClient {
     #[must_use]
     pub fn endpoints(&self) -> Vec<String> {
         let mut all = self.inner.configured.clone();
-        all.extend(self.learnt().iter().cloned());
+        all.extend(self.inner.learnt.lock().iter().cloned());
         all
     }
 
     /// Adds masters that a trusted answer named.
     pub fn learn(&self, endpoints: impl IntoIterator<Item = String>) {
-        let mut learnt = self.learnt();
+        let mut learnt = self.inner.learnt.lock();
         for endpoint in endpoints {
             let endpoint = bare(&endpoint);
             let known = |list: &[String]| list.iter().any(|known| known == endpoint);
@@ -390,15 +391,6 @@ impl LeaderClient {
             }
             newer
         });
-    }
-
-    fn learnt(&self) -> std::sync::MutexGuard<'_, Vec<String>> {
-        // Nothing panics between two related changes, so the list is consistent even if the lock
-        // was poisoned.
-        self.inner
-            .learnt
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -10,15 +10,18 @@
 mod backoff;
 mod channels;
 mod cluster;
+mod compat;
 mod credit;
 pub mod data;
 pub mod enrolment;
 mod error;
 pub mod host;
 mod jobs;
+pub mod json;
 mod leader;
 mod leadership;
 mod options;
+mod services;
 mod sharing;
 mod watch;
 
@@ -32,35 +35,6 @@ pub use jobs::{Explanation, JobPage, Submitted, UnstoredJobs};
 pub use leader::LeaderClient;
 pub use leadership::LeaderView;
 pub use options::ClientOptions;
+pub use services::{cluster_service, job_service, worker_service};
 pub use vivat_proto::v1::{GetUsageResponse as Usage, UsageSample};
 pub use watch::{JobChange, JobWatch};
-
-use tonic::transport::Channel;
-use vivat_proto::v1::cluster_service_client::ClusterServiceClient;
-use vivat_proto::v1::job_service_client::JobServiceClient;
-use vivat_proto::v1::worker_service_client::WorkerServiceClient;
-use vivat_shared::limits::MESSAGE_BYTES_MAX;
-
-/// Returns a client for the job service, with the message limit in both directions.
-#[must_use]
-pub fn job_service(channel: Channel) -> JobServiceClient<Channel> {
-    JobServiceClient::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-/// Returns a client for the cluster service, with the message limit in both directions.
-#[must_use]
-pub fn cluster_service(channel: Channel) -> ClusterServiceClient<Channel> {
-    ClusterServiceClient::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-/// Returns a client for the worker service, with the message limit in both directions.
-#[must_use]
-pub fn worker_service(channel: Channel) -> WorkerServiceClient<Channel> {
-    WorkerServiceClient::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX)
-}

@@ -5,10 +5,9 @@ use vivat_proto::v1;
 use vivat_shared::ids::JobId;
 use vivat_shared::sharing::SharedWith;
 
-use crate::data::data_service;
 use crate::error::ClientError;
-use crate::jobs::timed;
 use crate::leader::LeaderClient;
+use crate::services::{Data, Jobs};
 
 /// What leaders of release 0.1.0 lack.
 const LACK: &str = "cannot share anything";
@@ -31,12 +30,9 @@ impl LeaderClient {
             shared_with: shared_to_wire(with),
             may_change: changers_to_wire(with),
         };
-        self.call_leader(|channel, timeout| {
-            let request = timed(message.clone(), timeout);
-            async move { data_service(channel).share_dataset(request).await }
-        })
-        .await
-        .map_err(|error| error.or_too_old(LACK))?;
+        self.ask(Data::share_dataset, message)
+            .await
+            .map_err(|error| error.or_too_old(LACK))?;
         Ok(())
     }
 
@@ -56,12 +52,9 @@ impl LeaderClient {
             shared_with: shared_to_wire(with),
             may_change: changers_to_wire(with),
         };
-        self.call_leader(|channel, timeout| {
-            let request = timed(message.clone(), timeout);
-            async move { crate::job_service(channel).share_job(request).await }
-        })
-        .await
-        .map_err(|error| error.or_too_old(LACK))?;
+        self.ask(Jobs::share_job, message)
+            .await
+            .map_err(|error| error.or_too_old(LACK))?;
         Ok(())
     }
 }

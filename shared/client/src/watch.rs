@@ -11,6 +11,7 @@ use vivat_shared::view::JobView;
 use crate::error::{ClientError, TryOutcome, classify};
 use crate::jobs;
 use crate::leader::LeaderClient;
+use crate::services::Jobs;
 
 /// Pause before a broken stream is opened again, so that a leader that closes its streams at once
 /// isn't asked in a tight loop.
@@ -141,11 +142,8 @@ impl JobWatch {
         let job = self.job.0;
         let changes = self
             .client
-            .call_leader(|channel, _timeout| async move {
-                // The request has no deadline, because that would also limit the time for reading
-                // the stream.
-                let request = WatchJobRequest { job };
-                crate::job_service(channel).watch_job(request).await
+            .ask_with(Jobs::watch_job, || {
+                tonic::Request::new(WatchJobRequest { job })
             })
             .await?;
         let endpoint = self.client.leadership().borrow().endpoint.clone();

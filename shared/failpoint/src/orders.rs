@@ -5,9 +5,10 @@ use std::fmt::Display;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::io::Errno;
 use rustix::process::{Signal, getpid, kill_process};
 
@@ -137,7 +138,7 @@ fn parse<'a>(line: &'a str, order: &str) -> Option<FailpointOrder<'a>> {
 /// Counts this process's passes of a point that has an order, from 1.
 fn count(name: &str) -> u64 {
     static PASSES: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
-    let mut passes = PASSES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut passes = PASSES.lock();
     let count = passes.entry(name.to_owned()).or_default();
     *count += 1;
     *count

@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use vivat_shared::identity::Identity;
 
-use crate::peer::{Peer, Authentication};
+use crate::peer::{Authentication, Peer};
 
 /// Maximum number of connections of one identity at a listener. A worker needs a few, but a program
 /// with many clients needs hundreds.
@@ -42,7 +43,9 @@ impl ConnectionCounts {
     pub(crate) fn enter(&self, peer: &Peer) -> Option<Member> {
         let parties = match &peer.standing {
             Authentication::Local => Vec::new(),
-            Authentication::Known(holder) => vec![(Party::Known(holder.identity.clone()), KNOWN_MAX)],
+            Authentication::Known(holder) => {
+                vec![(Party::Known(holder.identity.clone()), KNOWN_MAX)]
+            }
             Authentication::Anonymous => {
                 let address = peer.address.map(|address| address.ip());
                 vec![
@@ -69,7 +72,7 @@ impl ConnectionCounts {
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Party, usize>> {
         // Nothing panics while it holds this lock.
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counts.lock()
     }
 }
 

@@ -14,7 +14,7 @@ use tower_layer::Layer;
 use vivat_shared::caller::{Caller, Holder};
 use vivat_shared::joining::Digest;
 
-use crate::peer::{Peer, Authentication};
+use crate::peer::{Authentication, Peer};
 
 /// Returns who makes a request.
 ///
@@ -25,7 +25,9 @@ pub fn caller(extensions: &Extensions) -> Result<Caller, Status> {
     match extensions.get::<Peer>().map(|peer| &peer.standing) {
         Some(Authentication::Local) => Ok(Caller::Local),
         Some(Authentication::Known(holder)) => Ok(Caller::Known(holder.identity.clone())),
-        Some(Authentication::Anonymous) | None => Err(Status::unauthenticated("this needs an identity")),
+        Some(Authentication::Anonymous) | None => {
+            Err(Status::unauthenticated("this needs an identity"))
+        }
     }
 }
 

@@ -2,12 +2,11 @@
 
 mod tls_accept;
 
-use std::fmt;
-use std::io;
 use std::net::TcpListener;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::{fmt, io};
 
 use futures_util::stream::BoxStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -17,7 +16,7 @@ use tonic::transport::server::{Connected, TcpIncoming};
 use vivat_identity::{Admission, Keyring, Spoken};
 use vivat_shared::caller::Holder;
 
-use crate::peer::{Peer, Authentication};
+use crate::peer::{Authentication, Peer};
 use crate::throttle::{Throttle, Throttled};
 use crate::transport::Stream;
 use tls_accept::MayStay;

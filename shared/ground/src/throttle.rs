@@ -6,10 +6,11 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
@@ -50,14 +51,14 @@ impl Throttle {
     /// waited counts once.
     #[must_use]
     pub fn take_waited(&self) -> Duration {
-        std::mem::take(&mut self.lock().waited)
+        std::mem::take(&mut self.account.lock().waited)
     }
 
     /// Counts transferred bytes. Returns the time at which the connection may continue, or `None`
     /// if it need not wait.
     fn pay(&self, bytes: usize) -> Option<Instant> {
         let now = Instant::now();
-        let mut account = self.lock();
+        let mut account = self.account.lock();
         let cost_ns = bytes as u128 * 1_000_000_000 / u128::from(account.bytes_per_second);
         let cost = Duration::from_nanos(u64::try_from(cost_ns).unwrap_or(u64::MAX));
         let from = account.paid_at.max(now.checked_sub(SAVED).unwrap_or(now));
@@ -67,11 +68,6 @@ impl Throttle {
         }
         account.paid_at = until;
         (until > now).then_some(until)
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Account> {
-        // Nothing panics while it holds this lock.
-        self.account.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

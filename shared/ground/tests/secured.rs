@@ -14,7 +14,7 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use vivat_ground::{Incoming, Listener, Peer, Authentication};
+use vivat_ground::{Authentication, Incoming, Listener, Peer};
 use vivat_identity::{
     Admission, Authority, Dialled, FirstSeen, Keyring, PendingCredential, Refusal, Spoken,
     Validity, refusal,

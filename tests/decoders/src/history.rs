@@ -422,7 +422,7 @@ fn query_entries() -> Vec<Vec<Command>> {
     };
     let raise = Command::RaiseLevel {
         term: 1,
-        to: Level::STAGES,
+        to: Level::V0_3,
         needs: String::new(),
     };
     vec![

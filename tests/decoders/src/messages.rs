@@ -342,7 +342,8 @@ fn values() -> Vec<Vec<u8>> {
     for state in history::values_of_states() {
         let liveness = LivenessView::default();
         let newest = JobQuery::default();
-        let found = view::find_jobs(&state, &liveness, &Caller::Local, &newest, 1);
+        let found =
+            view::TextSearch::new("").find_jobs(&state, &liveness, &Caller::Local, &newest, 1);
         values.extend(found.jobs.into_iter().map(|job| of(1, &v1::Job::from(job))));
         let workers = view::workers(&state).into_iter().take(1);
         values.extend(workers.map(|worker| of(9, &worker_to_wire(worker, "h".to_owned()))));

@@ -144,7 +144,7 @@ pub fn draw(dice: &mut Prng, number: usize, level: Level) -> JobSpec {
         5 => Nature::Empty,
         6 | 7 => Nature::Mended,
         8..=13 => Nature::Varying,
-        14..=18 if level >= Level::STAGES => Nature::Staged,
+        14..=18 if level >= Level::V0_3 => Nature::Staged,
         _ => Nature::Honest,
     };
     let policies = [

@@ -109,12 +109,18 @@ mod tests {
     fn bytes_say_how_a_file_is_compressed_and_names_only_what_is_damaged() {
         let gzip = [0x1F, 0x8B, 8, 0, 0, 0];
         assert_eq!(Compression::detect(&gzip, "log.1"), Some(Compression::Gzip));
-        assert_eq!(Compression::detect(&gzip, "log.bz2"), Some(Compression::Gzip));
+        assert_eq!(
+            Compression::detect(&gzip, "log.bz2"),
+            Some(Compression::Gzip)
+        );
         assert_eq!(Compression::detect(b"BZh9 is no file", "a.txt"), None);
         // A server decompressed the file on the way, but kept its name.
         assert_eq!(Compression::detect("née\n".as_bytes(), "a.gz"), None);
         let damaged = [0x1E, 0x8B, 8, 0];
-        assert_eq!(Compression::detect(&damaged, "A.GZ"), Some(Compression::Gzip));
+        assert_eq!(
+            Compression::detect(&damaged, "A.GZ"),
+            Some(Compression::Gzip)
+        );
         assert_eq!(Compression::detect(&damaged, "a"), None);
         assert_eq!(Compression::detect(b"", "a.gz"), None);
     }

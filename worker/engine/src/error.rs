@@ -6,6 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use derive_more::Display;
 use vivat_mapreduce::{Blame, ProgramError};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::limits::{UNPACKED_BYTES_FREE, UNPACKED_RATIO_MAX};
@@ -134,7 +135,8 @@ pub enum EngineError {
 }
 
 /// What the worker's disk was used for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+#[display("{}", self.word())]
 pub enum StorageUse {
     /// A spilled run of a map, or a merge pass of a reduce.
     Spill,
@@ -150,12 +152,6 @@ impl StorageUse {
             Self::Spill => "a spill",
             Self::Segment => "a segment",
         }
-    }
-}
-
-impl std::fmt::Display for StorageUse {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.word())
     }
 }
 

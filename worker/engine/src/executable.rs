@@ -44,6 +44,11 @@ pub trait Executable: Send + Sync {
         Ok(())
     }
 
+    /// Returns the parameter for which [`Executable::check_columns`] fails.
+    fn refused_parameter(&self, _file: &CsvHeader) -> Option<&'static str> {
+        None
+    }
+
     /// Returns the number of the table that a file belongs to, if the program reads several files
     /// as one table.
     fn table_of(&self, display: &str) -> Option<u32> {

@@ -18,11 +18,11 @@ pub mod disk;
 mod error;
 mod executable;
 mod input;
-pub mod local;
 pub mod log;
 mod map;
 mod merge;
 mod per_file;
+pub mod program;
 mod reduce;
 mod runner;
 pub mod scalar;
@@ -55,4 +55,4 @@ pub use task::{
     ClosePart, CloseReport, CloseTask, MapReport, MapTask, OpenPart, ReduceReport, ReduceTask,
     SegmentData, SegmentSource,
 };
-pub use view::{RowsOfTable, TableView};
+pub use view::{ColumnError, RowsOfTable, TableView};

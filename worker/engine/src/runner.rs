@@ -54,9 +54,13 @@ impl<P: Program> Executable for Runner<P> {
 
     fn check_columns(&self, file: &CsvHeader) -> Result<(), ProgramError> {
         match &self.view {
-            Some(view) => view.header(file).map(drop),
+            Some(view) => view.header(file).map(drop).map_err(|it| it.error),
             None => Ok(()),
         }
+    }
+
+    fn refused_parameter(&self, file: &CsvHeader) -> Option<&'static str> {
+        Some(self.view.as_ref()?.header(file).err()?.parameter)
     }
 
     fn table_of(&self, display: &str) -> Option<u32> {

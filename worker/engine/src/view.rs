@@ -18,7 +18,7 @@ pub trait TableView: fmt::Debug + Send + Sync {
     /// # Errors
     ///
     /// Returns an error if the file lacks a column that the view needs.
-    fn header(&self, file: &CsvHeader) -> Result<CsvHeader, ProgramError>;
+    fn header(&self, file: &CsvHeader) -> Result<CsvHeader, ColumnError>;
 
     /// Prepares to read the rows of a split. Returns `None` if the program sees the file as it is.
     ///
@@ -92,7 +92,7 @@ impl<'v> Columns<'v> {
             .map(|(view, file)| view.header(file));
         let seen = seen.transpose();
         Ok(Self {
-            seen: seen.map_err(|source| EngineError::Program { source })?,
+            seen: seen.map_err(|it| EngineError::Program { source: it.error })?,
             view,
             own,
             file,
@@ -178,4 +178,13 @@ impl<K: Key, V: Value, M: Mapper<K, V>> Mapper<K, V> for Viewer<'_, M> {
         }
         self.mapper.finish(emit)
     }
+}
+
+/// A parameter does not fit the columns of a table.
+#[derive(Debug)]
+pub struct ColumnError {
+    /// Its name.
+    pub parameter: &'static str,
+    /// What is wrong.
+    pub error: ProgramError,
 }

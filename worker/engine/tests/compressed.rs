@@ -5,13 +5,14 @@
 
 use std::io::Write;
 
-use crate::common::{Bench, ByFirstByte, in_memory, stored};
 use flate2::write::GzEncoder;
-use vivat_engine::local::cut;
 use vivat_engine::{EngineError, InputProblem, LocalFiles, MapReport, Runner};
+use vivat_local::cut;
 use vivat_shared::attempt::counters;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputFormat;
+
+use crate::common::{Bench, ByFirstByte, in_memory, stored};
 
 fn gzip(text: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());

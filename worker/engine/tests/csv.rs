@@ -7,8 +7,8 @@ use std::fs;
 
 use proptest::prelude::*;
 use tempfile::TempDir;
-use vivat_engine::local::{self, LocalOptions};
 use vivat_engine::{EngineError, Runner, SegmentCompression};
+use vivat_local::LocalOptions;
 use vivat_mapreduce::{
     Block, CsvFields, CsvRow, Emit, Framing, MapContext, Mapper, Output, Program, ProgramError,
     Record, ReduceContext, Reducer, Values,
@@ -163,7 +163,7 @@ pub fn run_skipping(
     };
     let mut out = Vec::new();
     let inputs = [(path, format!("in/{name}"))];
-    let counters = local::run(
+    let counters = vivat_local::run(
         &Runner::new(Copy { in_blocks }),
         &inputs,
         &options,

@@ -1,24 +1,27 @@
 //! The list of programs: the built-in ones, and those that a custom binary registers when it
 //! starts.
 
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use vivat_mapreduce::edits;
+use vivat_engine::Executable;
+use vivat_engine::program::entry::{ProgramEntry, Steps, check_parameters};
+use vivat_engine::program::parameters::{ParameterError, Parameters};
 use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::limits::NAME_BYTES_MAX;
 use vivat_shared::reading::PREFIX;
 
-use crate::entry::{ProgramEntry, Steps, validate_parameters};
-use crate::parameters::{ParameterError, Parameters};
-use crate::{
-    column_codes, distinct, exec, grep, group_by, inverted_index, join, k_means, linear_regression,
-    mlp, reverse_links, sample, sort, term_vector, url_count, validate_sort, word_count,
+use crate::learning::{k_means, linear_regression, mlp};
+use crate::tables::question::BUILD_QUERY;
+use crate::tables::{column_codes, group_by, join, sort, validate_sort};
+use crate::text::{
+    distinct, grep, inverted_index, reverse_links, sample, term_vector, url_count, word_count,
 };
 
 /// The built-in programs, sorted by name.
 static BUILT_IN: &[ProgramEntry] = &[
     distinct::ENTRY,
-    exec::ENTRY,
+    vivat_exec::ENTRY,
     grep::ENTRY,
     group_by::ENTRY,
     inverted_index::ENTRY,
@@ -35,7 +38,7 @@ static BUILT_IN: &[ProgramEntry] = &[
     url_count::ENTRY,
     validate_sort::ENTRY,
     #[cfg(feature = "wasm")]
-    exec::MODULE_ENTRY,
+    vivat_exec::MODULE_ENTRY,
     word_count::ENTRY,
 ];
 
@@ -189,15 +192,49 @@ pub fn find(name: &str) -> Option<&'static ProgramEntry> {
     all.find(|entry| entry.name == name)
 }
 
-/// Returns the program whose name is most similar to `name`, for a hint.
+/// Checks the parameters that a user gave a program, and fills in the defaults.
+///
+/// # Errors
+///
+/// Names the wrong parameter, and the line of SQL if only SQL does what was asked for.
+pub fn validate_parameters(
+    entry: &ProgramEntry,
+    given: &BTreeMap<String, String>,
+) -> Result<Parameters, ParameterError> {
+    check_parameters(entry, given).map_err(|mut error| {
+        if let Some(advice) = crate::tables::sql_line::instead(entry.name, &error.parameter, given)
+        {
+            error.detail += &format!("; {advice}");
+        }
+        error
+    })
+}
+
+/// Returns true if the parameter is a command. A list value then gives the command's words.
 #[must_use]
-pub fn nearest(name: &str) -> Option<&'static ProgramEntry> {
-    catalogue()
-        .iter()
-        .map(|entry| (edits(entry.name, name), entry))
-        .min_by_key(|&(distance, _)| distance)
-        .filter(|&(distance, entry)| distance <= (entry.name.len() / 3).max(1))
-        .map(|(_, entry)| entry)
+pub fn is_command(program: &str, parameter: &str) -> bool {
+    find(program).is_some_and(|entry| entry.commands.contains(&parameter))
+}
+
+/// Checks the parameters of a step, and makes its program. With `has_stages`, a program over tables
+/// becomes a query.
+///
+/// # Errors
+///
+/// Returns an error that names a parameter if the program refuses it.
+pub fn build(
+    entry: &ProgramEntry,
+    given: &BTreeMap<String, String>,
+    has_stages: bool,
+) -> Result<(Parameters, Box<dyn Executable>), ParameterError> {
+    let is_query = has_stages && ["group-by", "join", "sort"].contains(&entry.name);
+    let Some(build) = BUILD_QUERY.get().filter(|_| is_query) else {
+        let parameters = validate_parameters(entry, given)?;
+        return (entry.build)(&parameters).map(|built| (parameters, built));
+    };
+    let (built, mut own) = (build(entry, given)?, given.clone());
+    own.retain(|name, _| entry.parameters.iter().any(|spec| spec.is(name)));
+    Ok((validate_parameters(entry, &own)?, built))
 }
 
 #[cfg(test)]

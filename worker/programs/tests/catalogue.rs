@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use vivat_programs::{catalogue, find, generate, nearest, validate_parameters};
+use vivat_programs::{catalogue, find, generate, validate_parameters};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputFormat;
 
@@ -40,8 +40,6 @@ fn entries_are_sorted_and_say_how_to_run_them() {
     assert!(find("grep").unwrap().accepts(InputFormat::Text));
     assert!(!find("grep").unwrap().accepts(InputFormat::Csv));
     assert!(find("word_count").is_none());
-    assert_eq!(nearest("word_count").unwrap().name, "word-count");
-    assert!(nearest("matrix").is_none());
 }
 
 /// The Python package has lists of its own, because a `vivat` of 0.1.0 cannot tell it.
@@ -131,3 +129,23 @@ fn words_are_the_same_for_a_seed_and_differ_between_seeds() {
 
 /// The hash of the generated text. If it changes, `vivat gen words` gives other text to every user.
 const WORDS_OF_SEED_1: u64 = 12_864_834_040_975_172_831;
+
+#[test]
+fn unknown_column_is_blamed_on_the_parameter_that_names_it() {
+    let header = vivat_mapreduce::CsvHeader::parse(b"a,b", true)
+        .unwrap()
+        .unwrap();
+    for (program, right, wrong) in [
+        ("sort", ("order-by", "a"), ("where", "c > 1")),
+        ("sort", ("where", "a = 'c'"), ("order-by", "c desc")),
+        ("sort", ("order-by", "a"), ("derive", "d = a * c")),
+        ("group-by", ("key", "a"), ("aggregate", "sum(b * c)")),
+        ("group-by", ("aggregate", "sum(b)"), ("key", "lower(c)")),
+        ("k-means", ("k", "2"), ("columns", "a, c")),
+    ] {
+        let given = [right, wrong].map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let (_, built) =
+            vivat_programs::build(find(program).unwrap(), &given.into(), false).unwrap();
+        assert_eq!(built.refused_parameter(&header), Some(wrong.0), "{wrong:?}");
+    }
+}

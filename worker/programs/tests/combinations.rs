@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 use vivat_engine::SegmentCompression;
-use vivat_engine::local::{self, LocalOptions};
+use vivat_local::LocalOptions;
 use vivat_programs::{
     OracleInput, ProgramEntry, catalogue, expand, find, generate, validate_parameters,
 };
@@ -270,12 +270,12 @@ impl Bench {
             found.clear();
             if step.closes {
                 let options = (&options, step.rounds_max);
-                let rounds = local::run_rounds(
+                let rounds = vivat_local::run_rounds(
                     executable, &inputs, options, &broadcast, &scratch, &mut found,
                 );
                 broadcast = rounds.unwrap().pop().unwrap().broadcast;
             } else {
-                let sums = local::run_after(
+                let sums = vivat_local::run_after(
                     executable, &inputs, &options, &broadcast, &scratch, &mut found,
                 );
                 spills += sums.unwrap()[counters::MAP_SPILLS];

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Once;
 use std::time::{Duration, Instant};
 
-use crate::common::{Inputs, Shape, adversarial};
 use vivat_engine::EngineError;
-use vivat_programs::exec;
 use vivat_shared::attempt::counters::settled;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputFormat;
+
+use crate::common::{Inputs, Shape, adversarial};
 
 /// True if the tests run the code for Linux. Elsewhere a process that leaves its group is not
 /// killed, and the memory of commands has no limit.
@@ -22,8 +22,8 @@ const IS_LINUX: bool = cfg!(all(target_os = "linux", not(feature = "portable")))
 #[test]
 fn supervisor_of_commands() {
     // The other tests start this binary with the argument, each time they run a command.
-    if std::env::args().any(|argument| argument == exec::SUPERVISOR_ARGUMENT) {
-        let _code = exec::supervise();
+    if std::env::args().any(|argument| argument == vivat_exec::SUPERVISOR_ARGUMENT) {
+        let _code = vivat_exec::supervise();
     }
 }
 
@@ -34,10 +34,10 @@ fn prepare() {
         let words = [
             "--exact",
             "exec::supervisor_of_commands",
-            exec::SUPERVISOR_ARGUMENT,
+            vivat_exec::SUPERVISOR_ARGUMENT,
         ];
         let words = words.map(Into::into).into_iter();
-        exec::set_supervisor(std::iter::once(this.into()).chain(words).collect());
+        vivat_exec::set_supervisor(std::iter::once(this.into()).chain(words).collect());
     });
 }
 

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use vivat_engine::CancelFlag;
+use vivat_exec::Notice;
 use vivat_mapreduce::{Attempt, Blame, Host, ProgramError};
-use vivat_programs::exec::{self, Notice};
 use vivat_shared::commands::{CommandRules, SandboxMode};
 use vivat_shared::ids::AttemptId;
 
@@ -67,7 +67,7 @@ fn all_parts_of_the_sandbox_are_reported_as_missing() {
         return;
     }
     let scratch = tempfile::tempdir().unwrap();
-    let missing = exec::missing_parts(&CommandRules::default(), scratch.path()).unwrap();
+    let missing = vivat_exec::missing_parts(&CommandRules::default(), scratch.path()).unwrap();
     let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
     let parts = ["files", "calls", "signals", "user", "attributes"];
     assert_eq!(

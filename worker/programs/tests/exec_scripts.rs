@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::exec::have;
-use vivat_engine::local::{self, LocalOptions};
 use vivat_engine::{EngineError, SegmentCompression};
-use vivat_programs::{OracleInput, exec};
+use vivat_local::LocalOptions;
+use vivat_programs::OracleInput;
 use vivat_shared::job::InputFormat;
+
+use crate::exec::have;
 
 /// Runs a mapper over the line `a b`, with these side files. None of them is marked as executable.
 fn with_files(mapper: &str, files: &[(&str, &[u8])]) -> Result<String, EngineError> {
@@ -39,13 +40,13 @@ fn with_files(mapper: &str, files: &[(&str, &[u8])]) -> Result<String, EngineErr
     std::fs::create_dir(&scratch).unwrap();
     let mut out = Vec::new();
     let executable = (entry.build)(&parameters).unwrap();
-    local::run(executable.as_ref(), &inputs, &options, &scratch, &mut out)?;
+    vivat_local::run(executable.as_ref(), &inputs, &options, &scratch, &mut out)?;
     let input = OracleInput {
         path: inputs[0].0.clone(),
         display: inputs[0].1.clone(),
     };
     let mut expected = Vec::new();
-    exec::run_alone(&parameters, &[input], 1, &options.side_files, &mut expected).unwrap();
+    vivat_exec::run_alone(&parameters, &[input], 1, &options.side_files, &mut expected).unwrap();
     assert_eq!(out, expected);
     Ok(String::from_utf8(out).unwrap())
 }

@@ -207,7 +207,7 @@ fn what_cannot_be_trained_says_why() {
     let nothing = Inputs::new(&[b"", b"\n"]);
     assert!(refusal(&nothing, &two).contains("no rows to learn from"));
     let ragged = Inputs::new(&[b"1,2,0\n", b"1,2,3,0\n"]);
-    assert!(refusal(&ragged, &two).contains("rows of 4 columns, and others are of 3"));
+    assert!(refusal(&ragged, &two).contains("rows of 4 columns, and others have 3"));
     let scaled = [&two[..], &[("scale", "true")]].concat();
     assert!(refusal(&ragged, &scaled).contains("rows of 3 columns, others of 4"));
     let files = Files::new();

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use vivat_engine::SegmentCompression;
-use vivat_engine::local::{self, LocalOptions};
+use vivat_local::LocalOptions;
 use vivat_programs::{expand, find, generate, validate_parameters};
 use vivat_shared::job::{InputFormat, StepSpec};
 
@@ -135,7 +135,8 @@ fn train(
     let mut model = Vec::new();
     let limits = (&options, step.rounds_max);
     let rounds =
-        local::run_rounds(program.as_ref(), &inputs, limits, &[], scratch, &mut model).unwrap();
+        vivat_local::run_rounds(program.as_ref(), &inputs, limits, &[], scratch, &mut model)
+            .unwrap();
     (
         model,
         rounds.into_iter().map(|round| round.metrics).collect(),

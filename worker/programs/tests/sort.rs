@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use proptest::prelude::*;
 use tempfile::TempDir;
-use vivat_engine::local::{self, LocalOptions};
+use vivat_local::LocalOptions;
 use vivat_programs::{OracleInput, expand, find, generate, validate_parameters};
 use vivat_shared::job::{InputFormat, StepSpec};
 
@@ -99,7 +99,7 @@ impl Job {
             let options = (&options, step.rounds_max);
             let mut out = Vec::new();
             let rounds =
-                local::run_rounds(executable, &inputs, options, &given, &scratch, &mut out);
+                vivat_local::run_rounds(executable, &inputs, options, &given, &scratch, &mut out);
             let rounds = rounds.unwrap();
             assert_eq!(rounds.len(), 1);
             sorted.broadcast.clone_from(&rounds[0].broadcast);
@@ -107,7 +107,7 @@ impl Job {
             return;
         }
         let mut out = Parts::default();
-        local::run_after(executable, &inputs, &options, &given, &scratch, &mut out).unwrap();
+        vivat_local::run_after(executable, &inputs, &options, &given, &scratch, &mut out).unwrap();
         sorted.parts = out.0;
     }
 
@@ -377,7 +377,7 @@ fn sort_into_several_parts_without_cut_points_says_what_is_missing() {
     let run = |broadcast: &[u8]| {
         let mut out = Vec::new();
         let executable = executable.as_ref();
-        let ended = local::run_after(
+        let ended = vivat_local::run_after(
             executable, &inputs, &options, broadcast, directory, &mut out,
         );
         ended.unwrap_err().cause().to_string()

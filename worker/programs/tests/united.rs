@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use vivat_engine::SegmentCompression;
-use vivat_engine::local::{self, LocalOptions};
+use vivat_local::LocalOptions;
 use vivat_mapreduce::SideFiles;
 use vivat_programs::{Parameters, expand, find, validate_parameters};
 use vivat_shared::attempt::counters;
@@ -165,7 +165,7 @@ fn of_json(
     };
     let mut out = Vec::new();
     let program = executable.as_ref();
-    let ran = local::run(program, &inputs, &options, directory.path(), &mut out);
+    let ran = vivat_local::run(program, &inputs, &options, directory.path(), &mut out);
     ran.map_err(|error| error.cause().to_string())?;
     Ok(String::from_utf8(out).unwrap())
 }

@@ -26,9 +26,10 @@ mod pipeline;
 mod server;
 mod upkeep;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use vivat_ground::{Threads, Transport};
@@ -36,12 +37,12 @@ use vivat_shared::ids::{ClusterId, WorkerId};
 use vivat_store::{Opened, Store, StoreError};
 
 use crate::holders::Holders;
+use upkeep::PendingBlockChanges;
 
 pub use error::{BlockReadError, BlockWriteError, FailedHop, FetchError, KeepError, Refusal};
 pub use input::BlockInput;
 pub use output::{BlockOutput, NextHops, WrittenBlock};
 pub(crate) use server::{BlockServer, ticket_refused};
-use upkeep::PendingBlockChanges;
 
 /// Default limit for blocks, as a percentage of the disk space that is free at the start or already
 /// used by blocks. The rest is for segments, spills and other programs.
@@ -122,7 +123,7 @@ impl Blocks {
         })
     }
 
-    /// Returns the store on this worker's disk, for listing and for pins. Its calls block.
+    /// Returns the store on this worker's disk, for listing. Its calls block.
     #[must_use]
     pub fn store(&self) -> &Store {
         &self.inner.store
@@ -183,9 +184,6 @@ impl Blocks {
 
     fn lock_identity(&self) -> MutexGuard<'_, Option<Identity>> {
         // A panic cannot leave the identity half written.
-        self.inner
-            .identity
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.inner.identity.lock()
     }
 }

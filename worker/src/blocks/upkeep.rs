@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::mpsc::Receiver;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use vivat_shared::ids::{BlockId, DatasetId};
 use vivat_shared::limits::BLOCKS_LISTED_MAX;
@@ -23,7 +23,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct PendingBlockChanges {
     damaged: Mutex<Receiver<DamagedBlock>>,
-    told: Mutex<Pending>,
+    pending: Mutex<Pending>,
     lost_added: Notify,
     deletion_added: Notify,
 }
@@ -43,7 +43,7 @@ impl PendingBlockChanges {
     pub(super) fn new(damaged: Receiver<DamagedBlock>) -> Self {
         Self {
             damaged: Mutex::new(damaged),
-            told: Mutex::default(),
+            pending: Mutex::default(),
             lost_added: Notify::new(),
             deletion_added: Notify::new(),
         }
@@ -52,8 +52,7 @@ impl PendingBlockChanges {
     /// Adds the damaged copies that the store has found to the list of lost ones.
     pub(super) fn look_for_damage(&self) {
         let found: Vec<DamagedBlock> = {
-            // Nothing panics under this lock.
-            let damaged = self.damaged.lock().unwrap_or_else(PoisonError::into_inner);
+            let damaged = self.damaged.lock();
             damaged.try_iter().collect()
         };
         for DamagedBlock { id, damage } in found {
@@ -64,13 +63,8 @@ impl PendingBlockChanges {
 
     /// Records a block that is missing here although the directory lists it.
     pub(super) fn add_lost(&self, id: BlockId) {
-        self.lock().lost.insert(id);
+        self.pending.lock().lost.insert(id);
         self.lost_added.notify_one();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Pending> {
-        // A panic cannot leave the sets half changed.
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -90,10 +84,17 @@ impl Blocks {
         loop {
             upkeep.look_for_damage();
             let lost: Vec<BlockId> = {
-                let mut told = upkeep.lock();
+                let mut pending = upkeep.pending.lock();
                 // A block that has been copied here again is no longer lost.
-                told.lost.retain(|id| self.store().summary(*id).is_none());
-                told.lost.iter().copied().take(BLOCKS_LISTED_MAX).collect()
+                pending
+                    .lost
+                    .retain(|id| self.store().summary(*id).is_none());
+                pending
+                    .lost
+                    .iter()
+                    .copied()
+                    .take(BLOCKS_LISTED_MAX)
+                    .collect()
             };
             if !lost.is_empty() {
                 return lost;
@@ -107,38 +108,38 @@ impl Blocks {
 
     /// Removes blocks from the list, because a leader knows that they are lost.
     pub(crate) fn forget_lost(&self, known: &[BlockId]) {
-        let mut told = self.upkeep().lock();
+        let mut pending = self.upkeep().pending.lock();
         for id in known {
-            told.lost.remove(id);
+            pending.lost.remove(id);
         }
     }
 
     /// Returns some of the datasets that have blocks here. Repeated calls go through all of them.
     pub(crate) fn some_datasets(&self) -> Vec<u64> {
-        let mut told = self.upkeep().lock();
-        let mut found = self.store().datasets(told.asked, DATASETS_ASKED_MAX);
+        let mut pending = self.upkeep().pending.lock();
+        let mut found = self.store().datasets(pending.asked, DATASETS_ASKED_MAX);
         if found.len() < DATASETS_ASKED_MAX {
             let rest = DATASETS_ASKED_MAX - found.len();
             let first = self.store().datasets(None, rest);
             // Wraps around to the first dataset, and stops where this call began.
-            let unasked = |id: &DatasetId| told.asked.is_some_and(|asked| *id <= asked);
+            let unasked = |id: &DatasetId| pending.asked.is_some_and(|asked| *id <= asked);
             found.extend(first.into_iter().take_while(unasked));
         }
-        told.asked = found.last().copied();
+        pending.asked = found.last().copied();
         found.into_iter().map(|dataset| dataset.0).collect()
     }
 
     /// Deletes copies that the leader does not want. Those in use stay; the next report lists them,
     /// and the leader decides again.
     pub(crate) fn remove(&self, ids: impl IntoIterator<Item = BlockId>) {
-        self.upkeep().lock().blocks.extend(ids);
+        self.upkeep().pending.lock().blocks.extend(ids);
         self.upkeep().deletion_added.notify_one();
     }
 
     /// Deletes the blocks of datasets that no longer exist. Those in use stay until a later
     /// heartbeat asks about them.
     pub(crate) fn forget(&self, datasets: impl IntoIterator<Item = DatasetId>) {
-        self.upkeep().lock().datasets.extend(datasets);
+        self.upkeep().pending.lock().datasets.extend(datasets);
         self.upkeep().deletion_added.notify_one();
     }
 
@@ -146,10 +147,10 @@ impl Blocks {
     pub(crate) async fn delete_pending(&self) -> Infallible {
         loop {
             let doomed = {
-                let mut told = self.upkeep().lock();
+                let mut pending = self.upkeep().pending.lock();
                 (
-                    std::mem::take(&mut told.blocks),
-                    std::mem::take(&mut told.datasets),
+                    std::mem::take(&mut pending.blocks),
+                    std::mem::take(&mut pending.datasets),
                 )
             };
             let (blocks, datasets) = doomed;
@@ -196,7 +197,6 @@ fn delete(store: &Store, ids: &[BlockId]) {
                 match deletion {
                     Deletion::Deleted => tracing::debug!(%block, "block deleted"),
                     Deletion::NotHere => {}
-                    Deletion::Pinned => tracing::debug!(%block, "block is in use; deleted later"),
                 }
             }
         }

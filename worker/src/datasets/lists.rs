@@ -3,17 +3,17 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use vivat_client::LeaderClient;
+use vivat_files::datasets::{from_client_error, located};
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::ids::{DatasetId, JobId};
-
-use super::{located, from_client_error};
 
 /// How long a task waits for a leader, or for a worker that has the only copy of a block. Masters
 /// let a map wait about as long.
@@ -99,7 +99,7 @@ impl BlockLists {
             let mut blocks = list.spanning(needed).0.iter();
             blocks.all(|block| !block.holders.is_empty())
         };
-        if let Some(list) = self.lock().get(&key).filter(|list| is_held(list)) {
+        if let Some(list) = self.lists.lock().get(&key).filter(|list| is_held(list)) {
             return Ok(list.clone());
         }
         let deadline = Instant::now() + WAIT_MAX;
@@ -110,7 +110,7 @@ impl BlockLists {
             match listed.map_err(|error| from_client_error(display, &error)) {
                 Ok(list) if is_late || is_held(&list) => {
                     let list = Arc::new(list);
-                    self.lock().insert(key, list.clone());
+                    self.lists.lock().insert(key, list.clone());
                     return Ok(list);
                 }
                 Ok(_) | Err(FailureCause::InputUnreachable { .. }) if !is_late => {
@@ -123,11 +123,6 @@ impl BlockLists {
 
     /// Drops the lists of jobs: they have ended, or their blocks may have moved.
     pub(crate) fn forget(&self, jobs: &[JobId]) {
-        self.lock().retain(|(job, _), _| !jobs.contains(job));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Lists> {
-        // A panic cannot leave the map half changed.
-        self.lists.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lists.lock().retain(|(job, _), _| !jobs.contains(job));
     }
 }

@@ -7,9 +7,7 @@
 mod input;
 mod lists;
 mod part;
-mod plan;
 
 pub(crate) use input::{DatasetOpener, Served};
 pub(crate) use lists::{BlockList, BlockLists};
 pub(crate) use part::{DatasetPart, PartOrder, next_hops};
-pub(crate) use plan::{PlannedFile, files, located, manifest, from_client_error};

@@ -1,13 +1,12 @@
 //! Measures and trims the files that an ended job keeps for a retry.
 
-use std::fs;
-use std::io;
-use std::sync::PoisonError;
+use std::{fs, io};
 
+use vivat_disk::remove_tree;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::is_url;
 
-use super::{WorkerDir, remove_tree};
+use super::WorkerDir;
 
 impl WorkerDir {
     /// Returns true if its disk has no room for tasks.
@@ -31,7 +30,7 @@ impl WorkerDir {
 
     /// Deletes all segments of a job.
     pub(crate) fn remove_segments(&self, job: JobId) -> io::Result<()> {
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut made = self.made.lock();
         made.remove(&job);
         drop(made);
         remove_tree(&self.segments_of(job))

@@ -26,18 +26,18 @@ mod running;
 mod versions;
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{fs, io};
 
+use parking_lot::{Mutex, MutexGuard};
+use vivat_disk::{FileLock, remove_file, remove_tree};
 use vivat_engine::disk::{self, describe};
 use vivat_failpoint::point;
 use vivat_ground::Threads;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, ClusterId, JobId};
 use vivat_shared::job::is_url;
-use vivat_store::{FileLock, is_full};
+use vivat_store::is_full;
 
 pub(crate) use checked::{ReadError, decode as decode_note, encode as encode_note};
 pub(crate) use running::{CELL_CONTROL, RunningCells, decode as decode_cells};
@@ -240,7 +240,7 @@ impl WorkerDir {
     /// Like [`Self::segment_path`], but also creates the parent directory.
     pub(crate) fn new_segment_path(&self, map: AttemptId) -> io::Result<PathBuf> {
         let job = map.job();
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut made = self.made.lock();
         if !made.contains(&job) {
             self.lock_jobs().insert(job);
             fs::create_dir_all(self.segments_of(job))?;
@@ -334,7 +334,7 @@ impl WorkerDir {
             .to_str()
             .ok_or_else(|| io::Error::other("the staging path is not UTF-8"))?;
         self.lock_jobs().insert(job);
-        let _alone = self.staging.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.staging.lock();
         if matches!(checked::read(&path), Ok(Some(known)) if known == text) {
             return Ok(());
         }
@@ -391,19 +391,13 @@ impl WorkerDir {
 
     fn lock_jobs(&self) -> MutexGuard<'_, BTreeSet<JobId>> {
         // A panic cannot leave the set half changed.
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.jobs.lock()
     }
 }
 
 fn lock(root: &Path) -> Result<FileLock, DirError> {
     let path = root.join("lock");
-    let file = File::options()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(&path)
-        .map_err(DirError::io("open", &path))?;
-    let lock = FileLock::take(file).map_err(DirError::io("lock", &path))?;
+    let lock = FileLock::take(&path).map_err(DirError::io("lock", &path))?;
     lock.ok_or_else(|| DirError::InUse {
         path: root.to_owned(),
     })
@@ -430,22 +424,6 @@ fn identity(path: &Path, write: WriteNote) -> Result<String, DirError> {
     let uid = format!("{:032x}", rand::random::<u128>());
     write(path, &uid).map_err(DirError::io("write", path))?;
     Ok(uid)
-}
-
-/// Deletes a directory and everything below it, if it exists.
-pub(crate) fn remove_tree(path: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
-}
-
-/// Deletes a file, if it exists.
-pub(crate) fn remove_file(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
 }
 
 #[cfg(test)]

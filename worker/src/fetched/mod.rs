@@ -138,7 +138,7 @@ impl Drop for Scratch {
     fn drop(&mut self) {
         let path = std::mem::take(&mut self.path);
         let remove = move || {
-            if let Err(error) = crate::dir::remove_tree(&path) {
+            if let Err(error) = vivat_disk::remove_tree(&path) {
                 let path = path.display();
                 tracing::warn!(%path, error = %error, "cannot delete fetched segments");
             }

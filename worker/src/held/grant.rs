@@ -1,9 +1,10 @@
 //! A granted attempt, and what the next pull asks for.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use vivat_engine::{CancelFlag, Progress};
 use vivat_shared::attempt::Work;
@@ -67,17 +68,14 @@ impl StatusLine {
     pub(crate) fn set(&self, text: &str) {
         let text = text.trim();
         let end = text.floor_char_boundary(STATUS_BYTES_MAX);
-        let mut line = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut line = self.0.lock();
         text[..end].clone_into(&mut line);
     }
 
     /// Returns the text, or an empty one if the attempt has set none.
     pub(crate) fn get(&self) -> String {
         // A panic cannot leave the text half written.
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.lock().clone()
     }
 }
 
@@ -88,7 +86,7 @@ pub(crate) struct LogEnd(Mutex<Vec<u8>>);
 impl LogEnd {
     /// Adds text, and drops the oldest when there is too much.
     pub(crate) fn push(&self, bytes: &[u8]) {
-        let mut end = self.lock();
+        let mut end = self.0.lock();
         end.extend_from_slice(bytes);
         if end.len() > 2 * LOG_END_BYTES_MAX {
             let from = next_line(&end, end.len() - LOG_END_BYTES_MAX);
@@ -99,19 +97,14 @@ impl LogEnd {
     /// Returns the newest text, at most this many bytes. It starts at the beginning of a line, if
     /// there is one.
     pub(crate) fn get(&self, bytes_max: usize) -> Vec<u8> {
-        let end = self.lock();
+        let end = self.0.lock();
         let from = next_line(&end, end.len().saturating_sub(bytes_max));
         end[from..].to_vec()
     }
 
     /// Frees the memory. The grant stays until a leader has the attempt's report.
     pub(crate) fn clear(&self) {
-        *self.lock() = Vec::new();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<u8>> {
-        // A panic cannot leave the text half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock() = Vec::new();
     }
 }
 

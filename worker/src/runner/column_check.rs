@@ -1,6 +1,5 @@
 //! Checks in a plan that a table has the columns that a step's parameters name.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use vivat_engine::{InputOpener, columns_of_table, csv_header_line};
@@ -45,7 +44,7 @@ impl Runner {
         let hidden = vivat_programs::hidden();
         let typed = programs.find(|name| hidden.iter().all(|it| it.name != name.as_str()));
         checked.map_err(|error| {
-            let parameter = parameter_of(&error.detail, &step.parameters);
+            let parameter = program.executable.refused_parameter(&header);
             let cause = FailureCause::InvalidParameter {
                 program: typed.unwrap_or(&step.program).clone(),
                 parameter: parameter.unwrap_or("where").to_owned(),
@@ -53,46 +52,5 @@ impl Runner {
             };
             cause.into()
         })
-    }
-}
-
-/// Returns the parameter that a message is about. The message quotes an expression in its second
-/// line, or else a name in backticks.
-fn parameter_of<'p>(message: &str, parameters: &'p BTreeMap<String, String>) -> Option<&'p str> {
-    let quoted = message.lines().nth(1);
-    let quoted = quoted.or_else(|| message.split('`').nth(1))?.trim();
-    let is_of_name = |letter: char| letter.is_alphanumeric() || letter == '_';
-    let mentions = |value: &str| {
-        value.match_indices(quoted).any(|(at, _)| {
-            let (before, behind) = (&value[..at], &value[at + quoted.len()..]);
-            !before.ends_with(is_of_name) && !behind.starts_with(is_of_name)
-        })
-    };
-    let found = parameters.iter().find(|(_, value)| mentions(value));
-    found.map(|(name, _)| name.as_str())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn mistake_is_told_with_the_parameter_that_has_it() {
-        let given = [
-            ("batch", "8"),
-            ("columns", "height, wdth, class"),
-            ("derive", "area = height * depth"),
-            ("order-by", "a desc"),
-        ];
-        let given = given.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let given = BTreeMap::from(given);
-        for (message, parameter) in [
-            ("there is no column `wdth`, there are: x", Some("columns")),
-            ("there is no column `depth`, there are: x", Some("derive")),
-            ("there is no column `a`\n  a\n  ^", Some("order-by")),
-            ("there is no header", None),
-        ] {
-            assert_eq!(parameter_of(message, &given), parameter, "{message}");
-        }
     }
 }

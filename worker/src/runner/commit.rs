@@ -7,6 +7,7 @@
 use std::io;
 use std::sync::Arc;
 
+use vivat_files::sink::{CommitOrder, Origins, OutputPaths, commit};
 use vivat_shared::attempt::{CommittedPart, Outcome, OutputIdentity};
 use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind};
@@ -17,7 +18,6 @@ use super::map_only::keeps_records;
 use super::part::PartFile;
 use super::{Fault, Runner, remote_files};
 use crate::held::Grant;
-use crate::sink::{CommitOrder, Origins, OutputPaths, commit};
 
 /// The parts of a job's output, and the blocks of each. `blocks` is empty if the reduces wrote the
 /// parts to the output location themselves.

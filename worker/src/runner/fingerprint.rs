@@ -5,13 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use vivat_engine::LocalFiles;
+use vivat_files::datasets::PlannedFile;
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::ids::DatasetId;
 use vivat_shared::job::{SideFile, is_url};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::Runner;
-use crate::datasets::PlannedFile;
 use crate::held::Grant;
 
 impl Runner {

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use vivat_files::datasets::PlannedFile;
+use vivat_files::source::{above_glob, leave_empty_tables, list, list_remote};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::DatasetId;
 use vivat_shared::job::{InputFormat, InputPattern, StepInput, StepSpec, is_url};
@@ -11,9 +13,7 @@ use vivat_shared::task_settings::{self, EARLIER, is_map_only};
 
 use super::work::step;
 use super::{Fault, Runner, remote_files};
-use crate::datasets::PlannedFile;
 use crate::held::Grant;
-use crate::source::{above_glob, leave_empty_tables, list, list_remote};
 
 /// The files of one input.
 pub(super) struct Listed {
@@ -114,7 +114,7 @@ impl Runner {
         dataset: DatasetId,
         display: &str,
     ) -> Result<Vec<PlannedFile>, Fault> {
-        let listing = crate::datasets::files(&self.leader, dataset, display);
+        let listing = vivat_files::datasets::files(&self.leader, dataset, display);
         let listed = self.blocks.wait(listing, &grant.stopped);
         Ok(listed.ok_or(Fault::Stopped)??)
     }

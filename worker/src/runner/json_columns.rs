@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use vivat_engine::{ColumnSearch, JsonTable, is_indivisible, json_tables};
+use vivat_files::datasets::PlannedFile;
+use vivat_files::source::CutOptions;
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::TableFormat;
 
 use super::tables::{PLANNED_BYTES_MAX, may_be_compared};
 use super::{Fault, Runner};
-use crate::datasets::PlannedFile;
 use crate::held::Grant;
-use crate::source::CutOptions;
 
 impl Runner {
     /// Stores the table's columns in each JSON lines file of the plan. A file that is a whole table

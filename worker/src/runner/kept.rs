@@ -6,16 +6,16 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use vivat_engine::KeptFile;
+use vivat_files::rules::Rules;
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::JobId;
 
 use super::{Runner, SlotContext};
 use crate::held::Grant;
-use crate::rules::Rules;
 
 /// The cache of one slot.
 #[derive(Debug, Default)]
@@ -50,9 +50,8 @@ impl KeptForSlot {
 
     /// Sets the job, and returns the previous one.
     fn replace_job(&self, job: Option<JobId>) -> Option<JobId> {
-        // Nothing panics under this lock.
-        let kept = self.scratch_of.lock();
-        std::mem::replace(&mut *kept.unwrap_or_else(PoisonError::into_inner), job)
+        let mut kept = self.scratch_of.lock();
+        std::mem::replace(&mut *kept, job)
     }
 }
 

@@ -8,9 +8,11 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
+use vivat_files::rules::Rules;
 use vivat_mapreduce::Host;
 use vivat_shared::attempt::Outcome;
 use vivat_shared::commands::CommandRules;
@@ -23,7 +25,6 @@ use super::Runner;
 use super::kept::KeptForSlot;
 use crate::datasets::next_hops;
 use crate::held::{Grant, LogEnd, StatusLine};
-use crate::rules::Rules;
 
 /// Maximum size of the head, the file with the log's beginning.
 const HEAD_BYTES_MAX: u64 = LOG_BYTES_MAX / 2;
@@ -98,12 +99,12 @@ impl KeptLog {
 
     /// Returns the total number of bytes written.
     pub(super) fn bytes(&self) -> u64 {
-        self.lock().bytes
+        self.state.lock().bytes
     }
 
     /// Returns the text that was kept, and whether something is missing.
     fn text(&self) -> io::Result<(Vec<u8>, bool)> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.open = None;
         let mut text = Vec::new();
         let mut kept = self.read(0, &mut text)?;
@@ -129,11 +130,6 @@ impl KeptLog {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
             Err(error) => Err(error),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        // A panic cannot leave the state half changed.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -181,7 +177,7 @@ impl Host for KeptLog {
 
     fn log(&self, bytes: &[u8]) {
         self.end.push(bytes);
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.broken {
             state.bytes += bytes.len() as u64;
         } else if let Err(error) = state.append(&self.directory, bytes) {

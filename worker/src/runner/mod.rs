@@ -17,6 +17,7 @@ mod names;
 mod notify;
 mod panics;
 mod part;
+mod plan;
 mod programs;
 mod remote_files;
 mod rounds;
@@ -34,6 +35,8 @@ use std::thread::{self, JoinHandle};
 use tokio::runtime::Handle;
 use vivat_client::LeaderClient;
 use vivat_engine::SegmentCompression;
+use vivat_files::remote::Stores;
+use vivat_files::sink::OutputPaths;
 use vivat_programs::ProgramEntry;
 use vivat_shared::attempt::{AttemptFailure, Outcome, PlanChunk, Work};
 use vivat_shared::cause::{FailureCause, InputRange};
@@ -46,10 +49,8 @@ use crate::datasets::BlockLists;
 use crate::dir::{CELL_CONTROL, RunningCells, WorkerDir};
 use crate::held::{Grant, SlotKind, StartedAttempt};
 use crate::load::{self, Load};
-use crate::remote::Stores;
 use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::Shuffle;
-use crate::sink::OutputPaths;
 use commit::OutputParts;
 use log::{KeptLog, SlotContext};
 use rounds::{Broadcasts, RoundEnd};
@@ -101,7 +102,7 @@ pub(crate) struct Runner {
     pub(crate) slot_memory_bytes: usize,
     pub(crate) segment_compression: SegmentCompression,
     cells: RunningCells,
-    rules: Arc<crate::rules::Rules>,
+    rules: Arc<vivat_files::rules::Rules>,
     programs: programs::Programs,
     broadcasts: Broadcasts,
     block_lists: Arc<BlockLists>,
@@ -125,7 +126,7 @@ pub(crate) struct RunnerParts {
     pub(crate) slot_memory_bytes: usize,
     pub(crate) segment_compression: SegmentCompression,
     pub(crate) cells: RunningCells,
-    pub(crate) rules: Arc<crate::rules::Rules>,
+    pub(crate) rules: Arc<vivat_files::rules::Rules>,
     pub(crate) catalogue: &'static [ProgramEntry],
     /// The networks that URLs of jobs may lead to.
     pub(crate) networks: vivat_shared::networks::Networks,
@@ -277,7 +278,12 @@ impl Runner {
         self.end(taken, &slot, ended);
     }
 
-    fn slot(&self, taken: &StartedAttempt, cell: usize, kept: Arc<kept::KeptForSlot>) -> SlotContext {
+    fn slot(
+        &self,
+        taken: &StartedAttempt,
+        cell: usize,
+        kept: Arc<kept::KeptForSlot>,
+    ) -> SlotContext {
         let directory = self.dir.slot_scratch_path(cell);
         let grant = &taken.grant;
         let (status, end) = (grant.status.clone(), grant.log_end.clone());

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 use vivat_engine::EngineError;
+use vivat_files::remote::RemoteError;
 use vivat_mapreduce::Attempt;
-use vivat_programs::exec;
 use vivat_shared::attempt::Outcome;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::notify::{JobEvent, Notify};
@@ -17,7 +17,6 @@ use vivat_shared::shown::with_sources;
 use super::work::fault_of;
 use super::{Fault, Runner, SlotContext};
 use crate::held::Grant;
-use crate::remote::RemoteError;
 
 /// Limit of a whole request.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -73,9 +72,9 @@ impl Runner {
             Notify::Webhook { url } => self.post(grant, url, body)?,
             Notify::Command { argv } => {
                 // A worker that runs no commands for jobs runs none for notifications either.
-                self.rules.program(exec::NAME)?;
+                self.rules.program(vivat_exec::NAME)?;
                 let scratch = self.dir.slot_scratch(slot.cell);
-                let notice = exec::Notice {
+                let notice = vivat_exec::Notice {
                     words: argv,
                     variables: &message.variables(),
                     event: &body,
@@ -93,11 +92,11 @@ impl Runner {
     }
 
     fn post(&self, grant: &Grant, url: &str, body: Vec<u8>) -> Result<(), Fault> {
-        crate::remote::display_url(url).map_err(problem)?;
+        vivat_files::remote::display_url(url).map_err(problem)?;
         let open = self.stores.networks();
-        crate::remote::check_url(url, open).map_err(|closed| problem(&closed.to_string()))?;
+        vivat_files::remote::check_url(url, open).map_err(|closed| problem(&closed.to_string()))?;
         let sent = async {
-            let client = crate::remote::posting_client(WEBHOOK_TIMEOUT, open)?;
+            let client = vivat_files::remote::posting_client(WEBHOOK_TIMEOUT, open)?;
             let request = client.post(url).header("content-type", "application/json");
             request.body(body).send().await
         };

@@ -12,9 +12,8 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
 use vivat_failpoint::point;
+use vivat_files::sink::OutputPaths;
 use vivat_ground::Threads;
-
-use crate::sink::OutputPaths;
 
 /// The file is synced early when this many bytes were written since the last early sync began. A
 /// smaller part is not worth a thread.

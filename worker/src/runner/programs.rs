@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use vivat_engine::Executable;
 use vivat_programs::ProgramEntry;
 use vivat_shared::attempt::{InputOrigin, Work};
@@ -16,7 +17,6 @@ use vivat_shared::task_settings::is_map_only;
 
 use super::Runner;
 use super::kept::KeptForSlot;
-use super::rounds::format_of;
 use crate::held::Grant;
 
 /// Size of the cache. A step whose program was dropped builds it again.
@@ -65,13 +65,13 @@ impl Programs {
     pub(super) fn get(&self, grant: &Grant) -> Result<Arc<BuiltProgram>, FailureCause> {
         let (round, spec) = (grant.attempt.task.round, &grant.spec);
         let key = (round.job, grant.retries, round.step);
-        if let Some(built) = self.lock().get(&key) {
+        if let Some(built) = self.built.lock().get(&key) {
             return Ok(built.clone());
         }
         // Built without holding the lock, because a regex may take long to compile. If two slots
         // build the same program, the first one is kept.
         let program = Arc::new(build(self.catalogue, round, spec)?);
-        let mut built = self.lock();
+        let mut built = self.built.lock();
         // The programs of earlier steps may keep processes, with all that these have loaded.
         built.retain(|known, _| known.0 != key.0 || *known >= key);
         if built.len() >= BUILT_MAX {
@@ -81,12 +81,7 @@ impl Programs {
     }
 
     pub(super) fn forget(&self, jobs: &[JobId]) {
-        self.lock().retain(|(job, ..), _| !jobs.contains(job));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Key, Arc<BuiltProgram>>> {
-        // Nothing panics under this lock.
-        self.built.lock().unwrap_or_else(PoisonError::into_inner)
+        self.built.lock().retain(|(job, ..), _| !jobs.contains(job));
     }
 }
 
@@ -152,7 +147,7 @@ fn build(
     let reading = taken_reading(step, &mut parameters)?;
     let built = vivat_programs::build(entry, &parameters, step.has_stages());
     let (checked, executable) = built.map_err(|error| error.cause())?;
-    let format = format_of(spec, step);
+    let format = step.format(spec.format);
     if !entry.accepts(format) {
         return Err(FailureCause::InvalidParameter {
             program: step.program.clone(),

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use vivat_engine::EngineError;
 use vivat_failpoint::point;
+use vivat_files::remote::Waiting;
+use vivat_files::sink::objects::{ObjectOutput, Owner};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::ids::JobId;
+use vivat_shared::ids::{ClusterId, JobId};
 use vivat_shared::job::is_url;
 use vivat_shared::stage::part_suffix;
 
@@ -15,10 +17,17 @@ use super::work::{Reduced, fault_of};
 use super::{Fault, Runner};
 use crate::fetched::Fetched;
 use crate::held::Grant;
-use crate::remote::Waiting;
-use crate::sink::objects::{ObjectOutput, Owner};
 
 impl Runner {
+    /// Opens an output for deleting. No attempt can stop that.
+    fn objects_to_clean(&self, url: &str, cluster: ClusterId, job: JobId) -> Option<ObjectOutput> {
+        let waiting = Waiting {
+            runtime: self.runtime.clone(),
+            stopped: Default::default(),
+        };
+        ObjectOutput::new(&self.stores, url, Owner { cluster, job }, waiting).ok()
+    }
+
     /// Returns the handle that an attempt's thread uses to wait for remote calls.
     pub(super) fn waiting(&self, grant: &Grant) -> Waiting {
         Waiting {
@@ -87,17 +96,8 @@ impl Runner {
 
     /// Deletes an attempt's object in the background.
     pub(super) fn discard_object(&self, grant: &Grant, url: &str) {
-        let owner = Owner {
-            cluster: grant.cluster,
-            job: grant.attempt.job(),
-        };
-        // A new token, because the attempt's own may be cancelled already.
-        let waiting = Waiting {
-            runtime: self.runtime.clone(),
-            stopped: Default::default(),
-        };
         let attempt = grant.attempt;
-        let Ok(output) = ObjectOutput::new(&self.stores, url, owner, waiting) else {
+        let Some(output) = self.objects_to_clean(url, grant.cluster, attempt.job()) else {
             return;
         };
         let output = output.with_suffix(part_suffix(&grant.spec));
@@ -117,12 +117,7 @@ impl Runner {
             let Some(url) = self.dir.staging_of(job).filter(|url| is_url(url)) else {
                 continue;
             };
-            let waiting = Waiting {
-                runtime: self.runtime.clone(),
-                stopped: Default::default(),
-            };
-            let owner = Owner { cluster, job };
-            let Ok(output) = ObjectOutput::new(&self.stores, &url, owner, waiting) else {
+            let Some(output) = self.objects_to_clean(&url, cluster, job) else {
                 continue;
             };
             self.runtime.spawn(async move {

@@ -6,11 +6,13 @@
 //! which the tasks of the round read. Tasks that run at the same time share one copy in memory.
 
 use std::collections::HashMap;
-use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::fs::{self};
+use std::io::{self, Write};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
+use vivat_disk::remove_file;
 use vivat_engine::{ClosePart, CloseTask, InputError, InputOpener, InputReader};
 use vivat_failpoint::point;
 use vivat_mapreduce::SideFiles;
@@ -21,13 +23,11 @@ use vivat_shared::attempt::{
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::ids::{BlockId, DatasetId, JobId};
-use vivat_shared::job::{InputFormat, JobSpec, StepSpec};
 use vivat_shared::limits::{BROADCAST_INLINE_BYTES_MAX, METRICS_MAX, STREAM_CHUNK_BYTES};
 
 use super::work::fault;
 use super::{Fault, Runner};
-use crate::datasets::{DatasetOpener, DatasetPart, PartOrder, Served};
-use crate::dir::remove_file;
+use crate::datasets::{DatasetPart, PartOrder};
 use crate::held::Grant;
 
 /// Number of broadcasts cached in a job's scratch directory: the newest, and the previous one,
@@ -50,10 +50,6 @@ pub(super) struct RoundEnd<'t> {
     pub(super) rounds_max: u32,
     pub(super) broadcast: &'t Broadcast,
     pub(super) output: DatasetId,
-}
-
-pub(super) fn format_of(spec: &JobSpec, step: &StepSpec) -> InputFormat {
-    step.format(spec.format)
 }
 
 /// The broadcasts in the scratch directories of jobs. Each is identified by its first block.
@@ -80,7 +76,7 @@ impl Broadcasts {
     /// Returns the entry of a broadcast, and the old broadcasts that were dropped to make room for
     /// it.
     fn place(&self, job: JobId, block: BlockId) -> (Arc<CachedBroadcast>, Vec<BlockId>) {
-        let mut jobs = self.lock();
+        let mut jobs = self.jobs.lock();
         let kept = jobs.entry(job).or_default();
         if let Some(found) = kept.iter().find(|kept| kept.block == block) {
             return (found.clone(), Vec::new());
@@ -96,16 +92,29 @@ impl Broadcasts {
     }
 
     pub(super) fn forget(&self, jobs: &[JobId]) {
-        self.lock().retain(|job, _| !jobs.contains(job));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<JobId, Vec<Arc<CachedBroadcast>>>> {
-        // A panic cannot leave the map half changed.
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.jobs.lock().retain(|job, _| !jobs.contains(job));
     }
 }
 
 impl Runner {
+    /// Begins a part that the attempt writes into a dataset.
+    pub(super) fn dataset_part<'p>(
+        &'p self,
+        grant: &'p Grant,
+        output: DatasetId,
+        partition: u32,
+    ) -> DatasetPart<'p> {
+        DatasetPart::new(PartOrder {
+            blocks: &self.blocks,
+            leader: &self.leader,
+            stopped: &grant.stopped,
+            output,
+            partition,
+            attempt: grant.attempt.number,
+            worker: grant.worker.worker,
+        })
+    }
+
     /// Returns the broadcast and side files for an attempt.
     pub(super) fn given(
         &self,
@@ -138,7 +147,7 @@ impl Runner {
         for block in gone {
             remove_file(&scratch.join(file_name(block))).map_err(self.storage(BROADCAST))?;
         }
-        let mut state = place.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = place.state.lock();
         if let Some(shared) = state.memory.as_ref().and_then(Weak::upgrade) {
             return Ok(shared);
         }
@@ -190,14 +199,7 @@ impl Runner {
         bytes: u64,
         blocks: &[LocatedBlock],
     ) -> Result<Box<dyn InputReader>, InputError> {
-        let opener = DatasetOpener {
-            blocks: &self.blocks,
-            located: blocks,
-            start: 0,
-            tickets: &grant.tickets,
-            stopped: &grant.stopped,
-            served: Arc::new(Served::default()),
-        };
+        let opener = self.dataset_opener(grant, blocks, 0);
         opener.open(&InputFile {
             header: Vec::new(),
             path: String::new(),
@@ -256,22 +258,8 @@ impl Runner {
         if bytes.len() <= BROADCAST_INLINE_BYTES_MAX {
             return Ok(ClosedBroadcast::Inline(bytes));
         }
-        let failed = |error: io::Error| {
-            if grant.cancel.is_cancelled() {
-                return Fault::Stopped;
-            }
-            let detail = format!("a block of {BROADCAST}: {error}");
-            FailureCause::Storage { detail }.into()
-        };
-        let mut part = DatasetPart::new(PartOrder {
-            blocks: &self.blocks,
-            leader: &self.leader,
-            stopped: &grant.stopped,
-            output,
-            partition,
-            attempt: grant.attempt.number,
-            worker: grant.worker.worker,
-        });
+        let failed = |error| unwritten(grant, BROADCAST, &error);
+        let mut part = self.dataset_part(grant, output, partition);
         part.write_all(&bytes).map_err(failed)?;
         Ok(ClosedBroadcast::Stored(part.finish().map_err(failed)?))
     }
@@ -321,8 +309,7 @@ fn file_name(block: BlockId) -> String {
 
 /// Returns the content of the file if its checksum still matches.
 fn read_kept(path: &Path, crc32c: u32) -> Option<Vec<u8>> {
-    let mut kept = Vec::new();
-    File::open(path).ok()?.read_to_end(&mut kept).ok()?;
+    let kept = fs::read(path).ok()?;
     (crc32c::crc32c(&kept) == crc32c).then_some(kept)
 }
 
@@ -360,6 +347,12 @@ fn internal(detail: &str) -> Fault {
         detail: detail.to_owned(),
     }
     .into()
+}
+
+/// Returns the fault for a block that could not be written.
+pub(super) fn unwritten(grant: &Grant, what: &str, error: &io::Error) -> Fault {
+    let detail = format!("a block of {what}: {error}");
+    super::remote_files::unless_stopped(grant, FailureCause::Storage { detail })
 }
 
 #[cfg(test)]

@@ -8,9 +8,12 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use vivat_engine::{EngineError, InputError, InputOpener, InputReader};
+use vivat_files::datasets::PlannedFile;
+use vivat_files::source::{RemoteOpener, list_remote};
 use vivat_mapreduce::SideFiles;
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
@@ -19,9 +22,7 @@ use vivat_shared::job::{SideFile, is_url};
 use vivat_shared::limits::STREAM_CHUNK_BYTES;
 
 use super::{Fault, Runner, remote_files};
-use crate::datasets::PlannedFile;
 use crate::held::Grant;
-use crate::source::{RemoteOpener, list_remote};
 
 /// The side files of one job, or `None` until an attempt has fetched them. That attempt holds the
 /// lock, so that the others wait.
@@ -36,16 +37,11 @@ pub(super) struct SideFilesOfJobs {
 impl SideFilesOfJobs {
     fn of_job(&self, grant: &Grant) -> FetchedFiles {
         let job = (grant.attempt.job(), grant.retries);
-        self.lock().entry(job).or_default().clone()
+        self.jobs.lock().entry(job).or_default().clone()
     }
 
     pub(super) fn forget(&self, jobs: &[JobId]) {
-        self.lock().retain(|(job, _), _| !jobs.contains(job));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<(JobId, u32), FetchedFiles>> {
-        // A panic cannot leave the map half changed.
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.jobs.lock().retain(|(job, _), _| !jobs.contains(job));
     }
 }
 
@@ -58,7 +54,7 @@ impl Runner {
             return Ok(Arc::default());
         }
         let of_job = self.side_files.of_job(grant);
-        let mut fetched = of_job.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fetched = of_job.lock();
         if let Some(files) = &*fetched {
             return Ok(files.clone());
         }
@@ -126,7 +122,7 @@ impl Runner {
         dataset: DatasetId,
         display: &str,
     ) -> Result<(Box<dyn InputReader>, u64), Fault> {
-        let listing = crate::datasets::files(&self.leader, dataset, display);
+        let listing = vivat_files::datasets::files(&self.leader, dataset, display);
         let listed = self.blocks.wait(listing, &grant.stopped);
         let PlannedFile { file, blocks, .. } = only(listed.ok_or(Fault::Stopped)??, display)?;
         let opener = self.dataset_opener(grant, &blocks.located, blocks.start);

@@ -16,7 +16,6 @@ use vivat_shared::task_settings::is_map_only;
 
 use super::inputs::all_files;
 use super::programs::BuiltProgram;
-use super::rounds::format_of;
 use super::work::{fault_of, step};
 use super::{Fault, Runner, SlotContext};
 use crate::held::Grant;
@@ -120,7 +119,7 @@ impl Runner {
         scratch: &'t Path,
     ) -> Result<StageSetting<'t>, Fault> {
         Ok(StageSetting {
-            format: format_of(&grant.spec, step(grant)?),
+            format: step(grant)?.format(grant.spec.format),
             parameters: &program.parameters,
             scratch,
             memory_bytes: self.slot_memory_bytes,

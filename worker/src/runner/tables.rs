@@ -9,6 +9,8 @@ use vivat_engine::{
     EngineError, InputOpener, InputOptions, InputProblem, LocalFiles, UnitedTables, csv_line_of,
     table_header,
 };
+use vivat_files::datasets::{PlannedFile, located};
+use vivat_files::source::{CutOptions, Parts, RemoteOpener, divided};
 use vivat_mapreduce::CsvHeader;
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
@@ -19,9 +21,8 @@ use vivat_shared::reading::Reading;
 use super::programs::reading_of;
 use super::work::Slice;
 use super::{Fault, Runner, remote_files};
-use crate::datasets::{DatasetOpener, PlannedFile, Served, located};
+use crate::datasets::{DatasetOpener, Served};
 use crate::held::Grant;
-use crate::source::{CutOptions, Parts, RemoteOpener, divided};
 
 /// To name a line in an error message, the file is read again from its beginning, from other
 /// workers if need be. This limits how many bytes that may take.

@@ -8,6 +8,9 @@ use vivat_engine::{
     InputError, InputOpener, InputReader, LocalFiles, ResultKind, WholeFile, WholeInput,
     table_format_of,
 };
+use vivat_files::remote::{Stores, Waiting};
+use vivat_files::rules::Rules;
+use vivat_files::source::{Parts, RemoteOpener, history, list_remote, part_of};
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::DatasetId;
@@ -15,16 +18,12 @@ use vivat_shared::job::{InputFormat, InputPattern, is_url};
 use vivat_shared::reading::Reading;
 
 use super::inputs::Listed;
-use super::rounds::format_of;
 use super::side::of_reader;
 use super::work::{fault_of, step};
 use super::{Fault, Runner};
 use crate::blocks::Blocks;
 use crate::datasets::{BlockList, BlockLists, DatasetOpener};
 use crate::held::Grant;
-use crate::remote::{Stores, Waiting};
-use crate::rules::Rules;
-use crate::source::{Parts, RemoteOpener, history, list_remote, part_of};
 
 /// Opens the files of one attempt. It borrows nothing, so that other threads can use it.
 #[derive(Debug)]
@@ -117,7 +116,7 @@ impl Runner {
     ) -> Result<WholeInput, Fault> {
         let mut files: Vec<_> = input.files.into_iter().map(|it| it.file).collect();
         let opener = self.opener(grant);
-        let is_table = format_of(&grant.spec, step(grant)?) == InputFormat::Csv;
+        let is_table = step(grant)?.format(grant.spec.format) == InputFormat::Csv;
         let is_table = is_table && input.pattern.is_none();
         let mut whole = Vec::new();
         let result_of = |file: &InputFile| part_of(&file.path).map(|(folder, _)| folder.to_owned());

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use vivat_shared::ids::JobId;
 
@@ -34,8 +35,7 @@ impl Session {
         if state.task.as_ref().is_some_and(|task| !task.is_finished()) {
             return;
         }
-        // Nothing panics under this lock.
-        let mut known = state.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = state.kept.lock();
         known.retain(|job, _| kept.contains(job));
         drop(known);
         if ended.is_empty() && kept.is_empty() {
@@ -49,7 +49,7 @@ impl Session {
         let (dir, known) = (self.dir.clone(), state.kept.clone());
         let deletion = dir.threads().run(move || {
             delete(&dir, &ended);
-            let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = known.lock();
             keep(&dir, &kept, &mut known);
         });
         state.task = Some(tokio::spawn(async {

@@ -2,8 +2,9 @@
 //! stays valid for up to a day, so the worker checks callers against this list.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use tonic::Status;
 use vivat_proto::v1;
 use vivat_shared::caller::{Holder, Principal};
@@ -24,7 +25,7 @@ struct List {
 impl ShutOut {
     /// Returns the version of the list, for heartbeats.
     pub(crate) fn version(&self) -> u64 {
-        let list = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let list = self.0.read();
         list.version
     }
 
@@ -44,7 +45,7 @@ impl ShutOut {
             members: members.collect(),
             keys: keys.collect(),
         };
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = list;
+        *self.0.write() = list;
     }
 
     /// Checks whether the caller or its key has been revoked.
@@ -53,7 +54,7 @@ impl ShutOut {
     ///
     /// Returns `PERMISSION_DENIED` if it has.
     pub(crate) fn check(&self, caller: Option<&Holder>) -> Result<(), Status> {
-        let list = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let list = self.0.read();
         let is_empty = list.members.is_empty() && list.keys.is_empty();
         let Some(holder) = caller.filter(|_| !is_empty) else {
             return Ok(());

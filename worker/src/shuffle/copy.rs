@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
+use vivat_disk::remove_file;
 use vivat_engine::disk::keep_reserve_in;
 use vivat_engine::verify;
 use vivat_failpoint::point;
@@ -18,7 +19,7 @@ use vivat_proto::v1::segment_service_client::SegmentServiceClient;
 use vivat_shared::ids::AttemptId;
 use vivat_shared::limits::MESSAGE_BYTES_MAX;
 
-use crate::dir::{WorkerDir, remove_file};
+use crate::dir::WorkerDir;
 
 /// Counts the copies that this process has begun.
 static COPIES: AtomicU64 = AtomicU64::new(0);

@@ -5,9 +5,10 @@
 //! The number of bytes in flight is limited. A stream without orders is closed after a while.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -21,7 +22,7 @@ use vivat_shared::limits::{
     FETCH_AHEAD_BYTES_MAX, FETCH_STREAMS_MAX, FETCH_TURN_BYTES, MESSAGE_BYTES_MAX,
 };
 
-use super::gather::Failure;
+use super::fetch_state::Failure;
 use super::order::{Arrival, SegmentOrder};
 use super::segment_destination::{Incoming, is_proved};
 use crate::holders::Holders;
@@ -64,8 +65,7 @@ impl HolderStreams {
             order.fail(Failure::Unreachable);
             return None;
         }
-        // Nothing panics under this lock.
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let holder = order.holder;
         let order = match open.get(&holder) {
             None => order,

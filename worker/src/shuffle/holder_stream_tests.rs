@@ -2,19 +2,20 @@
 
 use std::path::PathBuf;
 
-use super::*;
-use crate::dir::WorkerDir;
-use crate::fetched::{Piece, Pool};
-use crate::holders::Holders;
-use crate::shuffle::SegmentServer;
-use crate::shuffle::gather::{Batch, MapOutput};
-use crate::shuffle::segment_destination::{SegmentDestination, check};
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use vivat_engine::SegmentWriter;
 use vivat_ground::Transport;
 use vivat_proto::v1::segment_service_server::SegmentServiceServer;
 use vivat_shared::ids::{AttemptId, Epoch, JobId, RoundId, WorkerId};
+
+use super::*;
+use crate::dir::WorkerDir;
+use crate::fetched::{Piece, Pool};
+use crate::holders::Holders;
+use crate::shuffle::SegmentServer;
+use crate::shuffle::fetch_state::{Batch, MapOutput};
+use crate::shuffle::segment_destination::{SegmentDestination, check};
 
 /// Starts a server with map outputs 0 and 1 of job 1, each with two partitions.
 async fn served() -> (tempfile::TempDir, String) {

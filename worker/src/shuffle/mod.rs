@@ -6,8 +6,8 @@
 //! which alone decides whether its map runs again.
 
 mod copy;
-mod gather;
-mod gathering;
+mod fetch_state;
+mod fetcher;
 mod holder_stream;
 mod locations;
 mod order;

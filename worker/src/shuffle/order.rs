@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use vivat_proto::v1;
 use vivat_shared::ids::{RoundId, WorkerEpoch};
 
-use super::gather::{Batch, Failure, MapOutput};
+use super::fetch_state::{Batch, Failure, MapOutput};
 use super::segment_destination::SegmentDestination;
 use crate::fetched::Piece;
 

@@ -11,7 +11,7 @@ use vivat_engine::segment::FileRange;
 use vivat_engine::{SegmentError, SegmentReader};
 use vivat_ground::Threads;
 
-use super::gather::MapOutput;
+use super::fetch_state::MapOutput;
 use crate::fetched::{Piece, Share};
 
 /// Segments up to this size are checked on the async thread, because that takes less time than

@@ -200,26 +200,6 @@ impl StoreError {
         let path = path.to_owned();
         move |source| Self::Io { what, path, source }
     }
-
-    /// Returns true if another replica may still have the block. Kept only for programs that were
-    /// written against 0.1.0.
-    #[must_use]
-    pub fn is_of_this_copy(&self) -> bool {
-        match self {
-            Self::NotFound { .. }
-            | Self::Damaged { .. }
-            | Self::NewerFormat { .. }
-            | Self::Io { .. } => true,
-            Self::Full { .. }
-            | Self::TooLong { .. }
-            | Self::Corrupt { .. }
-            | Self::Conflict { .. }
-            | Self::Range { .. }
-            | Self::Broken { .. }
-            | Self::Stopped
-            | Self::InUse { .. } => false,
-        }
-    }
 }
 
 /// Returns true if the error says that space or quota is used up.

@@ -11,7 +11,7 @@
 //!   and never served again.
 //! - *Refused before the disk is full*. Space for a block is reserved before its first byte is
 //!   written; see [`StoreError::Full`].
-//! - *Deleted on request only* (S15), and not while a [`Pin`] holds the block.
+//! - *Deleted on request only* (S15).
 //!
 //! All calls block, so do not make them on an async thread. A [`Store`] is a cheap handle for any
 //! number of threads. A writer or a reader belongs to one stream.
@@ -26,7 +26,6 @@
 
 pub mod cut;
 mod error;
-mod file_lock;
 mod format;
 mod layout;
 mod open;
@@ -43,11 +42,10 @@ mod system;
 mod system;
 
 pub use error::{Damage, Limit, StoreError, is_full};
-pub use file_lock::FileLock;
 pub use format::{CHUNK_BYTES, FORMAT_VERSION};
 pub use open::Opened;
 pub use scrub::{ScrubDriver, ScrubStep, Scrubber, TokenBucket};
 pub use space::Usage;
 pub use store::reader::{BlockReader, BlockStream};
 pub use store::writer::{BlockWriter, Created, Finished, Received};
-pub use store::{DamagedBlock, Deletion, Pin, Store};
+pub use store::{DamagedBlock, Deletion, Store};

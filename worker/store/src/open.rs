@@ -5,25 +5,25 @@
 //! last files. They are synced before any block is reported, because a reported block must survive
 //! a power cut.
 
-use std::fs::{self, File};
-use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Mutex};
+use std::{fs, io};
 
+use parking_lot::Mutex;
+use vivat_disk::FileLock;
 use vivat_shared::ids::BlockId;
 
 use crate::error::{Damage, StoreError, is_disk_fault};
-use crate::file_lock::FileLock;
 use crate::format::{FOOTER_BYTES, FOOTER_SIZE, Footer, HEADER_BYTES};
 use crate::layout::{Layout, SHARDS, parse_file_name};
 use crate::quarantine::Quarantine;
 use crate::rights;
 use crate::space::{Space, block_charge, charge};
 use crate::store::reader::refuse_newer;
-use crate::store::{DamagedBlock, Entry, Inner, Shard, Store, lock, sync_directory};
+use crate::store::{DamagedBlock, Entry, Inner, Shard, Store, sync_directory};
 
 /// An opened store, and what was found in it.
 #[derive(Debug)]
@@ -111,7 +111,6 @@ impl Store {
                 bytes: footer.bytes,
                 crc32c: footer.crc32c,
                 generation: self.next_number(),
-                pins: Arc::default(),
             };
             inner.space.add_used(block_charge(entry.bytes));
             self.lock_index().insert(id, entry);
@@ -120,7 +119,10 @@ impl Store {
             let charge = charge(file_bytes);
             inner.space.add_used(charge);
             let path = inner.layout.block(id);
-            lock(&inner.quarantine).take(&inner.layout.damaged(), &path, charge, &inner.space);
+            inner
+                .quarantine
+                .lock()
+                .take(&inner.layout.damaged(), &path, charge, &inner.space);
             // This cannot fail, because the receiver still exists.
             inner.damaged.send(DamagedBlock { id, damage }).ok();
         }
@@ -264,14 +266,7 @@ fn sync_directories(layout: &Layout) -> Result<(), StoreError> {
 
 fn take_lock(layout: &Layout) -> Result<FileLock, StoreError> {
     let path = layout.lock();
-    let mut options = File::options();
-    let file = options
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(&path)
-        .map_err(StoreError::io("open", &path))?;
-    let lock = FileLock::take(file).map_err(StoreError::io("lock", &path))?;
+    let lock = FileLock::take(&path).map_err(StoreError::io("lock", &path))?;
     lock.ok_or_else(|| StoreError::InUse {
         path: layout.root().to_owned(),
     })

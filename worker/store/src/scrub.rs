@@ -245,7 +245,7 @@ impl TokenBucket {
 /// The thread that checks blocks. It ends when this is dropped.
 #[derive(Debug)]
 pub struct ScrubDriver {
-    orders: Option<Sender<u64>>,
+    stop: Option<Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -256,22 +256,13 @@ impl ScrubDriver {
     ///
     /// Returns an error if no thread can be started.
     pub fn start(store: Store, bytes_per_second: u64) -> std::io::Result<Self> {
-        let (orders, received) = channel();
+        let (stop, stopped) = channel();
         let mut scrubber = Scrubber::new(store);
         let work = move || {
-            let mut rate = bytes_per_second;
-            let mut bucket = bucket_of(rate);
-            loop {
-                match received.recv_timeout(PERIOD) {
-                    Ok(order) => {
-                        rate = order;
-                        bucket = bucket_of(rate);
-                    }
-                    Err(RecvTimeoutError::Disconnected) => return,
-                    Err(RecvTimeoutError::Timeout) => {}
-                }
+            let mut bucket = bucket_of(bytes_per_second);
+            while stopped.recv_timeout(PERIOD) == Err(RecvTimeoutError::Timeout) {
                 let budget = bucket.available(Instant::now());
-                if rate > 0 && budget > 0 {
+                if bytes_per_second > 0 && budget > 0 {
                     // An error may be temporary, so the next period tries again. Damaged blocks
                     // have been reported by the step itself.
                     let step = scrubber.step(budget).unwrap_or_default();
@@ -283,17 +274,9 @@ impl ScrubDriver {
             .name("scrub".to_owned())
             .spawn(work)?;
         Ok(Self {
-            orders: Some(orders),
+            stop: Some(stop),
             thread: Some(thread),
         })
-    }
-
-    /// Changes the rate. 0 means a pause, which keeps the position.
-    pub fn set_rate(&self, bytes_per_second: u64) {
-        if let Some(orders) = &self.orders {
-            // This fails only if the thread has panicked.
-            orders.send(bytes_per_second).ok();
-        }
     }
 }
 
@@ -305,7 +288,7 @@ fn bucket_of(bytes_per_second: u64) -> TokenBucket {
 
 impl Drop for ScrubDriver {
     fn drop(&mut self) {
-        self.orders = None;
+        self.stop = None;
         if let Some(thread) = self.thread.take() {
             // A panic of the thread has been printed already.
             thread.join().ok();

@@ -10,7 +10,8 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::error::{Limit, StoreError};
 use crate::format;
@@ -67,7 +68,7 @@ impl Space {
     }
 
     pub(crate) fn usage(&self) -> Usage {
-        let sums = self.lock();
+        let sums = self.sums.lock();
         Usage {
             budget: self.budget(),
             used: sums.used,
@@ -85,20 +86,20 @@ impl Space {
 
     /// Adds a file that was found.
     pub(crate) fn add_used(&self, charge: u64) {
-        let mut sums = self.lock();
+        let mut sums = self.sums.lock();
         sums.used = sums.used.saturating_add(charge);
     }
 
     /// Subtracts a file that was deleted.
     pub(crate) fn remove_used(&self, charge: u64) {
-        let mut sums = self.lock();
+        let mut sums = self.sums.lock();
         debug_assert!(sums.used >= charge, "{sums:?} less {charge}");
         sums.used = sums.used.saturating_sub(charge);
     }
 
     /// Reserves space, or returns an error that says what is full.
     pub(crate) fn reserve(&self, needed: u64) -> Result<(), StoreError> {
-        let mut sums = self.lock();
+        let mut sums = self.sums.lock();
         let taken = sums.used.saturating_add(sums.reserved);
         let free = self.budget().saturating_sub(taken);
         if needed > free {
@@ -117,12 +118,12 @@ impl Space {
 
     /// Records that a part of the reserved bytes is written.
     pub(crate) fn add_written(&self, bytes: u64) {
-        self.lock().written += bytes;
+        self.sums.lock().written += bytes;
     }
 
     /// Ends a reservation. `used` is the space that stays in use.
     pub(crate) fn settle(&self, reserved: u64, written: u64, used: u64) {
-        let mut sums = self.lock();
+        let mut sums = self.sums.lock();
         debug_assert!(
             sums.reserved >= reserved && sums.written >= written,
             "{sums:?}"
@@ -156,10 +157,5 @@ impl Space {
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
         let kept_free = bytes(found.f_blocks) / 100 * KEPT_FREE_PERCENT;
         Ok(bytes(found.f_bavail).saturating_sub(kept_free))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Sums> {
-        // A panic cannot leave these numbers inconsistent.
-        self.sums.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! The handle of the store: lists, opens, pins and deletes blocks.
+//! The handle of the store: lists, opens and deletes blocks.
 //!
 //! The names in a shard change only under the shard's lock, which is also held while its directory
 //! is synced. So a finished block cannot be half deleted. And after a failed sync, no other thread
@@ -12,15 +12,16 @@ use std::fs::{self, File};
 use std::io;
 use std::ops::Bound;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
+use vivat_disk::FileLock;
 use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{BlockId, DatasetId};
 
 use crate::error::{Damage, StoreError};
-use crate::file_lock::FileLock;
 use crate::layout::{Layout, shard_of};
 use crate::quarantine::Quarantine;
 use crate::space::{Space, Usage, block_charge};
@@ -43,15 +44,6 @@ pub enum Deletion {
     Deleted,
     /// It was not here.
     NotHere,
-    /// A pin holds it. Try again later.
-    Pinned,
-}
-
-/// Prevents a block from being deleted (S15), for an attempt that reads it. A damaged copy is moved
-/// aside nevertheless.
-#[derive(Debug, Clone)]
-pub struct Pin {
-    _hold: Arc<()>,
 }
 
 /// A finished block.
@@ -61,8 +53,6 @@ pub(crate) struct Entry {
     pub(crate) crc32c: u32,
     /// Distinguishes this file from an earlier one with the same id.
     pub(crate) generation: u64,
-    /// Referenced by the entry and by each pin.
-    pub(crate) pins: Arc<()>,
 }
 
 impl Entry {
@@ -187,18 +177,6 @@ impl Store {
         }
     }
 
-    /// Prevents a block from being deleted until the pin is dropped.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`StoreError::NotFound`].
-    pub fn pin(&self, id: BlockId) -> Result<Pin, StoreError> {
-        let index = self.lock_index();
-        let entry = index.get(&id).ok_or(StoreError::NotFound { block: id })?;
-        let _hold = entry.pins.clone();
-        Ok(Pin { _hold })
-    }
-
     /// Deletes blocks, with one sync for each shard. The results are in the order of ids.
     ///
     /// # Errors
@@ -258,17 +236,7 @@ impl Store {
 
     /// Deletes one block. The caller holds the lock of its shard.
     fn delete_one(&self, id: BlockId) -> Result<Deletion, StoreError> {
-        let entry = {
-            let mut index = self.lock_index();
-            let Some(entry) = index.get(&id) else {
-                return Ok(Deletion::NotHere);
-            };
-            // Pins are created under this lock, so none can appear now.
-            if Arc::strong_count(&entry.pins) > 1 {
-                return Ok(Deletion::Pinned);
-            }
-            index.remove(&id)
-        };
+        let entry = self.lock_index().remove(&id);
         let Some(entry) = entry else {
             return Ok(Deletion::NotHere);
         };
@@ -347,15 +315,15 @@ impl Store {
     }
 
     pub(crate) fn lock_index(&self) -> MutexGuard<'_, BTreeMap<BlockId, Entry>> {
-        lock(&self.inner.index)
+        self.inner.index.lock()
     }
 
     pub(crate) fn lock_shard(&self, shard: u8) -> MutexGuard<'_, Shard> {
-        lock(&self.inner.shards[usize::from(shard)])
+        self.inner.shards[usize::from(shard)].lock()
     }
 
     fn lock_aside(&self) -> MutexGuard<'_, Quarantine> {
-        lock(&self.inner.quarantine)
+        self.inner.quarantine.lock()
     }
 }
 
@@ -365,11 +333,6 @@ fn behind(dataset: DatasetId) -> Bound<BlockId> {
         dataset,
         index: u64::MAX,
     })
-}
-
-/// Locks a mutex and ignores poisoning: no panic can leave the protected data inconsistent.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(crate) fn sync_directory(path: &Path) -> Result<(), StoreError> {

@@ -17,10 +17,12 @@ use futures_util::TryStreamExt;
 use vivat_engine::{
     EngineError, FileTask, PlanTask, StageSetting, TableFacts, TakeBytes, WholeFile, WholeInput,
 };
-use vivat_programs::exec::{BatchReader, ReadBatches};
+use vivat_exec::{BatchReader, ReadBatches};
 use vivat_shared::reading::Reading;
 
-use crate::source::{Access, Extra, InspectedInput, Inspection, PlannedTable, Settings, Table, no_table};
+use crate::source::{
+    Access, Extra, InspectedInput, Inspection, PlannedTable, Settings, Table, no_table,
+};
 use crate::tuning::{PlanContext, Tuning};
 use crate::waiting::{Waiting, failed, joined};
 

@@ -114,7 +114,11 @@ fn facts(tables: &[InspectedInput], tuning: Tuning) -> Result<Facts, EngineError
     })
 }
 
-fn report(tables: &[InspectedInput], facts: Facts, stages: &Stages) -> Result<PlanReport, EngineError> {
+fn report(
+    tables: &[InspectedInput],
+    facts: Facts,
+    stages: &Stages,
+) -> Result<PlanReport, EngineError> {
     let mut counters = Counters::new();
     for table in tables {
         add_counters(&mut counters, table.counters());

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread;
 
+use parking_lot::Mutex;
+use vivat_engine::program::parameters::{integer, text};
 use vivat_engine::{
     CloseReport, CloseTask, EngineError, Executable, MapReport, MapTask, PlanReport, PlanTask,
     ReduceReport, ReduceTask, StageEnd, StageTask, StagedProgram, WholeInput,
 };
-use vivat_programs::question::Question;
+use vivat_programs::tables::question::Question;
 use vivat_programs::{
     Built, Format, ParameterError, ParameterKind, ParameterSpec, Parameters, ProgramEntry, Steps,
     validate_parameters,
@@ -47,39 +49,31 @@ const PIECES_AHEAD: usize = 2;
 /// The program's entry. The binary registers it, so that only the binary links DataFusion.
 pub const ENTRY: ProgramEntry = ProgramEntry {
     parameters: &[
-        ParameterSpec {
-            name: QUERY,
-            kind: ParameterKind::Text,
-            default: None,
-            help: "a query, after any number of `create view` statements",
-        },
-        ParameterSpec {
-            name: TABLES,
-            kind: ParameterKind::Text,
-            default: Some(""),
-            help: "a JSON list with a name for each input; without it, all are the table `input`",
-        },
+        text(
+            QUERY,
+            "a query, after any number of `create view` statements",
+        )
+        .required(),
+        text(
+            TABLES,
+            "a JSON list with a name for each input; without it, all are the table `input`",
+        ),
         ParameterSpec {
             name: PARTS_FORMAT,
             kind: ParameterKind::Choice(PARTS_FORMATS),
             default: Some("csv"),
             help: "the format of the result",
         },
-        ParameterSpec {
-            name: PART_SUFFIX,
-            kind: ParameterKind::Text,
-            default: Some(""),
-            help: "like `.csv`: the result may have several parts, each a file with this suffix",
-        },
-        ParameterSpec {
-            name: PARTITIONS,
-            kind: ParameterKind::Integer {
-                min: 0,
-                max: TASKS_MAX as i64,
-            },
-            default: Some("0"),
-            help: "the tasks of each stage that joins or groups; 0 leaves it to the plan",
-        },
+        text(
+            PART_SUFFIX,
+            "like `.csv`: the result may have several parts, each a file with this suffix",
+        ),
+        integer(
+            PARTITIONS,
+            0..=TASKS_MAX as i64,
+            "the tasks of each stage that joins or groups; 0 leaves it to the plan",
+        )
+        .or("0"),
     ],
     formats: &[Format::WholeFile, Format::Csv, Format::Text],
     example: "vivat run sql data/input/game-logs.csv -p query='select count(*) from input'",
@@ -90,8 +84,8 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
 
 /// Lets the programs of this process read Parquet, and run as queries.
 pub fn install() {
-    vivat_engine::typed::install(crate::source::parquet_rows::open);
-    vivat_programs::question::install(build_question);
+    vivat_engine::typed::install(crate::source::open_typed);
+    vivat_programs::tables::question::install(build_question);
     crate::batches::READER.install();
 }
 
@@ -213,7 +207,7 @@ impl Sql {
         waiting: &Waiting<'_>,
     ) -> Result<Option<Arc<Stages>>, EngineError> {
         // Other tasks wait here, so that only one of them plans.
-        let (mut planned, hash) = (self.lock(), xxh3_64(plan));
+        let (mut planned, hash) = (self.planned.lock(), xxh3_64(plan));
         let stages = match planned.take().filter(|(known, _)| *known == hash) {
             Some((_, stages)) => stages,
             None => {
@@ -231,17 +225,12 @@ impl Sql {
         *planned = stages.can_be_shared().then(|| (hash, stages.clone()));
         Ok(Some(stages))
     }
-
-    fn lock(&self) -> MutexGuard<'_, Option<(u64, Arc<Stages>)>> {
-        // After a panic it is empty or whole.
-        self.planned.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Sql {
     fn drop(&mut self) {
         // Operators drop their children, and a plan may be deeper than this thread's stack.
-        if let Some(planned) = self.lock().take() {
+        if let Some(planned) = self.planned.lock().take() {
             let _dropped_here_otherwise = sql::deep_thread().spawn(|| drop(planned));
         }
     }
@@ -257,7 +246,7 @@ impl StagedProgram for Sql {
         let work = |waiting: &Waiting<'_>| {
             let script = Script::new(&self.request, task.setting)?;
             let (report, stages) = plan::plan(&script, wanted, &task, waiting)?;
-            *self.lock() = Some((xxh3_64(&report.plan), Arc::new(stages)));
+            *self.planned.lock() = Some((xxh3_64(&report.plan), Arc::new(stages)));
             Ok(report)
         };
         thread::scope(|scope| {

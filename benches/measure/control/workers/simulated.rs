@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Request;
-use vivat_ground::{Peer, Authentication};
+use vivat_ground::{Authentication, Peer};
 use vivat_proto::convert::attempt::chunk_to_wire;
 use vivat_proto::convert::outcome::report_to_wire;
 use vivat_proto::error::detail_of;

@@ -1,4 +1,4 @@
-# docs/operations.md says what each alarm means and what to do. Clusters are told apart by their
+# docs/alarms.md says what each alarm means and what to do. Clusters are told apart by their
 # namespace and, where Prometheus has several, by the label `cluster` that it adds.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

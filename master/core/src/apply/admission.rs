@@ -10,7 +10,7 @@ use vivat_shared::identity::{Identity, Name, Role};
 use vivat_shared::joining::{Digest, JoinRefusal, TokenId};
 
 use super::{Context, replace_lost};
-use crate::command::{AdmissionCommand, Party, Rejection, Reply, JoinProof};
+use crate::command::{AdmissionCommand, JoinProof, Party, Rejection, Reply};
 use crate::level::Level;
 use crate::limits::{
     INVITED_MAX, MEMBERS_MAX, REVOCATIONS_MAX, REVOKED_KEYS_MAX, TOKEN_TTL_MAX_MS, TOKEN_USES_MAX,
@@ -125,7 +125,7 @@ pub(super) fn admit(
     token: Option<TokenId>,
 ) -> Result<(), Rejection> {
     let now_ms = state.now_ms;
-    let lists_keys = state.level >= Level::MEMBER_KEYS && identity.role != Role::Master;
+    let lists_keys = state.level >= Level::V0_2 && identity.role != Role::Master;
     let member = (state.admission).member_mut(&Principal::from(identity), now_ms);
     let member = member.ok_or_else(|| limit(format!("{MEMBERS_MAX} members")))?;
     member.role = Some(identity.role);
@@ -192,7 +192,7 @@ fn check_no_master(who: &Principal) -> Result<(), Rejection> {
 /// Refuses more revocations if workers could no longer get all of them in one message. That message
 /// is part of the reply to heartbeats, so an oversized one would break them.
 pub(super) fn check_revocations(state: &State, more: usize) -> Result<(), Rejection> {
-    let is_bounded = state.level >= Level::BOUNDED_REVOCATIONS;
+    let is_bounded = state.level >= Level::V0_2;
     if !is_bounded || state.admission.revocations() + more <= REVOCATIONS_MAX {
         return Ok(());
     }
@@ -209,7 +209,7 @@ fn revoke_key(
     revoked: bool,
 ) -> Result<Reply, Rejection> {
     check_no_master(who)?;
-    context.check_level(Level::MEMBER_KEYS)?;
+    context.check_level(Level::V0_2)?;
     let state = &mut *context.state;
     let known = state.admission.member(who);
     if revoked && known.is_none_or(|known| !known.has_revoked(key)) {
@@ -231,7 +231,7 @@ fn note_keys(
     used: &BTreeSet<(Principal, Digest)>,
 ) -> Result<Reply, Rejection> {
     let state = &mut *context.state;
-    if state.level >= Level::MEMBER_KEYS {
+    if state.level >= Level::V0_2 {
         for (who, key) in used {
             state.admission.note_key(who, *key, state.now_ms);
         }
@@ -269,7 +269,7 @@ mod tests {
             let who = format!("worker/w{number}").parse().unwrap();
             state.admission.member_mut(&who, 0).unwrap().shut_out = true;
         }
-        state.level = Level::BOUNDED_REVOCATIONS;
+        state.level = Level::V0_2;
         assert_eq!(revoke(&mut state, "client/last"), Some(Reply::Done));
         let refused = revoke(&mut state, "client/more");
         let is_refused = matches!(refused, Some(Reply::Rejected(Rejection::Limit { .. })));

@@ -27,7 +27,7 @@ pub(super) fn apply(
     }
     check_origins(context.state, attempt.job(), content)
         .map_err(|problem| Rejection::InvalidPlan { attempt, problem })?;
-    let may_combine = context.state.level() >= Level::COMBINED_FILES;
+    let may_combine = context.state.level() >= Level::V0_2;
     let active = context
         .state
         .active_mut(attempt.job())

@@ -139,10 +139,10 @@ fn verify(state: &State, grant: Grant) -> Result<(), Rejection> {
 }
 
 /// Returns true if the job allows backups and the task has exactly one attempt. Before
-/// [`Level::OWN_BACKUPS`] that attempt must be on another worker.
+/// [`Level::V0_2`] that attempt must be on another worker.
 fn may_have_backup(state: &State, job: &Job, table: &TaskTable, grant: Grant) -> bool {
     let Grant { task, worker, .. } = grant;
-    let may_share = state.level() >= Level::OWN_BACKUPS;
+    let may_share = state.level() >= Level::V0_2;
     job.spec.speculation
         && !task.kind.is_control()
         && table

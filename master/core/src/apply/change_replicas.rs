@@ -25,7 +25,7 @@ pub(super) fn add(
         if let Some(position) = position_of(context.state, block) {
             let positions = wanted.entry(block.id.dataset).or_default();
             positions.push(position);
-        } else if context.state.level >= Level::HANDOVER
+        } else if context.state.level >= Level::V0_3
             && let Some((_, output)) = output_of(context.state, block.id)
         {
             output.add_holder(*block, worker.worker);

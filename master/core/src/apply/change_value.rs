@@ -9,7 +9,7 @@ use super::Context;
 use super::open_dataset::check_key;
 use crate::command::{Rejection, Reply};
 use crate::limits::{OWNER_VALUES_BYTES_MAX, OWNER_VALUES_MAX, VALUES_BYTES_MAX, VALUES_MAX};
-use crate::state::{Values, ValueWrite, charge};
+use crate::state::{ValueWrite, Values, charge};
 
 pub(super) fn put(
     context: &mut Context<'_>,

@@ -4,7 +4,7 @@
 use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch, WorkerId};
 
 use super::Context;
-use super::effects::{Told, end_try, revoke};
+use super::effects::{NoticeOutcome, end_try, revoke};
 use crate::command::{Event, Rejection, Reply};
 use crate::state::Presence;
 
@@ -61,7 +61,7 @@ pub(super) fn revoke_attempts(
             context
                 .events
                 .push(Event::AttemptRevoked { attempt, worker });
-            let stopped = Told::Missed("stopped by a drain".to_owned());
+            let stopped = NoticeOutcome::Missed("stopped by a drain".to_owned());
             end_try(context, attempt, worker, stopped);
             continue;
         }

@@ -259,10 +259,9 @@ fn end_whole_work(context: &mut Context<'_>, attempt: AttemptId) {
 
 /// Adds the first skipped records to the job's list. Fails the job if it has skipped too many.
 fn note_skipped(context: &mut Context<'_>, attempt: AttemptId, skipped: &[SkippedRecord]) {
-    let keeps_first = context.state.level() >= Level::JUDGED_INPUT;
+    let keeps_first = context.state.level() >= Level::V0_2;
     // Only these records have their reason in the log, and so on all masters.
-    let has_reasons =
-        context.state.level() >= Level::ADDED_FIELDS && attempt.task.kind == TaskKind::Map;
+    let has_reasons = context.state.level() >= Level::V0_3 && attempt.task.kind == TaskKind::Map;
     let Some(job) = context.state.job_mut(attempt.job()) else {
         return;
     };
@@ -447,7 +446,7 @@ fn may_be_read(state: &State, task: TaskId, cause: &FailureCause) -> bool {
 /// If a map could not read its dataset, extends the cause with the lost workers that hold the data.
 fn with_holders(state: &State, task: TaskId, cause: &FailureCause) -> FailureCause {
     let job = state.job(task.round.job);
-    let job = job.filter(|_| task.kind == TaskKind::Map && state.level() >= Level::WHOLE_INPUT);
+    let job = job.filter(|_| task.kind == TaskKind::Map && state.level() >= Level::V0_2);
     let holders = job.map_or_else(Vec::new, |job| missing_holders(state, job, task.index));
     match cause {
         FailureCause::InputUnreachable { path, detail } if !holders.is_empty() => {

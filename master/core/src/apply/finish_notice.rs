@@ -4,7 +4,7 @@ use vivat_shared::attempt::Outcome;
 use vivat_shared::ids::{AttemptId, JobId, WorkerEpoch};
 
 use super::Context;
-use super::effects::{Told, end_try};
+use super::effects::{NoticeOutcome, end_try};
 use crate::command::{Event, Rejection, Reply};
 use crate::state::NoticeStage;
 
@@ -15,10 +15,10 @@ pub(super) fn finish_notice(
     outcome: &Outcome,
 ) -> Reply {
     let told = match outcome {
-        Outcome::Notified => Told::Delivered,
-        Outcome::Failed(failure) => Told::Missed(failure.cause.to_string()),
-        Outcome::Killed => Told::Missed("stopped".to_owned()),
-        Outcome::HandedBack => Told::HandedBack,
+        Outcome::Notified => NoticeOutcome::Delivered,
+        Outcome::Failed(failure) => NoticeOutcome::Missed(failure.cause.to_string()),
+        Outcome::Killed => NoticeOutcome::Missed("stopped".to_owned()),
+        Outcome::HandedBack => NoticeOutcome::HandedBack,
         Outcome::Planned { .. }
         | Outcome::Staged(_)
         | Outcome::Outdated { .. }
@@ -26,10 +26,10 @@ pub(super) fn finish_notice(
         | Outcome::Reduced { .. }
         | Outcome::Closed { .. }
         | Outcome::Committed => {
-            Told::Missed("the outcome is one of another kind of task".to_owned())
+            NoticeOutcome::Missed("the outcome is one of another kind of task".to_owned())
         }
     };
-    let accepted = matches!(told, Told::Delivered);
+    let accepted = matches!(told, NoticeOutcome::Delivered);
     context.events.push(Event::AttemptFinished {
         attempt,
         worker,

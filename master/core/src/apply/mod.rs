@@ -158,7 +158,7 @@ pub fn apply(state: &mut State, index: u64, proposal: &Proposal) -> Applied {
         replies,
         events: context.events,
     };
-    if state.level >= Level::WHOLE_TIMELINE {
+    if state.level >= Level::V0_3 {
         state.timeline.clock.note(state.age_ms, state.now_ms);
     }
     state.seal(index, &applied);

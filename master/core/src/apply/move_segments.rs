@@ -14,7 +14,7 @@ pub(super) fn apply(
     to: WorkerEpoch,
     maps: &[AttemptId],
 ) -> Result<Reply, Rejection> {
-    context.check_level(Level::HANDOVER)?;
+    context.check_level(Level::V0_3)?;
     // It may have begun to drain while it copied.
     if !context.state.check_worker(to)?.accepts_work() {
         let problem = format!("{} is draining, and takes no segments", to.worker);

@@ -9,10 +9,8 @@ pub(super) fn apply(context: &mut Context<'_>, term: u64, to: Level) -> Result<R
     let state = &mut *context.state;
     let before = state.level;
     state.level = to.max(before);
-    if before < Level::OWNED_KEYS && state.level >= Level::OWNED_KEYS {
+    if before < Level::V0_2 && state.level >= Level::V0_2 {
         state.move_keys_to_owners();
-    }
-    if before < Level::MEMBER_KEYS && state.level >= Level::MEMBER_KEYS {
         state.admission.list_joined_keys();
     }
     Ok(Reply::Done)

@@ -48,7 +48,7 @@ pub(super) fn apply(
 fn reader_of_owner(state: &State, dataset: &Dataset) -> Option<JobId> {
     let counts = |job: &JobId| {
         let known = state.job(*job);
-        state.level < Level::SHARING || known.is_some_and(|known| known.owner == dataset.owner)
+        state.level < Level::V0_2 || known.is_some_and(|known| known.owner == dataset.owner)
     };
     dataset.readers.iter().copied().find(counts)
 }

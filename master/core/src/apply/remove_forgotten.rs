@@ -9,7 +9,7 @@ use crate::command::{Rejection, Reply};
 use crate::level::Level;
 
 pub(super) fn apply(context: &mut Context<'_>, until: DatasetId) -> Result<Reply, Rejection> {
-    context.check_level(Level::FORGOTTEN_DATASETS)?;
+    context.check_level(Level::V0_2)?;
     context.state.directory.remove_forgotten(until);
     Ok(Reply::Done)
 }

@@ -10,7 +10,7 @@ use vivat_shared::joining::{Digest, JoinRefusal};
 
 use super::admission::{admit, check_revocations};
 use super::{Context, remove_worker};
-use crate::command::{Rejection, Reply, JoinProof};
+use crate::command::{JoinProof, Rejection, Reply};
 use crate::level::Level;
 use crate::limits::{KEY_USE_MS, REVOKED_KEYS_MAX};
 use crate::state::{MemberKey, State, Worker};
@@ -21,7 +21,7 @@ pub(super) fn apply(
     key: Digest,
     after_ms: u64,
 ) -> Result<Reply, Rejection> {
-    context.check_level(Level::REPLACED_WORKERS)?;
+    context.check_level(Level::V0_2)?;
     let identity = Identity {
         role: Role::Worker,
         name: name.clone(),

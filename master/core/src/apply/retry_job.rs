@@ -95,7 +95,7 @@ fn on_behalf(caller: &Caller, job: &Job) -> Caller {
 
 /// Refuses a retry that would read datasets that are no longer shared with the caller.
 fn check_inputs(state: &State, caller: &Caller, resume: &Resume) -> Result<(), Rejection> {
-    if state.level < Level::SHARING {
+    if state.level < Level::V0_2 {
         return Ok(());
     }
     let given = resume.datasets.iter().chain(&resume.side_datasets);

@@ -6,7 +6,7 @@ use crate::command::{Rejection, Reply, ShareCommand};
 use crate::level::Level;
 
 pub(super) fn apply(context: &mut Context<'_>, command: &ShareCommand) -> Result<Reply, Rejection> {
-    context.check_level(Level::SHARING)?;
+    context.check_level(Level::V0_2)?;
     let (ShareCommand::Dataset { with, .. } | ShareCommand::Job { with, .. }) = command;
     if let Some(with) = with {
         with.validate().map_err(Rejection::InvalidSpec)?;

@@ -16,7 +16,7 @@ pub(super) fn apply(
     seal: &DatasetSeal,
     jobs: &BTreeMap<JobId, u64>,
 ) -> Result<Reply, Rejection> {
-    context.check_level(Level::STORED_JOBS)?;
+    context.check_level(Level::V0_2)?;
     // Everything is checked before anything changes.
     for (job, ended_at_ms) in jobs {
         check(context.state, *job, *ended_at_ms)?;
@@ -116,7 +116,7 @@ mod tests {
         assert!(refused(&mut state, store(dataset, &both)), "level 0");
         let raise = Command::RaiseLevel {
             term: state.term(),
-            to: Level::STORED_JOBS,
+            to: Level::V0_2,
             needs: String::new(),
         };
         run(&mut state, raise);

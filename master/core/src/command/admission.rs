@@ -55,7 +55,7 @@ pub enum AdmissionCommand {
         shut_out: bool,
     },
     /// Refuses all calls that are made with one key of a member, or accepts them again. Since
-    /// [`crate::Level::MEMBER_KEYS`].
+    /// [`crate::Level::V0_2`].
     RevokeKey {
         /// The member.
         who: Principal,
@@ -64,23 +64,23 @@ pub enum AdmissionCommand {
         /// True to refuse its calls.
         revoked: bool,
     },
-    /// Records that members have just used these keys. Since [`crate::Level::MEMBER_KEYS`].
+    /// Records that members have just used these keys. Since [`crate::Level::V0_2`].
     NoteKeys {
         /// The members, each with the SHA-256 of a public key.
         used: BTreeSet<(Principal, Digest)>,
     },
     /// Frees a name that no worker in the state has, so that a new key can join under it. Only
-    /// proposed from [`Level::REMOVED_WORKERS`] on.
+    /// proposed from [`Level::V0_2`] on.
     ///
-    /// [`Level::REMOVED_WORKERS`]: crate::level::Level::REMOVED_WORKERS
+    /// [`Level::V0_2`]: crate::level::Level::V0_2
     FreeName {
         /// The name.
         name: Name,
     },
     /// Gives a lost worker's name to a new key whose holder knows the party's password. Revokes the
-    /// lost worker's keys. Only proposed from [`Level::REPLACED_WORKERS`] on.
+    /// lost worker's keys. Only proposed from [`Level::V0_2`] on.
     ///
-    /// [`Level::REPLACED_WORKERS`]: crate::level::Level::REPLACED_WORKERS
+    /// [`Level::V0_2`]: crate::level::Level::V0_2
     ReplaceLost {
         /// The name.
         name: Name,

@@ -92,14 +92,14 @@ pub enum DataCommand {
         expect_version: Option<u64>,
     },
     /// After a restore, gives up the datasets that are newer than the backup, so that workers
-    /// delete their blocks. Since [`crate::Level::FORGOTTEN_DATASETS`].
+    /// delete their blocks. Since [`crate::Level::V0_2`].
     RemoveForgotten {
         /// The highest id that the caller knows of. Ids that a later restore skipped are not
         /// affected.
         until: DatasetId,
     },
     /// Seals a dataset that lists ended jobs, and forgets those jobs in the same step. So each job
-    /// is either in the state or in a dataset. Only proposed from [`crate::Level::STORED_JOBS`] on.
+    /// is either in the state or in a dataset. Only proposed from [`crate::Level::V0_2`] on.
     StoreJobs {
         /// The dataset.
         dataset: DatasetId,

@@ -41,7 +41,7 @@ pub fn encode(proposal: &Proposal, level: Level) -> Vec<u8> {
         bytes.extend(MARK);
         bytes.extend(level.0.to_le_bytes());
     }
-    let encoded = if level >= Level::ADDED_FIELDS {
+    let encoded = if level >= Level::V0_3 {
         let commands = proposal.commands.iter().enumerate();
         let added = commands.flat_map(|(at, command)| command.added().map(move |it| (at, it)));
         postcard::to_extend(&(proposal, Vec::from_iter(added)), bytes)
@@ -79,7 +79,7 @@ pub fn decode(bytes: &[u8]) -> Result<Proposal, ProposalError> {
 
 fn decode_body(level: Level, body: &[u8]) -> Result<Proposal, postcard::Error> {
     let (mut proposal, rest) = postcard::take_from_bytes::<Proposal>(body)?;
-    if level >= Level::ADDED_FIELDS {
+    if level >= Level::V0_3 {
         for (at, added) in postcard::from_bytes::<Vec<(usize, Added)>>(rest)? {
             let command = proposal.commands.get_mut(at);
             let set = command.and_then(|command| command.set(added));

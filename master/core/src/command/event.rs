@@ -93,7 +93,7 @@ pub enum Event {
         dataset: DatasetId,
     },
     /// A drained worker's epoch ended, and nothing on it was still needed. Replaces
-    /// [`Event::WorkerExpired`] from [`crate::Level::STOPPED_WORKERS`] on.
+    /// [`Event::WorkerExpired`] from [`crate::Level::V0_2`] on.
     WorkerStopped {
         /// The epoch that ended.
         worker: WorkerEpoch,

@@ -26,10 +26,10 @@ fn check_phase(job: &Job) -> Option<Violation> {
     Some(Violation { id: "S2", detail })
 }
 
-/// A task has two attempts only if the job allows backups. Before [`Level::OWN_BACKUPS`] they run
+/// A task has two attempts only if the job allows backups. Before [`Level::V0_2`] they run
 /// on two workers.
 fn check_backups(state: &State, job: &Job) -> Option<Violation> {
-    let may_share = state.level() >= Level::OWN_BACKUPS;
+    let may_share = state.level() >= Level::V0_2;
     let live = job.active()?.live();
     let wrong = live.windows(2).find(|pair| {
         let same_task = pair[0].0.task == pair[1].0.task;

@@ -127,9 +127,7 @@ fn candidate<'a>(dataset: &'a Dataset, position: u32, row: &'a BlockRow) -> Opti
 /// Returns the blocks that running jobs have written into their outputs.
 fn of_outputs(state: &State) -> impl Iterator<Item = Candidate<'_>> {
     let directory = state.directory();
-    let outputs = directory
-        .outputs()
-        .filter(|_| state.level() >= Level::HANDOVER);
+    let outputs = directory.outputs().filter(|_| state.level() >= Level::V0_3);
     let outputs = outputs.filter_map(|output| {
         let current = state
             .job(directory.writer(output)?)?
@@ -197,7 +195,12 @@ impl<'a> Ends<'a> {
     /// Returns true if a worker has the block and another one has room for it.
     fn may_copy(&self, candidate: &Candidate<'_>) -> bool {
         let bytes = candidate.block.bytes;
-        let holders = || candidate.holders.iter().filter_map(|id| self.for_worker(*id));
+        let holders = || {
+            candidate
+                .holders
+                .iter()
+                .filter_map(|id| self.for_worker(*id))
+        };
         let roomy = self.room.len() - self.room.partition_point(|free| *free < bytes);
         let taken = holders().filter(|end| end.lasts && end.free >= bytes);
         roomy > taken.count() && holders().next().is_some()
@@ -205,7 +208,12 @@ impl<'a> Ends<'a> {
 
     fn order(&mut self, candidate: &Candidate<'_>, to_one_max: usize) -> Option<CopyOrder> {
         let block = candidate.block;
-        let holders = || candidate.holders.iter().filter_map(|id| self.for_worker(*id));
+        let holders = || {
+            candidate
+                .holders
+                .iter()
+                .filter_map(|id| self.for_worker(*id))
+        };
         let hosts: BTreeSet<&str> = holders()
             .filter(|end| end.lasts)
             .map(|end| end.worker.info.host.0.as_str())

@@ -37,7 +37,7 @@ pub fn handovers(state: &State, busy: &BTreeSet<WorkerId>, turn: usize) -> Vec<H
         worker.is_draining() && worker.has(Feature::Handover) && !busy.contains(&worker.id)
     };
     let giving = state.workers().filter(is_giving);
-    let giving = giving.filter(|_| state.level() >= Level::HANDOVER);
+    let giving = giving.filter(|_| state.level() >= Level::V0_3);
     let next = |(from, turn): (&Worker, usize)| {
         let mut jobs = state.active.iter().filter_map(|job| state.job(*job));
         jobs.find_map(|job| of_job(state, job, from.current(), turn))

@@ -283,7 +283,7 @@ mod tests {
         assert_eq!(report(&state, 1, &[late]).unknown, [late.id]);
         let raise = Command::RaiseLevel {
             term: state.term(),
-            to: Level::FORGOTTEN_DATASETS,
+            to: Level::V0_2,
             needs: String::new(),
         };
         run(&mut state, raise);

@@ -76,7 +76,7 @@ pub fn backups(state: &State, liveness: &LivenessView, age_ms: u64) -> Vec<Grant
     }
     stragglers.sort_by_key(|straggler| (std::cmp::Reverse(straggler.left_ms), straggler.task));
     let mut candidates = candidates(state, &live, liveness, &stragglers);
-    let may_share = state.level() >= Level::OWN_BACKUPS;
+    let may_share = state.level() >= Level::V0_2;
     let mut grants = Vec::new();
     for straggler in &stragglers {
         if room == 0 {

@@ -67,7 +67,7 @@ pub(super) fn input_rows<'a>(
     let plan = job.active()?.round().plan.as_ref()?;
     let split = plan.splits.get(map as usize)?;
     let (dataset, mut range) = plan.dataset_range(map)?;
-    if state.level() < Level::WHOLE_INPUT {
+    if state.level() < Level::V0_2 {
         // Masters of 0.1.0 leave out the block after the split.
         range.end = range.start.saturating_add(split.bytes.max(1));
     }

@@ -34,9 +34,7 @@ pub use last_turns::LastTurns;
 pub(crate) use locality::holders;
 pub use next_control::{grant_ahead, next_control};
 pub use overtaking::overtaken;
-pub(crate) use permission::{
-    confines, gives_network, has_resources, knows_settings, opens_files, reaches_urls, runs_program,
-};
+pub(crate) use permission::has_resources;
 pub use permission::{permits, suits};
 pub(crate) use restoring::awaited_holder;
 

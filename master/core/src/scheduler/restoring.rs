@@ -20,10 +20,7 @@ pub(crate) fn awaited_holder(
     let is_awaited = match worker.presence {
         Presence::Lost {
             age_ms: lost_ms, ..
-        } => {
-            state.level() >= Level::AWAITED_SEGMENTS
-                && age_ms.saturating_sub(lost_ms) < LATE_RETURN_MS
-        }
+        } => state.level() >= Level::V0_3 && age_ms.saturating_sub(lost_ms) < LATE_RETURN_MS,
         Presence::Registered { .. } => {
             let has_told = liveness.get(worker).is_some_and(|seen| seen.pulled);
             !has_told && age_ms.saturating_sub(worker.registered_age_ms) < RESTORE_GRACE_MS

@@ -13,7 +13,7 @@ use vivat_shared::joining::{Digest, JoinRefusal, TokenId};
 
 use super::credit::Credit;
 use super::member_keys::MemberKey;
-use crate::command::{Party, JoinProof};
+use crate::command::{JoinProof, Party};
 use crate::limits::{MEMBER_KEYS_MAX, MEMBERS_MAX, TOKENS_MAX};
 
 /// A token with which others can join.

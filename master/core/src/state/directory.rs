@@ -62,7 +62,7 @@ impl Directory {
     #[must_use]
     pub fn of_key(&self, level: Level, owner: Option<&Name>, key: &str) -> Option<&Dataset> {
         let found = self.get(keys::find(&self.keys, level, owner, key)?)?;
-        (found.owner.as_ref() == owner || level < Level::OWNED_KEYS).then_some(found)
+        (found.owner.as_ref() == owner || level < Level::V0_2).then_some(found)
     }
 
     /// Prefixes plain keys that contain the separator with their owner; see the module `keys`.
@@ -116,28 +116,10 @@ impl Directory {
             .filter_map(|(_, dataset)| self.get(*dataset))
     }
 
-    /// Returns the number of datasets.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.datasets.len()
-    }
-
-    /// Returns true if there are no datasets.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.datasets.is_empty()
-    }
-
     /// Returns the number of an owner's datasets.
     #[must_use]
     pub fn owned_by(&self, owner: &Name) -> u32 {
         self.owned.get(owner).copied().unwrap_or(0)
-    }
-
-    /// Returns the number of blocks in all datasets.
-    #[must_use]
-    pub fn blocks(&self) -> u64 {
-        self.blocks
     }
 
     /// Refuses more blocks than masters have memory for, including those of outputs.

@@ -1,6 +1,6 @@
 //! Scopes the idempotency keys of jobs and datasets by owner.
 //!
-//! Before [`Level::OWNED_KEYS`], all owners shared one namespace of keys. Jobs and datasets from
+//! Before [`Level::V0_2`], all owners shared one namespace of keys. Jobs and datasets from
 //! that time stay indexed by their plain keys, and lookups fall back to those. The exception is a
 //! plain key that contains the separator, which could be mistaken for another owner's key. It is
 //! prefixed with its real owner when that level begins.
@@ -18,7 +18,7 @@ const SEPARATOR: char = '\0';
 
 /// Returns the index key for a new idempotency key of this owner.
 pub(crate) fn indexed_key(level: Level, owner: Option<&Name>, key: &str) -> Arc<str> {
-    if level < Level::OWNED_KEYS {
+    if level < Level::V0_2 {
         return Arc::from(key);
     }
     let owner = owner.map_or("", Name::as_str);
@@ -45,7 +45,7 @@ pub(super) fn find<T: Copy>(
 
 impl State {
     /// Prefixes plain keys that contain the separator with their owner. This must happen when
-    /// [`Level::OWNED_KEYS`] begins.
+    /// [`Level::V0_2`] begins.
     pub(crate) fn move_keys_to_owners(&mut self) {
         let level = self.level;
         self.directory.move_keys_to_owners(level);

@@ -297,7 +297,7 @@ impl State {
         let is_its = self
             .job(found)
             .is_some_and(|job| job.owner.as_ref() == owner);
-        (is_its || self.level < Level::OWNED_KEYS).then_some(found)
+        (is_its || self.level < Level::V0_2).then_some(found)
     }
 
     /// Returns a worker's current epoch; `None` if it is lost or unknown.
@@ -487,7 +487,8 @@ impl State {
             let Some(job) = self.jobs.get(&id) else {
                 continue;
             };
-            self.owners.change(&job.owner, counted, Usage::from_job(job));
+            self.owners
+                .change(&job.owner, counted, Usage::from_job(job));
             if let Some(turn) = turn_of(job) {
                 self.owners.add_turn(&job.owner, turn);
             }

@@ -8,7 +8,7 @@ use super::Job;
 /// In the place of a checksum that no worker has reported.
 const MISSING: u64 = 0;
 
-/// What a round remembers. It stays empty below `Level::CHECKED_MAPS`.
+/// What a round remembers. It stays empty below `Level::V0_3`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Repeats {
     /// The checksum of each map's last accepted attempt. The list ends with the last map that has

@@ -13,7 +13,7 @@ use super::round::Round;
 /// About how many bytes of memory a task or an input file takes, without the names of files.
 const ROW_BYTES: u64 = 64;
 
-/// What a job remembers for its retries. It stays empty below `Level::KEPT_TASKS`.
+/// What a job remembers for its retries. It stays empty below `Level::V0_3`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Reuse {
     /// Identifies the inputs and side files that the job's results were made from.

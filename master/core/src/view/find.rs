@@ -21,19 +21,6 @@ pub struct JobsFound {
     pub total: usize,
 }
 
-/// Returns up to `limit` matching jobs that the caller may see. Computing why each job waits takes
-/// longer with more workers, and no entry can be applied during the call.
-#[must_use]
-pub fn find_jobs(
-    state: &State,
-    liveness: &LivenessView,
-    caller: &Caller,
-    query: &JobQuery,
-    limit: usize,
-) -> JobsFound {
-    TextSearch::new(&query.filter.text).find_jobs(state, liveness, caller, query, limit)
-}
-
 /// An incremental text search over jobs. The texts of a job never change (S14), so only jobs that
 /// are new since the last time are searched.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,7 +50,9 @@ impl TextSearch {
         self.text == text.to_lowercase()
     }
 
-    /// The same as [`find_jobs`]. The query must have the text of this search.
+    /// Returns up to `limit` matching jobs that the caller may see. The query must have the text of
+    /// this search. Computing why each job waits takes longer with more workers, and no entry can
+    /// be applied during the call.
     #[must_use]
     pub fn find_jobs(
         &mut self,

@@ -19,7 +19,7 @@ use crate::scheduler::LivenessView;
 use crate::state::{Active, Ended, Job, JobEnd, Life, Notice, Phase, Presence, State, Worker};
 
 pub use attempts::{AttemptReader, Step, running};
-pub use find::{JobsFound, TextSearch, find_jobs};
+pub use find::{JobsFound, TextSearch};
 pub use mark::JobMark;
 pub use tasks_waiting::tasks_waiting;
 pub use timeline::{

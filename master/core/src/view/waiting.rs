@@ -2,6 +2,7 @@
 //! closed list, and `explain` shows each constraint with its numbers.
 
 use vivat_shared::ids::{JobId, TaskId, TaskKind, WorkerId};
+use vivat_shared::permission::RULES;
 use vivat_shared::resources::Resources;
 use vivat_shared::settings::HOURS_LABEL;
 use vivat_shared::shown::shown;
@@ -9,9 +10,8 @@ use vivat_shared::view::WaitReason;
 
 use crate::limits::RETURN_WAIT_MS;
 use crate::scheduler::{
-    InputAvailability, LivenessView, WorkerLiveness, awaited_holder, confines, gives_network,
-    has_resources, holders, input_availability, knows_settings, missing_holders, opens_files,
-    permits, reaches_urls, runs_program,
+    InputAvailability, LivenessView, WorkerLiveness, awaited_holder, has_resources, holders,
+    input_availability, missing_holders, permits,
 };
 use crate::state::{Active, Job, Phase, State, Worker, turn_of};
 
@@ -71,7 +71,7 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
         let count = funnel.accepting.len();
         lines.push(format!("of those that have {needs} (--needs): {count}"));
     }
-    lines.extend(funnel.settings());
+    lines.extend(funnel.settings.clone());
     if !funnel.avoided.is_empty() {
         let avoided: Vec<String> = funnel.avoided.iter().map(WorkerId::to_string).collect();
         lines.push(format!(
@@ -256,18 +256,8 @@ struct Funnel<'a> {
     not_draining: usize,
     /// Those of them that have what the task needs.
     accepting: Vec<(&'a Worker, WorkerLiveness)>,
-    /// How many of them know the settings of the task's step.
-    with_settings: usize,
-    /// How many of those run the task's program.
-    with_program: usize,
-    /// How many of those open the job's files.
-    with_files: usize,
-    /// How many of those reach the job's URLs.
-    with_urls: usize,
-    /// How many of those can confine the task's command, if it runs one.
-    with_sandbox: usize,
-    /// How many of those give commands a network, if the task needs one.
-    permitting: usize,
+    /// A line for each rule that leaves out some of the accepting workers.
+    settings: Vec<String>,
     /// The permitting workers on which the task has not failed, or all permitting workers if it has
     /// failed on each. If no worker permits the task, they are chosen from `accepting` instead.
     open: Vec<(&'a Worker, WorkerLiveness)>,
@@ -300,18 +290,15 @@ impl<'a> Funnel<'a> {
         let avoided: Vec<WorkerId> = active
             .table(next)
             .map_or_else(Vec::new, |table| table.avoided(next.index).collect());
-        let with_settings = pass(&accepting, &|worker| {
-            knows_settings(worker, &job.spec, next)
-        });
-        let with_program = pass(&with_settings, &|worker| {
-            runs_program(worker, &job.spec, next)
-        });
-        let with_files = pass(&with_program, &|worker| opens_files(worker, &job.spec));
-        let with_urls = pass(&with_files, &|worker| reaches_urls(worker, &job.spec, next));
-        let with_sandbox = pass(&with_urls, &|worker| confines(worker, &job.spec, next));
-        let permitting = pass(&with_sandbox, &|worker| {
-            gives_network(worker, &job.spec, next)
-        });
+        let (mut permitting, mut settings) = (accepting.clone(), Vec::new());
+        for rule in RULES {
+            let before = permitting.len();
+            permitting.retain(|(worker, _)| (rule.holds)(&worker.info.labels, &job.spec, next));
+            if permitting.len() < before {
+                let (ability, left) = (rule.ability, permitting.len());
+                settings.push(format!("of those that {ability}: {left}"));
+            }
+        }
         let eligible = if permitting.is_empty() {
             &accepting
         } else {
@@ -336,45 +323,13 @@ impl<'a> Funnel<'a> {
             live,
             seeing,
             not_draining: not_draining.len(),
-            with_settings: with_settings.len(),
-            with_program: with_program.len(),
-            with_files: with_files.len(),
-            with_urls: with_urls.len(),
-            with_sandbox: with_sandbox.len(),
-            permitting: permitting.len(),
+            settings,
             accepting,
             open,
             avoided,
             resting,
             with_room,
         }
-    }
-
-    /// Describes each worker setting that rules out some workers.
-    fn settings(&self) -> Vec<String> {
-        let left = [
-            ("know its settings (a newer vivat)", self.with_settings),
-            ("run its program (--programs)", self.with_program),
-            ("open its files (--files)", self.with_files),
-            ("reach its URLs (--url-networks)", self.with_urls),
-            (
-                "can confine its command (--sandbox require)",
-                self.with_sandbox,
-            ),
-            (
-                "give commands a network (--command-network)",
-                self.permitting,
-            ),
-        ];
-        let mut before = self.accepting.len();
-        let mut lines = Vec::new();
-        for (what, count) in left {
-            if count < before {
-                lines.push(format!("of those that {what}: {count}"));
-            }
-            before = count;
-        }
-        lines
     }
 
     /// Says which workers take no work at this time of the day, if there are some.

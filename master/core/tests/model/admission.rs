@@ -1,6 +1,6 @@
 //! Steps about who may join, and the callers of all steps.
 
-use vivat_core::command::{AdmissionCommand, Party, Rejection, Reply, JoinProof, Verifier};
+use vivat_core::command::{AdmissionCommand, JoinProof, Party, Rejection, Reply, Verifier};
 use vivat_shared::caller::{Caller, Principal};
 use vivat_shared::identity::{Identity, Role};
 use vivat_shared::joining::{Digest, TokenId};

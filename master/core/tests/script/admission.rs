@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use vivat_core::State;
-use vivat_core::command::{AdmissionCommand, Command, Party, JoinProof, Verifier};
+use vivat_core::command::{AdmissionCommand, Command, JoinProof, Party, Verifier};
 use vivat_shared::identity::{Identity, Name};
 use vivat_shared::joining::Digest;
 

@@ -10,9 +10,10 @@ mod handovers;
 mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use vivat_core::State;
@@ -23,6 +24,7 @@ use vivat_shared::ids::{BlockId, DatasetId, WorkerId};
 use vivat_shared::view::WorkerLimit;
 
 use super::{Leader, LeaderError};
+
 pub use reports::BlockReport;
 
 /// An unsealed dataset is abandoned after this long without a write. A live client requests
@@ -123,8 +125,7 @@ impl DatasetTracker {
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {
-        // A panic cannot leave this data half changed, so a poisoned lock is usable.
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+        self.seen.lock()
     }
 }
 
@@ -269,7 +270,7 @@ impl Leader {
         };
         for dataset in idle {
             let term = self.term;
-            tracing::info!(%dataset, "given up: nobody writes to it");
+            tracing::info!(%dataset, "abandoned: no client writes to it");
             let command = DataCommand::AbandonDataset { dataset, term };
             match self.propose_one(command.into()).await {
                 Ok(_) | Err(LeaderError::Rejected(_)) => {}

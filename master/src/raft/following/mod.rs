@@ -12,16 +12,17 @@ mod watch;
 mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::{Instant as _, RaftMetrics};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use vivat_shared::ids::NodeId;
 
+use super::types::TypeConfig;
+
 pub use self::watch::{Logged, forgotten, look};
 pub use self::wire::{acknowledged_to_proto, follows_from_proto, stragglers_to_proto};
-use super::types::TypeConfig;
 
 /// How long a voter may lag or stay silent before it counts as a straggler. A restart takes less.
 const STRAGGLER_AFTER_MIN: Duration = Duration::from_secs(5);
@@ -142,8 +143,7 @@ impl Following {
     }
 
     fn lock(&self) -> MutexGuard<'_, FollowerStates> {
-        // A panic cannot leave this data half changed, so a poisoned lock is usable.
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     /// Updates the record from Raft's replication progress.

@@ -9,19 +9,21 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use sled::Tree;
 use tokio::sync::watch;
+use vivat_disk::FileLock;
 
 use self::chunks::Assembler;
 use self::index::Index;
 use self::writer::{Request, Writer};
 use super::durable_file::{io, point};
-use super::{DirLock, Done, LogStore, MetaKey, Record, StorageError};
+use super::{Done, LogStore, MetaKey, Record, StorageError};
 
 pub mod chunks;
 mod index;
@@ -58,11 +60,11 @@ pub struct Shared {
 impl Shared {
     // The lock is held only for changes in memory, and a panic cannot leave one of them incomplete.
     fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        self.index.lock()
     }
 
     fn metas(&self) -> MutexGuard<'_, BTreeMap<MetaKey, Bytes>> {
-        self.metas.lock().unwrap_or_else(PoisonError::into_inner)
+        self.metas.lock()
     }
 
     /// Stops the store. Only the first error is kept, because later ones follow from it.
@@ -87,7 +89,7 @@ pub struct SledLog {
     requests: Mutex<Option<SyncSender<Request>>>,
     writer: Option<JoinHandle<()>>,
     /// The lock of the directory, released when the database is closed.
-    lock: Option<DirLock>,
+    lock: Option<FileLock>,
 }
 
 impl SledLog {
@@ -123,13 +125,13 @@ impl SledLog {
 
     /// Keeps the directory locked until the database is closed.
     #[must_use]
-    pub fn holding(mut self, lock: DirLock) -> Self {
+    pub fn holding(mut self, lock: FileLock) -> Self {
         self.lock = Some(lock);
         self
     }
 
     fn requests(&self) -> MutexGuard<'_, Option<SyncSender<Request>>> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
+        self.requests.lock()
     }
 
     fn submit(&self, requests: &Option<SyncSender<Request>>, request: Request) {

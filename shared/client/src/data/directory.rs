@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use serde::Serialize;
 use vivat_proto::convert::dataset::{open_to_wire, shape_from_wire};
 use vivat_proto::convert::job::format_from_wire;
 use vivat_proto::convert::view::{owner_from_wire, shared_from_wire};
@@ -17,28 +18,32 @@ use vivat_shared::job::{HostIdentity, InputFormat};
 use vivat_shared::limits::BLOCKS_LISTED_MAX;
 use vivat_shared::sharing::SharedWith;
 
-use super::data_service;
 use crate::error::ClientError;
-use crate::jobs::timed;
+use crate::json;
 use crate::leader::LeaderClient;
+use crate::services::Data;
 
 /// Number of datasets in one page.
 const DATASETS_LISTED: u32 = 500;
 
 /// A dataset as the leader describes it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct DatasetView {
     /// The dataset's id.
+    #[serde(rename = "dataset_id", serialize_with = "json::text")]
     pub id: DatasetId,
     /// Its name.
     pub name: String,
     /// The format of its records.
+    #[serde(serialize_with = "json::text")]
     pub format: InputFormat,
     /// What `get` creates from it.
+    #[serde(serialize_with = "json::text")]
     pub shape: Shape,
     /// Number of replicas that each block should have.
     pub replicas: u32,
     /// Whether it is complete and visible.
+    #[serde(skip)]
     pub sealed: bool,
     /// Size of its files in bytes.
     pub bytes: u64,
@@ -49,8 +54,10 @@ pub struct DatasetView {
     /// Number of blocks that hold the list of files. They follow the data blocks.
     pub list_blocks: u32,
     /// When its writing began, in milliseconds since 1970.
+    #[serde(rename = "created_at", serialize_with = "json::time")]
     pub created_at_ms: u64,
     /// The job that wrote it, if one did.
+    #[serde(rename = "job_id", serialize_with = "json::some_text")]
     pub job: Option<JobId>,
     /// Blocks with fewer live holders than wanted.
     pub short_blocks: u32,
@@ -60,8 +67,10 @@ pub struct DatasetView {
     pub owner: Option<Name>,
     /// The other clients that may read it; `None` if there are none, or if the caller is not its
     /// owner.
+    #[serde(flatten, serialize_with = "json::sharing")]
     pub shared_with: Option<SharedWith>,
     /// Copies of its blocks that are being made now.
+    #[serde(skip)]
     pub copying: Vec<BlockCopy>,
     /// Copies that its blocks still lack, including copies in progress. Copies on draining workers
     /// do not count, and lost blocks cannot be copied.
@@ -166,12 +175,7 @@ impl LeaderClient {
     /// `InvalidSpec` or `Limit`.
     pub async fn open_dataset(&self, key: &str, spec: &DatasetSpec) -> Result<Opened, ClientError> {
         let request = open_to_wire(key.to_owned(), spec.clone());
-        let answer = self
-            .call_leader(|channel, timeout| {
-                let request = timed(request.clone(), timeout);
-                async move { data_service(channel).open_dataset(request).await }
-            })
-            .await?;
+        let answer = self.ask(Data::open_dataset, request).await?;
         Ok(Opened {
             dataset: DatasetId(answer.dataset),
             idle_ms: answer.idle_ms,
@@ -189,12 +193,7 @@ impl LeaderClient {
             avoid: places.avoid.iter().map(|worker| worker.0).collect(),
             near_host: places.near.0.clone(),
         };
-        let answer = self
-            .call_leader(|channel, timeout| {
-                let request = timed(request.clone(), timeout);
-                async move { data_service(channel).place_blocks(request).await }
-            })
-            .await?;
+        let answer = self.ask(Data::place_blocks, request).await?;
         let (mut copy_tickets, mut write_tickets) = (HashMap::new(), HashMap::new());
         let mut pipelines: Vec<Vec<Holder>> = Vec::with_capacity(answer.pipelines.len());
         for pipeline in answer.pipelines {
@@ -226,12 +225,7 @@ impl LeaderClient {
             first,
             blocks: blocks.iter().cloned().map(Into::into).collect(),
         };
-        let answer = self
-            .call_leader(|channel, timeout| {
-                let request = timed(request.clone(), timeout);
-                async move { data_service(channel).append_blocks(request).await }
-            })
-            .await?;
+        let answer = self.ask(Data::append_blocks, request).await?;
         Ok(answer.blocks)
     }
 
@@ -258,12 +252,7 @@ impl LeaderClient {
             file_count: sealed.file_count,
             bytes: sealed.bytes,
         };
-        let answer = self
-            .call_leader(|channel, timeout| {
-                let request = timed(request.clone(), timeout);
-                async move { data_service(channel).seal_dataset(request).await }
-            })
-            .await?;
+        let answer = self.ask(Data::seal_dataset, request).await?;
         Ok(answer.short_blocks)
     }
 
@@ -273,12 +262,8 @@ impl LeaderClient {
     ///
     /// The same as [`LeaderClient::call`].
     pub async fn abandon_dataset(&self, dataset: DatasetId) -> Result<(), ClientError> {
-        self.call_leader(|channel, timeout| async move {
-            let message = v1::AbandonDatasetRequest { dataset: dataset.0 };
-            let request = timed(message, timeout);
-            data_service(channel).abandon_dataset(request).await
-        })
-        .await?;
+        let message = v1::AbandonDatasetRequest { dataset: dataset.0 };
+        self.ask(Data::abandon_dataset, message).await?;
         Ok(())
     }
 
@@ -313,13 +298,8 @@ impl LeaderClient {
         which: v1::get_dataset_request::Which,
     ) -> Result<(DatasetView, Vec<DatasetFile>), ClientError> {
         let request = v1::GetDatasetRequest { which: Some(which) };
-        let answer = self
-            .call_leader(|channel, timeout| {
-                let request = timed(request.clone(), timeout);
-                async move { data_service(channel).get_dataset(request).await }
-            })
-            .await?;
-        let dataset = required(answer.dataset, "dataset").map_err(ClientError::bad_answer)?;
+        let answer = self.ask(Data::get_dataset, request).await?;
+        let dataset = required(answer.dataset, "dataset")?;
         let files = answer.files.unwrap_or_default().files;
         let files = files.into_iter().map(Into::into).collect();
         Ok((dataset_view(dataset)?, files))
@@ -337,12 +317,7 @@ impl LeaderClient {
                 after: all.last().map(|last| last.name.clone()).unwrap_or_default(),
                 limit: DATASETS_LISTED,
             };
-            let answer = self
-                .call_leader(|channel, timeout| {
-                    let request = timed(request.clone(), timeout);
-                    async move { data_service(channel).list_datasets(request).await }
-                })
-                .await?;
+            let answer = self.ask(Data::list_datasets, request).await?;
             let ends = !answer.more || answer.datasets.is_empty();
             for dataset in answer.datasets {
                 all.push(dataset_view(dataset)?);
@@ -364,17 +339,12 @@ impl LeaderClient {
         first: u32,
         limit: u32,
     ) -> Result<Page<BlockView>, ClientError> {
-        let answer = self
-            .call_leader(|channel, timeout| async move {
-                let message = v1::ListBlocksRequest {
-                    dataset: dataset.0,
-                    first,
-                    limit,
-                };
-                let request = timed(message, timeout);
-                data_service(channel).list_blocks(request).await
-            })
-            .await?;
+        let message = v1::ListBlocksRequest {
+            dataset: dataset.0,
+            first,
+            limit,
+        };
+        let answer = self.ask(Data::list_blocks, message).await?;
         let view = |block| block_view(block, &answer.ticket);
         let items = answer.blocks.into_iter().map(view);
         Ok(Page {
@@ -434,11 +404,7 @@ impl LeaderClient {
             dataset: dataset.0,
             when_unread,
         };
-        self.call_leader(|channel, timeout| {
-            let request = timed(request.clone(), timeout);
-            async move { data_service(channel).remove_dataset(request).await }
-        })
-        .await?;
+        self.ask(Data::remove_dataset, request).await?;
         Ok(())
     }
 }
@@ -450,8 +416,8 @@ fn dataset_view(dataset: v1::Dataset) -> Result<DatasetView, ClientError> {
     Ok(DatasetView {
         id: DatasetId(dataset.dataset),
         name: dataset.name,
-        format: format.map_err(ClientError::bad_answer)?,
-        shape: shape_from_wire(dataset.shape).map_err(ClientError::bad_answer)?,
+        format: format?,
+        shape: shape_from_wire(dataset.shape)?,
         replicas: dataset.replicas,
         sealed: dataset.sealed,
         bytes: dataset.bytes,
@@ -462,9 +428,8 @@ fn dataset_view(dataset: v1::Dataset) -> Result<DatasetView, ClientError> {
         job: (dataset.job > 0).then_some(JobId(dataset.job)),
         short_blocks: dataset.short_blocks,
         lost_blocks: dataset.lost_blocks,
-        owner: owner_from_wire(&dataset.owner).map_err(ClientError::bad_answer)?,
-        shared_with: shared_from_wire(&dataset.shared_with, &dataset.may_change)
-            .map_err(ClientError::bad_answer)?,
+        owner: owner_from_wire(&dataset.owner)?,
+        shared_with: shared_from_wire(&dataset.shared_with, &dataset.may_change)?,
         copying,
         missing_copies: dataset.missing_copies,
         missing_bytes: dataset.missing_bytes,
@@ -472,18 +437,18 @@ fn dataset_view(dataset: v1::Dataset) -> Result<DatasetView, ClientError> {
 }
 
 fn block_copy(copy: v1::BlockCopy) -> Result<BlockCopy, ClientError> {
-    let block = required(copy.block, "block").map_err(ClientError::bad_answer)?;
+    let block = required(copy.block, "block")?;
     Ok(BlockCopy {
-        block: block.try_into().map_err(ClientError::bad_answer)?,
+        block: block.try_into()?,
         from: WorkerId(copy.from),
         to: WorkerId(copy.to),
     })
 }
 
 fn block_view(block: v1::DatasetBlock, ticket: &Bytes) -> Result<BlockView, ClientError> {
-    let summary = required(block.summary, "summary").map_err(ClientError::bad_answer)?;
+    let summary = required(block.summary, "summary")?;
     Ok(BlockView {
-        summary: summary.try_into().map_err(ClientError::bad_answer)?,
+        summary: summary.try_into()?,
         holders: block.holders.into_iter().map(Into::into).collect(),
         lost_holders: block.lost_holders.into_iter().map(WorkerId).collect(),
         ticket: ticket.clone(),

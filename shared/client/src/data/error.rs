@@ -1,8 +1,8 @@
 //! Errors in reading and writing blocks.
 
-use std::fmt;
 use std::time::Duration;
 
+use derive_more::Display;
 use tonic::{Code, Status};
 use vivat_proto::error::detail_of;
 use vivat_proto::v1::error_detail::Kind;
@@ -84,18 +84,13 @@ impl DataError {
 }
 
 /// A worker, and why it couldn't help.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
+#[display("{worker} {problem}")]
 pub struct HolderProblem {
     /// The worker.
     pub worker: WorkerId,
     /// Its problem.
     pub problem: BlockProblem,
-}
-
-impl fmt::Display for HolderProblem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.worker, self.problem)
-    }
 }
 
 /// Why a worker didn't deliver or accept a block.

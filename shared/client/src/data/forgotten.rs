@@ -6,19 +6,19 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use futures_util::future::join_all;
+use serde::Serialize;
 use vivat_proto::v1;
 use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{DatasetId, WorkerId};
 
 use super::audit::Auditor;
-use super::data_service;
 use super::workers::Workers;
 use crate::error::ClientError;
-use crate::jobs::timed;
 use crate::leader::LeaderClient;
+use crate::services::Data;
 
 /// How many copies of blocks a worker has, and their size.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct HeldCopies {
     /// Number of copies.
     pub copies: u64,
@@ -98,16 +98,11 @@ impl LeaderClient {
     ///
     /// The same as [`LeaderClient::call`].
     pub async fn forgotten_datasets(&self) -> Result<Vec<RangeInclusive<DatasetId>>, ClientError> {
-        let answer = self
-            .call_leader(|channel, timeout| async move {
-                let message = v1::ListDatasetsRequest {
-                    after: String::new(),
-                    limit: 1,
-                };
-                let request = timed(message, timeout);
-                data_service(channel).list_datasets(request).await
-            })
-            .await?;
+        let message = v1::ListDatasetsRequest {
+            after: String::new(),
+            limit: 1,
+        };
+        let answer = self.ask(Data::list_datasets, message).await?;
         let ranges = answer.forgotten.into_iter();
         let ranges = ranges.map(|range| DatasetId(range.first)..=DatasetId(range.last));
         Ok(ranges.collect())
@@ -119,10 +114,8 @@ impl LeaderClient {
     ///
     /// The same as [`LeaderClient::call`]. Refused while a master runs an older release.
     pub async fn remove_forgotten(&self, until: DatasetId) -> Result<(), ClientError> {
-        let removed = self.call_leader(|channel, timeout| async move {
-            let request = timed(v1::RemoveForgottenRequest { until: until.0 }, timeout);
-            data_service(channel).remove_forgotten(request).await
-        });
+        let message = v1::RemoveForgottenRequest { until: until.0 };
+        let removed = self.ask(Data::remove_forgotten, message);
         removed
             .await
             .map_err(|error| error.or_too_old("cannot remove forgotten datasets"))?;

@@ -33,32 +33,4 @@ pub use send::{BlockBytes, BlockSender, SendProgress, Sent};
 pub use values::{Value, ValueView};
 pub use workers::Workers;
 
-use tonic::transport::Channel;
-use vivat_proto::v1::block_service_client::BlockServiceClient;
-use vivat_proto::v1::data_service_client::DataServiceClient;
-use vivat_proto::v1::value_service_client::ValueServiceClient;
-use vivat_shared::limits::MESSAGE_BYTES_MAX;
-
-/// Returns a client for the data service, with the message limit in both directions.
-#[must_use]
-pub fn data_service(channel: Channel) -> DataServiceClient<Channel> {
-    DataServiceClient::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-/// Returns a client for the value service, with the message limit in both directions.
-#[must_use]
-pub fn value_service(channel: Channel) -> ValueServiceClient<Channel> {
-    ValueServiceClient::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-/// Returns a client for a worker's block service, with the message limit in both directions.
-#[must_use]
-pub fn block_service(channel: Channel) -> BlockServiceClient<Channel> {
-    BlockServiceClient::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX)
-}
+pub use crate::services::{block_service, data_service, value_service};

@@ -2,10 +2,10 @@
 //! avoids workers that have just failed.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::Status;
 use vivat_proto::error::detail_of;
@@ -72,7 +72,7 @@ impl Placer {
 
     /// Returns a pipeline for a block of this size, or `None` if no worker can take it now.
     pub(crate) async fn next(&self, bytes: u64) -> Result<Option<Vec<Holder>>, ClientError> {
-        if let Some(pipeline) = self.lock().pipelines.pop_front() {
+        if let Some(pipeline) = self.known.lock().pipelines.pop_front() {
             return Ok(Some(pipeline));
         }
         let avoid = self.avoided();
@@ -95,14 +95,14 @@ impl Placer {
             // No worker has room for a block of full size. The last block is usually smaller.
             return Ok(self.ask(1, bytes, avoid).await?.pop());
         }
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         known.pipelines.extend(asked);
         Ok(known.pipelines.pop_front())
     }
 
     /// Returns the leader's refusal, if it last found no worker with room for a block.
     pub(crate) fn no_room(&self) -> Option<ClientError> {
-        self.lock().no_room.clone().map(ClientError::Refused)
+        self.known.lock().no_room.clone().map(ClientError::Refused)
     }
 
     /// Returns a worker outside `holders` that can take another copy of a block of this size.
@@ -121,7 +121,7 @@ impl Placer {
     }
 
     pub(crate) fn avoid(&self, worker: WorkerId) {
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         known.avoided.insert(worker, Instant::now());
         known
             .pipelines
@@ -130,12 +130,12 @@ impl Placer {
 
     /// Returns the ticket with which a client writes the dataset's blocks.
     pub(crate) fn ticket(&self) -> Bytes {
-        self.lock().ticket.clone()
+        self.known.lock().ticket.clone()
     }
 
     /// Returns the tickets with which this worker copies a block of the dataset.
     pub(crate) fn copy_tickets(&self, worker: WorkerId) -> CopyTickets {
-        let known = self.lock();
+        let known = self.known.lock();
         CopyTickets {
             write: known.ticket.clone(),
             read: known.copy_tickets.get(&worker).cloned().unwrap_or_default(),
@@ -145,7 +145,7 @@ impl Placer {
     /// Returns the tickets that the workers of a pipeline use to forward a block, in order. Empty
     /// if the leader has issued none.
     pub(crate) fn write_tickets(&self, hops: &[Holder]) -> Vec<Bytes> {
-        let known = self.lock();
+        let known = self.known.lock();
         let passing_on = hops.iter().take(hops.len().saturating_sub(1));
         let tickets = passing_on.map(|hop| known.write_tickets.get(&hop.worker).cloned());
         tickets.collect::<Option<_>>().unwrap_or_default()
@@ -154,7 +154,7 @@ impl Placer {
     /// Tells the leader that the dataset is still being written. Drops the cached pipelines,
     /// because their tickets may expire before the next block.
     pub(crate) async fn keep_alive(&self) -> Result<(), ClientError> {
-        self.lock().pipelines.clear();
+        self.known.lock().pipelines.clear();
         self.ask(1, self.block_bytes, &[]).await?;
         Ok(())
     }
@@ -175,7 +175,7 @@ impl Placer {
         };
         match self.client.place_blocks(&places).await {
             Ok(placed) => {
-                let mut known = self.lock();
+                let mut known = self.known.lock();
                 known.no_room = None;
                 known.ticket = placed.ticket;
                 known.copy_tickets.extend(placed.copy_tickets);
@@ -185,7 +185,7 @@ impl Placer {
             Err(ClientError::Refused(status))
                 if matches!(detail_of(&status), Some(Kind::NoRoom(_))) =>
             {
-                self.lock().no_room = Some(status);
+                self.known.lock().no_room = Some(status);
                 Ok(Vec::new())
             }
             Err(error) => Err(error),
@@ -193,16 +193,10 @@ impl Placer {
     }
 
     fn avoided(&self) -> Vec<WorkerId> {
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         known
             .avoided
             .retain(|_, since| since.elapsed() < AVOIDED_FOR);
         known.avoided.keys().copied().collect()
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Known> {
-        // Nothing panics between two related changes, so the value is consistent even if the lock
-        // was poisoned.
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -13,11 +13,11 @@ use vivat_shared::dataset::Holder;
 use vivat_shared::ids::{AttemptId, JobId};
 use vivat_shared::logs::{log_dataset, running_log_block};
 
+use super::Workers;
 use super::error::BlockProblem;
-use super::{Workers, data_service};
 use crate::error::ClientError;
-use crate::jobs::timed;
 use crate::leader::LeaderClient;
+use crate::services::{Data, timed};
 
 /// Time limit for a worker, which has the text in memory.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,17 +31,12 @@ impl LeaderClient {
     /// The same as [`LeaderClient::call`]. A leader of an older release refuses with
     /// `UnknownDataset` if no attempt has left a log yet.
     pub async fn log_ticket(&self, job: JobId) -> Result<Bytes, ClientError> {
-        let answer = self
-            .call_leader(|channel, timeout| async move {
-                let message = v1::ListBlocksRequest {
-                    dataset: log_dataset(job).0,
-                    first: 0,
-                    limit: 1,
-                };
-                let request = timed(message, timeout);
-                data_service(channel).list_blocks(request).await
-            })
-            .await?;
+        let message = v1::ListBlocksRequest {
+            dataset: log_dataset(job).0,
+            first: 0,
+            limit: 1,
+        };
+        let answer = self.ask(Data::list_blocks, message).await?;
         Ok(answer.ticket)
     }
 }

@@ -1,14 +1,15 @@
 //! Requests to the leader about named values, using domain types.
 
 use bytes::Bytes;
+use serde::Serialize;
 use vivat_proto::convert::view::owner_from_wire;
 use vivat_proto::v1;
 use vivat_shared::identity::Name;
 
-use super::value_service;
 use crate::error::ClientError;
-use crate::jobs::timed;
+use crate::json;
 use crate::leader::LeaderClient;
+use crate::services::Values;
 
 /// Number of values in one page.
 const VALUES_LISTED: u32 = 500;
@@ -25,7 +26,7 @@ pub struct Value {
 }
 
 /// A named value without its bytes.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ValueView {
     /// Its name.
     pub name: String,
@@ -34,8 +35,10 @@ pub struct ValueView {
     /// Number of its bytes.
     pub bytes: u64,
     /// When it was written, in milliseconds since 1970.
+    #[serde(rename = "written_at", serialize_with = "json::time")]
     pub written_at_ms: u64,
     /// The client that owns it; `None` if the cluster runs without certificates.
+    #[serde(skip)]
     pub owner: Option<Name>,
 }
 
@@ -61,12 +64,7 @@ impl LeaderClient {
             value,
             expect_version,
         };
-        let answer = self
-            .call_leader(|channel, timeout| {
-                let request = timed(request.clone(), timeout);
-                async move { value_service(channel).put_value(request).await }
-            })
-            .await?;
+        let answer = self.ask(Values::put_value, request).await?;
         Ok(answer.version)
     }
 
@@ -79,12 +77,7 @@ impl LeaderClient {
         let request = v1::GetValueRequest {
             name: name.to_owned(),
         };
-        let answer = self
-            .call_leader(|channel, timeout| {
-                let request = timed(request.clone(), timeout);
-                async move { value_service(channel).get_value(request).await }
-            })
-            .await?;
+        let answer = self.ask(Values::get_value, request).await?;
         Ok(Value {
             bytes: answer.value,
             version: answer.version,
@@ -109,11 +102,7 @@ impl LeaderClient {
             name: name.to_owned(),
             expect_version,
         };
-        self.call_leader(|channel, timeout| {
-            let request = timed(request.clone(), timeout);
-            async move { value_service(channel).remove_value(request).await }
-        })
-        .await?;
+        self.ask(Values::remove_value, request).await?;
         Ok(())
     }
 
@@ -129,16 +118,11 @@ impl LeaderClient {
                 after: all.last().map(|last| last.name.clone()).unwrap_or_default(),
                 limit: VALUES_LISTED,
             };
-            let answer = self
-                .call_leader(|channel, timeout| {
-                    let request = timed(request.clone(), timeout);
-                    async move { value_service(channel).list_values(request).await }
-                })
-                .await?;
+            let answer = self.ask(Values::list_values, request).await?;
             let ends = !answer.more || answer.values.is_empty();
             for value in answer.values {
                 all.push(ValueView {
-                    owner: owner_from_wire(&value.owner).map_err(ClientError::bad_answer)?,
+                    owner: owner_from_wire(&value.owner)?,
                     name: value.name,
                     version: value.version,
                     bytes: value.bytes,

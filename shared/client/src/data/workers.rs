@@ -18,9 +18,9 @@ use super::error::BlockProblem;
 use super::place::CopyTickets;
 use crate::channels::Channels;
 use crate::error::ClientError;
-use crate::jobs::timed;
 use crate::leader::LeaderClient;
 use crate::options::ClientOptions;
+use crate::services::timed;
 
 /// Longer than for masters, because a worker with a busy disk answers late. Dead workers are still
 /// noticed.

@@ -16,11 +16,11 @@ use vivat_proto::v1;
 use vivat_shared::identity::Identity;
 use vivat_shared::joining::Digest;
 
-use super::{digest, enrolment_service};
+use super::digest;
 use crate::error::ClientError;
-use crate::jobs::timed;
 use crate::leader::LeaderClient;
 use crate::options::ClientOptions;
+use crate::services::Enrolment;
 
 /// Maximum number of tries at the exchange. A new leader doesn't know exchanges that the previous
 /// leader began.
@@ -70,12 +70,7 @@ pub async fn join_by_token(
         secret: token.secret.bytes().to_vec().into(),
         applicant: Some(applicant(identity, pending.request()?)),
     };
-    let answer = client
-        .call_leader(|channel, timeout| {
-            let request = timed(request.clone(), timeout);
-            async move { enrolment_service(channel).join_cluster(request).await }
-        })
-        .await?;
+    let answer = client.ask(Enrolment::join_cluster, request).await?;
     let authority = String::from_utf8(answer.authority.to_vec())
         .map_err(|_| ClientError::bad_answer("the authority isn't UTF-8"))?;
     let credentials = answer.credentials.unwrap_or_default();
@@ -100,13 +95,8 @@ pub async fn join_by_password(
     let seen = FirstSeen::unknown();
     let client = stranger(masters, &seen, options);
     let pending = PendingCredential::new()?;
-    let salt = client
-        .call_leader(|channel, timeout| {
-            let request = timed(v1::GetPartySaltRequest {}, timeout);
-            async move { enrolment_service(channel).get_party_salt(request).await }
-        })
-        .await?
-        .salt;
+    let message = v1::GetPartySaltRequest {};
+    let salt = client.ask(Enrolment::get_party_salt, message).await?.salt;
     let salt = salt[..]
         .try_into()
         .map_err(|_| ClientError::bad_answer("the salt has the wrong length"))?;
@@ -141,12 +131,7 @@ async fn exchange(
     let request = v1::GreetPartyRequest {
         message: message.into(),
     };
-    let answered = client
-        .call_leader(|channel, timeout| {
-            let request = timed(request.clone(), timeout);
-            async move { enrolment_service(channel).greet_party(request).await }
-        })
-        .await?;
+    let answered = client.ask(Enrolment::greet_party, request).await?;
     let common = greeting.finish(&answered.message)?;
     let proof = common.prove(Side::Joiner, &said(identity, signing_request));
     let request = v1::JoinPartyRequest {
@@ -154,12 +139,7 @@ async fn exchange(
         proof: proof.into(),
         applicant: Some(applicant(identity, signing_request.to_vec())),
     };
-    let joined = client
-        .call_leader(|channel, timeout| {
-            let request = timed(request.clone(), timeout);
-            async move { enrolment_service(channel).join_party(request).await }
-        })
-        .await?;
+    let joined = client.ask(Enrolment::join_party, request).await?;
     Ok(Exchanged { common, joined })
 }
 

@@ -5,33 +5,26 @@ mod renew;
 
 use std::time::Duration;
 
-use tonic::transport::Channel;
+use serde::Serialize;
 use vivat_identity::Secret;
 use vivat_identity::party::PasswordKey;
 use vivat_proto::v1;
-use vivat_proto::v1::enrolment_service_client::EnrolmentServiceClient;
 use vivat_shared::caller::Principal;
 use vivat_shared::identity::{Name, Role};
 use vivat_shared::joining::{Digest, TokenId};
-use vivat_shared::limits::MESSAGE_BYTES_MAX;
 
 use crate::error::ClientError;
-use crate::jobs::timed;
+use crate::json;
 use crate::leader::LeaderClient;
+use crate::services::Enrolment;
 
 pub use join::{JoinError, Joined, join_by_password, join_by_token};
 pub use renew::{keep_renewed, renew};
 
+pub use crate::services::enrolment_service;
+
 /// Number of members in one page.
 const MEMBERS_LISTED: u32 = 500;
-
-/// Returns a client for the enrolment service, with the message limit in both directions.
-#[must_use]
-pub fn enrolment_service(channel: Channel) -> EnrolmentServiceClient<Channel> {
-    EnrolmentServiceClient::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX)
-}
 
 /// The settings of a new token.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,50 +40,61 @@ pub struct NewToken {
 }
 
 /// A token as the leader describes it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct TokenView {
     /// The token's id.
+    #[serde(rename = "token_id", serialize_with = "json::text")]
     pub token: TokenId,
     /// The role that it grants: `worker`, `client/submit`.
     pub role: String,
     /// The only name that may join; empty for any.
+    #[serde(serialize_with = "json::unless_empty")]
     pub name: String,
     /// How many uses are left.
     pub uses_left: u32,
     /// How long it is valid.
+    #[serde(rename = "lasts_ms", serialize_with = "json::millis")]
     pub lasts: Duration,
     /// When it was created, in milliseconds since 1970.
+    #[serde(rename = "created_at", serialize_with = "json::time")]
     pub created_at_ms: u64,
     /// `usable`, or why it can't be used.
     pub state: String,
 }
 
 /// A member of the cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct MemberView {
     /// `worker/attic`, `client/alice`.
     pub member: String,
     /// The role: `worker`, `client/submit`; empty if the member hasn't connected yet.
+    #[serde(serialize_with = "json::unless_empty")]
     pub role: String,
     /// When it became known, in milliseconds since 1970.
+    #[serde(rename = "since", serialize_with = "json::time")]
     pub since_ms: u64,
     /// The token that it joined with.
+    #[serde(rename = "token_id", serialize_with = "json::some_text")]
     pub token: Option<TokenId>,
     /// Whether its requests are refused.
+    #[serde(rename = "revoked")]
     pub shut_out: bool,
     /// Its keys. Leaders of release 0.1.0 send none.
     pub keys: Vec<KeyView>,
 }
 
 /// A key of a member.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct KeyView {
     /// SHA-256 of the public key.
+    #[serde(serialize_with = "json::text")]
     pub key: Digest,
     /// When the member joined with it or was first seen using it, in milliseconds since 1970.
+    #[serde(rename = "since", serialize_with = "json::time")]
     pub since_ms: u64,
     /// When it was last used. The recorded time may lag by up to an hour. `None` if it wasn't used
     /// after `since_ms`.
+    #[serde(rename = "last_used", serialize_with = "json::some_time")]
     pub used_ms: Option<u64>,
     /// Whether requests with it are refused.
     pub revoked: bool,
@@ -131,12 +135,7 @@ impl LeaderClient {
             uses: token.uses,
             ttl_ms: u64::try_from(token.ttl.as_millis()).unwrap_or(u64::MAX),
         };
-        let answer = self
-            .call_leader(|channel, timeout| {
-                let request = timed(request.clone(), timeout);
-                async move { enrolment_service(channel).create_token(request).await }
-            })
-            .await?;
+        let answer = self.ask(Enrolment::create_token, request).await?;
         Ok(TokenId(answer.token))
     }
 
@@ -146,12 +145,8 @@ impl LeaderClient {
     ///
     /// The same as [`LeaderClient::call`].
     pub async fn list_tokens(&self) -> Result<Vec<TokenView>, ClientError> {
-        let answer = self
-            .call_leader(|channel, timeout| {
-                let request = timed(v1::ListTokensRequest {}, timeout);
-                async move { enrolment_service(channel).list_tokens(request).await }
-            })
-            .await?;
+        let message = v1::ListTokensRequest {};
+        let answer = self.ask(Enrolment::list_tokens, message).await?;
         let view = |token: v1::Token| TokenView {
             token: TokenId(token.token),
             role: token.role,
@@ -170,11 +165,8 @@ impl LeaderClient {
     ///
     /// The same as [`LeaderClient::call`]. Refused with `NOT_FOUND` if there is no such token.
     pub async fn revoke_token(&self, token: TokenId) -> Result<(), ClientError> {
-        self.call_leader(|channel, timeout| {
-            let request = timed(v1::RevokeTokenRequest { token: token.0 }, timeout);
-            async move { enrolment_service(channel).revoke_token(request).await }
-        })
-        .await?;
+        let message = v1::RevokeTokenRequest { token: token.0 };
+        self.ask(Enrolment::revoke_token, message).await?;
         Ok(())
     }
 
@@ -209,11 +201,7 @@ impl LeaderClient {
 
     async fn change_party(&self, party: Option<v1::Party>) -> Result<(), ClientError> {
         let request = v1::SetPartyRequest { party };
-        self.call_leader(|channel, timeout| {
-            let request = timed(request.clone(), timeout);
-            async move { enrolment_service(channel).set_party(request).await }
-        })
-        .await?;
+        self.ask(Enrolment::set_party, request).await?;
         Ok(())
     }
 
@@ -223,12 +211,8 @@ impl LeaderClient {
     ///
     /// The same as [`LeaderClient::call`].
     pub async fn party(&self) -> Result<Option<Vec<String>>, ClientError> {
-        let answer = self
-            .call_leader(|channel, timeout| {
-                let request = timed(v1::GetPartyRequest {}, timeout);
-                async move { enrolment_service(channel).get_party(request).await }
-            })
-            .await?;
+        let message = v1::GetPartyRequest {};
+        let answer = self.ask(Enrolment::get_party, message).await?;
         Ok(answer.exists.then_some(answer.invited))
     }
 
@@ -242,11 +226,7 @@ impl LeaderClient {
             member: who.to_string(),
             shut_out,
         };
-        self.call_leader(|channel, timeout| {
-            let request = timed(request.clone(), timeout);
-            async move { enrolment_service(channel).shut_out_member(request).await }
-        })
-        .await?;
+        self.ask(Enrolment::shut_out_member, request).await?;
         Ok(())
     }
 
@@ -268,12 +248,9 @@ impl LeaderClient {
             key: key.0.to_vec().into(),
             revoked,
         };
-        self.call_leader(|channel, timeout| {
-            let request = timed(request.clone(), timeout);
-            async move { enrolment_service(channel).revoke_key(request).await }
-        })
-        .await
-        .map_err(|error| error.or_too_old("cannot revoke a single key"))?;
+        self.ask(Enrolment::revoke_key, request)
+            .await
+            .map_err(|error| error.or_too_old("cannot revoke a single key"))?;
         Ok(())
     }
 
@@ -290,12 +267,7 @@ impl LeaderClient {
                 after: after.unwrap_or_default(),
                 limit: MEMBERS_LISTED,
             };
-            let answer = self
-                .call_leader(|channel, timeout| {
-                    let request = timed(request.clone(), timeout);
-                    async move { enrolment_service(channel).list_members(request).await }
-                })
-                .await?;
+            let answer = self.ask(Enrolment::list_members, request).await?;
             let ends = !answer.more || answer.members.is_empty();
             all.extend(answer.members.into_iter().map(|member| MemberView {
                 member: member.member,

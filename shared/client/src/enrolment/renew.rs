@@ -8,11 +8,10 @@ use vivat_identity::{
 };
 use vivat_proto::v1;
 
-use super::enrolment_service;
 use super::join::{JoinError, applicant};
-use crate::jobs::timed;
 use crate::leader::LeaderClient;
 use crate::options::ClientOptions;
+use crate::services::Enrolment;
 
 /// Longest pause between two checks of the clock, and between two tries.
 const LOOK: Duration = Duration::from_secs(10);
@@ -50,12 +49,7 @@ pub async fn renew(
     let request = v1::RenewCertificateRequest {
         applicant: Some(applicant(credential.identity(), pending.request()?)),
     };
-    let answer = client
-        .call_leader(|channel, timeout| {
-            let request = timed(request.clone(), timeout);
-            async move { enrolment_service(channel).renew_certificate(request).await }
-        })
-        .await?;
+    let answer = client.ask(Enrolment::renew_certificate, request).await?;
     let certificate = answer.credentials.unwrap_or_default().certificate;
     let certificate = CertificateDer::from(certificate.to_vec());
     Ok(pending.accept(certificate, credential.authority().clone())?)

@@ -6,13 +6,12 @@
 //! limited too, and a connection without a certificate is closed after a short time in any case.
 
 use std::collections::VecDeque;
-use std::fmt;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use std::{fmt, io};
 
 use futures_util::StreamExt;
 use rustls::ServerConfig;
@@ -28,7 +27,7 @@ use vivat_shared::caller::Holder;
 
 use super::{Connection, Incoming};
 use crate::connection_counts::{ConnectionCounts, Member};
-use crate::peer::{Peer, Authentication};
+use crate::peer::{Authentication, Peer};
 use crate::transport::Stream;
 
 /// Deadline of a handshake: a thousand times what it usually takes.

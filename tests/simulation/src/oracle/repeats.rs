@@ -18,7 +18,7 @@ impl Oracle {
     /// Returns true if the attempts of a job's maps differ, and the masters look for that.
     pub(super) fn varies(&self, job: JobId) -> bool {
         let nature = self.reference.job(job).map(|job| Nature::of(&job.spec));
-        nature == Some(Nature::Varying) && self.reference.level() >= Level::CHECKED_MAPS
+        nature == Some(Nature::Varying) && self.reference.level() >= Level::V0_3
     }
 
     /// Compares an accepted attempt with the other accepted reduces of its round.

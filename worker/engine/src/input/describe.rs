@@ -6,7 +6,7 @@ use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{Reading, TableFormat};
 
 use super::reader::InputOpener;
-use super::typed::{Opened, begins_like_parquet};
+use super::typed::{Opened, typed_format};
 use super::{
     Input, InputError, InputOptions, PeekedReader, TABLE_FRONT_BYTES, csv_header, dialect, json,
     name_of, of_input, recognize, rows, text, unpacked,
@@ -189,9 +189,9 @@ pub fn describe(
     let failed = |error| of_input(&file.display, error);
     let raw = opener.open(file).map_err(failed)?;
     let (front, compressions) = unpacked(raw, name_of(file), TABLE_FRONT_BYTES).map_err(failed)?;
-    let is_parquet = begins_like_parquet(front.front()) && compressions.is_empty();
-    if is_parquet || reading.table == TableFormat::Parquet {
-        return from_parquet(file, opener, bytes_max);
+    let found = typed_format(front.front()).filter(|_| compressions.is_empty());
+    if let Some(table) = found.or(Some(reading.table).filter(|it| it.is_typed())) {
+        return describe_typed(file, opener, table, bytes_max);
     }
     let of_text = text::encoding_of(front.front(), reading.encoding.as_deref());
     let encoding = of_text.map_err(|it| failed(InputError::Problem(it)))?;
@@ -270,8 +270,8 @@ pub fn table_format_of(
     let failed = |error| of_input(&file.display, error);
     let raw = opener.open(file).map_err(failed)?;
     let raw = PeekedReader::new(raw, TABLE_FRONT_BYTES).map_err(failed)?;
-    if begins_like_parquet(raw.front()) {
-        return Ok(Some(TableFormat::Parquet));
+    if let Some(format) = typed_format(raw.front()) {
+        return Ok(Some(format));
     }
     let options = InputOptions {
         format: InputFormat::Text,
@@ -307,9 +307,10 @@ pub(super) fn find_format(
     Ok((delimiter.map(|_| TableFormat::Csv), delimiter))
 }
 
-fn from_parquet(
+fn describe_typed(
     file: &InputFile,
     opener: &dyn InputOpener,
+    table: TableFormat,
     bytes_max: u64,
 ) -> Result<Description, EngineError> {
     let opened = opener.open(file).and_then(Opened::new);
@@ -317,7 +318,7 @@ fn from_parquet(
     let (rows, kinds) = (opened.rows_before(u64::MAX), opened.file.columns);
     let mut described = Description {
         format: InputFormat::Csv,
-        table: TableFormat::Parquet,
+        table,
         compressions: Vec::new(),
         encoding: None,
         delimiter: None,
@@ -333,7 +334,7 @@ fn from_parquet(
         bad_records: 0,
     };
     let reading = Reading {
-        table: TableFormat::Parquet,
+        table,
         ..Reading::default()
     };
     look(file, opener, &reading, bytes_max, &mut described)?;

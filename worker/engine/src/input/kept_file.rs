@@ -8,9 +8,10 @@
 
 use std::fs::{self, File, Metadata};
 use std::os::unix::fs::MetadataExt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use vivat_shared::attempt::InputFile;
 
 use super::file::{LocalFile, LocalFiles};
@@ -87,7 +88,7 @@ impl KeptFile {
 
     fn lock(&self) -> MutexGuard<'_, Option<Kept>> {
         // A panic cannot leave the file half changed.
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.kept.lock()
     }
 }
 

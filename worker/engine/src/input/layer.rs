@@ -6,8 +6,9 @@
 use std::fmt;
 use std::io::{self, Read};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use vivat_shared::attempt::SkippedRecord;
 
 use super::json::BadLines;
@@ -226,8 +227,7 @@ impl Below {
     }
 
     fn lock(&self) -> MutexGuard<'_, Source> {
-        // A panic in the decoder ends the attempt, so poisoning does not matter.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -40,7 +40,7 @@ use std::path::Path;
 use vivat_mapreduce::BYTE_ORDER_MARK;
 use vivat_shared::attempt::{InputFile, InputOrigin, SkippedRecord};
 use vivat_shared::job::InputFormat;
-use vivat_shared::reading::{Reading, TableFormat};
+use vivat_shared::reading::{Layout, Reading, TableFormat};
 
 use self::layer::{Layer, PeekedReader};
 use self::split_lines::SplitLines;
@@ -153,9 +153,9 @@ impl<'t> Input<'t> {
         let open = || {
             let mut reader = opener.open(planned)?;
             reader.check()?;
-            let layer = match reading.table {
-                TableFormat::Parquet => Opened::new(reader)?.into_table(&range, reading)?,
-                TableFormat::Log | TableFormat::JsonLines | TableFormat::Csv => {
+            let layer = match reading.table.layout() {
+                Layout::Typed(_) => Opened::new(reader)?.into_table(&range, reading)?,
+                Layout::Log | Layout::JsonLines | Layout::Csv => {
                     let lines = SplitLines::new(reader, range)?;
                     let start = lines.start();
                     of_lines(Box::new(lines), planned, reading, start)?
@@ -275,8 +275,8 @@ pub fn is_indivisible(
     opener: &dyn InputOpener,
     options: InputOptions<'_>,
 ) -> Result<bool, EngineError> {
-    let options = match (options.is_converted(), options.reading.table) {
-        (true, TableFormat::Parquet) => return Ok(false),
+    let options = match (options.is_converted(), options.reading.table.layout()) {
+        (true, Layout::Typed(_)) => return Ok(false),
         // Lines can be cut before they are converted.
         (true, _) => InputOptions {
             format: InputFormat::Text,
@@ -344,7 +344,7 @@ fn layers(
     options: InputOptions<'_>,
 ) -> Result<(Box<dyn InputReader>, usize), InputError> {
     let bytes = front_bytes(options.format);
-    if options.is_converted() && options.reading.table == TableFormat::Parquet {
+    if options.is_converted() && options.reading.table.is_typed() {
         let table = Opened::new(reader)?.into_table(&(0..u64::MAX), options.reading)?;
         return Ok((Box::new(table), 0));
     }
@@ -422,13 +422,13 @@ fn of_lines(
     reading: &Reading,
     start: u64,
 ) -> Result<Layer, InputError> {
-    match reading.table {
-        TableFormat::JsonLines => {
+    match reading.table.layout() {
+        Layout::JsonLines => {
             let columns = csv::planned_columns(planned)?;
             Ok(json::as_table(lines, columns, reading, start))
         }
         // CSV is not converted, and Parquet has no lines, so neither comes here.
-        TableFormat::Log | TableFormat::Csv | TableFormat::Parquet => {
+        Layout::Log | Layout::Csv | Layout::Typed(_) => {
             let split = logs::Split {
                 start,
                 header: &planned.header,

@@ -1,7 +1,7 @@
 //! Recognizes tables that are not CSV by their first lines.
 
 use vivat_mapreduce::BYTE_ORDER_MARK;
-use vivat_shared::reading::{Reading, TableFormat};
+use vivat_shared::reading::{Layout, Reading, TableFormat};
 
 use super::json;
 use crate::error::InputProblem;
@@ -35,10 +35,10 @@ pub(super) fn refuse_others(front: &[u8], reading: &Reading) -> Result<(), Input
     if reading.delimiter.is_some() || reading.no_header || reading.as_is {
         return Ok(());
     }
-    let (what, advice) = match format_of(front) {
-        Some(TableFormat::JsonLines) => ("a table of JSON objects", "add --format jsonl"),
-        Some(TableFormat::Log) => ("a log", "add --format log"),
-        Some(TableFormat::Csv | TableFormat::Parquet) | None => return Ok(()),
+    let (what, advice) = match format_of(front).map(TableFormat::layout) {
+        Some(Layout::JsonLines) => ("a table of JSON objects", "add --format jsonl"),
+        Some(Layout::Log) => ("a log", "add --format log"),
+        Some(Layout::Csv | Layout::Typed(_)) | None => return Ok(()),
     };
     Err(InputProblem::Foreign { what, advice })
 }

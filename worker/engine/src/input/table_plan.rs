@@ -6,7 +6,7 @@ use std::ops::Range;
 use vivat_mapreduce::{CsvHeader, CsvScanner};
 use vivat_shared::attempt::InputFile;
 use vivat_shared::job::InputFormat;
-use vivat_shared::reading::{Reading, TableFormat};
+use vivat_shared::reading::{Layout, Reading};
 
 use super::csv::{CSV_HEADER_BYTES_MAX, READ_BYTES, csv_header, table};
 use super::typed::Opened;
@@ -39,22 +39,20 @@ pub fn plan_table(
     stopped: &dyn Fn() -> bool,
 ) -> Result<Option<TablePlan>, EngineError> {
     let failed = |error| of_input(&file.display, error);
-    let (header, cuts) = match reading.table {
-        TableFormat::Csv => return Ok(None),
-        TableFormat::Parquet => {
+    let (header, cuts) = match reading.table.layout() {
+        Layout::Csv => return Ok(None),
+        Layout::Typed(_) => {
             let opened = opener.open(file).and_then(Opened::new).map_err(failed)?;
             (opened.header(), Some(opened.cuts(split_bytes)))
         }
-        TableFormat::Log if reading.log_pattern.is_none() => {
+        Layout::Log if reading.log_pattern.is_none() => {
             match log_header(file, opener, reading, true, stopped)? {
                 (header, true) => (header, None),
                 (_, false) => return Ok(None),
             }
         }
-        TableFormat::JsonLines if !file.header.is_empty() => (file.header.clone(), None),
-        TableFormat::Log | TableFormat::JsonLines => {
-            (header_of(file, opener, reading, stopped)?, None)
-        }
+        Layout::JsonLines if !file.header.is_empty() => (file.header.clone(), None),
+        Layout::Log | Layout::JsonLines => (header_of(file, opener, reading, stopped)?, None),
     };
     let fits = header.len() <= CSV_HEADER_BYTES_MAX;
     Ok(fits.then_some(TablePlan { header, cuts }))
@@ -98,17 +96,17 @@ fn header_of(
     reading: &Reading,
     stopped: &dyn Fn() -> bool,
 ) -> Result<Vec<u8>, EngineError> {
-    let header = match reading.table {
-        TableFormat::Csv => Ok(Vec::new()),
-        TableFormat::Parquet => opener
+    let header = match reading.table.layout() {
+        Layout::Csv => Ok(Vec::new()),
+        Layout::Typed(_) => opener
             .open(file)
             .and_then(Opened::new)
             .map(|it| it.header()),
-        TableFormat::Log => match &reading.log_pattern {
+        Layout::Log => match &reading.log_pattern {
             Some(pattern) => logs::pattern_header(pattern).map_err(InputError::Problem),
             None => Ok(log_header(file, opener, reading, false, stopped)?.0),
         },
-        TableFormat::JsonLines => {
+        Layout::JsonLines => {
             let columns = json::columns_of(file, opener, reading, u64::MAX, stopped)?;
             // A file without records still needs a header: one column without a name.
             json::header_of(&columns)
@@ -162,9 +160,9 @@ pub fn csv_line_of(
     }
     let with_columns = with_columns(file, opener, options, &|| false).ok()?;
     let file = with_columns.as_ref().unwrap_or(file);
-    let before = match (split.start, reading.table) {
+    let before = match (split.start, reading.table.layout()) {
         (0, _) => 0,
-        (start, TableFormat::Parquet) => Opened::new(opener.open(file).ok()?)
+        (start, Layout::Typed(_)) => Opened::new(opener.open(file).ok()?)
             .ok()?
             .rows_before(start),
         (start, _) => lines_before(file, opener, start)?,

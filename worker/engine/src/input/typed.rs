@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::ops::Range;
 use std::sync::OnceLock;
 
-use vivat_shared::reading::Reading;
+use vivat_shared::reading::{Reading, TableFormat};
 
 use super::layer::{Below, Layer, PeekedReader, Rewrite, unexpected};
 use super::reader::{InputError, InputReader};
@@ -15,11 +15,11 @@ use super::rows::header;
 use crate::error::InputProblem;
 use crate::scalar::ValueKind;
 
-/// How every Parquet file begins.
-const MAGIC: &[u8] = b"PAR1";
+/// No format has longer magic bytes.
+const MAGIC_BYTES_MAX: usize = 8;
 
 /// Reads what a file says about its columns and rows.
-pub type OpenTyped = fn(StoredBytes) -> io::Result<TypedFile>;
+pub type OpenTyped = fn(TableFormat, StoredBytes) -> io::Result<TypedFile>;
 
 /// Appends the next rows as lines of CSV. Returns false after the last one.
 pub type TextRows = Box<dyn FnMut(&mut Vec<u8>) -> io::Result<bool> + Send>;
@@ -78,13 +78,14 @@ impl Read for StoredBytes {
     }
 }
 
-/// Returns true if a file begins like Parquet. The magic bytes alone do not tell, because a text
-/// may begin with them. In Parquet, a binary header or length follows.
+/// Returns the binary format of a file that begins with `front`. A text may begin with the same
+/// letters, so a control character must follow them.
 #[must_use]
-pub fn begins_like_parquet(front: &[u8]) -> bool {
+pub fn typed_format(front: &[u8]) -> Option<TableFormat> {
     let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
-    let rest = front.strip_prefix(MAGIC).unwrap_or_default();
-    rest.iter().take(size_of::<u32>()).any(is_binary)
+    let (format, rest) = TableFormat::from_magic(front)?;
+    let mut next = rest.iter().take(size_of::<u32>());
+    next.any(is_binary).then_some(format)
 }
 
 pub(super) struct Opened {
@@ -95,18 +96,22 @@ pub(super) struct Opened {
 impl Opened {
     pub(super) fn new(reader: Box<dyn InputReader>) -> Result<Self, InputError> {
         let foreign = |what, advice| InputError::Problem(InputProblem::Foreign { what, advice });
-        let reader = PeekedReader::new(reader, MAGIC.len())?;
-        if reader.front() != MAGIC || reader.length().is_none() {
+        let reader = PeekedReader::new(reader, MAGIC_BYTES_MAX)?;
+        let Some(((format, _), _)) = TableFormat::from_magic(reader.front()).zip(reader.length())
+        else {
             let advice = "leave out --format parquet, or say what it is, like --format jsonl";
             return Err(foreign("not a Parquet file", advice));
-        }
+        };
         let lacking = || foreign("a Parquet file", "this binary has no decoder for it");
         let open = OPEN.get().ok_or_else(lacking)?;
         let below = Below::new(Box::new(reader));
-        let file = open(StoredBytes {
-            below: below.clone(),
-            offset: 0,
-        });
+        let file = open(
+            format,
+            StoredBytes {
+                below: below.clone(),
+                offset: 0,
+            },
+        );
         let file = file.map_err(|error| below.error(|| unexpected(&error)))?;
         Ok(Self { below, file })
     }

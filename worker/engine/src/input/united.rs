@@ -14,7 +14,7 @@ use memchr::memchr;
 use vivat_mapreduce::{Block, CsvHeader, CsvRow, Framing, MapContext, ProgramError};
 use vivat_shared::attempt::InputFile;
 use vivat_shared::limits::CSV_HEADER_BYTES_MAX;
-use vivat_shared::reading::TableFormat;
+use vivat_shared::reading::{Layout, TableFormat};
 
 use super::rows::write_row;
 use super::written_row;
@@ -62,10 +62,10 @@ impl UnitedTables {
     /// Returns true if this module unites the columns of files in this format.
     #[must_use]
     pub fn unite(format: TableFormat) -> bool {
-        match format {
-            TableFormat::Csv | TableFormat::Log | TableFormat::Parquet => true,
+        match format.layout() {
+            Layout::Csv | Layout::Log | Layout::Typed(_) => true,
             // The plan finds one set of columns for all JSON files.
-            TableFormat::JsonLines => false,
+            Layout::JsonLines => false,
         }
     }
 

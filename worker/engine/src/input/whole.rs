@@ -8,7 +8,7 @@ use vivat_mapreduce::{CsvFields, CsvHeader, CsvRow, Record};
 use vivat_shared::attempt::{Counters, InputFile, InputOrigin, SplitRange};
 use vivat_shared::job::InputFormat;
 use vivat_shared::passed_over::PassedOver;
-use vivat_shared::reading::{Reading, TableFormat};
+use vivat_shared::reading::{Layout, Reading, TableFormat};
 
 use super::describe::{ResultKind, find_format};
 use super::table_plan::lines_before;
@@ -66,8 +66,8 @@ impl WholeFile {
     pub fn format(&self, reading: &Reading) -> Result<Option<TableFormat>, EngineError> {
         let raw = self.opener.open(&self.file);
         let raw = raw.and_then(|raw| PeekedReader::new(raw, TABLE_FRONT_BYTES));
-        if typed::begins_like_parquet(raw.map_err(|error| self.error(error))?.front()) {
-            return Ok(Some(TableFormat::Parquet));
+        if let Some(format) = typed::typed_format(raw.map_err(|error| self.error(error))?.front()) {
+            return Ok(Some(format));
         }
         let input = Input::open(
             &self.file,
@@ -136,16 +136,14 @@ impl WholeFile {
         let stopped = &|| cancel.is_cancelled();
         let step = usize::try_from(split_bytes.max(1)).unwrap_or(usize::MAX);
         let anywhere = (0..file.bytes).step_by(step).skip(1);
-        let cuts = match format {
+        let cuts = match format.map(TableFormat::layout) {
             // Finding the ends of its records would mean to fetch it twice.
-            Some(TableFormat::Csv) if matches!(file.origin, InputOrigin::Remote { .. }) => {
-                Vec::new()
-            }
-            Some(TableFormat::Csv) => {
+            Some(Layout::Csv) if matches!(file.origin, InputOrigin::Remote { .. }) => Vec::new(),
+            Some(Layout::Csv) => {
                 csv_cuts_in_parallel(file, opener, reading, split_bytes, threads, stopped)?
             }
-            Some(TableFormat::JsonLines) | None => anywhere.collect(),
-            Some(TableFormat::Log | TableFormat::Parquet) => {
+            Some(Layout::JsonLines) | None => anywhere.collect(),
+            Some(Layout::Log | Layout::Typed(_)) => {
                 let Some(plan) = plan_table(file, opener, reading, split_bytes, stopped)? else {
                     return Ok(Vec::new());
                 };

@@ -330,7 +330,9 @@ fn finish<P: Program, G: Gather<P>, M: Mapper<P::Key, P::Value>>(
 ) -> Result<(), EngineError> {
     let finished = mapper.finish(gather);
     let display = task.file.display.as_str();
-    gather.check().map_err(|error| error.in_input(display, None))?;
+    gather
+        .check()
+        .map_err(|error| error.in_input(display, None))?;
     finished.map_err(|source| EngineError::Program { source })
 }
 

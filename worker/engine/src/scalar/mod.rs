@@ -6,6 +6,7 @@
 mod grouped;
 mod kind;
 mod number;
+pub mod number_key;
 mod time;
 
 pub(crate) use grouped::with_point;

@@ -5,7 +5,6 @@
 //! read. A time keeps the wall-clock time that it was written with.
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
 use std::ops::RangeInclusive;
 
 use jiff::civil::{Date, DateTime, Time};
@@ -195,16 +194,6 @@ impl Moment {
             Some(offset) => self
                 .clock
                 .saturating_sub(offset.duration_since(Offset::UTC)),
-        }
-    }
-
-    /// Compares two times. Unless both have an offset, their wall-clock times are compared.
-    #[inline]
-    #[must_use]
-    pub fn compare(self, other: Self) -> Ordering {
-        match self.offset.and(other.offset) {
-            Some(_) => self.utc().cmp(&other.utc()),
-            None => self.clock.cmp(&other.clock),
         }
     }
 

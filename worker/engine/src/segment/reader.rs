@@ -106,12 +106,6 @@ impl<R: Read> SegmentReader<R> {
         &self.block[self.value.clone()]
     }
 
-    /// Returns the partition of the run, if its first block was read.
-    #[must_use]
-    pub fn partition(&self) -> Option<u32> {
-        self.partition
-    }
-
     /// Returns how many stored bytes were read so far.
     #[must_use]
     pub fn stored_bytes(&self) -> u64 {

@@ -2,8 +2,9 @@
 
 use std::io::{self, Write};
 
+use vivat_engine::program::splitmix::SplitMix64;
+
 use super::random::AliasTable;
-use crate::splitmix::SplitMix64;
 
 const HOSTS: u32 = 8_192;
 const PAGES: u32 = 20_000;

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use crate::splitmix::SplitMix64;
+use vivat_engine::program::splitmix::SplitMix64;
 
 const BUFFER_BYTES: usize = 256 * 1024;
 /// 22 October 2024, in days since the first of that month.

@@ -3,7 +3,7 @@
 
 use std::io::{self, Write};
 
-use crate::splitmix::SplitMix64;
+use vivat_engine::program::splitmix::SplitMix64;
 
 const BUFFER_BYTES: usize = 256 * 1024;
 const FEATURES: usize = 16;

@@ -2,8 +2,9 @@
 
 use std::io::{self, Write};
 
+use vivat_engine::program::splitmix::SplitMix64;
+
 use super::random::AliasTable;
-use crate::splitmix::SplitMix64;
 
 /// Number of pages.
 const PAGES: u32 = 50_000;

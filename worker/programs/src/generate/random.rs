@@ -1,6 +1,6 @@
 //! Draws random ranks by weight.
 
-use crate::splitmix::SplitMix64;
+use vivat_engine::program::splitmix::SplitMix64;
 
 /// Draws ranks with Vose's alias method, in integers. There is one column of height 2^32 for each
 /// rank. Its lower part stands for the rank itself, and its upper part for another rank.
@@ -59,7 +59,7 @@ impl AliasTable {
 
     #[inline]
     pub(super) fn draw(&self, random: &mut SplitMix64) -> u32 {
-        let bits = random.next();
+        let bits = random.next_u64();
         let count = self.columns.len() as u64;
         let rank = ((bits >> 32) * count) >> 32;
         let column = self.columns[usize::try_from(rank).unwrap_or(0)];

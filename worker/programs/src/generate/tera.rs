@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use crate::splitmix::SplitMix64;
+use vivat_engine::program::splitmix::SplitMix64;
 
 /// Bytes of one record.
 const RECORD_BYTES: usize = 100;

@@ -1,41 +1,14 @@
 //! What several oracles share. Programs do not use this module, and it does not use the engine.
 
-pub(crate) mod big;
+pub(crate) mod doubles;
 pub(crate) mod exact_value;
 pub(crate) mod fraction;
-mod one_table;
 
 use std::io;
 
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
-use xxhash_rust::xxh3::xxh3_64;
-
-pub(crate) use one_table::united;
-
-const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
-
-/// Removes the byte order mark from the beginning of a text.
-fn without_mark(text: &[u8]) -> &[u8] {
-    text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text)
-}
-
-/// Returns the lines of a text without their line ends.
-pub(crate) fn lines(text: &[u8]) -> Vec<Vec<u8>> {
-    let text = without_mark(text);
-    let mut lines: Vec<Vec<u8>> = text
-        .split(|byte| *byte == b'\n')
-        .map(<[u8]>::to_vec)
-        .collect();
-    let unended = lines.pop().filter(|line| !line.is_empty());
-    for line in &mut lines {
-        if line.last() == Some(&b'\r') {
-            line.pop();
-        }
-    }
-    lines.extend(unended);
-    lines
-}
+use vivat_engine::program::oracle::without_mark;
 
 /// Returns a row of a table with its line end. If all fields are blank, the first one is in quotes,
 /// because a line of whitespace and commas is not a record.
@@ -50,12 +23,6 @@ pub(crate) fn row_of<F: AsRef<[u8]>>(fields: &[F]) -> io::Result<Vec<u8>> {
         true => [b"\"", first, b"\"", &line[first.len()..]].concat(),
         false => line,
     })
-}
-
-/// Returns the part that a key belongs to.
-pub(crate) fn part_of(key: &[u8], reducers: u32) -> usize {
-    let part = xxh3_64(key) % u64::from(reducers.max(1));
-    usize::try_from(part).unwrap_or(0)
 }
 
 /// Returns the words of a text and where they begin. If `letters` is set, words are runs of letters
@@ -137,6 +104,7 @@ pub(crate) fn shown(number: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use vivat_engine::program::oracle::lines;
 
     #[test]
     fn a_byte_order_mark_is_no_part_of_the_first_line_or_word() {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use vivat_engine::SegmentCompression;
-use vivat_engine::local::{self, LocalOptions};
+use vivat_local::LocalOptions;
 use vivat_programs::{OracleInput, expand, find, hidden, placed, validate_parameters};
 use vivat_shared::job::{StepInput, StepSpec};
 
@@ -64,12 +64,14 @@ impl Inputs {
             let executable = executable.as_ref();
             if step.closes {
                 let options = (&options, step.rounds_max);
-                let rounds =
-                    local::run_rounds(executable, &read, options, &broadcast, &scratch, &mut out);
+                let rounds = vivat_local::run_rounds(
+                    executable, &read, options, &broadcast, &scratch, &mut out,
+                );
                 broadcast = rounds.unwrap().pop().unwrap().broadcast;
             } else {
-                let ran =
-                    local::run_after(executable, &read, &options, &broadcast, &scratch, &mut out);
+                let ran = vivat_local::run_after(
+                    executable, &read, &options, &broadcast, &scratch, &mut out,
+                );
                 ran.unwrap_or_else(|error| panic!("{parameters:?}: {error:?}"));
             }
             written.push(self.directory.path().join(format!("written-{number}")));

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use tempfile::TempDir;
-use vivat_engine::local::{self, LocalOptions};
 use vivat_engine::{EngineError, SegmentCompression};
+use vivat_local::LocalOptions;
 use vivat_programs::{OracleInput, Parameters, expand, find, validate_parameters};
 use vivat_shared::attempt::Counters;
 use vivat_shared::job::{InputFormat, StepSpec};
@@ -123,7 +123,8 @@ impl Inputs {
             parameters: checked.to_map(),
         };
         let mut out = Vec::new();
-        let counters = local::run(executable.as_ref(), &inputs, &options, &scratch, &mut out)?;
+        let counters =
+            vivat_local::run(executable.as_ref(), &inputs, &options, &scratch, &mut out)?;
         let left: Vec<_> = std::fs::read_dir(&scratch).unwrap().collect();
         assert!(left.is_empty(), "left in scratch: {left:?}");
         Ok((out, counters))
@@ -172,11 +173,12 @@ impl Inputs {
             out.clear();
             if step.closes {
                 let options = (&options, step.rounds_max);
-                let rounds =
-                    local::run_rounds(executable, &inputs, options, &broadcast, &scratch, &mut out);
+                let rounds = vivat_local::run_rounds(
+                    executable, &inputs, options, &broadcast, &scratch, &mut out,
+                );
                 broadcast = rounds?.pop().unwrap().broadcast;
             } else {
-                local::run_after(
+                vivat_local::run_after(
                     executable, &inputs, &options, &broadcast, &scratch, &mut out,
                 )?;
             }

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use vivat_files::results::{Journal, ResultStore, is_journal, job_key, journal_key};
+use vivat_files::sink::{Manifest, Origins};
 use vivat_shared::attempt::{CommittedPart, Outcome, OutputIdentity};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::task_settings::writes_files;
 
 use crate::held::Grant;
-use crate::results::{Journal, ResultStore, is_journal, job_key, journal_key};
 use crate::runner::commit::{OutputParts, writer};
 use crate::runner::{Fault, Runner};
-use crate::sink::{Manifest, Origins};
 
 impl Runner {
     pub(in crate::runner) fn commit_with_records(

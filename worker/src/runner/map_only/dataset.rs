@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use vivat_client::data::encode_result;
 use vivat_engine::{EngineError, InputOpener, ReduceReport, TakeBytes, read_stored};
+use vivat_files::results::{Journal, Source};
+use vivat_files::sink::{Manifest, Origins};
 use vivat_shared::attempt::{Counters, InputFile, InputOrigin};
 use vivat_shared::dataset::DatasetFile;
 use vivat_shared::ids::DatasetId;
@@ -16,9 +18,7 @@ use vivat_shared::stage::{StageInput, StageSpec};
 use super::unreadable;
 use super::writer::PartWriter;
 use crate::held::Grant;
-use crate::results::{Journal, Source};
 use crate::runner::{Fault, Runner};
-use crate::sink::{Manifest, Origins};
 
 /// Each task reads all journals, so more would not be faster.
 const COPY_TASKS_MAX: u32 = 16;

@@ -12,6 +12,8 @@ mod task;
 mod writer;
 
 use serde::{Deserialize, Serialize};
+use vivat_files::results::{Recipe, ResultStore};
+use vivat_files::reuse::Input;
 use vivat_shared::attempt::SplitRange;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{OutputLocation, StepSpec};
@@ -19,8 +21,6 @@ use vivat_shared::task_settings::{self, KEEP_GOING, names_results};
 
 use super::{Fault, Runner};
 use crate::held::Grant;
-use crate::results::{Recipe, ResultStore};
-use crate::reuse::Input;
 
 /// What the plan hands to every task. Each list is compressed apart, so a task unpacks only its
 /// own.

@@ -4,6 +4,10 @@ use std::sync::Arc;
 
 use lz4_flex::compress_prepend_size;
 use vivat_engine::{FileProgram, PlanTask, StageSetting, TableFacts};
+use vivat_files::datasets::PlannedFile;
+use vivat_files::results::{Journal, Recipe, Record, check_distinct, job_key};
+use vivat_files::reuse::{Earlier, Input, Reason, named_inputs};
+use vivat_files::source::{Combining, Sharing};
 use vivat_shared::attempt::counters::INPUTS_REUSED;
 use vivat_shared::attempt::{Outcome, PlanChunk, PlanFindings};
 use vivat_shared::cause::FailureCause;
@@ -15,16 +19,13 @@ use vivat_shared::stage::{PlanWork, StageSpec, StagedPlan};
 use vivat_shared::task_settings::{self, EARLIER, KEEP_GOING, REUSE, names_results};
 
 use super::{Item, Plan, dataset, keeps_records, unreadable};
-use crate::datasets::PlannedFile;
 use crate::held::Grant;
-use crate::results::{Journal, Recipe, Record, check_distinct, job_key};
-use crate::reuse::{Earlier, Input, Reason, named_inputs};
 use crate::runner::inputs::Listed;
 use crate::runner::log::SlotContext;
+use crate::runner::plan::write_plan;
 use crate::runner::programs::reading_of;
-use crate::runner::work::{step, write_plan};
+use crate::runner::work::step;
 use crate::runner::{Fault, Runner};
-use crate::source::{Combining, Sharing};
 
 /// A lost worker costs the work on this many files for each slot, unless tasks would be too many.
 const FILES_PER_TASK: usize = 64;
@@ -241,7 +242,7 @@ impl Runner {
             .last()
             .filter(|_| task_settings::has(step, EARLIER))
         {
-            let reading = crate::datasets::manifest(&self.leader, dataset);
+            let reading = vivat_files::datasets::manifest(&self.leader, dataset);
             let manifest = self
                 .blocks
                 .wait(reading, &grant.stopped)

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use lz4_flex::decompress_size_prepended;
 use vivat_engine::{EngineError, FileTask, ReduceReport, StageSetting, WholeFile};
 use vivat_failpoint::point;
+use vivat_files::results::{Journal, Recipe, Record};
 use vivat_mapreduce::{Attempt, CounterSet, Host, SideFiles};
 use vivat_shared::attempt::counters::{
     FIRST_INPUTS_FAILED, INPUTS_FAILED, INPUTS_SUCCEEDED, INPUTS_WITHOUT_RESULT, MAP_INPUT_BYTES,
@@ -23,7 +24,6 @@ use vivat_shared::task_settings::{self, KEEP_GOING, names_results};
 use super::writer::{PartWriter, Writer};
 use super::{Item, Plan, dataset, keeps_records, unreadable};
 use crate::held::Grant;
-use crate::results::{Journal, Recipe, Record};
 use crate::runner::log::{KeptLog, SlotContext};
 use crate::runner::programs::BuiltProgram;
 use crate::runner::whole::Opener;

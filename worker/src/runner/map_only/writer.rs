@@ -6,15 +6,15 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use vivat_engine::{EngineError, Results};
+use vivat_files::results::{
+    Journal, PendingFile, ResultFile, ResultStore, Source, attempt_key, is_allowed, journal_key,
+};
 use vivat_mapreduce::ProgramError;
 use vivat_shared::attempt::PartOutput;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::shown::shown;
 
 use crate::held::Grant;
-use crate::results::{
-    Journal, PendingFile, ResultFile, ResultStore, Source, attempt_key, is_allowed, journal_key,
-};
 
 /// A job that is killed loses what was finished since the last journal.
 const JOURNAL_INTERVAL: Duration = Duration::from_millis(500);

@@ -3,12 +3,11 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::BlockId;
 
-use super::{Entry, Shard, Store, lock};
+use super::{Entry, Shard, Store};
 use crate::error::{StoreError, is_full};
 use crate::format::{self, CHUNK_BYTES, Footer};
 use crate::layout::shard_of;
@@ -248,7 +247,6 @@ impl BlockWriter {
             bytes: summary.bytes,
             crc32c: summary.crc32c,
             generation: store.next_number(),
-            pins: Arc::default(),
         };
         store.lock_index().insert(id, entry);
         self.settle(block_charge(summary.bytes));
@@ -265,7 +263,7 @@ impl BlockWriter {
         }
         let inner = &self.store.inner;
         let folder = inner.layout.shard(number);
-        let _making = lock(&inner.making);
+        let _making = inner.making.lock();
         // Another thread may have failed to sync the same directory in the meantime.
         self.store.check_running()?;
         match fs::create_dir(&folder) {

@@ -1,7 +1,6 @@
 //! Writes, reads, lists and deletes blocks.
 
-use std::fs;
-use std::thread;
+use std::{fs, thread};
 
 use vivat_store::{Created, Deletion, StoreError};
 
@@ -207,25 +206,6 @@ fn deleted_block_is_gone_for_everybody_but_its_readers() {
     assert_eq!(opened.damaged.try_iter().count(), 0);
     put(&opened.store, 1, b"again");
     assert_eq!(get(&opened.store, 1).unwrap(), b"again");
-}
-
-/// S15.
-#[test]
-fn pinned_block_is_deleted_only_when_the_last_pin_is_gone() {
-    let root = tempfile::tempdir().unwrap();
-    let opened = open(root.path());
-    put(&opened.store, 1, b"content");
-    let pin = opened.store.pin(id(1)).unwrap();
-    let second = pin.clone();
-    let delete = || opened.store.delete(&[id(1)]).unwrap()[0].1;
-    assert_eq!(delete(), Deletion::Pinned);
-    drop(pin);
-    assert_eq!(delete(), Deletion::Pinned);
-    drop(second);
-    assert_eq!(delete(), Deletion::Deleted);
-    assert_eq!(delete(), Deletion::NotHere);
-    let refused = opened.store.pin(id(1));
-    assert!(matches!(refused, Err(StoreError::NotFound { .. })));
 }
 
 #[test]

@@ -117,15 +117,14 @@ fn bucket_gives_its_rate_and_saves_up_to_its_bound() {
 }
 
 #[test]
-fn driver_finds_a_bad_block_once_it_is_switched_on() {
+fn driver_finds_a_bad_block() {
     let root = tempfile::tempdir().unwrap();
     let opened = open(root.path());
     put(&opened.store, 1, &content(1, 100_000));
     let file = &files(root.path(), "blocks")[0];
     let handle = fs::File::options().write(true).open(file).unwrap();
     handle.write_all_at(b"?", 99_000).unwrap();
-    let driver = ScrubDriver::start(opened.store.clone(), 0).unwrap();
-    driver.set_rate(10_000_000);
+    let driver = ScrubDriver::start(opened.store.clone(), 10_000_000).unwrap();
     let told = opened
         .damaged
         .recv_timeout(Duration::from_secs(30))

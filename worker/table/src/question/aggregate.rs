@@ -8,7 +8,7 @@ use datafusion::functions_aggregate::expr_fn::{
 };
 use datafusion::functions_aggregate::string_agg::string_agg;
 use datafusion::logical_expr::{Expr, ExprFunctionExt, cast, ident, lit, when};
-use vivat_programs::question::{Aggregate, AggregateFunction as Function, Bound, Groups};
+use vivat_programs::tables::question::{Aggregate, AggregateFunction as Function, Bound, Groups};
 
 use super::calls;
 use super::expression::{Translator, Typed, WIDE};
@@ -124,7 +124,9 @@ impl Sums<'_> {
         let present = column.value.clone().present();
         let value = match aggregate.function {
             Function::Count => self.aggregate(count, present.expr, DataType::Int64),
-            Function::DistinctCount => self.aggregate(count_distinct, present.expr, DataType::Int64),
+            Function::DistinctCount => {
+                self.aggregate(count_distinct, present.expr, DataType::Int64)
+            }
             Function::Sum => self.sum(number(column)?),
             Function::Mean => self.mean(number(column)?),
             Function::WeightedMean => {
@@ -134,7 +136,9 @@ impl Sums<'_> {
             Function::Variance => {
                 self.aggregate(var_sample, number(column)?.float().expr, DataType::Float64)
             }
-            Function::Deviation => self.aggregate(stddev, number(column)?.float().expr, DataType::Float64),
+            Function::Deviation => {
+                self.aggregate(stddev, number(column)?.float().expr, DataType::Float64)
+            }
             Function::Min => self.extreme(present, &column.name, false)?,
             Function::Max => self.extreme(present, &column.name, true)?,
             Function::First => {

@@ -16,7 +16,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use vivat_engine::{EngineError, InputOpener, json_object};
-use vivat_programs::question::{Bound, Cell, OrderKeys};
+use vivat_programs::tables::question::{Bound, Cell, OrderKeys};
 use vivat_shared::attempt::Counters;
 use vivat_shared::passed_over::PassedOver;
 

@@ -9,7 +9,7 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::functions::core::expr_fn::nullif;
 use datafusion::functions::math::expr_fn::nanvl;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, cast, lit, when};
-use vivat_programs::question::{Bound, Function, Node, Relation, Sign};
+use vivat_programs::tables::question::{Bound, Function, Node, Relation, Sign};
 
 use super::calls::{Arguments, Refusal};
 use super::scope::Scope;

@@ -4,7 +4,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Column as Name, JoinType, NullEquality, Result};
 use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
-use vivat_programs::question::Join;
+use vivat_programs::tables::question::Join;
 use vivat_shared::passed_over::PassedOver;
 
 use super::calls::{self, counting};

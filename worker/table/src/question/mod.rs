@@ -13,13 +13,14 @@ mod scope;
 
 use datafusion::common::Result;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
-use vivat_programs::question::Question;
+use vivat_programs::tables::question::Question;
 
-pub(crate) use self::calls::{Refusal, take_remarks};
 use self::order::Natural;
 use self::scope::{Rows, Scope};
 use crate::sink::Layout;
 use crate::source::Table;
+
+pub(crate) use self::calls::{Refusal, take_remarks};
 
 /// A program with its parameters, and how its result is written.
 #[derive(Debug, Clone)]

@@ -4,7 +4,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlanBuilder, SortExpr, ident, lit};
-use vivat_programs::question::Order;
+use vivat_programs::tables::question::Order;
 
 use super::scope::{Column, Origin, Rows, Scope};
 use super::{ProgramQuery, calls, shown};

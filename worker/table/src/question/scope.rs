@@ -9,7 +9,7 @@ use datafusion::functions::core::expr_fn::{coalesce, get_field};
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, cast, ident, lit};
 use vivat_engine::json_object::column_name;
 use vivat_mapreduce::{CsvHeader, ProgramError};
-use vivat_programs::question::Bound;
+use vivat_programs::tables::question::Bound;
 
 use super::ProgramQuery;
 use super::calls::{self, Calls, Refusal};

@@ -41,7 +41,11 @@ impl Header {
 }
 
 impl Columns for Header {
-    fn read(&mut self, split: &FileSplit, seen: &mut RecordCounter<'_>) -> Result<Counters, EngineError> {
+    fn read(
+        &mut self,
+        split: &FileSplit,
+        seen: &mut RecordCounter<'_>,
+    ) -> Result<Counters, EngineError> {
         split.rows(&mut HeaderInspector {
             header: self,
             of_file: Vec::new(),

@@ -46,6 +46,8 @@ pub(super) fn schema_of(footer: &ParquetMetaData) -> Result<Schema, ParquetError
     let of_file = footer.file_metadata();
     let schema = parquet_to_arrow_schema(of_file.schema_descr(), of_file.key_value_metadata())?;
     let coarse = Int96Coercer::new(of_file.schema_descr(), &schema, &TimeUnit::Microsecond);
-    let coarse = is_written_by_spark(footer).then(|| coarse.coerce()).flatten();
+    let coarse = is_written_by_spark(footer)
+        .then(|| coarse.coerce())
+        .flatten();
     Ok(coarse.unwrap_or(schema))
 }

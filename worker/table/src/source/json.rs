@@ -58,7 +58,11 @@ impl Object {
 }
 
 impl Columns for Object {
-    fn read(&mut self, split: &FileSplit, seen: &mut RecordCounter<'_>) -> Result<Counters, EngineError> {
+    fn read(
+        &mut self,
+        split: &FileSplit,
+        seen: &mut RecordCounter<'_>,
+    ) -> Result<Counters, EngineError> {
         each_object(split, |json, offset| {
             self.add(json, 0)?;
             if let Some((key, _)) = self.fields.get(FIELDS_MAX) {

@@ -14,9 +14,7 @@ use vivat_engine::{CancelFlag, EngineError, FileSplit, ResultKind, WholeFile, Wh
 use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::reading::TableFormat;
 
-use super::{
-    PlannedFile, PlannedTable, Settings, Sizes, add_counters, csv, json, lines, no_table, parquet,
-};
+use super::{PlannedFile, PlannedTable, Settings, Sizes, add_counters, csv, json, lines, no_table};
 
 /// How many records of each file a sample has.
 const SAMPLE_RECORDS: u64 = 1_000;
@@ -67,7 +65,11 @@ impl Inferred {
 /// The columns of some records of a text.
 pub(super) trait Columns: Default + Send {
     /// Adds the records of a split, and tells `seen` of each. Returns what it passed over.
-    fn read(&mut self, split: &FileSplit, seen: &mut RecordCounter<'_>) -> Result<Counters, EngineError>;
+    fn read(
+        &mut self,
+        split: &FileSplit,
+        seen: &mut RecordCounter<'_>,
+    ) -> Result<Counters, EngineError>;
     /// Adds the records that follow.
     fn merge(&mut self, later: Self);
     fn fields(&self) -> Vec<Field>;
@@ -133,11 +135,9 @@ impl InspectedInput {
             found: lines::found(&files),
             files,
         };
-        match looked.format {
-            Some(TableFormat::Parquet) => {
-                (looked.found, looked.cuts) = parquet::look(&looked.files, looking)?;
-            }
-            Some(_) | None => looked.read(SAMPLE_RECORDS, looking)?,
+        match super::decoder(looked.format) {
+            Some(it) => (looked.found, looked.cuts) = (it.inspect)(&looked.files, looking)?,
+            None => looked.read(SAMPLE_RECORDS, looking)?,
         }
         Ok(looked)
     }
@@ -148,7 +148,7 @@ impl InspectedInput {
         split_bytes: u64,
         looking: Inspection<'_>,
     ) -> Result<(), EngineError> {
-        if self.format == Some(TableFormat::Parquet) {
+        if self.format.is_some_and(TableFormat::is_typed) {
             return Ok(());
         }
         for (file, cuts) in self.files.iter_mut().zip(&mut self.cuts) {

@@ -19,13 +19,19 @@ mod text;
 mod thread;
 mod values;
 
+use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use datafusion::datasource::physical_plan::FileSource;
+use datafusion::datasource::table_schema::TableSchema;
 use serde::{Deserialize, Serialize};
+use vivat_engine::typed::{StoredBytes, TypedFile};
 use vivat_engine::{EngineError, InputOpener, InputProblem, ResultKind, WholeFile};
 use vivat_shared::attempt::{Counters, InputFile};
 use vivat_shared::reading::TableFormat;
+
+use self::sizes::Sizes;
 
 pub(crate) use self::folders::Extra;
 pub(crate) use self::look::{InspectedInput, Inspection};
@@ -33,7 +39,6 @@ pub(crate) use self::notes::Notes;
 pub(crate) use self::own::OwnTable;
 pub(crate) use self::scan::{Access, Scan, Table};
 pub(crate) use self::settings::Settings;
-use self::sizes::Sizes;
 pub(crate) use self::thread::on_thread;
 
 /// The hidden columns that give the order of a table's rows: the number of the file, and a number
@@ -109,4 +114,33 @@ pub(crate) fn no_table(display: &str, detail: String) -> EngineError {
         display: display.to_owned(),
         problem: InputProblem::NoTable { detail },
     }
+}
+
+/// The columns of some files, and where each of them can be cut.
+type Inspected = Result<(look::Inferred, Vec<Vec<u64>>), EngineError>;
+
+/// The readers of a binary format.
+struct Decoder {
+    inspect: fn(&[WholeFile], Inspection<'_>) -> Inspected,
+    /// Scans it for a query.
+    source: fn(TableSchema, bool) -> Arc<dyn FileSource>,
+    /// Opens it for a program that reads rows of text.
+    open: fn(StoredBytes) -> io::Result<TypedFile>,
+}
+
+fn decoder(format: Option<TableFormat>) -> Option<Decoder> {
+    match format? {
+        TableFormat::Parquet => Some(Decoder {
+            inspect: parquet::look,
+            source: parquet::source,
+            open: parquet_rows::open,
+        }),
+        TableFormat::Csv | TableFormat::JsonLines | TableFormat::Log => None,
+    }
+}
+
+/// Opens a file of a binary format for the engine.
+pub(crate) fn open_typed(format: TableFormat, bytes: StoredBytes) -> io::Result<TypedFile> {
+    let decoder = decoder(Some(format)).ok_or(io::ErrorKind::Unsupported)?;
+    (decoder.open)(bytes)
 }

@@ -1,10 +1,9 @@
 //! Keeps what readers tell their task past DataFusion, which passes on only batches and the text
 //! of errors.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::DataFusionError;
+use parking_lot::Mutex;
 use vivat_engine::EngineError;
 use vivat_shared::attempt::Counters;
 
@@ -24,28 +23,28 @@ impl Notes {
     /// Keeps an error, and returns its text.
     pub(crate) fn keep(&self, error: EngineError) -> String {
         let text = error.to_string();
-        self.lock().first.get_or_insert(error);
+        self.0.lock().first.get_or_insert(error);
         text
     }
 
     /// Adds to the task's counters.
     pub(super) fn count(&self, counters: Counters) {
-        super::add_counters(&mut self.lock().counters, counters);
+        super::add_counters(&mut self.0.lock().counters, counters);
     }
 
     /// Returns the counters.
     pub(crate) fn counters(&self) -> Counters {
-        self.lock().counters.clone()
+        self.0.lock().counters.clone()
     }
 
     /// Notes that bytes of a Parquet file go to the decoder.
     pub(super) fn decoding(&self, display: &str) {
-        display.clone_into(&mut self.lock().decoded);
+        display.clone_into(&mut self.0.lock().decoded);
     }
 
     /// Returns the error of an input that has caused `error`, if one has.
     pub(crate) fn behind(&self, error: &DataFusionError) -> Option<EngineError> {
-        let mut known = self.lock();
+        let mut known = self.0.lock();
         let is_of_decoder = match error.find_root() {
             DataFusionError::ParquetError(_) => true,
             DataFusionError::ArrowError(error, _) => matches!(**error, ArrowError::ParquetError(_)),
@@ -56,10 +55,5 @@ impl Notes {
             super::no_table(&known.decoded, detail)
         });
         known.first.take().or(damaged)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        // A panic cannot leave it half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -26,11 +26,10 @@ use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableProviderFilterPushDown};
 use datafusion::physical_plan::ExecutionPlan;
 use vivat_engine::{EngineError, FileSplit, InputOpener};
-use vivat_shared::reading::TableFormat;
+use vivat_shared::reading::{Layout, TableFormat};
 
 use super::{
-    Extra, Notes, PlannedTable, ROW, Settings, csv, folders, json, lines, no_table, parquet, text,
-    whole,
+    Extra, Notes, PlannedTable, ROW, Settings, csv, folders, json, lines, no_table, text, whole,
 };
 use crate::names::Spellings;
 use crate::tuning::Tuning;
@@ -110,7 +109,7 @@ impl Table {
 
     /// Returns true if its files state their types.
     pub(crate) fn has_stated_types(&self) -> bool {
-        self.planned.format == Some(TableFormat::Parquet)
+        self.planned.format.is_some_and(TableFormat::is_typed)
     }
 
     /// Returns the error for a row, by its hidden columns. It reads a text again to find the line.
@@ -174,12 +173,12 @@ impl Table {
     }
 
     fn source(&self) -> Arc<dyn FileSource> {
-        let read = match self.planned.format {
-            Some(TableFormat::Parquet) => {
-                return parquet::source(self.schema.clone(), self.planned.is_of_spark);
-            }
-            Some(TableFormat::Csv | TableFormat::Log) => csv::read,
-            Some(TableFormat::JsonLines) => json::read,
+        if let Some(decoder) = super::decoder(self.planned.format) {
+            return (decoder.source)(self.schema.clone(), self.planned.is_of_spark);
+        }
+        let read = match self.planned.format.map(TableFormat::layout) {
+            Some(Layout::Csv | Layout::Log | Layout::Typed(_)) => csv::read,
+            Some(Layout::JsonLines) => json::read,
             None => lines::read,
         };
         text::source(self.schema.clone(), self.planned.format, read)

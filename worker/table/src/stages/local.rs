@@ -83,8 +83,9 @@ impl Local<'_> {
             Role::Interleave => chained(plan, first_partitions(each(&|_| own.clone())?)),
             Role::Union => chained(plan, first_partitions(self.united(children, own)?)),
             Role::Scan { is_counted } => {
-                let scan = Scan::from_plan(plan).map(|it| it.for_task(own, &self.access, is_counted));
-                scan.ok_or_else(|| internal_datafusion_err!("a scan is none"))?
+                let scan =
+                    Scan::from_plan(plan).map(|it| it.for_task(own, &self.access, is_counted));
+                scan.ok_or_else(|| internal_datafusion_err!("expected a scan"))?
             }
             Role::Source => {
                 let fresh = plan.clone().reset_state()?;
@@ -133,7 +134,7 @@ impl Local<'_> {
 
     fn merge(&self, plan: &Plan, stage: u32) -> Result<Plan> {
         let merge = plan.downcast_ref::<SortPreservingMergeExec>();
-        let merge = merge.ok_or_else(|| internal_datafusion_err!("a merge is none"))?;
+        let merge = merge.ok_or_else(|| internal_datafusion_err!("expected a merge"))?;
         let parts = self.parts(stage)?.into_iter().map(|part| vec![part]);
         let parts = self.reader(merge.input(), parts.collect(), ALL);
         let merge = SortPreservingMergeExec::new(merge.expr().clone(), parts);

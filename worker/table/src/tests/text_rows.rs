@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 
-use vivat_engine::local::{self, LocalOptions};
 use vivat_engine::{
     InputOptions, LocalFiles, SegmentCompression, ValueKind, describe, write_as_read,
 };
+use vivat_local::LocalOptions;
 use vivat_mapreduce::SideFiles;
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{Reading, TableFormat};
@@ -97,7 +97,7 @@ fn text_program_reads_each_row_of_parquet_once_however_it_is_cut() {
             parameters: parameters.clone(),
         };
         let (inputs, mut out) = ([(files.dir.path().join("t"), "t".to_owned())], Vec::new());
-        local::run(
+        vivat_local::run(
             program.as_ref(),
             &inputs,
             &options,

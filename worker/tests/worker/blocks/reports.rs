@@ -85,7 +85,7 @@ async fn all_blocks_are_reported_in_pages_after_a_registration_and_the_pull_does
 }
 
 #[tokio::test]
-async fn copies_that_are_not_wanted_go_and_unknown_and_held_ones_stay() {
+async fn copies_that_are_not_wanted_go_and_unknown_ones_stay() {
     let mut rig = Rig::start(0).await;
     let often = |config: &mut WorkerConfig| {
         config.block_report_interval = Duration::from_millis(100);
@@ -93,9 +93,9 @@ async fn copies_that_are_not_wanted_go_and_unknown_and_held_ones_stay() {
     fill(&rig.dir(1), (0..3).map(id));
     start(&mut rig, often).await;
     let store = rig.worker(1).blocks().store().clone();
-    let pin = store.pin(id(1)).unwrap();
+
     rig.leader
-        .change(|state| state.remove = BTreeSet::from([id(0), id(1)]));
+        .change(|state| state.remove = BTreeSet::from([id(0)]));
     let here = || -> Vec<u64> {
         let blocks = store.list(None, 9);
         blocks.iter().map(|summary| summary.id.index).collect()
@@ -105,8 +105,6 @@ async fn copies_that_are_not_wanted_go_and_unknown_and_held_ones_stay() {
     let later = |state: &State| state.pages.len() > pages + 3;
     rig.leader.until("further reports", later).await;
     assert_eq!(here(), [1, 2]);
-    drop(pin);
-    eventually("it goes when nobody holds it", || here() == [2]).await;
 }
 
 #[tokio::test]

@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use object_store::ObjectStoreExt;
+use vivat_files::sink::objects::ObjectResult;
 use vivat_shared::attempt::{Assignment, Broadcast, Outcome, Work, counters};
 use vivat_shared::cause::FailureCause;
-use vivat_worker::ObjectResult;
 
 use super::bench::{Bench, cause, input, output, sum, words};
 use super::store::{BUCKET, SECRET, Store, with_store};

@@ -19,7 +19,7 @@ pub(super) fn give_credit(
     worker: WorkerEpoch,
     counters: &Counters,
 ) {
-    if state.level < Level::CREDIT {
+    if state.level < Level::V0_2 {
         return;
     }
     let Some(job) = state.job(attempt.job()) else {

@@ -36,7 +36,9 @@ pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEn
     let unsettled = unsettled_commit(active, &end);
     let resume = match &end {
         JobEnd::Succeeded => None,
-        JobEnd::Failed(_) | JobEnd::Cancelled => Some(Box::new(Resume::new(job, active, unsettled))),
+        JobEnd::Failed(_) | JobEnd::Cancelled => {
+            Some(Box::new(Resume::new(job, active, unsettled)))
+        }
     };
     let read = job.reads();
     let outputs: Vec<DatasetId> = active.outputs().collect();

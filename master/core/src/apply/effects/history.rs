@@ -16,7 +16,7 @@ const ROWS_MAX: usize = TIMELINE_ROWS_MAX as usize;
 
 /// Takes what the worker says about the attempt that the current command ends.
 pub(in crate::apply) fn note_run(state: &mut State, attempt: AttemptId, run: &RunReport) {
-    if state.level < Level::WHOLE_TIMELINE || !run.time.is_measured() {
+    if state.level < Level::V0_3 || !run.time.is_measured() {
         return;
     }
     state.timeline.reported = Some((attempt, run.time));
@@ -33,7 +33,7 @@ fn reported_time(state: &State, attempt: AttemptId) -> RunTime {
 }
 
 fn mishaps_max(active: &Active, level: Level) -> usize {
-    if level < Level::WHOLE_TIMELINE {
+    if level < Level::V0_3 {
         return MISHAPS_MAX;
     }
     let tasks = active.round().maps.len() as usize + active.round().reduces.len() as usize;
@@ -47,7 +47,7 @@ pub(in crate::apply) fn note_accepted(state: &mut State, attempt: AttemptId) {
     let Some(active) = state.active_mut(attempt.job()) else {
         return;
     };
-    if level >= Level::WHOLE_TIMELINE && active.mishaps.len() < mishaps_max(active, level) {
+    if level >= Level::V0_3 && active.mishaps.len() < mishaps_max(active, level) {
         let earlier = accepted_spans(active, task.kind, task.index..task.index + 1).next();
         active.mishaps.extend(earlier);
     }
@@ -98,7 +98,7 @@ pub(in crate::apply) fn note_mishap(
 /// Turns the attempts of the current round into rows of the timeline. Called before its tables are
 /// dropped.
 pub(in crate::apply) fn keep_rows(state: &mut State, job: JobId) {
-    let is_whole = state.level >= Level::WHOLE_TIMELINE;
+    let is_whole = state.level >= Level::V0_3;
     let Some(active) = state.active_mut(job) else {
         return;
     };

@@ -21,7 +21,7 @@ pub(super) use attempts::{
 pub(super) use ending::end_job;
 pub(super) use history::note_run;
 pub(super) use logs::{LogOf, forget_kept, keep_log};
-pub(super) use notices::{Told, drop_notice, end_try};
+pub(super) use notices::{NoticeOutcome, drop_notice, end_try};
 pub(super) use output::{finish_output, lose_outputs, output_name, release_dataset};
 pub(super) use reading::keep_first;
 pub(super) use repeats::{reset_reduces, supersedes};

@@ -37,7 +37,7 @@ pub(in crate::apply) fn drop_notice(context: &mut Context<'_>, id: JobId) {
 }
 
 /// How an attempt to send a notification ended.
-pub(in crate::apply) enum Told {
+pub(in crate::apply) enum NoticeOutcome {
     /// The notification was delivered.
     Delivered,
     /// It was not delivered, for this reason.
@@ -51,7 +51,7 @@ pub(in crate::apply) fn end_try(
     context: &mut Context<'_>,
     attempt: AttemptId,
     worker: WorkerEpoch,
-    told: Told,
+    told: NoticeOutcome,
 ) {
     let age_ms = context.state.age_ms;
     context.state.unlink(attempt, worker);
@@ -64,17 +64,19 @@ pub(in crate::apply) fn end_try(
         return;
     };
     match told {
-        Told::Delivered => {
+        NoticeOutcome::Delivered => {
             notice.running = None;
             notice.tries += 1;
             notice.stage = NoticeStage::Delivered;
         }
-        Told::Missed(problem) => {
+        NoticeOutcome::Missed(problem) => {
             let end = problem.floor_char_boundary(REASON_BYTES_MAX);
             notice.miss(problem[..end].to_owned(), age_ms);
         }
-        Told::HandedBack if notice.granted == u16::MAX => notice.miss(String::new(), age_ms),
-        Told::HandedBack => notice.running = None,
+        NoticeOutcome::HandedBack if notice.granted == u16::MAX => {
+            notice.miss(String::new(), age_ms)
+        }
+        NoticeOutcome::HandedBack => notice.running = None,
     }
     context.events.push(Event::JobChanged { job });
 }

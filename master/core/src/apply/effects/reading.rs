@@ -13,7 +13,7 @@ use crate::state::{Job, State};
 /// Sampling steps and repeated rounds pass over the same records each time, and each record should
 /// count once.
 pub(super) fn replace_earlier(state: &mut State, id: JobId, told: &Counters) {
-    if state.level < Level::JUDGED_INPUT {
+    if state.level < Level::V0_2 {
         return;
     }
     let Some(job) = state.job_mut(id).filter(|job| reads_again(job)) else {
@@ -60,7 +60,7 @@ fn reads_again(job: &Job) -> bool {
 /// An empty result would suggest that there was nothing to find. One file in the wrong format among
 /// good ones doesn't fail the job.
 pub(super) fn nothing_recognised(state: &State, id: JobId) -> Option<FailureCause> {
-    if state.level < Level::JUDGED_INPUT {
+    if state.level < Level::V0_2 {
         return None;
     }
     let job = state.job(id)?;

@@ -19,7 +19,7 @@ use crate::state::{Job, State};
 /// Records the digest of a map that is about to be accepted. Returns true if the map was accepted
 /// before, and may have written other records then.
 pub(in crate::apply) fn supersedes(state: &mut State, map: TaskId, digest: MapDigest) -> bool {
-    let is_checked = state.level >= Level::CHECKED_MAPS;
+    let is_checked = state.level >= Level::V0_3;
     let Some(active) = state.active_mut(map.round.job).filter(|_| is_checked) else {
         return false;
     };
@@ -30,7 +30,7 @@ pub(in crate::apply) fn supersedes(state: &mut State, map: TaskId, digest: MapDi
 
 /// Remembers what a reduce has added to its job's counters, so that a reset can take it back.
 pub(super) fn note_counters(state: &mut State, task: TaskId, counters: &Counters) {
-    if task.kind != TaskKind::Reduce || state.level < Level::CHECKED_MAPS {
+    if task.kind != TaskKind::Reduce || state.level < Level::V0_3 {
         return;
     }
     let Some(job) = state.job_mut(task.round.job) else {

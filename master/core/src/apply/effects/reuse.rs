@@ -105,7 +105,7 @@ pub(in crate::apply) fn use_findings(
     found: PlanFindings,
 ) {
     let id = round.job;
-    let is_known = context.state.level >= Level::KEPT_TASKS;
+    let is_known = context.state.level >= Level::V0_3;
     let Some(job) = context.state.job_mut(id).filter(|_| is_known) else {
         return;
     };

@@ -9,7 +9,8 @@ use vivat_shared::limits::CRASHES_MAX;
 use vivat_shared::timeline::AttemptEnd;
 
 use super::{
-    Lost, Told, charge_loss, crash_failure, end_job, end_try, lose_map, lose_outputs, release,
+    Lost, NoticeOutcome, charge_loss, crash_failure, end_job, end_try, lose_map, lose_outputs,
+    release,
 };
 use crate::apply::Context;
 use crate::command::Event;
@@ -31,8 +32,7 @@ pub(in crate::apply) fn expire(
 ) {
     let reason = prefix(reason, REASON_BYTES_MAX);
     // Check this first, while the worker is still registered.
-    let has_stopped =
-        context.state.level >= Level::STOPPED_WORKERS && may_go(context.state, worker);
+    let has_stopped = context.state.level >= Level::V0_2 && may_go(context.state, worker);
     let (running, forgotten) = mark_lost(context.state, worker, &reason);
     for dataset in forgotten {
         context.events.push(Event::DatasetChanged { dataset });
@@ -157,7 +157,7 @@ fn lose_attempt(
             .events
             .push(Event::AttemptRevoked { attempt, worker });
         let lost = format!("lost with {}", worker.worker);
-        end_try(context, attempt, worker, Told::Missed(lost));
+        end_try(context, attempt, worker, NoticeOutcome::Missed(lost));
         return;
     }
     let live = context

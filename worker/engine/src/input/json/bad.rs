@@ -1,7 +1,6 @@
 //! Lines that are not JSON objects, and are left out.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::Mutex;
 use vivat_shared::attempt::SkippedRecord;
 use vivat_shared::limits::{SKIPPED_BYTES_MAX, SKIPPED_RECORDS_MAX};
 
@@ -22,7 +21,7 @@ struct LeftOut {
 
 impl BadLines {
     pub(super) fn add(&self, offset: u64, line: &[u8], problem: NoObject) {
-        let mut lines = self.lock();
+        let mut lines = self.0.lock();
         lines.count += 1;
         if lines.told.len() < SKIPPED_RECORDS_MAX {
             lines.told.push(SkippedRecord {
@@ -37,21 +36,16 @@ impl BadLines {
 
     /// Returns the number of skipped lines, and the first few. Their file name is left empty.
     pub(in crate::input) fn told(&self) -> (u64, Vec<SkippedRecord>) {
-        let lines = self.lock();
+        let lines = self.0.lock();
         (lines.count, lines.told.clone())
     }
 
     pub(super) fn cut_off(&self, offset: u64) {
-        self.lock().cut_off = Some(offset);
+        self.0.lock().cut_off = Some(offset);
     }
 
     /// Returns where the last record begins, if it has no end.
     pub(in crate::input) fn cut_off_at(&self) -> Option<u64> {
-        self.lock().cut_off
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LeftOut> {
-        // Nothing panics under this lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().cut_off
     }
 }

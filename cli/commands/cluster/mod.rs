@@ -1,0 +1,165 @@
+//! `vivat cluster`: status, members and transfer-leader. The other commands have their own modules.
+
+mod admission;
+mod check;
+mod credit;
+mod init;
+mod join;
+mod masters;
+mod members;
+mod snapshot;
+
+use serde_json::json;
+use vivat_client::{ClusterView, MasterView};
+use vivat_identity::Credential;
+use vivat_view::cluster::{
+    Cluster, level, not_stored, status, unstored, why_no_leader, why_not_following,
+};
+use vivat_view::failure::Failure;
+
+use crate::app::App;
+use crate::app::table::{Column, facts, number, state, text};
+use crate::args::Print;
+use crate::args::cluster::{ClusterCommand, IdentityCommand};
+use crate::process::control_socket::{self, Question};
+
+const COLUMNS: &[Column<MasterView>] = &[
+    Column::Usual("SEAT", |it| number(it.seat.0)),
+    Column::Usual("ROLE", |it| state(&it.role)),
+    Column::Usual("VOTES", |it| text(if it.votes { "yes" } else { "no" })),
+    Column::Usual("ADDRESS", |it| text(&it.client_address)),
+    Column::Usual("LOG", |it| number(it.last_log_index)),
+    Column::Usual("APPLIED", |it| number(it.applied_index)),
+    Column::Wide("VERSION", |it| text(&it.version)),
+    Column::Wide("NODE", |it| number(it.node_id.0)),
+    Column::Wide("PID", |it| number(it.pid)),
+    Column::Wide("RAFT", |it| text(&it.raft_address)),
+    Column::Wide("HTTP", |it| text(&it.http_address)),
+    Column::Wide("PURGED", |it| number(it.purged_index)),
+    Column::Wide("HASH AT", |it| number(it.hash_index)),
+    Column::Wide("HASH", |it| text(&it.state_hash)),
+];
+
+/// Runs the command.
+pub async fn cluster(app: &App, command: ClusterCommand) -> Result<(), Failure> {
+    match command {
+        ClusterCommand::Init(args) => init::init(app, &args),
+        ClusterCommand::Join(args) => join::join(app, &args).await,
+        ClusterCommand::Token { command } => admission::token(app, command).await,
+        ClusterCommand::Party { command } => admission::party(app, command).await,
+        ClusterCommand::Credit => credit::list(app).await,
+        ClusterCommand::Identity { command } => match command {
+            IdentityCommand::Issue(args) => init::issue(app, &args),
+            IdentityCommand::List => members::list(app).await,
+            IdentityCommand::Revoke(args) => members::revoke(app, &args).await,
+            IdentityCommand::Allow(args) => members::allow(app, &args).await,
+        },
+        ClusterCommand::StepDown { dir } => {
+            let answer = control_socket::ask(&dir, Question::StepDown).await?;
+            app.data(&format!("{answer}\n"))
+        }
+        ClusterCommand::Status => {
+            let client = app.client()?;
+            let view = status(&client).await?;
+            print_status(app, &view)?;
+            // Skip this extra call for scripts: they poll often, and the metrics have the same
+            // data.
+            if !app.print.is_json()
+                && let Some(jobs) = unstored(&client, &view).await
+            {
+                app.note(&not_stored(&jobs));
+            }
+            Ok(())
+        }
+        ClusterCommand::Members => {
+            let view = view(app).await?;
+            members(app, &view)
+        }
+        ClusterCommand::Check => {
+            let mut masters = view(app).await?;
+            for _ in 0..check::LOOKS_MAX {
+                if check::is_comparable(&masters) {
+                    break;
+                }
+                tokio::time::sleep(check::PAUSE).await;
+                masters = view(app).await?;
+            }
+            check::check(app, &masters)
+        }
+        ClusterCommand::Replace(args) => masters::replace(app, args).await,
+        ClusterCommand::Add(args) => masters::add(app, args).await,
+        ClusterCommand::Remove { seat } => masters::remove(app, seat).await,
+        ClusterCommand::Snapshot { command } => snapshot::snapshot(app, command).await,
+        ClusterCommand::TransferLeader { to } => {
+            let seat = app.client()?.transfer_leader(to).await?;
+            let text = format!("seat {} leads now", seat.0);
+            app.show(&json!({"leader_id": seat}), seat.0, &text)
+        }
+    }
+}
+
+async fn view(app: &App) -> Result<ClusterView, Failure> {
+    status(&app.client()?).await
+}
+
+fn print_status(app: &App, view: &ClusterView) -> Result<(), Failure> {
+    let own = app.identity.as_deref().map(Credential::load);
+    let expiry = own.and_then(|it| jiff::Timestamp::try_from(it.ok()?.authority_expiry()?).ok());
+    let cluster = Cluster::new(view);
+    let mut json = json!(cluster);
+    json["authority_expires_at"] = expiry.map(|it| it.to_string()).into();
+    let expiry = expiry.map(|at| format!(", its authority expires on {}", at.strftime("%F")));
+    let leader = view.leader_seat.map(|seat| format!("seat {}", seat.0));
+    let leader = leader.as_deref().unwrap_or("none");
+    let why = why_no_leader(view).map_or_else(String::new, |why| format!(": {why}"));
+    let id = &view.cluster_id;
+    let lines = vec![
+        ("cluster", format!("{id}{}", expiry.unwrap_or_default())),
+        ("leader", format!("{leader}, term {}{why}", view.term)),
+        ("level", level(view)),
+        ("workers", cluster.workers.to_string()),
+        ("jobs", cluster.jobs.to_string()),
+    ];
+    app.show(&json, id, &(facts(lines, 9) + "\n"))?;
+    match app.print {
+        Print::Table | Print::Wide => members(app, view),
+        Print::Json | Print::Ndjson | Print::Name => Ok(()),
+    }
+}
+
+fn members(app: &App, view: &ClusterView) -> Result<(), Failure> {
+    app.list(&view.masters, |it| it, COLUMNS, "no masters")?;
+    warn(app, view);
+    for change in &view.seat_changes {
+        let seat = change.seat.0;
+        let is_replaced = view
+            .masters
+            .iter()
+            .any(|it| it.seat == change.seat && it.votes);
+        let text = match &change.joins_at {
+            Some(address) if is_replaced => format!(
+                "a new master at {address}, with an empty directory, may replace the old one; \
+                 `vivat cluster replace {seat} --cancel` keeps the old one"
+            ),
+            Some(address) => format!("a new master may join at {address}, with an empty directory"),
+            None if change.is_cancelled => "its master stays".to_owned(),
+            None => "its master is being removed".to_owned(),
+        };
+        app.footnote(&format!("seat {seat}: {text}"));
+    }
+    Ok(())
+}
+
+/// Prints which masters do not follow, for how long, and why.
+pub fn warn(app: &App, view: &ClusterView) {
+    for master in &view.masters {
+        let Some(lag) = &master.not_following else {
+            continue;
+        };
+        let (seat, seconds) = (master.seat.0, lag.for_ms / 1_000);
+        let why = why_not_following(master, &lag.reason);
+        app.footnote(&format!(
+            "seat {seat} has not followed for {seconds} s: {why}"
+        ));
+    }
+}

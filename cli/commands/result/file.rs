@@ -1,0 +1,158 @@
+//! `vivat run --output-format`: writes a result that is a table as one file.
+//!
+//! The job writes its parts into a temporary directory: a query in that format, and any other
+//! program as CSV. This process makes one file of them.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+use clap::ValueEnum;
+use tempfile::{Builder, TempDir};
+use vivat_shared::cause::FailureCause;
+use vivat_shared::job::InputFormat;
+use vivat_table::PARTS_FORMAT;
+use vivat_view::failure::Failure;
+use vivat_view::query::{NoTable, no_table};
+
+use super::{parts, table_file};
+use crate::app::App;
+use crate::args::job::ResultFormat;
+use crate::draft::paths::{Location, LocationKind};
+use crate::draft::{Draft, local_output};
+
+/// Where the result of a job goes, and in which format.
+#[derive(Debug)]
+pub struct ResultFile {
+    format: ResultFormat,
+    /// The file, or standard output.
+    file: Option<Location>,
+    /// A file that exists is replaced.
+    overwrites: bool,
+    scratch: TempDir,
+}
+
+impl ResultFile {
+    /// Redirects the job's output to a temporary directory if the result must be converted.
+    ///
+    /// # Errors
+    ///
+    /// Exit 2 if the result is not a table, or does not go to a file of this machine; 4 if the file
+    /// exists.
+    pub fn redirect(
+        draft: &mut Draft,
+        format: Option<ResultFormat>,
+    ) -> Result<Option<Self>, Failure> {
+        let Some(format) = format else {
+            return Ok(None);
+        };
+        let query = draft
+            .steps
+            .last_mut()
+            .filter(|step| vivat_view::query::runs_as_query(step));
+        let of_parts = match format {
+            ResultFormat::Spreadsheet => ResultFormat::Csv,
+            other => other,
+        };
+        let is_written = query.is_some() && of_parts == format;
+        if let Some((query, name)) = query.zip(of_parts.to_possible_value()) {
+            let name = name.get_name().to_owned();
+            query.parameters.insert(PARTS_FORMAT.to_owned(), name);
+        }
+        // Jobs already write CSV. It needs converting only to make a single file.
+        let output = draft.output.as_ref();
+        let is_file = output.is_some_and(|place| place.kind == LocationKind::Files);
+        if format == ResultFormat::Csv && !is_file {
+            return Ok(None);
+        }
+        check_table(draft)?;
+        let file = draft.output.take();
+        match &file {
+            Some(place) if place.kind != LocationKind::Files => {
+                return Err(Failure::usage(format!(
+                    "--output-format writes a file of this machine, not {}",
+                    place.display
+                )));
+            }
+            Some(place) if Path::new(&place.path).is_dir() => {
+                return Err(Failure::usage(format!(
+                    "{} is a directory, and this format is one file",
+                    place.display
+                )));
+            }
+            Some(place) if Path::new(&place.path).exists() && !draft.overwrites() => {
+                let path = place.display.clone();
+                return Err(Failure::from(&FailureCause::OutputExists { path }));
+            }
+            None => table_file::check_terminal(format, "add --output FILE, or > FILE")?,
+            Some(_) => {}
+        }
+        let scratch = table_file::scratch()?;
+        draft.output = Some(local_output(scratch.path().join("result"))?);
+        draft.is_interim = true;
+        draft.final_file = file.clone();
+        Ok(Some(Self {
+            // A query writes the format itself, so its bytes are copied as those of CSV are.
+            format: if is_written {
+                ResultFormat::Csv
+            } else {
+                format
+            },
+            file,
+            overwrites: draft.overwrites(),
+            scratch,
+        }))
+    }
+
+    /// Writes the result, when the job has succeeded.
+    ///
+    /// # Errors
+    ///
+    /// If the result cannot be read, or the file cannot be written.
+    pub async fn write(self, app: &App) -> Result<(), Failure> {
+        // Standard output already carries the job's JSON.
+        if self.file.is_none() && app.print.is_json() {
+            return Ok(());
+        }
+        let parts = parts::parts(&self.scratch.path().join("result"))?;
+        let Some(place) = &self.file else {
+            return table_file::print(app, parts, self.format).await;
+        };
+        let path = Path::new(&place.path);
+        let failed = |error: io::Error| Failure::file("write", path, &error);
+        let directory = path.parent().unwrap_or(Path::new("/"));
+        // The file appears when it is complete.
+        std::fs::create_dir_all(directory).map_err(failed)?;
+        // With `make_in`, the file gets the usual permissions of a new file.
+        let file = Builder::new().make_in(directory, |path| File::create_new(path));
+        let file = file.map_err(failed)?;
+        let handle = file.as_file().try_clone().map_err(failed)?;
+        table_file::write_to(app, parts, self.format, handle, path).await?;
+        let kept = match self.overwrites {
+            true => file.persist(path),
+            false => file.persist_noclobber(path),
+        };
+        kept.map_err(|error| failed(error.error))?;
+        app.note(&format!("its result is in {}", place.display));
+        Ok(())
+    }
+}
+
+/// Refuses results that are not tables with a header.
+fn check_table(draft: &Draft) -> Result<(), Failure> {
+    match no_table(&draft.steps, draft.format) {
+        None | Some(NoTable::Written(_)) => Ok(()),
+        Some(NoTable::Lines(program)) => {
+            let hint = match vivat_programs::writes_a_table(&program, InputFormat::Csv) {
+                true => "if its input is a table, add --format csv",
+                false => "group-by, join and sort write tables",
+            };
+            let what = format!("--output-format is for tables, and {program} writes lines");
+            Err(Failure::usage(what).hint(hint))
+        }
+        Some(NoTable::Json) => Err(Failure::usage("--output-format with -p output=json")
+            .hint("each says how the result is written: leave one of them out")),
+        Some(NoTable::NoHeader) => Err(Failure::usage("--output-format with -p header=none")
+            .hint("the columns need their names: leave out `header`")),
+    }
+}

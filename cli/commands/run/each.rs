@@ -1,0 +1,86 @@
+//! `vivat each`: runs a command for each file.
+
+use std::os::unix::fs::MetadataExt;
+
+use vivat_exec::{COMMAND, STDOUT, VERSION};
+use vivat_shared::commands::EACH_PROGRAM;
+use vivat_view::failure::Failure;
+use vivat_view::hints::check_success;
+
+use super::fit::fit_to_cluster;
+use super::run_draft;
+use super::submit::submit_as;
+use crate::app::App;
+use crate::args::FlagSources;
+use crate::args::each::EachArgs;
+use crate::args::job::{PlanArgs, ProgramArgs};
+use crate::args::settings::Param;
+use crate::draft::{Draft, paths};
+
+/// Runs the command.
+pub async fn each(app: &App, mut args: EachArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
+    if given.explicit("reducers") && args.job.reducers > 0 {
+        return Err(Failure::usage(
+            "--reducers has no effect: `each` has no shuffle",
+        ));
+    }
+    if args.job.format.is_some() || args.job.reading.encoding.is_some() {
+        return Err(Failure::usage(
+            "--format and --encoding have no effect: `each` passes files as they are",
+        ));
+    }
+    add_parameters(&mut args.job.params, &args.command, args.stdout);
+    let what = ProgramArgs {
+        program: EACH_PROGRAM.to_owned(),
+        wasm: None,
+        inputs: args.inputs,
+        more_inputs: Vec::new(),
+    };
+    let mut draft = Draft::new(what, &args.job, given, &paths::current_dir()?)?;
+    fit_to_cluster(app, &mut draft).await?;
+    match args.detach {
+        true => submit_as(app, draft, false, None).await,
+        false => run_draft(app, draft, args.job.timeout, &check_success).await,
+    }
+}
+
+/// Lets `job plan` take a line of `each`. For other programs, what follows `--` is input.
+pub fn take_command(args: &mut PlanArgs) -> Result<(), Failure> {
+    let words = std::env::args_os()
+        .skip_while(|word| word != "--")
+        .skip(1)
+        .count();
+    let inputs = &mut args.what.inputs;
+    if args.what.program == EACH_PROGRAM && (1..inputs.len()).contains(&words) {
+        let command = inputs.split_off(inputs.len() - words);
+        add_parameters(&mut args.job.params, &command, args.stdout.take());
+    }
+    match args.stdout {
+        Some(_) => Err(Failure::usage(
+            "--stdout is for `job plan each INPUT -- COMMAND`",
+        )),
+        None => Ok(()),
+    }
+}
+
+fn add_parameters(params: &mut Vec<Param>, command: &[String], stdout: Option<String>) {
+    // Files with absolute paths are not sent along, but `--reuse` must notice when they change.
+    let named = command.iter().filter(|word| word.starts_with('/'));
+    let files = named.filter_map(|word| std::fs::metadata(word).ok().filter(|it| it.is_file()));
+    let files = files.map(|it| format!("{}@{}.{}", it.len(), it.mtime(), it.mtime_nsec()));
+    let typed = params
+        .iter()
+        .filter(|it| it.key == VERSION)
+        .map(|it| it.value.clone());
+    let version = typed.chain(files).collect::<Vec<_>>().join(" ");
+    let all = [
+        (COMMAND, serde_json::json!(command).to_string()),
+        (STDOUT, stdout.unwrap_or_default()),
+        (VERSION, version),
+    ];
+    let given = all.into_iter().filter(|(_, value)| !value.is_empty());
+    params.extend(given.map(|(key, value)| Param {
+        key: key.to_owned(),
+        value,
+    }));
+}

@@ -1,0 +1,399 @@
+//! `vivat run`: runs a job to its end, and prints its result.
+
+pub mod each;
+pub mod embedded;
+pub mod fit;
+pub mod input_names;
+pub mod sequential;
+pub mod submit;
+pub mod upload;
+
+use std::io::{self, IsTerminal};
+use std::path::{Path, PathBuf};
+
+use vivat_client::{LeaderClient, host};
+use vivat_shared::dataset::SCHEME;
+use vivat_shared::ids::JobId;
+use vivat_shared::view::JobView;
+use vivat_view::failed_inputs;
+use vivat_view::failure::{Failure, exit};
+use vivat_view::hints::check_success;
+use vivat_view::quantity::TimeSpan;
+
+use self::embedded::Embedded;
+use self::fit::fit_to_cluster;
+use self::submit::{leave_names, needs_upload, submit_draft, upload_and_submit};
+use super::result::file::ResultFile;
+use super::result::{parts, table_file};
+use crate::app::App;
+use crate::app::follow::{Ended, follow};
+use crate::app::progress::Progress;
+use crate::args::job::RunArgs;
+use crate::args::{FlagSources, ProgressChoice};
+
+use crate::commands::job::{end_of, rounds_table, summary};
+use crate::commands::ui::{PageServer, serve_in_background};
+use crate::draft::paths::{self, Location, LocationKind};
+use crate::draft::{Draft, local_output};
+use crate::process::signals::Interrupt;
+
+/// Reports the end of a job, and returns a failure if it did not succeed.
+pub type OnEnd<'a> = dyn Fn(&JobView) -> Result<(), Failure> + 'a;
+
+/// Runs the command.
+pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
+    let mut draft = Draft::new(args.what, &args.job, given, &paths::current_dir()?)?;
+    if args.sequential {
+        draft.use_text_programs();
+
+        return sequential::run(app, &draft);
+    }
+    fit_to_cluster(app, &mut draft).await?;
+    let written = ResultFile::redirect(&mut draft, args.output_format)?;
+    if let Some(advice) = draft.advice() {
+        app.note(&advice);
+    }
+    let ran = run_watched(app, draft, args.job.timeout, &check_success, args.ui).await;
+    let has_result = ran
+        .as_ref()
+        .err()
+        .is_none_or(|it| it.exit == exit::INPUTS_FAILED);
+    if let Some(written) = written.filter(|_| has_result) {
+        written.write(app).await?;
+    }
+    ran
+}
+
+/// Runs a drafted job. `ended` reports its end, and returns a failure if it did not succeed.
+///
+/// # Errors
+///
+/// What the cluster refuses, and the failures of `ended`.
+pub async fn run_draft(
+    app: &App,
+    draft: Draft,
+    timeout: Option<TimeSpan>,
+    ended: &OnEnd<'_>,
+) -> Result<(), Failure> {
+    run_watched(app, draft, timeout, ended, false).await
+}
+
+/// Like [`run_draft`]. With `ui`, the job can be watched in a browser, also after its end.
+///
+/// # Errors
+///
+/// What the cluster refuses, and the failures of `ended`.
+async fn run_watched(
+    app: &App,
+    mut draft: Draft,
+    timeout: Option<TimeSpan>,
+    ended: &OnEnd<'_>,
+    ui: bool,
+) -> Result<(), Failure> {
+    if app.cluster.is_none() {
+        check_embedded(&draft)?;
+        if draft.notifies() {
+            app.note(
+                "no notification is sent: the cluster inside this process ends with the command",
+            );
+        }
+    }
+    // From here on this process handles the signals, to clean up what it starts.
+    let mut interrupt = Interrupt::new()?;
+    if app.cluster.is_some() {
+        let client = app.client()?;
+        // If no output is named, the result goes to the directory for temporary files.
+        let scratch = std::env::temp_dir();
+        let result = draft.output.is_none().then_some(scratch.as_path());
+        let files: Vec<&Path> = draft.files_of_this_host().chain(result).collect();
+        let needs_upload = tokio::select! {
+            needs_upload = needs_upload(&client, &files) => needs_upload?,
+            () = interrupt.wait() => return Err(interrupted("the job")),
+        };
+        let run = Run {
+            app,
+            client: &client,
+            embedded: None,
+            timeout,
+            ended,
+        };
+        let page = page(app, &client, ui).await?;
+        let result = match needs_upload {
+            true => run.run_with_upload(&mut draft, &mut interrupt).await,
+            false => run.run(&draft, &mut interrupt).await,
+        };
+        keep(app, page, &mut interrupt).await;
+        return result;
+    }
+    let embedded = tokio::select! {
+        started = Embedded::start(&draft.steps) => started?,
+        () = interrupt.wait() => return Err(interrupted("the start")),
+    };
+    let run = Run {
+        app,
+        client: embedded.client(),
+        embedded: Some(embedded.directory()),
+        timeout,
+        ended,
+    };
+    let result = match page(app, embedded.client(), ui).await {
+        Ok(page) => {
+            let result = run.run(&draft, &mut interrupt).await;
+            keep(app, page, &mut interrupt).await;
+            result
+        }
+        Err(failure) => Err(failure),
+    };
+    embedded.stop().await;
+    result
+}
+
+/// Serves the pages if they are wanted.
+async fn page(app: &App, client: &LeaderClient, ui: bool) -> Result<Option<PageServer>, Failure> {
+    match ui {
+        true => Ok(Some(serve_in_background(app, client).await?)),
+        false => Ok(None),
+    }
+}
+
+/// Keeps serving the pages until Ctrl-C, if standard error is a terminal.
+async fn keep(app: &App, page: Option<PageServer>, interrupt: &mut Interrupt) {
+    if page.is_some() && io::stderr().is_terminal() {
+        app.note("the page stays until Ctrl-C");
+        interrupt.wait().await;
+    }
+}
+
+/// Refuses datasets. A cluster inside this process starts empty, and its data ends with it.
+fn check_embedded(draft: &Draft) -> Result<(), Failure> {
+    let mut places = draft.inputs.iter().chain(&draft.output);
+    match places.find(|place| place.kind == LocationKind::Dataset) {
+        Some(place) => Err(Failure::usage(format!(
+            "`{}` is a dataset of a cluster, but no cluster is named",
+            place.display
+        ))
+        .hint("name the cluster: --cluster HOST:PORT, or VIVAT_CLUSTER")),
+        None => Ok(()),
+    }
+}
+
+/// Returns true if the result is a model, which only programs can read, and would go to a terminal.
+fn shows_rounds(draft: &Draft) -> bool {
+    let last = draft.steps.last();
+    let is_model = last.is_some_and(|step| vivat_programs::writes_a_model(&step.program));
+    is_model && io::stdout().is_terminal()
+}
+
+/// One job on one cluster.
+struct Run<'a> {
+    app: &'a App,
+    client: &'a LeaderClient,
+    /// The directory of the cluster if it ends with this process.
+    embedded: Option<&'a Path>,
+    timeout: Option<TimeSpan>,
+    ended: &'a OnEnd<'a>,
+}
+
+impl Run<'_> {
+    async fn run(&self, draft: &Draft, interrupt: &mut Interrupt) -> Result<(), Failure> {
+        let scratch = match (&draft.output, self.embedded) {
+            (Some(_), _) => None,
+            (None, Some(directory)) => Some(table_file::scratch_in(directory)?),
+            (None, None) => Some(table_file::scratch()?),
+        };
+        let output = match (&draft.output, &scratch) {
+            (Some(output), _) => output.clone(),
+            (None, Some(scratch)) => local_output(scratch.path().join("result"))?,
+            (None, None) => return Err(Failure::failed("there is no place for the output")),
+        };
+        let result = self.run_into(draft, output, interrupt).await;
+        if let (Err(failure), Some(scratch)) = (&result, scratch) {
+            // The job may still be running and write there, so the directory is kept.
+            let lives = [exit::TIMEOUT, exit::TEMPORARY].contains(&failure.exit);
+            if lives && self.embedded.is_none() {
+                let kept = scratch.keep().join("result");
+                self.app
+                    .note(&format!("its result will be in {}", kept.display()));
+            }
+        }
+        result
+    }
+
+    /// Copies local files to the workers first, and fetches the result at the end. `data put` and
+    /// `data get` handle Ctrl-C themselves.
+    async fn run_with_upload(
+        &self,
+        draft: &mut Draft,
+        interrupt: &mut Interrupt,
+    ) -> Result<(), Failure> {
+        let (submitted, fetched) =
+            upload_and_submit(self.app, self.client, draft, true, true).await?;
+        let job = self.follow(submitted.job, interrupt).await?;
+        self.print_json(draft, &job).await?;
+        self.check_end(draft, &job).await?;
+        leave_names(self.client, draft).await;
+        self.app.note(&summary(&job));
+        match (&draft.output, fetched) {
+            (_, Some(place)) => {
+                upload::fetch(self.app, self.client, &job.output, &place).await?;
+                self.tell_place(draft, &place.display);
+            }
+            (Some(_), None) => self.tell_place(draft, &job.output),
+            (None, None) => {
+                let name = job.output.trim_start_matches(SCHEME);
+                if shows_rounds(draft) {
+                    self.show_rounds(&job)?;
+                } else if !self.app.print.is_json() {
+                    super::data::cat(self.app, name).await?;
+                }
+                self.client.remove_dataset(name).await?;
+            }
+        }
+        self.check_inputs(draft, &job).await
+    }
+
+    /// Prints the job if JSON is wanted. It names no place that is deleted when this command ends.
+    async fn print_json(&self, draft: &Draft, job: &JobView) -> Result<(), Failure> {
+        if !self.app.print.is_json() {
+            return Ok(());
+        }
+        let mut job = job.clone();
+        if draft.output.is_none() || draft.is_interim {
+            let file = draft.final_file.clone().map(|it| (it.display, it.path));
+            (job.output, job.output_path) = file.unwrap_or_default();
+        }
+        // Programs read failures and progress from standard error, and expect only JSON beside
+        // them.
+        let is_whole =
+            check_success(&job).is_ok() && matches!(failed_inputs::counts(&job), [.., 0]);
+        if job.output.is_empty()
+            && is_whole
+            && !self.app.quiet
+            && self.app.progress != ProgressChoice::Json
+        {
+            crate::process::terminal::note(
+                "the result was not kept: -o json prints the job. Add --output DEST",
+            );
+        }
+        self.app.job_json(self.client, &job).await
+    }
+
+    /// Returns a failure if the job has no result. Its failed inputs may be the reason.
+    async fn check_end(&self, draft: &Draft, job: &JobView) -> Result<(), Failure> {
+        match ((self.ended)(job), failed_inputs::counts(job)) {
+            (Err(_), [.., 1..=u64::MAX]) => self.check_inputs(draft, job).await,
+            (ended, _) => ended,
+        }
+    }
+
+    async fn check_inputs(&self, draft: &Draft, job: &JobView) -> Result<(), Failure> {
+        if self.embedded.is_none() {
+            return failed_inputs::check(self.client, job).await;
+        }
+        let stays = draft.output.is_some() && !draft.is_interim;
+        let others =
+            stays.then(|| format!("{}/_manifest.json lists them with their logs", job.output));
+        failed_inputs::check_with(self.client, job, others).await
+    }
+
+    async fn run_into(
+        &self,
+        draft: &Draft,
+        output: Location,
+        interrupt: &mut Interrupt,
+    ) -> Result<(), Failure> {
+        let host = host::identity();
+        let spec = draft.spec(output.output(&host), &host)?;
+        let submitted = tokio::select! {
+            submitted = submit_draft(self.client, draft, &spec) => submitted?,
+            () = interrupt.wait() => return Err(self.interrupted_early()),
+        };
+        let job = self.follow(submitted.job, interrupt).await?;
+        self.print_json(draft, &job).await?;
+        self.check_end(draft, &job).await?;
+        // The summary goes first: what follows may be long, or end at a closed pipe.
+        self.app.note(&summary(&job));
+        if draft.output.is_some() {
+            self.tell_place(draft, &job.output);
+        } else if shows_rounds(draft) {
+            self.show_rounds(&job)?;
+        } else if let Some(path) = spec.output.path().filter(|_| !self.app.print.is_json()) {
+            // If the key was used before, this is an earlier job, with its own output.
+            let place = if submitted.created {
+                path
+            } else {
+                &job.output_path
+            };
+            print_result(PathBuf::from(place), interrupt).await?;
+        }
+        self.check_inputs(draft, &job).await
+    }
+
+    /// Prints where the result is, unless that place is temporary.
+    fn tell_place(&self, draft: &Draft, place: &str) {
+        if !draft.is_interim {
+            self.app.note(&format!("its result is in {place}"));
+        }
+    }
+
+    /// Prints the metrics of the rounds instead of the model, which people cannot read.
+    fn show_rounds(&self, job: &JobView) -> Result<(), Failure> {
+        if !self.app.print.is_json() {
+            rounds_table(self.app, job)?;
+            self.app
+                .note("the model was not kept; to keep it, add --output DEST or > FILE");
+        }
+        Ok(())
+    }
+
+    /// Returns the failure for Ctrl-C before the submission was answered.
+    fn interrupted_early(&self) -> Failure {
+        let failure = interrupted("the submission");
+        if self.embedded.is_some() {
+            failure
+        } else {
+            failure.hint("the job may have been submitted anyway: `vivat job list`")
+        }
+    }
+
+    /// Waits for the job's end. Ctrl-C cancels the job, because it runs in the foreground.
+    async fn follow(&self, job: JobId, interrupt: &mut Interrupt) -> Result<JobView, Failure> {
+        let (app, progress) = (self.app, Progress::new(self.app));
+        match follow(app, self.client, job, self.timeout, progress, interrupt).await? {
+            Ended::Final(view) => Ok(*view),
+            Ended::Interrupted if self.embedded.is_some() => Err(interrupted("the job")),
+            Ended::Interrupted => {
+                self.app.note(&format!("cancelling {job}"));
+                tokio::select! {
+                    cancelled = self.client.cancel_job(job) => cancelled?,
+                    // A second signal ends the command at once.
+                    () = interrupt.wait() => {
+                        let message = format!("interrupted before {job} was cancelled");
+                        return Err(Failure::interrupted(message)
+                            .hint(format!("it may still be running: `vivat job cancel {job}`")));
+                    }
+                }
+                Err(interrupted(&job.to_string()))
+            }
+            Ended::TimedOut if self.embedded.is_some() => Err(Failure::timeout(format!(
+                "{job} has not ended within {}",
+                self.timeout.unwrap_or_default()
+            ))
+            .hint("it ended with the cluster inside this process; with --cluster it would go on")),
+            Ended::TimedOut => end_of(job, self.timeout, Ended::TimedOut),
+        }
+    }
+}
+
+/// Prints on a thread of its own, so that Ctrl-C works even if the reader is slow.
+async fn print_result(place: PathBuf, interrupt: &mut Interrupt) -> Result<(), Failure> {
+    let printing = tokio::task::spawn_blocking(move || parts::print_parts(&place));
+    tokio::select! {
+        printed = printing => printed.unwrap_or_else(|_| Err(Failure::failed("printing failed"))),
+        () = interrupt.wait() => Err(interrupted("printing")),
+    }
+}
+
+fn interrupted(what: &str) -> Failure {
+    Failure::interrupted(format!("interrupted: {what} was cancelled"))
+}

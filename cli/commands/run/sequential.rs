@@ -1,0 +1,188 @@
+//! Runs a job without a cluster, on one thread, by the programs' oracles: their simple reference
+//! versions.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+use vivat_client::host;
+use vivat_mapreduce::SideFiles;
+use vivat_programs::OracleInput;
+use vivat_shared::attempt::InputFile;
+use vivat_shared::cause::FailureCause;
+use vivat_shared::job::{StepInput, StepSpec};
+use vivat_shared::task_settings::is_map_only;
+use vivat_view::failure::Failure;
+
+use crate::app::App;
+use crate::draft::paths::{Location, LocationKind};
+use crate::draft::{self, Draft, path_params, programs};
+use crate::process::temporary_dir;
+
+/// Runs the job. The result goes to standard output, or into one part of an output directory.
+pub fn run(app: &App, draft: &Draft) -> Result<(), Failure> {
+    if draft.steps.iter().any(is_map_only) {
+        return Err(Failure::usage(
+            "--sequential runs no step without a shuffle",
+        ));
+    }
+    let side_files = draft.side_files.iter().map(|(_, place)| place);
+    let mut places = draft.inputs.iter().chain(&draft.output).chain(side_files);
+    if let Some(place) = places.find(|place| place.kind != LocationKind::Files) {
+        return Err(Failure::usage(format!(
+            "--sequential reads and writes files only, and `{}` is not a file",
+            place.display
+        )));
+    }
+    let steps = draft.steps.iter().enumerate();
+    let steps = steps
+        .filter(|(_, step)| is_whole(step))
+        .map(|(number, step)| {
+            let step = path_params::with_local_paths(step, &draft.side_files)?;
+            Ok::<_, Failure>((number, step))
+        });
+    let steps: Vec<(usize, StepSpec)> = steps.collect::<Result<_, _>>()?;
+    let between = temporary_dir("vivat-")?;
+    let inputs = inputs(draft, between.path())?;
+    let side_files: SideFiles = draft
+        .side_files
+        .iter()
+        .map(|(name, place)| (name.clone(), PathBuf::from(&place.path)))
+        .collect();
+    let given = StepInputs {
+        inputs,
+        side_files,
+        between: between.path(),
+    };
+    let run = |out: &mut dyn Write| oracles(&steps, &given, out);
+    let Some(output) = &draft.output else {
+        let mut out = BufWriter::new(crate::process::terminal::stdout()?);
+        run(&mut out).map_err(|error| ended(&error))?;
+        return out.flush().map_err(|error| Failure::output(&error));
+    };
+    let directory = Path::new(&output.path);
+    let failed = |error: io::Error| Failure::file("write", directory, &error);
+    if directory.exists() {
+        let cause = FailureCause::OutputExists {
+            path: output.display.clone(),
+        };
+        return Err(Failure::from(&cause));
+    }
+    fs::create_dir_all(directory).map_err(failed)?;
+    let mut part = BufWriter::new(File::create(directory.join("part-00000")).map_err(failed)?);
+    run(&mut part).map_err(|error| ended(&error))?;
+    part.flush().map_err(failed)?;
+    File::create(directory.join("_SUCCESS")).map_err(failed)?;
+    app.note(&format!("the result is in {}", output.display));
+    Ok(())
+}
+
+/// Returns the failure of an oracle. Its error says what it could not do. A closed pipe is not a
+/// failure, because the reader has read enough.
+fn ended(error: &io::Error) -> Failure {
+    match error.kind() {
+        io::ErrorKind::BrokenPipe => Failure::output(error),
+        _ => Failure::failed(format!("the job failed: {error}")),
+    }
+}
+
+/// Returns false for hidden steps that take a sample. An oracle needs none, because it reads the
+/// whole input.
+fn is_whole(step: &StepSpec) -> bool {
+    !vivat_programs::hidden()
+        .iter()
+        .any(|entry| entry.name == step.program)
+}
+
+/// What all steps may read.
+struct StepInputs<'a> {
+    inputs: Vec<OracleInput>,
+    side_files: SideFiles,
+    /// The directory for intermediate results.
+    between: &'a Path,
+}
+
+/// Runs one oracle after the other. Each but the last writes a file for later ones.
+fn oracles(
+    steps: &[(usize, StepSpec)],
+    given: &StepInputs<'_>,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let mut written: BTreeMap<usize, OracleInput> = BTreeMap::new();
+    for (place, (number, step)) in steps.iter().enumerate() {
+        let failed = |failure: Failure| io::Error::other(failure.message);
+        let entry = programs::find(&step.program).map_err(failed)?;
+        let parameters = draft::parameters(step).map_err(failed)?;
+        let read = match step.input {
+            StepInput::Job => given.inputs.as_slice(),
+            StepInput::Step(read) => match written.get(&usize::from(read)) {
+                Some(written) => std::slice::from_ref(written),
+                None => return Err(io::Error::other("a step reads what none has written")),
+            },
+        };
+        let run = |out: &mut dyn Write| match entry.oracle_with_files {
+            Some(oracle) => oracle(&parameters, read, step.reducers, &given.side_files, out),
+            None => (entry.oracle)(&parameters, read, step.reducers, out),
+        };
+        if place + 1 == steps.len() {
+            return run(out);
+        }
+        let path = given.between.join(format!("step-{place}"));
+        let mut file = BufWriter::new(File::create(&path)?);
+        run(&mut file)?;
+        file.flush()?;
+        // Use the same name as a plan would: steps count from 1, including sampling steps.
+        let display = format!("output of step {}", number + 1);
+        written.insert(*number, OracleInput { path, display });
+    }
+    Ok(())
+}
+
+/// Returns the job's files, or copies of them, in the form that programs can read.
+fn inputs(draft: &Draft, copies: &Path) -> Result<Vec<OracleInput>, Failure> {
+    let first = draft.steps.first().map(|step| step.parameters.clone());
+    let reading = draft::reading::reading_of(&mut first.unwrap_or_default())?;
+    let files =
+        vivat_files::source::readable(expand(&draft.inputs)?, draft.format, &reading, copies);
+    let files = files?;
+    let input = |(path, display)| OracleInput { path, display };
+    Ok(files.into_iter().map(input).collect())
+}
+
+/// Returns the files that a plan of the job would list.
+fn expand(places: &[Location]) -> Result<Vec<InputFile>, Failure> {
+    let host = host::identity();
+    let patterns: Vec<_> = places
+        .iter()
+        .map(|place| place.clone().input(&host))
+        .collect();
+    vivat_files::source::list_inputs(&patterns).map_err(|cause| Failure::from(&cause))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn matched_files_are_shown_in_the_form_that_was_typed() {
+        let directory = tempfile::tempdir().unwrap();
+        let books = directory.path().join("books[1]");
+        fs::create_dir(&books).unwrap();
+        for name in ["b.txt", "a.txt", ".hidden.txt", "a.csv"] {
+            fs::write(books.join(name), name).unwrap();
+        }
+        for (typed, first) in [("*.txt", "a.txt"), ("./*.txt", "./a.txt")] {
+            let place = Location::parse(typed, "input", &books).unwrap();
+            let inputs = expand(&[place]).unwrap();
+            assert_eq!(inputs.len(), 2, "{typed}");
+            assert_eq!(inputs[0].display, first);
+        }
+        let nothing = Location::parse("*.json", "input", &books).unwrap();
+        assert_eq!(expand(&[nothing]).unwrap_err().exit, 3);
+        let itself = Location::parse(".", "input", &books).unwrap();
+        let inputs = expand(&[itself]).unwrap();
+        let shown: Vec<&str> = inputs.iter().map(|input| input.display.as_str()).collect();
+        assert_eq!(shown, ["./a.csv", "./a.txt", "./b.txt"]);
+    }
+}

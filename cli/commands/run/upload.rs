@@ -1,0 +1,359 @@
+//! Copies files of this machine to workers elsewhere, as datasets that exist as long as the job,
+//! and fetches results.
+//!
+//! Files are listed in the same way as when a worker plans a job. So a job reads the same files,
+//! and its programs print the same names, wherever the workers are.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::mem;
+use std::path::{Path, PathBuf};
+
+use vivat_client::{LeaderClient, host};
+use vivat_shared::attempt::InputFile;
+use vivat_shared::cause::FailureCause;
+use vivat_shared::dataset::{BLOCK_BYTES_DEFAULT, REPLICAS_DEFAULT, SCHEME, Shape, is_contained};
+use vivat_shared::job::InputFormat;
+use vivat_view::failure::Failure;
+use vivat_view::quantity::ByteSize;
+use vivat_view::query;
+
+use crate::app::App;
+use crate::args::Print;
+use crate::args::data::PutArgs;
+use crate::commands::data::{self, Origin, Source, Sources};
+use crate::draft::paths::{Location, LocationKind};
+use crate::draft::{Draft, piped};
+
+/// Side files and the tables of queries are read as a whole, so they may be cut anywhere.
+const CUT_ANYWHERE: InputFormat = InputFormat::Fixed(1);
+
+/// Which files of this machine are copied to the workers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UploadScope {
+    /// All files, because no worker can read them here.
+    All,
+    /// Only piped data, because its copy is removed when this command ends.
+    Piped,
+}
+
+impl UploadScope {
+    fn has(self, place: &Location) -> bool {
+        let is_wanted = self == Self::All || piped::is_piped(Path::new(&place.path));
+        is_wanted && !place.everyone
+    }
+}
+
+/// Datasets that were uploaded for one job.
+#[derive(Debug, Default)]
+pub struct Uploads {
+    names: Vec<String>,
+}
+
+impl Uploads {
+    /// Copies inputs and side files of this machine to the workers, and replaces them in the draft
+    /// by their datasets.
+    ///
+    /// # Errors
+    ///
+    /// Those of `data put`. What was already copied is removed.
+    pub async fn upload(
+        app: &App,
+        client: &LeaderClient,
+        draft: &mut Draft,
+        brought: UploadScope,
+    ) -> Result<Self, Failure> {
+        let mut uploads = Self::default();
+        let done = uploads.bring_all(app, draft, brought).await;
+        if let Err(failure) = done {
+            uploads.leave(app, client).await;
+            return Err(failure);
+        }
+        Ok(uploads)
+    }
+
+    async fn bring_all(
+        &mut self,
+        app: &App,
+        draft: &mut Draft,
+        brought: UploadScope,
+    ) -> Result<(), Failure> {
+        // The same key gives the datasets the same names, and so makes the same job.
+        let key = match &draft.key {
+            Some(key) => sum(key),
+            None => rand::random(),
+        };
+        let typed = mem::take(&mut draft.inputs);
+        // Each input of a query is a table of its own.
+        let are_tables = query::reads_input(&draft.steps);
+        let format = if query::has_no_maps(&draft.steps) {
+            CUT_ANYWHERE
+        } else {
+            draft.format
+        };
+        let go_together =
+            |one: &Location, next: &Location| !are_tables && brought.has(one) == brought.has(next);
+        for places in typed.chunk_by(go_together) {
+            if !brought.has(&places[0]) {
+                draft.inputs.extend_from_slice(places);
+                continue;
+            }
+            let is_each = draft.steps.first().is_some_and(query::is_each);
+            let is_typed = draft.steps.first().is_some_and(query::reads_batches);
+            let are_tables = are_tables || is_typed || draft.format == InputFormat::Csv;
+            for load in loads(places, are_tables, is_each).await? {
+                let place = self.put(app, key, load, format).await?;
+                draft.inputs.push(place);
+            }
+        }
+        for (_, place) in &mut draft.side_files {
+            if brought.has(place) {
+                let load = Load::side_file(place)?;
+                *place = self.put(app, key, load, CUT_ANYWHERE).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn put(
+        &mut self,
+        app: &App,
+        key: u64,
+        load: Load,
+        format: InputFormat,
+    ) -> Result<Location, Failure> {
+        let name = format!("upload-{key:016x}-{}", self.names.len());
+        let args = PutArgs {
+            name: name.clone(),
+            sources: Vec::new(),
+            format: Some(format),
+            replicas: REPLICAS_DEFAULT,
+            block_size: ByteSize(BLOCK_BYTES_DEFAULT),
+        };
+        let sources = Sources {
+            files: load.files,
+            shape: load.shape,
+            remarks: Vec::new(),
+        };
+        // Standard output is for the job.
+        let aside = App {
+            print: Print::Table,
+            ..app.clone()
+        };
+        data::put_sources(&aside, args, sources).await?;
+        let place = Location {
+            kind: LocationKind::Dataset,
+            path: format!("{SCHEME}{name}"),
+            display: load.display,
+            everyone: true,
+        };
+        self.names.push(name);
+        Ok(place)
+    }
+
+    /// Asks for the removal of the datasets as soon as no job reads them. If that fails, they stay,
+    /// and a remark says so.
+    pub async fn leave(&self, app: &App, client: &LeaderClient) {
+        for name in &self.names {
+            if let Err(error) = client.remove_dataset_when_unread(name).await {
+                app.note(&format!(
+                    "`{name}` was not removed; `vivat data rm {name}` removes it: {error}"
+                ));
+            }
+        }
+    }
+}
+
+fn sum(key: &str) -> u64 {
+    let (forth, back) = (key.as_bytes(), key.bytes().rev().collect::<Vec<_>>());
+    u64::from(crc32c::crc32c(forth)) << 32 | u64::from(crc32c::crc32c(&back))
+}
+
+/// The content of one dataset: one file, or several whose typed names share a prefix.
+#[derive(Debug)]
+struct Load {
+    /// The prefix that programs print before each file's name, or the whole name of a single file.
+    display: String,
+    shape: Shape,
+    files: Vec<Source>,
+}
+
+impl Load {
+    fn one(path: PathBuf, display: &str, bytes: Option<u64>) -> Self {
+        let name = path.file_name().unwrap_or(path.as_os_str());
+        let name = name.to_string_lossy().into_owned();
+        Self {
+            display: display.to_owned(),
+            shape: Shape::File,
+            files: vec![Source {
+                origin: Origin::Path(path),
+                name,
+                bytes,
+            }],
+        }
+    }
+
+    fn side_file(place: &Location) -> Result<Self, Failure> {
+        let path = Path::new(&place.path);
+        match path.metadata() {
+            Ok(metadata) if metadata.is_dir() => Err(Failure::usage(format!(
+                "a side file is one file, and this is a directory: {}",
+                place.display
+            ))
+            .hint("name a file in it")),
+            Ok(metadata) => {
+                let bytes = metadata.is_file().then_some(metadata.len());
+                Ok(Self::one(path.to_owned(), &place.display, bytes))
+            }
+            Err(error) => Err(Failure::file("read", Path::new(&place.display), &error)),
+        }
+    }
+}
+
+/// Lists the files at the places, grouped into few datasets. For `each`, a file's name in its
+/// dataset is the one below which its results go.
+async fn loads(places: &[Location], are_tables: bool, is_each: bool) -> Result<Vec<Load>, Failure> {
+    let host = host::identity();
+    let patterns = places.iter().map(|place| place.clone().input(&host));
+    let patterns: Vec<_> = patterns.collect();
+    let listing = tokio::task::spawn_blocking(move || {
+        let mut named = Vec::new();
+        for pattern in &patterns {
+            let files = vivat_files::source::list_inputs(std::slice::from_ref(pattern))?;
+            // The workers will not see the folders beside these files.
+            if are_tables {
+                vivat_files::source::history::refuse(pattern, &files, &|it| {
+                    Path::new(it).is_dir()
+                })?;
+            }
+            let prefix = |path: &str| {
+                path.len() - vivat_files::reuse::relative_name(&pattern.display, path).len()
+            };
+            named.extend(files.into_iter().map(|file| (prefix(&file.display), file)));
+        }
+        Ok::<_, FailureCause>(match is_each {
+            true => grouped_at(named),
+            false => grouped(named.into_iter().map(|(_, file)| file).collect()),
+        })
+    });
+    let listed = listing.await;
+    let listed = listed.map_err(|_| Failure::failed("listing the input panicked"))?;
+    listed.map_err(|cause| Failure::from(&cause))
+}
+
+/// Groups consecutive files with the same prefix. A repeated name starts a new group.
+fn grouped(listed: Vec<InputFile>) -> Vec<Load> {
+    if let [file] = listed.as_slice() {
+        let path = PathBuf::from(&file.path);
+        return vec![Load::one(path, &file.display, Some(file.bytes))];
+    }
+    grouped_at(
+        listed
+            .into_iter()
+            .map(|it| (in_dataset(&it.display).0.len(), it))
+            .collect(),
+    )
+}
+
+/// Like [`grouped`], for files that come with the lengths of their prefixes.
+fn grouped_at(listed: Vec<(usize, InputFile)>) -> Vec<Load> {
+    let mut loads: Vec<Load> = Vec::new();
+    let mut names = BTreeSet::new();
+    for (at, file) in listed {
+        let (beginning, name) = file.display.split_at(at);
+        let goes_on = loads.last().is_some_and(|load| load.display == beginning);
+        if !goes_on || names.contains(name) {
+            names.clear();
+            loads.push(Load {
+                display: beginning.to_owned(),
+                shape: Shape::Directory,
+                files: Vec::new(),
+            });
+        }
+        names.insert(name.to_owned());
+        if let Some(load) = loads.last_mut() {
+            load.files.push(Source {
+                origin: Origin::Path(PathBuf::from(&file.path)),
+                name: name.to_owned(),
+                bytes: Some(file.bytes),
+            });
+        }
+    }
+    loads
+}
+
+/// Splits a typed name into a prefix, such as `../`, and the longest suffix that is a valid name in
+/// a dataset.
+fn in_dataset(typed: &str) -> (&str, &str) {
+    let behind_slashes = typed.match_indices('/').map(|(at, _)| at + 1);
+    let mut starts = std::iter::once(0).chain(behind_slashes);
+    let start = starts.find(|start| is_contained(&typed[*start..]));
+    typed.split_at(start.unwrap_or(0))
+}
+
+/// Fetches a job's result to a directory of this machine, with its marker last,
+/// and removes it from the cluster.
+///
+/// # Errors
+///
+/// Those of `data get`. The result then stays in the cluster.
+pub async fn fetch(
+    app: &App,
+    client: &LeaderClient,
+    result: &str,
+    place: &Location,
+) -> Result<(), Failure> {
+    let name = result.trim_start_matches(SCHEME);
+    let directory = Path::new(&place.path);
+    data::get(app, name, directory).await?;
+    let marker = directory.join("_SUCCESS");
+    File::create(&marker)
+        .and_then(|marker| marker.sync_all())
+        .map_err(|error| Failure::file("write", &marker, &error))?;
+    client.remove_dataset(name).await?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use vivat_shared::attempt::InputOrigin;
+
+    use super::*;
+
+    fn file(display: &str) -> InputFile {
+        InputFile {
+            header: Vec::new(),
+            path: format!("/x/{display}"),
+            display: display.to_owned(),
+            bytes: 1,
+            origin: InputOrigin::FileSystem { modified_ns: 0 },
+        }
+    }
+
+    #[test]
+    fn files_go_over_in_few_datasets_and_keep_their_names_as_typed() {
+        let typed = [
+            "logs/a",
+            "logs/b",
+            "c",
+            "c",
+            "../d/e",
+            "../d/../f",
+            "/var/log/g",
+            "./logs//h",
+        ];
+        let loads = grouped(typed.iter().map(|typed| file(typed)).collect());
+        let begin: Vec<&str> = loads.iter().map(|load| load.display.as_str()).collect();
+        assert_eq!(begin, ["", "", "../", "../d/../", "/", "./logs//"]);
+        let shown = loads.iter().flat_map(|load| {
+            let files = load.files.iter();
+            files.map(|file| format!("{}{}", load.display, file.name))
+        });
+        assert_eq!(shown.collect::<Vec<_>>(), typed);
+        let alone = grouped(vec![file("../d/e")]);
+        assert_eq!(
+            (alone[0].shape, alone[0].display.as_str()),
+            (Shape::File, "../d/e")
+        );
+    }
+}

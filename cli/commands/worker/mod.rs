@@ -1,0 +1,270 @@
+//! `vivat worker`: runs attempts, until a signal.
+
+mod dirs;
+pub(crate) mod labels;
+pub(crate) mod sandbox;
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use vivat_client::host::host_name;
+use vivat_identity::files::{self, IDENTITY_FILE};
+use vivat_identity::{Credential, Fingerprint};
+use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
+use vivat_shared::identity::Role;
+use vivat_shared::networks::{NETWORKS_LABEL, Networks};
+use vivat_shared::shown::with_sources;
+use vivat_view::failure::{Failure, exit};
+use vivat_view::quantity::TimeSpan;
+use vivat_worker::{DirError, Listen, Worker, WorkerConfig};
+
+use crate::access::identity;
+use crate::access::joining::{Invitation, own_address, retry_for};
+use crate::app::App;
+use crate::args::process::WorkerArgs;
+use crate::process::control_socket::{self, Question};
+use crate::process::parent;
+use crate::process::signals::Interrupt;
+
+/// How long a worker that is asked to end waits for its attempts. Longer ones run again elsewhere.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
+
+/// Marks the directory of a worker that joined a party, so later starts need not name the party.
+const PARTY_FILE: &str = "party";
+
+/// Runs the command.
+pub async fn worker(app: &App, args: WorkerArgs) -> Result<(), Failure> {
+    parent::bind(args.parent)?;
+    let mut interrupt = Interrupt::new()?;
+    let dir = args.dir.clone();
+    let shared = args.dirs.as_deref();
+    let _taken = shared
+        .map(|all| dirs::take(&dir, all).map_err(|error| Failure::file("share", all, &error)))
+        .transpose()?;
+    let leave_within = args.leave_within;
+    let config = config(app, args).await?;
+    let mut worker = Worker::start(config).map_err(|error| {
+        let message = with_sources(&error);
+        if error.is_dir_in_use() {
+            Failure::conflict(message).hint("choose another --dir, or end the worker that has it")
+        } else if error.is_port_taken() {
+            Failure::conflict(format!("{message}: the port is taken"))
+                .hint("choose another --listen; port 0 takes a free one")
+        } else if matches!(error, vivat_worker::StartError::Exposed { .. }) {
+            Failure::usage(message).hint(
+                "a worker has its identity in its --dir, as identity.pem: `vivat cluster identity \
+                 issue --help` tells how to make one; or listen on 127.0.0.1",
+            )
+        } else if matches!(error, vivat_worker::StartError::Setting { .. }) {
+            Failure::usage(message)
+        } else {
+            Failure::failed(message)
+        }
+    })?;
+    tracing::info!(address = worker.address(), "worker started");
+    let (registered, disk) = (worker.registered(), dir.clone());
+    let _control_socket = control_socket::open(&dir, move |question| {
+        let is_registered = registered.borrow().is_some();
+        let answer = match question {
+            Question::Live => Ok("alive".to_owned()),
+            Question::Ready if vivat_engine::disk::is_full(&disk) => Err(format!(
+                "the disk of {} is full: free some of it",
+                disk.display()
+            )),
+            Question::Ready if is_registered => Ok("registered".to_owned()),
+            Question::Ready => Err("not registered: no leader has answered yet".to_owned()),
+            Question::StepDown => Err("a worker has no leadership".to_owned()),
+        };
+        std::future::ready(answer).boxed()
+    });
+    tokio::select! {
+        broke = worker.join() => return Err(ended(broke)),
+        () = interrupt.wait() => {}
+    }
+    tracing::info!("ending");
+    let ending = async {
+        match leave_within {
+            Some(TimeSpan(within)) => worker.leave(within).await,
+            None => worker.shutdown().await,
+        }
+    };
+    tokio::select! {
+        () = ending => {}
+        // A second signal ends the process at once.
+        () = interrupt.wait() => {}
+    }
+    Ok(())
+}
+
+/// Explains why a worker ended by itself.
+fn ended(broke: Option<DirError>) -> Failure {
+    match broke {
+        Some(error @ DirError::OtherCluster { .. }) => Failure::conflict(with_sources(&error))
+            .hint(
+                "check --cluster; for a worker of that cluster too, choose another --dir; \
+             when the first cluster is gone for good, delete the directory",
+            ),
+        Some(error) => Failure::new("fatal", exit::FATAL, with_sources(&error))
+            .hint("repair the directory, then start the worker again"),
+        None => Failure::new("fatal", exit::FATAL, "the worker ended by itself")
+            .hint("see the log above; start it again"),
+    }
+}
+
+/// Joins the cluster at the first start. Returns the masters that the invitation names, if there is
+/// one.
+async fn join(args: &WorkerArgs) -> Result<Option<Vec<String>>, Failure> {
+    let joining = &args.joining;
+    let Some(typed) = &joining.join else {
+        return Ok(None);
+    };
+    let invitation = Invitation::read(typed, joining.party_password_file.as_deref())?;
+    let masters = invitation.masters().to_vec();
+    let path = args.dir.join(IDENTITY_FILE);
+    if path.exists() {
+        warn_of_other_authority(&path, &invitation);
+        return Ok(Some(masters));
+    }
+    let in_party = joining.party_password_file.is_some();
+    let identity = invitation.identity(joining.id.clone(), Role::Worker, &host_name());
+    if identity.role != Role::Worker {
+        return Err(
+            Failure::usage(format!("the token is for a {}", identity.role))
+                .hint("ask an admin for another one: `vivat cluster token create --role worker`"),
+        );
+    }
+    let joined = match joining.join_within {
+        Some(TimeSpan(time_max)) => {
+            retry_for(time_max, async || invitation.join(&identity).await).await?
+        }
+        None => invitation.join(&identity).await?,
+    };
+    std::fs::create_dir_all(&args.dir).map_err(|error| Failure::file("make", &args.dir, &error))?;
+    if in_party {
+        let party = args.dir.join(PARTY_FILE);
+        std::fs::write(&party, "").map_err(|error| Failure::file("write", &party, &error))?;
+    }
+    files::create(&path, &joined.credential.to_pem())?;
+    tracing::info!(%identity, "joined");
+    Ok(Some(masters))
+}
+
+/// Warns if the worker's identity and the token come from different authorities. Either may be
+/// outdated, because a service keeps using the token of its first start.
+fn warn_of_other_authority(file: &Path, invitation: &Invitation) {
+    let Invitation::Token(token) = invitation else {
+        return;
+    };
+    // If the file is unusable, the worker soon fails with its own error.
+    let Ok(own) = Credential::load(file) else {
+        return;
+    };
+    if Fingerprint::of(own.authority()) != token.authority {
+        tracing::warn!(
+            file = %file.display(),
+            "the worker has an identity of another authority than the token, and uses it; if no \
+             master accepts it, move the file away and start again with a token for this name"
+        );
+    }
+}
+
+async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
+    let invited = join(&args).await?;
+    let Some(cluster) = app.cluster.clone().or(invited) else {
+        return Err(Failure::usage("a worker needs --cluster or --join").hint(
+            "name its masters: --cluster HOST:PORT[,HOST:PORT...]; or repeat the --join of its \
+             first start: it keeps its identity",
+        ));
+    };
+    let labels = args.label_map();
+    let slots = args.slots_or_default();
+    let slot_bytes = args.memory.0 / u64::from(slots);
+    let identity = args.dir.join(IDENTITY_FILE);
+    let in_party = args.joining.party_password_file.is_some() || args.dir.join(PARTY_FILE).exists();
+    let listen = match &args.listen {
+        Some(listen) => resolve("listen", listen).await?,
+        None if identity.exists() => {
+            let own = own_address(&cluster).await;
+            SocketAddr::new(own.unwrap_or(Ipv4Addr::LOCALHOST.into()), 0)
+        }
+        None => SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0),
+    };
+    let metrics = match &args.metrics {
+        Some(address) => Some(resolve("metrics", address).await?),
+        None => None,
+    };
+    let mut config = WorkerConfig::new(args.dir, cluster);
+    config.metrics = metrics;
+    if identity.exists() {
+        let transport = identity::transport(&identity)?;
+        identity::renew(&transport, identity, config.cluster.clone());
+        config.environment.transport = transport;
+    }
+    config.slots = slots;
+    config.slot_memory_bytes = usize::try_from(slot_bytes).unwrap_or(usize::MAX);
+    config.segment_compression = args.segment_compression;
+    config.disk_bytes = args.disk.map(|disk| disk.0);
+    config.listen = Listen::Address(listen);
+    config.advertise_host = args.advertise;
+    if config.advertise_host.is_none() && listen.ip().is_unspecified() {
+        let own = own_address(&config.cluster).await;
+        let own = own.unwrap_or(Ipv4Addr::LOCALHOST.into());
+        config.advertise_host = Some(own.to_string());
+    }
+    config.labels = labels;
+    // Only this machine can reach a worker that listens on loopback.
+    config.files = match args.files {
+        Some(paths) => open_files(paths)?,
+        None if listen.ip().is_loopback() => OpenFiles::all(),
+        None => OpenFiles::these(Vec::new()),
+    };
+    if !config.files.are_all() {
+        let label = (OPEN_FILES_LABEL.to_owned(), config.files.to_string());
+        config.labels.extend([label]);
+    }
+    set_networks(&mut config, args.url_networks, in_party);
+    sandbox::set(&mut config, args.commands).await?;
+    config.hours = args.hours;
+    config.bandwidth_bytes_per_second = args.bandwidth.map(|bytes| bytes.0);
+    labels::publish(&mut config, args.memory.0);
+    labels::check_length(&config)?;
+    config.fail_after = args.fail_after;
+    config.load_probability = args.load_probability;
+    config.shutdown_grace = SHUTDOWN_GRACE;
+    Ok(config)
+}
+
+/// Sets the networks that URLs of jobs may lead to. Members of a party may not know one another, so
+/// by default their jobs reach no internal network.
+fn set_networks(config: &mut WorkerConfig, typed: Option<Vec<Networks>>, in_party: bool) {
+    config.networks = match typed {
+        Some(lists) => lists.into_iter().collect(),
+        None if in_party => Networks::public(),
+        None => Networks::default(),
+    };
+    if !config.networks.are_all() {
+        let label = (NETWORKS_LABEL.to_owned(), config.networks.to_string());
+        config.labels.extend([label]);
+    }
+}
+
+fn open_files(paths: Vec<PathBuf>) -> Result<OpenFiles, Failure> {
+    let known = |path: PathBuf| {
+        let found = std::fs::canonicalize(&path);
+        found.map_err(|error| Failure::file("open to jobs", &path, &error))
+    };
+    let paths = paths.into_iter().map(known);
+    Ok(OpenFiles::these(paths.collect::<Result<_, _>>()?))
+}
+
+async fn resolve(flag: &str, address: &str) -> Result<SocketAddr, Failure> {
+    vivat_view::parse::endpoint(address)
+        .map_err(|problem| Failure::usage(format!("--{flag}: {problem}")))?;
+    let found = tokio::net::lookup_host(address).await;
+    found
+        .ok()
+        .and_then(|mut addresses| addresses.next())
+        .ok_or_else(|| Failure::usage(format!("--{flag}: `{address}` has no address here")))
+}

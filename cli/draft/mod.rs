@@ -1,0 +1,564 @@
+//! Turns flags and a job file into a job's specification, and checks it before anything is
+//! submitted.
+
+pub mod inputs;
+pub mod job_file;
+pub mod path_params;
+pub mod paths;
+pub mod piped;
+pub mod programs;
+pub mod reading;
+pub mod task_flags;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use vivat_files::source::Sharing;
+use vivat_programs::{Executable, Format, ParameterError, Parameters, ProgramEntry};
+use vivat_shared::job::{
+    HostIdentity, InputFormat, JobSpec, OutputLocation, SideFile, StepInput, StepSpec,
+};
+use vivat_shared::limits::NAME_BYTES_MAX;
+use vivat_shared::notify::Notify;
+use vivat_shared::reading::Reading;
+use vivat_shared::submission::Submission;
+use vivat_view::failure::Failure;
+use vivat_view::quantity::{ByteSize, TimeSpan};
+use vivat_view::query;
+
+use self::job_file::{JobFile, StepFile};
+use self::paths::Location;
+use self::piped::Piped;
+use self::reading::{check_reading, check_values, is_typed, reading_of, table_format};
+use crate::args::FlagSources;
+use crate::args::job::{ProgramArgs, job_file};
+use crate::args::reading::FormatArg;
+use crate::args::settings::{JobArgs, Param};
+
+type SideFiles = Vec<(String, Location)>;
+
+/// A job as the user asked for it. Only the place of its output may be missing.
+#[derive(Debug, Clone)]
+pub struct Draft {
+    /// Inputs, resolved.
+    pub inputs: Vec<Location>,
+    /// Output, resolved, when one is named.
+    pub output: Option<Location>,
+    /// How bytes become records.
+    pub format: InputFormat,
+    /// The steps that are submitted. One user step may expand into several.
+    pub steps: Vec<StepSpec>,
+    /// The key, when one is named.
+    pub key: Option<String>,
+    /// The resolved side files, by name.
+    pub side_files: SideFiles,
+    /// The job as it was typed, and by whom.
+    pub typed: Submission,
+    /// Whether the output is a temporary directory that this process reads and removes.
+    pub is_interim: bool,
+    /// The file that this process makes of such an output.
+    pub final_file: Option<Location>,
+    /// The dataset with the names of its inputs, if they are stored separately.
+    pub names: Option<String>,
+    /// The steps and side files with which programs over typed tables read rows of text. `None` if
+    /// no such program runs as a query.
+    over_text: Option<(Vec<StepSpec>, SideFiles)>,
+    /// Keeps the copies of piped inputs.
+    _piped: Vec<Piped>,
+    settings: JobArgs,
+    notify: Option<Notify>,
+}
+
+impl Draft {
+    /// Returns true if an output that exists may be replaced.
+    pub fn overwrites(&self) -> bool {
+        self.settings.overwrite || self.reuses()
+    }
+
+    /// Returns true if results that are up to date are kept.
+    pub fn reuses(&self) -> bool {
+        self.settings.reuse
+    }
+
+    /// Returns true if the job notifies somebody of its end.
+    pub fn notifies(&self) -> bool {
+        self.notify.is_some()
+    }
+
+    /// Combines flags and job file. A flag overrides the file, and the file overrides the default.
+    /// Only parameters and side files are taken from `args`, where a caller may have changed them.
+    ///
+    /// # Errors
+    ///
+    /// Exit 2 for wrong usage and parameters, 3 for an unknown program or a job
+    /// file that is not there.
+    pub fn new(
+        what: ProgramArgs,
+        args: &JobArgs,
+        given: &FlagSources<'_>,
+        directory: &Path,
+    ) -> Result<Self, Failure> {
+        let (what, module) = what.with_module();
+        let file = match job_file(&what.program) {
+            Some(path) => job_file::load(&path)?,
+            None => JobFile::for_program(&what.program),
+        };
+        let mut settings = file.settings(given)?;
+        let params: Vec<Param> = args.params.iter().cloned().chain(module).collect();
+        let typed_inputs = inputs::typed(what, &file);
+        let steps = steps(&file.step, &params, &settings, given);
+        let steps = steps.map_err(|failure| inputs::with_input(failure, &typed_inputs))?;
+        settings.name.get_or_insert_with(|| name_of(&steps));
+        // A command that takes longer for some files is no straggler, and should run only once.
+        let is_asked = given.explicit("speculation") || file.has_key("speculation");
+        settings.speculation &=
+            is_asked || !settings.keep_going && !steps.iter().any(query::is_each);
+        let typed_inputs = typed_inputs?;
+        let submission = inputs::submission(&steps, &typed_inputs);
+        let mut inputs = inputs::locations(&typed_inputs, directory)?;
+        let output = settings.output.as_deref();
+        let output = output.map(|typed| Location::parse(typed, "output", directory));
+        let output = output.transpose()?;
+        let FormatArg {
+            input: format,
+            table,
+        } = input_format(&steps, &settings, &inputs)?;
+        let mut reading = settings.reading.reading(table);
+        check_flags(&steps, &settings, &reading, format)?;
+        let expanded = [false, true].map(|is_typed| expand(&steps, format, is_typed));
+        let notify = settings.notify.as_deref().map(notify).transpose()?;
+        let side_files = side_files(file.side_files, args, directory)?;
+        let [of_text, of_types] = expanded.map(|expanded| {
+            let (mut expanded, mut side_files) = (expanded?, side_files.clone());
+            task_flags::apply(&mut expanded, &settings)?;
+            path_params::attach(&mut expanded, &mut side_files, directory)?;
+            Ok::<_, Failure>((expanded, side_files))
+        });
+        let (mut of_text, mut of_types) = (of_text?, of_types?);
+        // Pipes are read last, so that a mistake in a flag is reported at once.
+        let piped = inputs::take_piped(&mut inputs)?;
+        if !piped.is_empty() && settings.format.is_none() && format == InputFormat::Csv {
+            reading.table = table_format(&inputs, &settings.reading);
+            check_reading(&reading, format)?;
+        }
+        let all = of_text.0.iter_mut().chain(&mut of_types.0);
+        for step in all.filter(|it| it.input == StepInput::Job) {
+            reading.add_to(&mut step.parameters);
+        }
+        let is_typed = of_text.0 != of_types.0 && is_typed(&inputs, &steps, &settings, &reading);
+        let ((expanded, side_files), over_text) = match is_typed {
+            true => (of_types, Some(of_text)),
+            false => (of_text, None),
+        };
+        Ok(Self {
+            inputs,
+            output,
+            format,
+            steps: expanded,
+            key: settings.key.clone(),
+            side_files,
+            typed: submission,
+            is_interim: false,
+            final_file: None,
+            names: None,
+            over_text,
+            _piped: piped,
+            settings,
+            notify,
+        })
+    }
+
+    /// Returns true if a program over typed tables runs as a query.
+    pub fn has_typed_programs(&self) -> bool {
+        self.over_text.is_some()
+    }
+
+    /// Lets such programs read rows of text instead.
+    pub fn use_text_programs(&mut self) {
+        if let Some(over_text) = self.over_text.take() {
+            (self.steps, self.side_files) = over_text;
+        }
+    }
+
+    /// Returns advice if a CSV file would be read as plain lines, header included, by a program
+    /// that can also read tables.
+    pub fn advice(&self) -> Option<String> {
+        const READ_BOTH: [&str; 3] = ["sort", "sort-sample", "join"];
+        let program = self.steps.first()?.program.as_str();
+        if self.settings.format.is_some()
+            || self.format != InputFormat::Text
+            || !READ_BOTH.contains(&program)
+        {
+            return None;
+        }
+        let table = self.inputs.iter().find(|place| {
+            let ending = Path::new(&place.path).extension();
+            ending.is_some_and(|ending| ending.eq_ignore_ascii_case("csv"))
+        })?;
+        Some(format!(
+            "{} is read as lines; with --format csv it is a table with a header",
+            table.display
+        ))
+    }
+
+    /// Returns the paths that are local to this machine.
+    pub fn files_of_this_host(&self) -> impl Iterator<Item = &Path> {
+        let side_files = self.side_files.iter().map(|(_, place)| place);
+        let places = self.inputs.iter().chain(&self.output).chain(side_files);
+        let here = places.filter(|place| !place.everyone);
+        here.map(|place| Path::new(&place.path))
+    }
+
+    /// Returns the specification, with this output.
+    ///
+    /// # Errors
+    ///
+    /// Exit 2 when a value is out of its bounds.
+    pub fn spec(&self, output: OutputLocation, host: &HostIdentity) -> Result<JobSpec, Failure> {
+        let settings = self.settings.clone();
+        let spec = JobSpec {
+            name: settings.name.unwrap_or_default(),
+            comment: settings.comment.unwrap_or_default(),
+            inputs: self
+                .inputs
+                .iter()
+                .map(|place| place.clone().input(host))
+                .collect(),
+            format: self.format,
+            split_bytes: settings.split_size.0,
+            steps: self.steps.clone(),
+            output,
+            overwrite: self.overwrites(),
+            priority: settings.priority,
+            policy: settings.policy,
+            attempts_max: settings.attempts_max,
+            timeout_ms: settings.job_timeout.map(TimeSpan::as_ms),
+            speculation: settings.speculation,
+            skipped_max: settings.skipped_max,
+            source: settings.source.unwrap_or_default(),
+            size_hint_bytes: settings.size_hint.map(|ByteSize(bytes)| bytes),
+            notify: self.notify.clone(),
+            side_files: self
+                .side_files
+                .iter()
+                .map(|(name, place)| SideFile {
+                    name: name.clone(),
+                    location: place.clone().input(host),
+                })
+                .collect(),
+        };
+        inputs::check(spec).map_err(|error| {
+            Failure::new(
+                "invalid-job",
+                vivat_view::failure::exit::USAGE,
+                format!("{}: {}", error.field, error.problem),
+            )
+        })
+    }
+}
+
+/// Returns the side files of a job file and of the flags.
+fn side_files(
+    mut all: BTreeMap<String, String>,
+    args: &JobArgs,
+    directory: &Path,
+) -> Result<SideFiles, Failure> {
+    let typed = args.side_files.iter();
+    all.extend(typed.map(|file| (file.name.clone(), file.path.clone())));
+    let place =
+        |(name, typed): (_, String)| Ok((name, Location::parse(&typed, "side file", directory)?));
+    all.into_iter().map(place).collect()
+}
+
+/// Refuses flags that would have no effect.
+fn check_flags(
+    steps: &[StepSpec],
+    settings: &JobArgs,
+    reading: &Reading,
+    format: InputFormat,
+) -> Result<(), Failure> {
+    if settings.skipped_max > 0 && steps.iter().all(query::is_query) {
+        return Err(Failure::usage(
+            "--skip-bad-records has no effect on a query",
+        ));
+    }
+    // Each table of a query takes the flags that fit its format.
+    let finds_formats =
+        query::reads_input(steps) || steps.first().is_some_and(query::reads_batches);
+    match finds_formats && format == InputFormat::WholeFile {
+        true => check_values(reading),
+        false => check_reading(reading, format),
+    }
+}
+
+/// Returns a program's parameters, checked and with defaults. Builds the program, because some
+/// checks happen only there.
+pub fn parameters(step: &StepSpec) -> Result<Parameters, Failure> {
+    build_program(step).map(|(parameters, _)| parameters)
+}
+
+/// Returns whether small input files may share a task or a mapper. `slots` is the number of slots
+/// that can run the step's maps.
+pub fn sharing(step: &StepSpec, format: InputFormat, slots: u32) -> Sharing {
+    build_program(step).map_or(Sharing::Nothing, |(_, program)| {
+        Sharing::for_program(program.as_ref(), step.format(format), slots)
+    })
+}
+
+/// Checks the parameters of a step, and builds its program.
+pub fn build_program(step: &StepSpec) -> Result<(Parameters, Box<dyn Executable>), Failure> {
+    let entry = programs::find(&step.program)?;
+    let refused = |error: ParameterError| Failure::from(&error.cause());
+    let mut parameters = step.parameters.clone();
+    reading_of(&mut parameters)?;
+    vivat_programs::build(entry, &parameters, step.has_stages()).map_err(refused)
+}
+
+fn steps(
+    steps: &[StepFile],
+    params: &[Param],
+    settings: &JobArgs,
+    given: &FlagSources<'_>,
+) -> Result<Vec<StepSpec>, Failure> {
+    check_names(steps)?;
+    if steps.len() > 1 && !params.is_empty() {
+        return Err(
+            Failure::usage("-p with a job file of several steps: which step is meant?")
+                .hint("set the parameter in the file's [step.params]"),
+        );
+    }
+    steps
+        .iter()
+        .enumerate()
+        .map(|(position, step)| {
+            let mut parameters: BTreeMap<String, String> = step
+                .params
+                .iter()
+                .map(|(key, value)| {
+                    let is_command = vivat_programs::is_command(&step.program, key);
+                    let text = if is_command {
+                        value.words()
+                    } else {
+                        value.text()
+                    };
+                    (key.clone(), text)
+                })
+                .collect();
+            for param in params {
+                parameters.insert(param.key.clone(), param.value.clone());
+            }
+            let own_reducers = step.reducers.filter(|_| !given.explicit("reducers"));
+            let step = StepSpec {
+                parameters,
+                input: step_input(steps, position)?,
+                rounds_max: step.rounds.unwrap_or(1),
+                closes: step.rounds.is_some(),
+                ..StepSpec::once(&step.program, own_reducers.unwrap_or(settings.reducers))
+            };
+            task_flags::check_reducers(&step)?;
+            let format = settings.format.map_or(InputFormat::Text, |it| it.input);
+            let (_, executable) = build_program(&vivat_programs::with_format(&step, format))?;
+            if step.closes && !executable.closes() {
+                let number = position + 1;
+                return Err(Failure::usage(format!(
+                    "job file: rounds of step {number}: {} does not close rounds, so it has one",
+                    step.program
+                ))
+                .hint("remove `rounds`"));
+            }
+            Ok(step)
+        })
+        .collect()
+}
+
+/// Returns what a step reads: the job's input, or what an earlier step wrote, by its position in
+/// the job file.
+fn step_input(steps: &[StepFile], position: usize) -> Result<StepInput, Failure> {
+    let before = position.checked_sub(1);
+    let asked = steps[position].input.as_deref();
+    let read = match (asked, before) {
+        (Some("job"), _) | (None, None) => return Ok(StepInput::Job),
+        (Some("previous") | None, Some(before)) => Some(before),
+        (Some(name), _) => {
+            let named = |step: &StepFile| step.name.as_deref() == Some(name);
+            steps[..position].iter().position(named)
+        }
+    };
+    let read = read.and_then(|read| u16::try_from(read).ok());
+    read.map(StepInput::Step).ok_or_else(|| {
+        let (number, asked) = (position + 1, asked.unwrap_or_default());
+        let may_be = match before {
+            Some(_) => "`job`, `previous` or the name of a step before it",
+            None => "`job`: no step is before it",
+        };
+        Failure::usage(format!(
+            "job file: input of step {number}: it is {may_be}, not `{asked}`"
+        ))
+    })
+}
+
+/// Checks that the names of steps differ, and that none is reserved.
+fn check_names(steps: &[StepFile]) -> Result<(), Failure> {
+    let mut names = BTreeSet::new();
+    for name in steps.iter().filter_map(|step| step.name.as_deref()) {
+        if matches!(name, "" | "job" | "previous") || !names.insert(name) {
+            let message = format!("job file: `{name}` cannot be the name of a step");
+            return Err(Failure::usage(message)
+                .hint("names must differ, and cannot be empty, `job` or `previous`"));
+        }
+    }
+    Ok(())
+}
+
+/// Expands each user step into the steps that implement it, and checks that it accepts its input
+/// format. The last step of an expansion writes the user step's output. With `is_typed`,
+/// programs over tables become queries where they can.
+fn expand(
+    steps: &[StepSpec],
+    format: InputFormat,
+    is_typed: bool,
+) -> Result<Vec<StepSpec>, Failure> {
+    let mut all = Vec::new();
+    let mut places: Vec<u16> = Vec::new();
+    let mut steps = steps.to_vec();
+    for position in 0..steps.len() {
+        if let StepInput::Step(read) = steps[position].input {
+            let (earlier, rest) = steps.split_at_mut(position);
+            query::pass_table(&earlier[usize::from(read)], &mut rest[0], format);
+        }
+    }
+    for step in &steps {
+        let entry = programs::find(&step.program)?;
+        let input = match step.input {
+            StepInput::Job => StepInput::Job,
+            StepInput::Step(read) => StepInput::Step(places[usize::from(read)]),
+        };
+        let step = &StepSpec {
+            input,
+            ..step.clone()
+        };
+        let read = step.format(format);
+        if !entry.accepts(read) {
+            return Err(Failure::usage(format!(
+                "{} does not read the format {read}, which its input has",
+                entry.name
+            )));
+        }
+        let expanded = vivat_programs::expand(step, format);
+        let expanded = expanded.map_err(|error| Failure::from(&error.cause()))?;
+        let query = match is_typed && read == InputFormat::Csv {
+            true => query::as_query(step, &parameters(step)?),
+            false => None,
+        };
+        let expanded = query.map_or(expanded, |query| vec![query]);
+        let expanded = vivat_programs::placed(expanded, all.len());
+        for step in expanded.iter().filter(|expanded| *expanded != step) {
+            parameters(step)?;
+        }
+        all.extend(expanded);
+        // If the number does not fit, the job has more steps than allowed, and is refused later.
+        places.push(u16::try_from(all.len().saturating_sub(1)).unwrap_or(u16::MAX));
+    }
+    Ok(all)
+}
+
+/// Returns the name of a job that the user did not name: its programs, as far as they fit.
+fn name_of(steps: &[StepSpec]) -> String {
+    let programs: Vec<&str> = steps.iter().map(|step| step.program.as_str()).collect();
+    let mut name = programs.join("+");
+    name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
+    name
+}
+
+/// Parses `--notify`: a URL, or a command with arguments, quoted as in a shell.
+fn notify(typed: &str) -> Result<Notify, Failure> {
+    if ["http://", "https://"]
+        .iter()
+        .any(|it| typed.starts_with(it))
+    {
+        return Ok(Notify::Webhook {
+            url: typed.to_owned(),
+        });
+    }
+    let argv = shlex::split(typed)
+        .filter(|argv| !argv.is_empty())
+        .ok_or_else(|| Failure::usage(format!("--notify: neither a URL nor a command: {typed}")))?;
+    Ok(Notify::Command { argv })
+}
+
+fn input_format(
+    steps: &[StepSpec],
+    settings: &JobArgs,
+    inputs: &[Location],
+) -> Result<FormatArg, Failure> {
+    Ok(match settings.format {
+        Some(format) => accepted(steps, format)?,
+        None => match usual_format(steps)? {
+            InputFormat::Csv => FormatArg {
+                input: InputFormat::Csv,
+                table: table_format(inputs, &settings.reading),
+            },
+            other => other.into(),
+        },
+    })
+}
+
+fn accepted(steps: &[StepSpec], asked: FormatArg) -> Result<FormatArg, Failure> {
+    let (entry, format) = (first(steps)?, asked.input);
+    if entry.accepts(format) {
+        return Ok(asked);
+    }
+    let formats: Vec<String> = entry.formats.iter().map(ToString::to_string).collect();
+    Err(Failure::usage(format!(
+        "{} does not read the format {format}: it reads {}",
+        entry.name,
+        formats.join(", ")
+    )))
+}
+
+/// Returns the default format: text if the first program reads it, or else the first format that it
+/// reads.
+fn usual_format(steps: &[StepSpec]) -> Result<InputFormat, Failure> {
+    let entry = first(steps)?;
+    // A query finds the format of each file itself.
+    if query::reads_input(steps) || steps.first().is_some_and(query::is_each) {
+        return Ok(InputFormat::WholeFile);
+    }
+    if steps
+        .first()
+        .is_some_and(|it| vivat_programs::asks_a_table(it) || query::is_query(it))
+    {
+        return Ok(InputFormat::Csv);
+    }
+    if entry.accepts(InputFormat::Text) {
+        return Ok(InputFormat::Text);
+    }
+    match entry.formats.first() {
+        Some(Format::Csv) => Ok(InputFormat::Csv),
+        Some(Format::WholeFile) => Ok(InputFormat::WholeFile),
+        Some(Format::Text) | None => Ok(InputFormat::Text),
+        Some(Format::Fixed) => Err(Failure::usage(format!(
+            "{} needs --format fixed:N",
+            entry.name
+        ))),
+    }
+}
+
+fn first(steps: &[StepSpec]) -> Result<&'static ProgramEntry, Failure> {
+    let step = steps
+        .first()
+        .ok_or_else(|| Failure::usage("a job needs a step"))?;
+    programs::find(&step.program)
+}
+
+/// Returns a directory of this machine as a place for output.
+pub fn local_output(path: PathBuf) -> Result<Location, Failure> {
+    let typed = path.to_string_lossy().into_owned();
+    Location::parse(&typed, "output", Path::new("/"))
+}
+
+#[cfg(test)]
+mod tests;
+
+#[cfg(test)]
+mod text_tests;

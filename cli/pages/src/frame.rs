@@ -1,0 +1,127 @@
+//! The frame of every page: the head, the links between pages, and the equivalent terminal command.
+
+use maud::{DOCTYPE, Markup, html};
+use serde_json::Value;
+use vivat_view::failure::Failure;
+
+use super::Page;
+use super::address::Address;
+
+/// The sections, with their addresses.
+const SECTIONS: [(&str, &str); 3] = [("/", "Cluster"), ("/jobs", "Jobs"), ("/data", "Data")];
+
+/// Returns a whole document.
+pub fn whole(address: &Address, page: &Page) -> Markup {
+    html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width";
+                title { (page.title) " · Vivat" }
+                link rel="icon" href="data:,";
+                link rel="stylesheet" href="/style.css";
+                script src="/live.js" defer {}
+                @if page.is_live {
+                    noscript { meta http-equiv="refresh" content="5"; }
+                }
+            }
+            body {
+                a.skip href="#main" { "Skip to the content" }
+                header {
+                    nav aria-label="Sections" {
+                        a.brand href="/" { "Vivat" }
+                        @for (section, name) in SECTIONS {
+                            @let is_here = address.is_in(section).then_some("page");
+                            a href=(section) aria-current=[is_here] { (name) }
+                        }
+                    }
+                }
+                p #banner role="alert" hidden {}
+                main #main tabindex="-1" { (content(address, page)) }
+            }
+        }
+    }
+}
+
+/// Returns the part of a document that changes.
+pub fn content(address: &Address, page: &Page) -> Markup {
+    html! {
+        (page.body)
+        footer {
+            @if !page.command.is_empty() {
+                "In a terminal: " code { (text(&page.command)) } " · "
+            }
+            a href=(address.json_link()) aria-label="This page as JSON" { "as JSON" }
+        }
+    }
+}
+
+/// Returns the page for a failure.
+pub fn problem(failure: &Failure) -> Page {
+    let body = html! {
+        h1 { "This page cannot be shown" }
+        p { (text(&failure.message)) }
+        @if !failure.hint.is_empty() {
+            p { (text(&failure.hint)) }
+        }
+    };
+    Page {
+        title: "Problem".to_owned(),
+        command: String::new(),
+        body,
+        // Keep refreshing, because the missing job or leader may still appear.
+        is_live: true,
+        json: Box::new(|| Value::Null),
+    }
+}
+
+/// Returns text with its control characters escaped.
+pub fn text(text: &str) -> std::borrow::Cow<'_, str> {
+    vivat_shared::shown::shown(text)
+}
+
+/// Returns a word for a state, in its colour.
+pub fn state(word: &str) -> Markup {
+    html! { span class={ "state " (word) } { (word) } }
+}
+
+/// Returns a table. Screen readers read its caption. A table that is wider than the window gets its
+/// own scroll area, which works with the keyboard.
+pub fn table(caption: &str, heads: &Markup, rows: &Markup) -> Markup {
+    html! {
+        div.wide tabindex="0" role="region" aria-label=(caption) {
+            table {
+                caption.unseen { (caption) }
+                (heads)
+                tbody { (rows) }
+            }
+        }
+    }
+}
+
+/// Returns preformatted text. Long text gets its own scroll area, which works with the keyboard.
+pub fn lines(label: &str, text: &str) -> Markup {
+    html! { pre tabindex="0" role="group" aria-label=(label) { (text) } }
+}
+
+/// Returns the head of a table. `>` before a name aligns it with numbers, to the right.
+pub fn heads(names: &[&str]) -> Markup {
+    html! {
+        thead {
+            tr {
+                @for name in names {
+                    @match name.strip_prefix('>') {
+                        Some(name) => th.number scope="col" { (name) },
+                        None => th scope="col" { (name) },
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Returns a part of a page under a heading.
+pub fn card(title: &str, content: &Markup) -> Markup {
+    html! { section.card { h2 { (title) } (content) } }
+}

@@ -1,0 +1,454 @@
+//! One job: what was submitted, its progress, why it waits, how it used its workers, what failed,
+//! and the beginning of its result.
+
+mod steps;
+mod tasks;
+
+use std::sync::Arc;
+
+use maud::{Markup, PreEscaped, html};
+use serde_json::{Value, json};
+use vivat_client::Explanation;
+use vivat_shared::activity::JobSummary;
+use vivat_shared::attempt::counters::{group_of, settled};
+use vivat_shared::failed_inputs::FailedInput;
+use vivat_shared::ids::{AttemptId, JobId, WorkerId};
+use vivat_shared::job::JobSpec;
+use vivat_shared::logs::LogEntry;
+use vivat_shared::shown::{shown_lines, thousands};
+use vivat_shared::timeline::AttemptEnd;
+use vivat_shared::view::{JobState, JobView, WaitReason};
+use vivat_view::failure::Failure;
+use vivat_view::job::{Job, JobError};
+use vivat_view::quantity::{ByteSize, TimeSpan};
+use vivat_view::timeline::{Attempts, all_runs};
+use vivat_view::worker_names::{self, WorkerNames};
+use vivat_view::{curve, failed_inputs, format, job_text, stages};
+
+use super::address::Address;
+use super::cluster::span;
+use super::frame::{heads, lines, state, table, text};
+use super::result::{self, ResultPreview};
+use super::site::Site;
+use super::{Page, drawing, overview};
+
+/// Maximum number of failed attempts shown with the tail of their log.
+const FAILURES_MAX: usize = 20;
+/// Maximum number of links to logs.
+const LINKS_MAX: usize = 100;
+/// Maximum number of partitions shown.
+const PARTITIONS_MAX: usize = 32;
+const SLOWEST_IN_JSON: usize = 10;
+
+/// Everything that the page shows.
+pub struct Facts {
+    pub job: JobView,
+    spec: Option<JobSpec>,
+    explanation: Option<Explanation>,
+    pub summary: Arc<JobSummary>,
+    logs: Arc<Vec<LogEntry>>,
+    /// Names of workers.
+    pub names: WorkerNames,
+    /// All attempts, or the slowest if there are many.
+    pub attempts: Attempts,
+    result: Option<ResultPreview>,
+    failed: Vec<FailedInput>,
+    drawing: String,
+    /// False for a report file, which has no other pages to link to.
+    pub is_served: bool,
+}
+
+impl Facts {
+    /// Fetches the facts from the cluster.
+    pub async fn fetch(site: &Site, id: JobId) -> Result<Self, Failure> {
+        let client = site.client();
+        let (job, spec) = client.get_submitted_job(id).await?;
+        let waits = !job.state.is_final() && !job.reason.is_empty();
+        let explanation = async {
+            match waits {
+                true => client.explain_job(id).await.map(Some),
+                false => Ok(None),
+            }
+        };
+        let (explanation, summary, nodes, logs) = tokio::join!(
+            explanation,
+            site.summary(id, job.state.is_final()),
+            site.nodes(),
+            site.logs(id),
+        );
+        let summary = summary?;
+        let names = worker_names::from_nodes(&nodes);
+        let attempts = match drawing::is_summed_up(&summary) {
+            true => Attempts::slowest(&summary),
+            false => all_runs(client, id, &nodes).await?,
+        };
+        let drawing = drawing::timeline(&job, &summary, &attempts, &names);
+        // A page that is drawn every second must not read all logs. Without them, it has the count.
+        let failed = match job.state.is_final() {
+            true => failed_inputs::list(client, &job).await.unwrap_or_default(),
+            false => Vec::new(),
+        };
+        let succeeded = job.state == JobState::Succeeded;
+        let result = match succeeded {
+            true => result::preview(client, &job, spec.as_ref()).await,
+            false => None,
+        };
+        Ok(Self {
+            logs: logs?,
+            failed,
+            job,
+            spec,
+            explanation: explanation?,
+            summary,
+            names,
+            result,
+            attempts,
+            drawing,
+            is_served: true,
+        })
+    }
+}
+
+/// Makes the page.
+pub async fn page(site: &Site, address: &Address, id: JobId) -> Result<Page, Failure> {
+    let facts = Facts::fetch(site, id).await?;
+    Ok(Page {
+        title: title(&facts.job),
+        command: format!("vivat job show {id}"),
+        body: body(&facts, Some(address)),
+        is_live: !facts.job.state.is_final(),
+        json: Box::new(move || json(&facts)),
+    })
+}
+
+pub fn title(job: &JobView) -> String {
+    format!("{} {}", job.job_id, text(&job.name))
+}
+
+fn json(facts: &Facts) -> Value {
+    let mut json = json!(Job::new(&facts.job, &facts.names));
+    let summary = &facts.summary;
+    let slowest = summary.slowest.iter().take(SLOWEST_IN_JSON);
+    let slowest = slowest.map(|run| json!(facts.attempts.row(run, &facts.names)));
+    json["slowest"] = slowest.collect();
+    json["median_ms"] = json!(summary.median_ms);
+    json["partition_bytes"] = json!(summary.partition_bytes);
+    let why = facts.explanation.as_ref().map(|it| it.lines.as_slice());
+    let workers = worker_names::mentioned(why.unwrap_or_default().iter().map(String::as_str));
+    json["failed_inputs"] = json!(facts.failed);
+    json["why"] = json!(why);
+    json["why_workers"] = json!(worker_names::list(&workers, &facts.names));
+    json
+}
+
+/// Returns the content that the page and the report file share.
+pub fn body(facts: &Facts, address: Option<&Address>) -> Markup {
+    let job = &facts.job;
+    let shown = Job::new(job, &facts.names);
+    html! {
+        h1 { span.id { (job.job_id) } " " (text(&job.name)) " " (state(job.state.word())) }
+        (headline(job))
+        @if let Some(why) = &facts.explanation { (waiting(why, &facts.names)) }
+        @if let Some(error) = &shown.failure { (failure(error)) }
+        (steps::picture(job, facts.spec.as_ref()))
+        (progress(facts, &shown))
+        (left_out(facts))
+        @if let Some(result) = &facts.result { (result.markup(job.job_id)) }
+        (rounds(job))
+        h2 { "Timeline" }
+        (covered(facts))
+        @if facts.summary.attempts > 0 {
+            div.wide tabindex="0" role="region" aria-label="Timeline" {
+                (PreEscaped(&facts.drawing))
+            }
+        }
+        @if facts.is_served {
+            p { a href={ "/jobs/" (job.job_id) "/replay" } { "Replay: what ran where, and when" } }
+        }
+        (steps::durations(job, &facts.summary))
+        (tasks::attempts(facts, address))
+        (logs(facts))
+        div.row {
+            section { (submitted(facts)) (partitions(facts)) }
+            section { (counters(job)) }
+        }
+    }
+}
+
+/// Describes the timeline in words, because screen readers cannot read the drawing.
+fn covered(facts: &Facts) -> Markup {
+    let (job, summary) = (&facts.job, &facts.summary);
+    let (known, all) = (u64::from(summary.attempts), job.attempts.started);
+    let workers = summary.workers.len() as u64;
+    html! {
+        @if known > 0 {
+            p {
+                (thousands(known)) " attempts on " (thousands(workers)) " workers, until "
+                (span(summary.end_ms.into())) " after the submission."
+                @if drawing::is_summed_up(summary) {
+                    " The curves sum up how busy the slots of each worker were."
+                }
+            }
+        }
+        // The summary of a running job may lag, so compare the counts only after the job has ended.
+        @if job.state.is_final() && (known == 0 || drawing::is_summed_up(summary)) && known < all {
+            p { "The times of " (thousands(all - known)) " older attempts are not kept." }
+        }
+    }
+}
+
+fn headline(job: &JobView) -> Markup {
+    html! {
+        p.quiet {
+            "Submitted " (format::clock(job.submitted_at_ms))
+            @if !job.submission.submitted_by.is_empty() {
+                " by " (text(&job.submission.submitted_by))
+            }
+            @if !job.phase.is_empty() { ", phase " (job.phase) }
+            @if job.programs.len() > 1 { ", step " (job.step + 1) " of " (job.programs.len()) }
+            @if stages::has_stages(job, job.step) {
+                @if let Some(stage) = stages::current(job) { ", " (stage) }
+            } @else if job.round > 0 || job.rounds.len() > 1 { ", round " (job.round + 1) }
+            @if let Some(pace) = overview::pace(job) { ", " (pace) }
+            @if let Some(took) = format::took(job) { ", took " (TimeSpan(took)) }
+        }
+    }
+}
+
+fn progress(facts: &Facts, shown: &Job<'_>) -> Markup {
+    let job = &facts.job;
+    html! {
+        dl {
+            dt { "Attempts" }
+            dd {
+                (thousands(job.attempts.started)) " started, "
+                (thousands(job.attempts.failed)) " failed, "
+                (thousands(job.attempts.lost)) " lost, "
+                (thousands(job.attempts.reruns_of_completed)) " done again"
+                @if job.reduce_resets > 0 {
+                    "; " (format::WHY_RESET)
+                }
+                @if let Some(start) = format::retry_start(job) {
+                    "; the last retry " (start)
+                }
+            }
+            @for status in &shown.statuses {
+                dt { (running(facts, status.attempt)) " on " (status.worker) }
+                dd { (text(status.status)) }
+            }
+            @for remark in &shown.passed_over { dt { "Remark" } dd { (remark.text()) } }
+        }
+    }
+}
+
+/// Returns a running attempt, with a link to its log.
+pub fn running(facts: &Facts, attempt: AttemptId) -> Markup {
+    html! {
+        @if facts.is_served { a.id href={ "/attempts/" (attempt) } { (attempt) } }
+        @else { (attempt) }
+    }
+}
+
+fn waiting(why: &Explanation, names: &WorkerNames) -> Markup {
+    html! {
+        section.warning aria-label="Why it waits" {
+            p { "It waits: " strong { (why.reason) } }
+            ul { @for line in &why.lines { li { (text(&worker_names::in_text(line, names))) } } }
+            @if let Some(reason) = WaitReason::of_word(&why.reason) { p { (reason.hint()) } }
+        }
+    }
+}
+
+fn failure(error: &JobError<'_>) -> Markup {
+    html! {
+        section.failure aria-label="Failure" {
+            p { (text(&error.text)) }
+            @if !error.output_tail.trim_end().is_empty() {
+                (lines("End of the attempt's output", &shown_lines(error.output_tail)))
+            }
+            p { (text(&error.hint)) }
+        }
+    }
+}
+
+fn submitted(facts: &Facts) -> Markup {
+    let job = &facts.job;
+    html! {
+        h2 { "What was submitted" }
+        dl {
+            @for step in &job.submission.steps {
+                dt { "Program" } dd { (text(&step.program)) }
+                @for (name, value) in &step.parameters {
+                    dt { (text(name)) } dd { code { (text(value)) } }
+                }
+            }
+            dt { "Inputs" }
+            dd {
+                (text(&job.submission.inputs.join(", ")))
+                @if job.submission.more_inputs > 0 {
+                    " and " (thousands(job.submission.more_inputs.into())) " more"
+                }
+            }
+            @if !job.comment.is_empty() { dt { "Comment" } dd { (text(&job.comment)) } }
+            @if !job.source.is_empty() { dt { "Source" } dd { (text(&job.source)) } }
+        }
+        @if let Some(spec) = &facts.spec {
+            p { (job_text::in_short(spec)) }
+            @if let Some(line) = job_text::command_line(spec, &job.submission) {
+                details {
+                    summary { "As a command line" }
+                    (lines("Command line", &shown_lines(&line)))
+                }
+            }
+            details {
+                summary { "As a job file" }
+                (lines("Job file", &shown_lines(&job_text::job_file(spec, &job.submission))))
+            }
+        }
+    }
+}
+
+/// Returns the name of a worker and its id.
+pub fn worker(worker: WorkerId, names: &WorkerNames) -> Markup {
+    html! { (text(&worker_names::label(worker, names))) }
+}
+
+/// Shows the sizes of the partitions: what the maps wrote for each, or the parts of the result.
+fn partitions(facts: &Facts) -> Markup {
+    let written = facts.summary.partition_bytes.iter().enumerate();
+    let mut parts: Vec<(String, u64)> = written
+        .map(|(place, bytes)| (format!("reduce-{place}"), *bytes))
+        .collect();
+    let mut what = "What the maps wrote for each reduce so far";
+    if let Some(result) = &facts.result {
+        parts.clone_from(&result.parts);
+        what = "The parts of the result";
+    }
+    let largest = parts.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
+    // The sort is stable, so parts of one size stay in their order.
+    parts.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
+    let shown = parts.len().min(PARTITIONS_MAX);
+    html! {
+        @if largest > 0 {
+            h2 { "Partitions" }
+            p {
+                (what) ", the largest first"
+                @if shown < parts.len() { ": " (shown) " of " (thousands(parts.len() as u64)) }
+                "."
+            }
+            dl {
+                @for (name, bytes) in &parts[..shown] {
+                    dt { (text(name)) }
+                    dd {
+                        meter max=(largest) value=(bytes) aria-label={ "Size of " (text(name)) } {}
+                        " " (ByteSize(*bytes))
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn rounds(job: &JobView) -> Markup {
+    let (rounds, stages) = (stages::other_rounds(job), stages::rows(job));
+    let has_metrics = rounds.iter().any(|round| !round.metrics.is_empty());
+    html! {
+        @if !stages.is_empty() {
+            h2 { "Stages" }
+            div.wide tabindex="0" role="region" aria-label="Finished stages" {
+                table {
+                    thead { tr { @for name in stages::COLUMNS { th scope="col" { (name) } } } }
+                    tbody { @for row in stages { tr { @for cell in row { td { (cell) } } } } }
+                }
+            }
+        }
+        @if has_metrics {
+            h2 { "Rounds" }
+            div.wide tabindex="0" role="region" aria-label="Metrics by round" {
+                (PreEscaped(curve::svg(&job.job_id.to_string(), &rounds, false)))
+            }
+            @if let Some(last) = rounds.iter().rfind(|round| !round.metrics.is_empty()) {
+                p {
+                    "Round " (last.round + 1) ":"
+                    @for (name, metric) in &last.metrics {
+                        " " (text(name)) " " (curve::readable(metric.value()))
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn logs(facts: &Facts) -> Markup {
+    let is_failure = |entry: &&LogEntry| entry.end != AttemptEnd::Accepted;
+    let failures: Vec<&LogEntry> = facts.logs.iter().filter(is_failure).collect();
+    html! {
+        @if !facts.logs.is_empty() {
+            h2 { "Logs" }
+            @for entry in failures.iter().take(FAILURES_MAX) {
+                details open[facts.job.state == JobState::Failed] {
+                    summary {
+                        (entry.attempt) " on " (worker(entry.worker, &facts.names)) ": "
+                        (entry.end.word()) " " (text(&entry.problem))
+                    }
+                    (lines("End of the log", &shown_lines(&entry.tail)))
+                }
+            }
+            details {
+                summary { "Whole logs" }
+                @let linked = if facts.is_served { LINKS_MAX } else { 0 };
+                @for entry in facts.logs.iter().take(linked) {
+                    a href={ "/attempts/" (entry.attempt) } { (entry.attempt.task.kind) "-"
+                        (entry.attempt.task.index) "." (entry.attempt.number) } " "
+                }
+                @if facts.logs.len() > linked {
+                    @if linked > 0 {
+                        "and " (thousands((facts.logs.len() - linked) as u64)) " more: "
+                    }
+                    code { "vivat job logs " (facts.job.job_id) }
+                }
+            }
+        }
+    }
+}
+
+fn counters(job: &JobView) -> Markup {
+    let rows = html! {
+        @for (name, sum) in settled(&job.counters) {
+            tr { th scope="row" { (text(&name)) } td.number { (counter(&name, sum)) } }
+        }
+    };
+    html! {
+        @if !job.counters.is_empty() {
+            h2 { "Counters" }
+            (table("Counters", &heads(&["Counter", ">Sum"]), &rows))
+        }
+    }
+}
+
+/// Formats the sum of a counter, which may be negative.
+fn counter(name: &str, sum: i128) -> String {
+    match (u64::try_from(sum), name.rsplit('.').next()) {
+        (Err(_), _) => sum.to_string(),
+        (Ok(sum), Some("bytes")) => ByteSize(sum).to_string(),
+        // A user's counter that ends like this may well count a country.
+        (Ok(sum), Some("us")) if group_of(name).is_none() => span(sum / 1_000).to_string(),
+        (Ok(sum), _) => thousands(sum),
+    }
+}
+
+fn left_out(facts: &Facts) -> Markup {
+    let [.., count] = failed_inputs::counts(&facts.job);
+    html! {
+        @if count > 0 {
+            h2 { "Failed inputs: " (count) }
+            @for failed in &facts.failed {
+                details {
+                    summary { (text(&failed.input)) ": " (text(&failed.cause)) }
+                    (lines("End of the log", &shown_lines(&failed.log)))
+                }
+            }
+            p { code { "vivat job failures " (facts.job.job_id) } " lists them." }
+        }
+    }
+}

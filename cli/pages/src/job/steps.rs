@@ -1,0 +1,119 @@
+//! The picture of a job's steps, and the quartiles of their durations.
+
+use maud::{Markup, html};
+use vivat_shared::activity::{Durations, JobSummary};
+use vivat_shared::job::{JobSpec, StepInput};
+use vivat_shared::shown::thousands;
+use vivat_shared::view::{JobState, JobView, TaskCounts};
+use vivat_view::job_text::is_temporary_result;
+use vivat_view::quantity::ByteSize;
+use vivat_view::{format, stages};
+
+use crate::cluster::span;
+use crate::frame::{heads, state, table, text};
+
+const COLUMNS: [&str; 7] = [
+    "Phase",
+    ">Accepted",
+    ">Shortest",
+    ">25 %",
+    ">Median",
+    ">75 %",
+    ">Longest",
+];
+
+/// Shows the way from the input through the steps to the output.
+pub fn picture(job: &JobView, spec: Option<&JobSpec>) -> Markup {
+    html! {
+        ol.steps aria-label="Steps" {
+            li.card { strong { "Input" } p.quiet { (ByteSize(job.input_bytes)) } }
+            @for (number, program) in (0..).zip(&job.programs) {
+                li.card.step { (step(job, spec, number, program)) }
+            }
+            li.card {
+                strong { "Output" }
+                p.quiet {
+                    @if is_temporary_result(&job.output_path) { "to the command that ran the job" }
+                    @else { (text(&job.output)) }
+                }
+            }
+        }
+    }
+}
+
+fn step(job: &JobView, spec: Option<&JobSpec>, number: u16, program: &str) -> Markup {
+    let word = match number.cmp(&job.step) {
+        std::cmp::Ordering::Less => JobState::Succeeded.word(),
+        std::cmp::Ordering::Equal => job.state.word(),
+        std::cmp::Ordering::Greater => "not started",
+    };
+    let input = spec
+        .and_then(|it| it.steps.get(usize::from(number)))
+        .map(|it| it.input);
+    let rounds = job.rounds.iter().filter(|it| it.step == number);
+    let waiting = &job.waiting_on_workers;
+    html! {
+        div.ends { strong { (number + 1) ". " (text(program)) } (state(word)) }
+        @match input {
+            Some(StepInput::Job) if number > 0 => p.quiet { "reads the input" },
+            Some(StepInput::Step(it)) if it + 1 < number => p.quiet { "reads step " (it + 1) },
+            _ => {},
+        }
+        @if number == job.step {
+            (bar("Maps", job.map, waiting.maps))
+            (bar(reduces(job, number), job.reduce, waiting.reduces))
+        } @else if let took_ms @ 1.. = rounds.map(|it| it.elapsed_ms).sum::<u64>() {
+            p.quiet { "took " (span(took_ms)) }
+        }
+    }
+}
+
+/// The tasks of stages are reduces only to masters.
+fn reduces(job: &JobView, step: u16) -> &'static str {
+    if stages::has_stages(job, step) && job.map.total == 0 {
+        "Tasks"
+    } else {
+        "Reduces"
+    }
+}
+
+fn bar(name: &str, counts: TaskCounts, waiting: u32) -> Markup {
+    let (done, all) = (
+        thousands(counts.completed.into()),
+        thousands(counts.total.into()),
+    );
+    html! {
+        @if counts.total > 0 {
+            p.ends.quiet {
+                span { (name) ": " (done) " of " (all) }
+                span { (format::granted(counts.running, waiting)) }
+            }
+            progress aria-label=(name) max=(counts.total) value=(counts.completed) {}
+        }
+    }
+}
+
+/// Shows how long the accepted attempts of each step ran.
+pub fn durations(job: &JobView, summary: &JobSummary) -> Markup {
+    let name = |it: &Durations| match it.are_maps {
+        true => "Maps",
+        false => reduces(job, u16::try_from(it.step).unwrap_or(u16::MAX)),
+    };
+    let rows = html! {
+        @for it in &summary.durations {
+            tr {
+                th scope="row" {
+                    (name(it)) @if job.programs.len() > 1 { " of step " (it.step + 1) }
+                }
+                td.number { (thousands(it.attempts.into())) }
+                @for ms in &it.quartiles_ms { td.number { (span((*ms).into())) } }
+            }
+        }
+    };
+    html! {
+        @if !summary.durations.is_empty() {
+            h2 { "Durations" }
+            (table("Durations", &heads(&COLUMNS), &rows))
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! The top of the first page: whether all is well, and what is running.
+
+use std::time::Duration;
+
+use maud::{Markup, html};
+use vivat_client::{ClusterView, NodeView, Usage};
+use vivat_shared::attempt::counters::MAP_INPUT_BYTES;
+use vivat_shared::shown::thousands;
+use vivat_shared::view::{JobState, JobView, WaitReason, WorkerLimit, WorkerState};
+use vivat_view::cluster::{newest_jobs, not_stored, running_first, why_no_leader};
+use vivat_view::format::{self, now_ms};
+use vivat_view::quantity::{ByteSize, TimeSpan, counted};
+use vivat_view::worker_names;
+
+use super::frame::{card, state, text};
+use super::site::Site;
+use super::usage;
+
+const JOBS_MAX: u32 = 6;
+/// So many failed jobs are named, and so many workers.
+const NAMED_MAX: u32 = 3;
+/// For how long a failed job or a lost worker needs attention.
+const RECENT_MS: u64 = 3_600_000;
+
+/// What only a leader knows.
+#[derive(Default)]
+pub struct Overview {
+    jobs: Vec<JobView>,
+    usage: Usage,
+    /// Each with the address of its page.
+    problems: Vec<(String, String)>,
+}
+
+impl Overview {
+    /// Asks the leader. If it does not answer, that needs attention too.
+    pub async fn fetch(site: &Site, view: &ClusterView, nodes: &[NodeView]) -> Self {
+        let mut overview = Self::default();
+        if view.leader_seat.is_none() {
+            return overview;
+        }
+        let client = site.client();
+        let (jobs, failed, datasets, usage) = tokio::join!(
+            running_first(client, JOBS_MAX),
+            newest_jobs(client, &[JobState::Failed], NAMED_MAX),
+            site.datasets(),
+            client.usage(None)
+        );
+        overview.usage = usage.unwrap_or_default();
+        overview.check_members(view, nodes);
+        let (Ok(jobs), Ok(failed), Ok(datasets)) = (jobs, failed, datasets) else {
+            overview.note("/jobs", "The leader did not answer in time".to_owned());
+            return overview;
+        };
+        let lost: u64 = datasets.iter().map(|it| u64::from(it.lost_blocks)).sum();
+        if lost > 0 {
+            overview.note(
+                "/data",
+                format!(
+                    "{} without a copy on a connected worker",
+                    counted(lost, "block")
+                ),
+            );
+        }
+        if let Some(unstored) = &jobs.unstored {
+            overview.note("/jobs", not_stored(unstored));
+        }
+        for job in jobs
+            .jobs
+            .iter()
+            .filter(|it| !it.state.is_final())
+            .chain(&failed.jobs)
+        {
+            let problem = match (job.finished_at_ms, WaitReason::of_word(&job.reason)) {
+                (Some(at_ms), _) if now_ms().saturating_sub(at_ms) < RECENT_MS => {
+                    format!("failed at {}", format::clock(at_ms))
+                }
+                (None, Some(reason)) if reason != WaitReason::SlotsBusy => {
+                    format!("waits: {}", reason.word())
+                }
+                _ => continue,
+            };
+            overview.note(
+                &format!("/jobs/{}", job.job_id),
+                format!("{} ({}) {problem}", job.job_id, job.name),
+            );
+        }
+        overview.jobs = jobs.jobs;
+        overview
+    }
+
+    fn note(&mut self, address: &str, problem: String) {
+        self.problems.push((address.to_owned(), problem));
+    }
+
+    fn check_members(&mut self, view: &ClusterView, nodes: &[NodeView]) {
+        for master in view
+            .masters
+            .iter()
+            .filter(|it| !it.reachable || it.not_following.is_some())
+        {
+            self.note(
+                "#masters",
+                format!("Master {} does not follow the leader", master.seat.0),
+            );
+        }
+        if view.workers_live == 0 {
+            self.note("#workers", "No worker takes work".to_owned());
+        }
+        let problem = |node: &NodeView| match node.worker.state {
+            WorkerState::Lost if node.lost_for_ms? < RECENT_MS => {
+                Some(format!("was lost {}", format::loss(node)?))
+            }
+            WorkerState::Live if node.held_by == Some(WorkerLimit::FullDisk) => {
+                Some("has a full disk".to_owned())
+            }
+            _ => None,
+        };
+        let mut workers = nodes.iter().filter_map(|node| Some((node, problem(node)?)));
+        for (node, problem) in workers.by_ref().take(NAMED_MAX as usize) {
+            self.note(
+                &format!("/workers/{}", node.worker.worker_id),
+                format!("{} {problem}", worker_names::label_of(node)),
+            );
+        }
+        if let more @ 1.. = workers.count() as u64 {
+            self.note("#workers", counted(more, "more worker"));
+        }
+    }
+
+    /// Says whether all is well.
+    pub fn verdict(&self, view: &ClusterView) -> Markup {
+        let Some(seat) = view.leader_seat else {
+            return html! {
+                section.verdict.failure role="alert" {
+                    h1 { "No master leads" }
+                    p { (why_no_leader(view).unwrap_or_default()) "." }
+                }
+            };
+        };
+        let is_well = self.problems.is_empty();
+        html! {
+            section.verdict.warning[!is_well] {
+                h1 { @if is_well { "All is well" } @else { "This needs attention" } }
+                @for (address, problem) in &self.problems {
+                    p { a href=(address) { (text(problem)) } }
+                }
+                p.quiet { "Master " (seat.0) " leads in term " (view.term) "." }
+            }
+        }
+    }
+
+    /// Shows running jobs, then the newest others, and the use of slots.
+    pub fn work(&self, view: &ClusterView, nodes: &[NodeView]) -> Markup {
+        let connected = nodes.iter().filter(|it| it.worker.state.is_connected());
+        let slots = connected
+            .map(|it| it.worker.slots)
+            .fold(0, u32::saturating_add);
+        let jobs = html! {
+            @if self.jobs.is_empty() {
+                p { "There are no jobs yet. Try " code { "vivat run word-count FILE" } "." }
+            }
+            @for it in &self.jobs { (job(it)) }
+            p.quiet {
+                a href="/jobs?state=running" { (view.jobs_running) " running" } " · "
+                a href="/jobs?state=queued" { (view.jobs_queued) " queued" } " · "
+                a href="/jobs" { (thousands(view.jobs_finished.into())) " finished" }
+            }
+        };
+        html! { div.row.uneven { (card("Jobs", &jobs)) (usage::slots(&self.usage, slots)) } }
+    }
+}
+
+fn job(job: &JobView) -> Markup {
+    let (done, all) = (
+        job.map.completed + job.reduce.completed,
+        job.map.total + job.reduce.total,
+    );
+    html! {
+        div.job {
+            div.ends {
+                span { a.id href={ "/jobs/" (job.job_id) } { (job.job_id) } " " (text(&job.name)) }
+                (state(job.state.word()))
+            }
+            @if job.state == JobState::Running {
+                progress aria-label="Tasks" max=(all.max(1)) value=(done) {}
+                div.ends.quiet {
+                    span { (thousands(done.into())) " of " (thousands(all.into())) " tasks" }
+                    span { (pace(job).unwrap_or_default()) }
+                }
+            }
+        }
+    }
+}
+
+/// Says how fast the first phase of the current round has been, and how long it still takes at that
+/// rate. Nothing tells how long later phases will take.
+pub fn pace(job: &JobView) -> Option<String> {
+    let (tasks, what) = match job.map.total {
+        0 => (job.reduce, "stage"),
+        _ => (job.map, "maps"),
+    };
+    // The time before a retry would count as running time.
+    if job.state != JobState::Running || job.retries > 0 || tasks.completed == tasks.total {
+        return None;
+    }
+    let earlier_ms: u64 = job.rounds.iter().map(|it| it.elapsed_ms).sum();
+    let elapsed_ms = now_ms()
+        .checked_sub(job.started_at_ms? + earlier_ms)?
+        .max(1);
+    let elapsed = Duration::from_millis(elapsed_ms);
+    let left = TimeSpan(
+        elapsed
+            .checked_div(tasks.completed)?
+            .saturating_mul(tasks.total - tasks.completed),
+    );
+    let bytes = job
+        .counters
+        .get(MAP_INPUT_BYTES)
+        .filter(|_| job.rounds.is_empty());
+    let rate = match bytes.map(|bytes| bytes.saturating_mul(1_000) / elapsed_ms) {
+        Some(rate @ 1_024..) => format!("{}/s", ByteSize(rate)),
+        _ => format!(
+            "{:.2} tasks/s",
+            f64::from(tasks.completed) / elapsed.as_secs_f64()
+        ),
+    };
+    Some(format!(
+        "{rate}, about {} left for the {what}",
+        left.coarse()
+    ))
+}

@@ -1,0 +1,51 @@
+//! Writes logs to standard error: for people on a terminal, compact elsewhere. `VIVAT_LOG` sets the
+//! filter.
+
+use std::io::{self, IsTerminal};
+
+use tracing_subscriber::{EnvFilter, fmt};
+use vivat_view::failure::Failure;
+
+use crate::args::Command;
+
+const VARIABLE: &str = "VIVAT_LOG";
+/// The filter for operators. It leaves out openraft's warnings: there is one for every try to reach
+/// a dead master, and our own log says that once. `vivat` matches all crates that begin with it.
+const FOR_OPERATORS: &str = "warn,openraft=error,vivat=info";
+
+/// Starts logging with the filter for this command.
+///
+/// # Errors
+///
+/// Exit 2 if `VIVAT_LOG` is not a valid filter.
+pub fn start(command: &Command, verbose: u8, painted: bool) -> Result<(), Failure> {
+    let filter = match std::env::var(VARIABLE) {
+        Ok(text) if !text.is_empty() => EnvFilter::try_new(&text)
+            .map_err(|error| Failure::usage(format!("{VARIABLE} `{text}`: {error}")))?,
+        _ => EnvFilter::new(usual(command, verbose)),
+    };
+    let builder = fmt()
+        .with_env_filter(filter)
+        .with_writer(io::stderr)
+        .with_ansi(painted);
+    // A second subscriber would be a bug of ours, but no reason to fail a command.
+    let _already = if io::stderr().is_terminal() {
+        tracing::subscriber::set_global_default(builder.finish())
+    } else {
+        tracing::subscriber::set_global_default(builder.compact().finish())
+    };
+    Ok(())
+}
+
+/// Returns the usual filter. Masters and workers log what operators need to know. Other commands
+/// print their own messages, and log only with `--verbose`.
+fn usual(command: &Command, verbose: u8) -> &'static str {
+    let is_process = matches!(command, Command::Master(_) | Command::Worker(_));
+    match (is_process, verbose) {
+        (true, 0) => FOR_OPERATORS,
+        (false, 0) => "off",
+        (false, 1) => FOR_OPERATORS,
+        (true, 1) | (false, 2) => "info,vivat=debug",
+        (true | false, _) => "debug",
+    }
+}

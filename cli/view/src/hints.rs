@@ -1,0 +1,156 @@
+//! Hints for a file in which a program recognised nothing: says what the file seems to be.
+
+use std::fs::{self, File};
+use std::io::Read as _;
+
+use vivat_shared::cause::{FailureCause, JobFailure};
+use vivat_shared::commands::EACH_PROGRAM;
+use vivat_shared::view::{JobState, JobView};
+
+use crate::failure::{Failure, hint_of};
+use crate::query;
+
+/// How much of a file is read.
+const FRONT_BYTES: u64 = 16 * 1024;
+
+/// Returns a hint for a failed job, usually based on the cause. If the program recognised nothing
+/// in its input and the file is on this machine, the hint is based on the file's content.
+pub fn hint(job: &JobView, failure: &JobFailure) -> String {
+    let path = match (&failure.cause, &failure.attempt) {
+        (FailureCause::InvalidInput { path, .. }, None) => path,
+        (cause, _) => return hint_of(cause),
+    };
+    if let Some(seems) = front(path).as_deref().and_then(seems) {
+        return seems.to_owned();
+    }
+    let program = job.programs.get(usize::from(job.step));
+    let program = program.map_or("NAME", String::as_str);
+    format!("`vivat program show {program}` tells what it reads")
+}
+
+fn front(path: &str) -> Option<String> {
+    // Opening a pipe would block until it has a writer.
+    if !fs::metadata(path).ok()?.is_file() {
+        return None;
+    }
+    let mut bytes = Vec::new();
+    let mut file = File::open(path).ok()?.take(FRONT_BYTES);
+    file.read_to_end(&mut bytes).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Guesses the format of a text, and says which programs read that format.
+fn seems(text: &str) -> Option<&'static str> {
+    let text = text.trim_start_matches('\u{feff}').trim_start();
+    if text.starts_with(['{', '[']) && text.contains('"') {
+        return Some(
+            "it looks like JSON: programs over tables, like group-by, read it with --format jsonl",
+        );
+    }
+    if text.starts_with('<') {
+        return Some("it looks like HTML or XML, and this program reads access logs");
+    }
+    let mut lines = text.lines().filter(|line| !line.is_empty());
+    let (head, row) = (lines.next()?, lines.next()?);
+    // Many logs have one comma in each line's timestamp.
+    let is_table = [(',', 2), (';', 1), ('\t', 1)]
+        .into_iter()
+        .any(|(sign, least)| {
+            let signs = head.matches(sign).count();
+            signs >= least && signs == row.matches(sign).count()
+        });
+    is_table.then_some("it looks like a table: programs like group-by read it with --format csv")
+}
+
+/// Returns an error unless the job succeeded.
+///
+/// # Errors
+///
+/// The job's failure, by its typed cause, or that it was cancelled.
+pub fn check_success(job: &JobView) -> Result<(), Failure> {
+    match job.state {
+        JobState::Succeeded => Ok(()),
+        JobState::Cancelled => Err(Failure::cancelled(job.job_id)),
+        JobState::Failed => {
+            let failure = Failure::job(job.job_id, job.failure.as_ref(), &job.reason);
+            Err(match &job.failure {
+                Some(cause) if let Some(hint) = hint_of_each(job, &cause.cause) => {
+                    failure.hint(hint)
+                }
+                Some(cause) if query::mistake(&cause.cause).is_none() => {
+                    failure.hint(hint(job, cause))
+                }
+                Some(_) | None => failure,
+            })
+        }
+        JobState::Queued | JobState::Running => Err(Failure::failed(format!(
+            "{} is still {}",
+            job.job_id,
+            job.state.word()
+        ))),
+    }
+}
+
+/// Returns what to do about an input of `each`, for which no --format helps.
+fn hint_of_each(job: &JobView, cause: &FailureCause) -> Option<&'static str> {
+    let is_input =
+        job.programs == [EACH_PROGRAM] && matches!(cause, FailureCause::InvalidInput { .. });
+    is_input.then_some(match job.reduce.completed < job.reduce.total {
+        true => "--keep-going leaves failed inputs out, and --reuse keeps what is done",
+        false => "results need distinct names: use {name}, and name the folder above the inputs",
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use vivat_proto::v1;
+
+    use super::*;
+
+    #[test]
+    fn missing_input_of_a_failed_job_suggests_the_file_beside() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("server.log"), "").unwrap();
+        let job = v1::Job {
+            state: v1::JobState::Failed.into(),
+            map: Some(v1::TaskCounts::default()),
+            reduce: Some(v1::TaskCounts::default()),
+            attempts: Some(v1::AttemptCounts::default()),
+            ..v1::Job::default()
+        };
+        let path = format!("{}/sever.log", directory.path().display());
+        let failure = JobFailure {
+            cause: FailureCause::InputNotFound { path },
+            attempt: None,
+            worker: None,
+            input: None,
+            failures: 1,
+            output_tail: String::new(),
+        };
+        let told = hint(&job.try_into().unwrap(), &failure);
+        assert!(told.contains("/server.log`?"), "{told}");
+    }
+
+    #[test]
+    fn text_is_known_by_how_it_begins() {
+        for (text, word) in [
+            ("{\"level\": \"info\"}\n{\"level\"", "JSON"),
+            ("\u{feff}[{\"a\": 1}]", "JSON"),
+            ("<!DOCTYPE html>", "HTML"),
+            ("name;qty\nbolt;1", "table"),
+            ("a\tb\n\n1\t2\n", "table"),
+            ("a,b,c\n1,2,3\n", "table"),
+        ] {
+            let told = seems(text).unwrap_or_default();
+            assert!(told.contains(word), "{text}: {told}");
+        }
+        for text in [
+            "",
+            "one line, alone",
+            "[2026-12-20] started\nended",
+            "a, b\nc",
+        ] {
+            assert_eq!(seems(text), None, "{text}");
+        }
+    }
+}

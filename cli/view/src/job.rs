@@ -1,0 +1,322 @@
+//! A job, as it is shown. A new field of [`JobView`] gets a line in `Stored` for the JSON, and one
+//! in [`Job::facts`] for `vivat job show`.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+use serde::Serialize;
+use vivat_client::json::{self, timestamp};
+use vivat_shared::cause::{FailureCause, InputRange};
+use vivat_shared::identity::Name;
+use vivat_shared::ids::AttemptId;
+use vivat_shared::notify::NotifyState;
+use vivat_shared::sharing::SharedWith;
+use vivat_shared::shown::shown;
+use vivat_shared::submission::Submission;
+use vivat_shared::view::{AttemptCounts, JobState, JobView, RoundView};
+
+use crate::failure::cause_code;
+use crate::format::{self, quoted};
+use crate::progress::{Progress, Round};
+use crate::quantity::{ByteSize, TimeSpan};
+use crate::remarks::{self, Remark};
+use crate::worker_names::{NamedWorker, WorkerNames, in_failure};
+use crate::{hints, stages};
+
+/// A job with the names of its workers, its remarks and the hint for its failure.
+#[derive(Serialize)]
+pub struct Job<'a> {
+    #[serde(flatten, with = "Stored")]
+    view: &'a JobView,
+    #[serde(flatten)]
+    progress: Progress<'a>,
+    /// Why it failed.
+    pub failure: Option<JobError<'a>>,
+    /// The records that it skipped or repaired, by reason.
+    pub passed_over: Vec<Remark>,
+    /// What running attempts last reported.
+    pub statuses: Vec<Status<'a>>,
+    rounds: Vec<Round>,
+    skipped: Vec<Skipped<'a>>,
+    notify: Option<Notification<'a>>,
+}
+
+/// The fields of the leader's answer that are printed as they are.
+#[derive(Serialize)]
+#[serde(remote = "JobView")]
+struct Stored {
+    key: String,
+    name: String,
+    owner: Option<Name>,
+    #[serde(flatten, serialize_with = "json::sharing")]
+    shared_with: Option<SharedWith>,
+    programs: Vec<String>,
+    #[serde(rename = "submitted_at", serialize_with = "json::time")]
+    submitted_at_ms: u64,
+    #[serde(rename = "started_at", serialize_with = "json::some_time")]
+    started_at_ms: Option<u64>,
+    #[serde(rename = "finished_at", serialize_with = "json::some_time")]
+    finished_at_ms: Option<u64>,
+    attempts: AttemptCounts,
+    input_bytes: u64,
+    output: String,
+    output_path: String,
+    priority: u8,
+    retries: u32,
+    tasks_kept: u32,
+    tasks_reused: u32,
+    input_changed: bool,
+    reduce_resets: u32,
+    comment: String,
+    source: String,
+    #[serde(flatten)]
+    submission: Submission,
+}
+
+/// The failure of a job.
+#[derive(Serialize)]
+pub struct JobError<'a> {
+    code: &'static str,
+    exit: u8,
+    message: String,
+    /// The message with the worker's name in it.
+    #[serde(skip)]
+    pub text: String,
+    /// What to do next.
+    pub hint: String,
+    /// The end of the failed attempt's standard error.
+    pub output_tail: &'a str,
+    cause: &'a FailureCause,
+    attempt: Option<String>,
+    worker_id: Option<String>,
+    worker_name: Option<&'a String>,
+    input: Option<&'a InputRange>,
+    failures: u32,
+}
+
+/// What a running attempt last reported.
+#[derive(Serialize)]
+pub struct Status<'a> {
+    /// The attempt.
+    #[serde(serialize_with = "json::text")]
+    pub attempt: AttemptId,
+    /// Where it runs.
+    #[serde(flatten)]
+    pub worker: NamedWorker,
+    /// Its words.
+    pub status: &'a str,
+}
+
+#[derive(Serialize)]
+struct Skipped<'a> {
+    input: &'a str,
+    offset: u64,
+    bytes: Cow<'a, str>,
+    problem: &'a str,
+}
+
+#[derive(Serialize)]
+struct Notification<'a> {
+    state: &'static str,
+    tries: u32,
+    problem: &'a str,
+}
+
+impl<'a> Job<'a> {
+    /// Prepares a job for printing. It reads local inputs for the line numbers in remarks.
+    pub fn new(view: &'a JobView, names: &'a WorkerNames) -> Self {
+        let failure = view.failure.as_ref().map(|failure| {
+            let (code, exit) = cause_code(&failure.cause);
+            let message = failure.describe(view.job_id);
+            JobError {
+                code,
+                exit,
+                text: in_failure(&message, failure.worker, names),
+                message,
+                hint: hints::hint(view, failure),
+                output_tail: &failure.output_tail,
+                cause: &failure.cause,
+                attempt: failure.attempt.map(|it| it.to_string()),
+                worker_id: failure.worker.map(|it| it.to_string()),
+                worker_name: failure.worker.and_then(|it| names.get(&it)),
+                input: failure.input.as_ref(),
+                failures: failure.failures,
+            }
+        });
+        let statuses = view.statuses.iter().map(|it| Status {
+            attempt: it.attempt,
+            worker: NamedWorker::new(it.worker, names),
+            status: &it.text,
+        });
+        let skipped = remarks::skipped(view).map(|it| Skipped {
+            input: &it.display,
+            offset: it.offset,
+            bytes: String::from_utf8_lossy(&it.bytes),
+            problem: &it.problem,
+        });
+        let notify = view.notify.as_ref().map(|it| {
+            let (state, &tries, problem) = match it {
+                NotifyState::Pending { tries, problem } => ("pending", tries, problem.as_str()),
+                NotifyState::Delivered { tries } => ("delivered", tries, ""),
+                NotifyState::GivenUp { tries, problem } => ("given-up", tries, problem.as_str()),
+            };
+            Notification {
+                state,
+                tries,
+                problem,
+            }
+        });
+        Self {
+            view,
+            progress: Progress::new(view),
+            failure,
+            passed_over: remarks::remarks(view),
+            statuses: statuses.collect(),
+            rounds: view.rounds.iter().map(Round::new).collect(),
+            skipped: skipped.collect(),
+            notify,
+        }
+    }
+
+    /// Returns the labels and texts of `vivat job show`. An empty text has no line.
+    pub fn facts(&self) -> Vec<(&'static str, String)> {
+        let job = self.view;
+        let mut lines = vec![
+            ("job", job.job_id.to_string()),
+            ("name", job.name.clone()),
+            ("program", job.programs.join(" + ")),
+        ];
+        lines.extend(job.owner.as_ref().map(|it| ("owner", it.to_string())));
+        let shared = job.shared_with.as_ref();
+        lines.extend(shared.map(|it| ("shared", format!("with {it}"))));
+        lines.extend(typed(job));
+        lines.push(("state", state(job)));
+        if job.failure.is_none() {
+            lines.push(("reason", job.reason.clone()));
+        }
+        lines.push(("submitted", submitted(job)));
+        if let (Some(at), Some(took)) = (job.finished_at_ms, format::took(job)) {
+            let finished = format!("{}, after {}", timestamp(at), TimeSpan(took));
+            lines.push(("finished", finished));
+        }
+        lines.push(("input", ByteSize(job.input_bytes).to_string()));
+        lines.push(("map", self.progress.map.to_string()));
+        lines.push(("reduce", self.progress.reduce.to_string()));
+        let others = stages::other_rounds(job);
+        lines.extend(others.last().map(|it| ("rounds", rounds(others.len(), it))));
+        lines.extend(stages::rows(job).into_iter().map(|it| ("stage", stage(it))));
+        lines.push(("attempts", attempts(&job.attempts)));
+        if job.reduce_resets > 0 {
+            let resets = format!("{}: {}", job.reduce_resets, format::WHY_RESET);
+            lines.push(("resets", resets));
+        }
+        if job.retries > 0 {
+            let start = format::retry_start(job).map(|start| format!("; the last one {start}"));
+            let retries = format!("{}{}", job.retries, start.unwrap_or_default());
+            lines.push(("retries", retries));
+        }
+        if job.tasks_kept > 0 {
+            let tasks = format::finished_tasks(job.tasks_kept);
+            lines.push(("kept", format!("{tasks}, for `vivat job retry`")));
+        }
+        lines.extend(job.notify.as_ref().map(|it| ("notify", it.to_string())));
+        lines.push(("output", job.output.clone()));
+        for it in &self.statuses {
+            let status = format!("{} on {}: {}", it.attempt, it.worker, it.status);
+            lines.push(("status", status));
+        }
+        lines.extend(self.passed_over.iter().map(|it| ("remark", it.text())));
+        for it in &self.skipped {
+            let (place, bytes) = (it.offset, it.bytes.trim_end());
+            let record = format!("{} at byte {place}: {}: {bytes}", it.input, it.problem);
+            lines.push(("skipped", record));
+        }
+        lines
+    }
+}
+
+/// Returns when the job was submitted, and by whom if that is known.
+fn submitted(job: &JobView) -> String {
+    let at_ms = job.submitted_at_ms;
+    let text = format!("{} ({} ago)", timestamp(at_ms), format::age(at_ms));
+    match job.submission.submitted_by.as_str() {
+        "" => text,
+        by => format!("{text} by {}", shown(by)),
+    }
+}
+
+/// Returns what the user typed: parameters of each step, inputs, and remarks for people.
+fn typed(job: &JobView) -> Vec<(&'static str, String)> {
+    let typed = &job.submission;
+    let mut lines = Vec::new();
+    for step in &typed.steps {
+        let values = step.parameters.iter();
+        let mut text = values.fold(String::new(), |text, (name, value)| {
+            format!("{text} {}", quoted(&format!("{name}={value}")))
+        });
+        if typed.steps.len() > 1 {
+            text = format!("{}:{text}", step.program);
+        }
+        if !step.parameters.is_empty() {
+            lines.push(("params", shown(text.trim_start()).into_owned()));
+        }
+    }
+    let inputs: Vec<String> = typed.inputs.iter().map(|input| quoted(input)).collect();
+    let mut inputs = shown(&inputs.join(" ")).into_owned();
+    if typed.more_inputs > 0 {
+        let _infallible = write!(inputs, " and {} more", typed.more_inputs);
+    }
+    lines.push(("inputs", inputs));
+    lines.push(("comment", job.comment.clone()));
+    lines.push(("source", job.source.clone()));
+    lines
+}
+
+fn attempts(counts: &AttemptCounts) -> String {
+    format!(
+        "{} started, {} succeeded, {} failed, {} lost, {} killed, {} done again",
+        counts.started,
+        counts.succeeded,
+        counts.failed,
+        counts.lost,
+        counts.killed,
+        counts.reruns_of_completed
+    )
+}
+
+fn stage([stage, tasks, rows, bytes, time]: [String; 5]) -> String {
+    format!("{stage}: tasks {tasks}, rows {rows}, {bytes}, {time}")
+}
+
+/// Says how many rounds are over, and the metrics of the last one.
+fn rounds(over: usize, last: &RoundView) -> String {
+    let took = TimeSpan::from_ms(last.elapsed_ms);
+    let mut text = format!(
+        "{over} over; step {}, round {} took {took}",
+        last.step + 1,
+        last.round + 1
+    );
+    for (name, metric) in &last.metrics {
+        let _infallible = write!(text, ", {} {}", shown(name), metric.value());
+    }
+    text
+}
+
+fn state(job: &JobView) -> String {
+    match job.state {
+        JobState::Running if !job.phase.is_empty() => {
+            format!(
+                "running: {} (step {} of {}, round {})",
+                job.phase,
+                job.step + 1,
+                job.programs.len(),
+                job.round + 1
+            )
+        }
+        JobState::Queued
+        | JobState::Running
+        | JobState::Succeeded
+        | JobState::Failed
+        | JobState::Cancelled => job.state.word().to_owned(),
+    }
+}

@@ -1,0 +1,208 @@
+//! Checks whether a worker's own settings let it run a task. Workers report these settings in their
+//! labels. The scheduler, `job why` and `job plan` all use these rules.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use crate::commands::{
+    COMMAND_PROGRAM, SANDBOX_LABEL, SandboxMode, may_run, needs_network, refuses_commands,
+    refuses_environment, refuses_network, runs_commands,
+};
+use crate::features::Features;
+use crate::files::{OPEN_FILES_LABEL, OpenFiles};
+use crate::ids::{TaskId, TaskKind};
+use crate::job::{InputPattern, JobSpec, OutputLocation, is_url};
+use crate::networks::{NETWORKS_LABEL, Networks};
+use crate::notify::Notify;
+use crate::task_settings::is_map_only;
+
+/// A worker's labels.
+pub type Labels = BTreeMap<String, String>;
+
+/// One thing that a worker must permit.
+pub struct Rule {
+    /// Returns true if the worker permits it, or the task does not need it.
+    pub holds: fn(&Labels, &JobSpec, TaskId) -> bool,
+    /// What the workers do for which it holds.
+    pub ability: &'static str,
+    /// Why a worker is left out.
+    pub refusal: &'static str,
+}
+
+const FORBIDDEN: &str = "its settings forbid the job's programs";
+
+/// All rules, in the order in which they are explained.
+pub const RULES: [Rule; 6] = [
+    Rule {
+        holds: knows_settings,
+        ability: "know its settings (a newer vivat)",
+        refusal: FORBIDDEN,
+    },
+    Rule {
+        holds: runs_program,
+        ability: "run its program (--programs)",
+        refusal: FORBIDDEN,
+    },
+    Rule {
+        holds: opens_files,
+        ability: "open its files (--files)",
+        refusal: "it does not open the job's files (--files)",
+    },
+    Rule {
+        holds: reaches_urls,
+        ability: "reach its URLs (--url-networks)",
+        refusal: "it may not reach the job's URLs (--url-networks)",
+    },
+    Rule {
+        holds: confines,
+        ability: "can confine its command (--sandbox require)",
+        refusal: FORBIDDEN,
+    },
+    Rule {
+        holds: gives_network,
+        ability: "give commands a network (--command-network)",
+        refusal: FORBIDDEN,
+    },
+];
+
+/// Returns why the worker's settings forbid the task, if they do.
+#[must_use]
+pub fn refusal(labels: &Labels, spec: &JobSpec, task: TaskId) -> Option<&'static str> {
+    let broken = RULES.iter().find(|rule| !(rule.holds)(labels, spec, task));
+    broken.map(|rule| rule.refusal)
+}
+
+/// Returns false if the task's step has a setting that the worker has not announced.
+fn knows_settings(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
+    let step = match task.kind {
+        TaskKind::Plan | TaskKind::Map | TaskKind::Reduce | TaskKind::Close => {
+            spec.steps.get(usize::from(task.round.step))
+        }
+        // Older workers would not give the parts their suffix, nor list failed inputs.
+        TaskKind::Commit => {
+            let last = spec.steps.last().filter(|step| step.has_stages());
+            last.or(spec.steps.first().filter(|step| is_map_only(step)))
+        }
+        TaskKind::Notify => None,
+    };
+    step.is_none_or(|step| Features::from_labels(labels).knows_settings(step))
+}
+
+/// Returns true if the worker runs the task's program, and builds its environment.
+fn runs_program(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
+    let program = match task.kind {
+        TaskKind::Notify => match spec.notify {
+            Some(Notify::Command { .. }) => Some(COMMAND_PROGRAM),
+            Some(Notify::Webhook { .. }) | None => None,
+        },
+        TaskKind::Commit => None,
+        TaskKind::Plan | TaskKind::Map | TaskKind::Reduce | TaskKind::Close => {
+            let step = spec.steps.get(usize::from(task.round.step));
+            if step.is_some_and(|step| refuses_environment(labels, step)) {
+                return false;
+            }
+            step.map(|step| step.program.as_str())
+        }
+    };
+    program.is_none_or(|program| may_run(labels, program))
+}
+
+/// Returns false if the task runs a command and the worker refuses commands because it cannot
+/// sandbox them. Such a worker could run WebAssembly modules, but this check counts them as
+/// commands.
+fn confines(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
+    let runs_command = match task.kind {
+        TaskKind::Map | TaskKind::Reduce => {
+            let step = spec.steps.get(usize::from(task.round.step));
+            step.is_some_and(runs_commands)
+        }
+        TaskKind::Notify => matches!(spec.notify, Some(Notify::Command { .. })),
+        TaskKind::Plan | TaskKind::Close | TaskKind::Commit => false,
+    };
+    !runs_command || !refuses_commands(labels)
+}
+
+/// Returns false if the task's command needs a network and the worker provides none. Older workers
+/// do not report this, so they may refuse the task.
+fn gives_network(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
+    let setting = |label: &str| labels.get(label).map(String::as_str);
+    let is_needed = match task.kind {
+        TaskKind::Map | TaskKind::Reduce => {
+            let step = spec.steps.get(usize::from(task.round.step));
+            step.is_some_and(needs_network)
+        }
+        // Without a sandbox, a notification command has the worker's network.
+        TaskKind::Notify => {
+            matches!(spec.notify, Some(Notify::Command { .. }))
+                && setting(SANDBOX_LABEL) != Some(SandboxMode::Off.word())
+        }
+        TaskKind::Plan | TaskKind::Close | TaskKind::Commit => false,
+    };
+    !is_needed || !refuses_network(labels)
+}
+
+/// Returns true if the worker opens the files that the job names. Links are not followed here,
+/// because only the worker can see them. So the worker may still refuse a file that passes this
+/// check.
+fn opens_files(labels: &Labels, spec: &JobSpec, _: TaskId) -> bool {
+    let Some(label) = labels.get(OPEN_FILES_LABEL) else {
+        return true;
+    };
+    let open = OpenFiles::from_label(Some(label));
+    let side_files = spec.side_files.iter().map(|file| &file.location);
+    let mut inputs = spec.inputs.iter().chain(side_files);
+    let output = match &spec.output {
+        OutputLocation::Directory { path, .. } => Some(path),
+        OutputLocation::Dataset { .. } | OutputLocation::Objects { .. } => None,
+    };
+    inputs.all(|input| !is_file(input) || open.have(Path::new(named_part(&input.path))))
+        && output.is_none_or(|path| open.have(Path::new(path)))
+}
+
+/// Returns true if the worker lets jobs reach the URLs that the task needs. Names of hosts are not
+/// looked up here, so the worker may still refuse a URL that passes this check.
+fn reaches_urls(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
+    let Some(label) = labels.get(NETWORKS_LABEL) else {
+        return true;
+    };
+    let open = Networks::from_label(Some(label));
+    if task.kind == TaskKind::Notify {
+        return match &spec.notify {
+            Some(Notify::Webhook { url }) => open.may_have(url),
+            Some(Notify::Command { .. }) | None => true,
+        };
+    }
+    let side_files = spec.side_files.iter().map(|file| &file.location);
+    let mut inputs = spec.inputs.iter().chain(side_files);
+    let output = match &spec.output {
+        OutputLocation::Objects { url } => Some(url),
+        OutputLocation::Dataset { .. } | OutputLocation::Directory { .. } => None,
+    };
+    inputs.all(|input| !is_url(&input.path) || open.may_have(&input.path))
+        && output.is_none_or(|url| open.may_have(url))
+}
+
+fn is_file(input: &InputPattern) -> bool {
+    input.dataset().is_none() && !is_url(&input.path)
+}
+
+/// Returns the part of a pattern before its first wildcard.
+fn named_part(pattern: &str) -> &str {
+    pattern
+        .split(['*', '?', '[', '{'])
+        .next()
+        .unwrap_or(pattern)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_are_known_by_what_stands_before_their_wildcards() {
+        let open = OpenFiles::these(vec!["/data".into()]);
+        let have = |pattern: &str| open.have(Path::new(named_part(pattern)));
+        assert!(have("/data/a.txt") && have("/data/*.txt") && have("/data/{a,b}/x"));
+        assert!(!have("/*/a.txt") && !have("/dat*") && !have("/database/x"));
+    }
+}

@@ -1,0 +1,120 @@
+//! Sends one input to a process, and takes its results.
+
+use std::time::{Duration, Instant};
+
+use vivat_engine::{EngineError, Results};
+use vivat_mapreduce::ProgramError;
+
+use crate::child::{Child, Process};
+use crate::frames::{self, DATA, DONE, Decoder, END, FAILED, FILE, LAST, REPORT, no_frame};
+use crate::mapper::PIECE_BYTES;
+use crate::settings::span;
+
+/// The work on one input.
+pub(super) struct Exchange<'t, 'r> {
+    child: Child<'t>,
+    /// Frames that are not sent yet. A small input takes one write.
+    unsent: Vec<u8>,
+    answer: Answer<'r>,
+}
+
+/// What the process has said so far.
+struct Answer<'r> {
+    decoder: Decoder,
+    results: &'r mut dyn Results,
+    /// Why a result was not taken.
+    error: Option<EngineError>,
+    is_last: bool,
+    /// The frame that ends the answer.
+    end: Option<(u8, Vec<u8>)>,
+}
+
+/// How an input has ended, and the process if it can take another.
+pub(super) type Exchanged = (Result<(), ProgramError>, Option<Process>);
+
+impl<'t, 'r> Exchange<'t, 'r> {
+    pub fn new(child: Child<'t>, results: &'r mut dyn Results) -> Self {
+        let answer = Answer {
+            decoder: Decoder::default(),
+            results,
+            error: None,
+            is_last: false,
+            end: None,
+        };
+        Self {
+            child,
+            unsent: Vec::new(),
+            answer,
+        }
+    }
+
+    pub fn send(&mut self, kind: u8, bytes: &[u8]) -> Result<(), EngineError> {
+        let written = frames::write(&mut self.unsent, kind, bytes);
+        written.map_err(|source| EngineError::Output { source })?;
+        if kind == END || self.unsent.len() >= PIECE_BYTES {
+            let fed = self
+                .child
+                .feed(&self.unsent, &mut |it| self.answer.push(it));
+            self.answer.checked(fed)?;
+            self.unsent.clear();
+        }
+        Ok(())
+    }
+
+    /// Ends the input, and waits for the end of the answer.
+    pub fn finish(mut self, time_max: Duration) -> Result<Exchanged, EngineError> {
+        let began = Instant::now();
+        self.send(END, &[])?;
+        let (mut child, mut answer) = (self.child, self.answer);
+        let (kind, bytes) = loop {
+            if let Some(end) = answer.end.take() {
+                break end;
+            }
+            let runs = child.wait(&mut |it| answer.push(it));
+            if began.elapsed() > time_max {
+                let how = format!("took more than {} (-p timeout)", span(time_max));
+                return Ok((Err(child.failed(&how)), None));
+            }
+            if !answer.checked(runs)? {
+                let early = child.failed("ended before its input was done");
+                return Ok((child.finish(&mut |_| Ok(())).and(Err(early)), None));
+            }
+        };
+        let ended = child.read_log().and_then(|()| match kind {
+            DONE => Ok(()),
+            REPORT => child.judge(&postcard::from_bytes(&bytes).map_err(|_| no_frame())?),
+            _ => Err(child.failed(&String::from_utf8_lossy(&bytes))),
+        });
+        Ok((ended, child.detach().filter(|_| !answer.is_last)))
+    }
+}
+
+impl Answer<'_> {
+    fn push(&mut self, bytes: &[u8]) -> Result<(), ProgramError> {
+        self.decoder.push(bytes, |kind, bytes| {
+            match kind {
+                FILE => {
+                    let name = str::from_utf8(bytes);
+                    let name = name.map_err(|_| ProgramError::new("a result's name is not UTF-8"));
+                    self.error = self.results.begin(name?).err();
+                }
+                DATA => {
+                    let written = self.results.write_all(bytes);
+                    self.error = written.err().map(|source| EngineError::Output { source });
+                }
+                LAST => self.is_last = true,
+                DONE | FAILED | REPORT => self.end = Some((kind, bytes.to_vec())),
+                _ => return Err(no_frame()),
+            }
+            match self.error {
+                Some(_) => Err(ProgramError::new("a result cannot be kept")),
+                None => Ok(()),
+            }
+        })
+    }
+
+    /// Prefers the error of a result, which knows its cause.
+    fn checked<T>(&mut self, done: Result<T, ProgramError>) -> Result<T, EngineError> {
+        done.map_err(|source| self.error.take().unwrap_or(EngineError::Program { source }))
+    }
+}

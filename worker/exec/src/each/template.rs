@@ -1,0 +1,103 @@
+//! Fills in `{}`, `{name}`, `{stem}` and `{out}`. What is filled in is never read again.
+
+use std::path::Path;
+
+use crate::script::last_part;
+
+pub(super) const FILE: &str = "{}";
+pub(super) const OUT: &str = "{out}";
+const NAME: &str = "{name}";
+const STEM: &str = "{stem}";
+/// Stands for two braces.
+const BRACES: &str = "{{}}";
+
+const SHELLS: [&str; 7] = ["sh", "ash", "bash", "dash", "fish", "ksh", "zsh"];
+
+/// What the placeholders stand for.
+pub(super) struct Values<'t> {
+    pub file: &'t str,
+    pub name: &'t str,
+    pub out: &'t str,
+}
+
+/// Returns the placeholders of a word, with their positions. `${name}` belongs to a shell.
+fn placeholders(word: &str) -> impl Iterator<Item = (usize, &'static str)> {
+    let mut end = 0;
+    word.match_indices('{').filter_map(move |(at, _)| {
+        let mut known = [BRACES, FILE, NAME, STEM, OUT].into_iter();
+        let found = known.find(|known| word[at..].starts_with(known));
+        let found = found.filter(|_| at >= end && !word[..at].ends_with('$'))?;
+        end = at + found.len();
+        Some((at, found))
+    })
+}
+
+pub(super) fn has(word: &str, placeholder: &str) -> bool {
+    placeholders(word).any(|(_, found)| found == placeholder)
+}
+
+impl Values<'_> {
+    fn get(&self, placeholder: &str) -> &str {
+        match placeholder {
+            FILE => self.file,
+            NAME => self.name,
+            STEM => Path::new(self.name)
+                .file_stem()
+                .and_then(|it| it.to_str())
+                .unwrap_or(self.name),
+            OUT => self.out,
+            _ => FILE,
+        }
+    }
+
+    pub fn fill(&self, word: &str) -> String {
+        let (mut filled, mut end) = (String::new(), 0);
+        for (at, placeholder) in placeholders(word) {
+            filled.push_str(&word[end..at]);
+            filled.push_str(self.get(placeholder));
+            end = at + placeholder.len();
+        }
+        filled + &word[end..]
+    }
+
+    /// Returns true if a value would become part of a shell's script, and mean something there.
+    pub fn reach_a_shell(&self, words: &[String]) -> bool {
+        let is_plain = |it: char| it.is_alphanumeric() || "._-+/@:,=%".contains(it);
+        let is_flag = |word: &str| word.starts_with('-') && !word.starts_with("--");
+        let mut words = words.iter();
+        let script = words
+            .find(|word| SHELLS.contains(&last_part(word)))
+            .and_then(|_| words.find(|word| is_flag(word) && word.contains('c')))
+            .and_then(|_| words.find(|word| !word.starts_with('-')));
+        let mut found = script.into_iter().flat_map(|script| placeholders(script));
+        found.any(|(_, it)| it != BRACES && !self.get(it).chars().all(is_plain))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VALUES: Values<'_> = Values {
+        file: "in/{out} a.tar.gz",
+        name: "{out} a.tar.gz",
+        out: "/o",
+    };
+
+    #[test]
+    fn names_and_other_braces_stay_as_they_are() {
+        assert_eq!(VALUES.fill("{out}/{stem}.x"), "/o/{out} a.tar.x");
+        assert_eq!(
+            VALUES.fill("${name} {{}} {print} {"),
+            "${name} {} {print} {"
+        );
+    }
+
+    #[test]
+    fn odd_name_may_be_an_argument_of_a_script_but_not_a_part_of_it() {
+        let reaches = |line| VALUES.reach_a_shell(&shlex::split(line).unwrap());
+        assert!(reaches("nice /bin/bash -o pipefail -ec 'cat {}'"));
+        assert!(!reaches("sh -c 'cp \"$1\" {out}' sh {}"));
+        assert!(!reaches("gzip -c {}"));
+    }
+}

@@ -1,0 +1,227 @@
+//! The launcher: a confined process that starts the command for one input after another.
+//!
+//! Confining a process takes longer than many commands do, so they inherit the launcher's sandbox.
+//! Each finds the directory as the first did. If one leaves processes behind, the launcher asks for
+//! its own end, and its supervisor kills them all.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File};
+use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, UNIX_EPOCH};
+
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::{Errno, ioctl_fionread, retry_on_intr};
+use rustix::process::{Pid, WaitOptions, wait};
+use serde::{Deserialize, Serialize};
+use vivat_engine::disk::remove_tree;
+
+use super::frames::{self, DATA, DONE, FAILED, FILE, LAST, REPORT};
+use super::system;
+use super::wire::{CommandSpec, DESCRIPTORS, Report, not_started};
+
+/// The folder `{out}`, in the working directory.
+pub(super) const OUT_FOLDER: &str = "vivat-out";
+
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// How to run the command for one input.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Launch {
+    pub words: Vec<String>,
+    /// The file of the first word. A search for it would make the standard library use `fork`,
+    /// which is slow for this large binary.
+    pub program: Option<PathBuf>,
+    /// Where the copy of the input goes, in the working directory.
+    pub path: String,
+    /// Its time. `gzip` and `tar` store it in what they write.
+    pub modified_ns: Option<u64>,
+    /// The copy is the command's standard input.
+    pub is_piped: bool,
+    /// The name of standard output as a result. Without one, it goes to the log.
+    pub stdout: Option<String>,
+    pub has_out: bool,
+}
+
+struct Launcher {
+    order: CommandSpec,
+    source: BufReader<File>,
+    out: BufWriter<File>,
+    errors: OwnedFd,
+    piece: Vec<u8>,
+}
+
+/// Serves inputs until the supervisor kills this process.
+pub(crate) fn become_launcher(
+    order: CommandSpec,
+    [input, output, errors]: [OwnedFd; DESCRIPTORS],
+) -> io::Result<Infallible> {
+    std::env::set_current_dir(OsStr::from_bytes(&order.directory))?;
+    system::adopt_orphans()?;
+    let side_files = names(Path::new("."))?;
+    let mut launcher = Launcher {
+        order,
+        source: BufReader::new(input.into()),
+        out: BufWriter::new(output.into()),
+        errors,
+        piece: Vec::new(),
+    };
+    loop {
+        // An error of this machine must not look like a command that is missing.
+        launcher.serve(&side_files).map_err(io::Error::other)?;
+    }
+}
+
+impl Launcher {
+    fn serve(&mut self, side_files: &BTreeSet<OsString>) -> io::Result<()> {
+        frames::read(&mut self.source, &mut self.piece)?;
+        let launch: Launch = postcard::from_bytes(&self.piece).map_err(io::Error::other)?;
+        self.receive(&launch)?;
+        let (kind, bytes) = match self.run(&launch)? {
+            Report::Ended { code: Some(0), .. } => match self.send_results(&launch) {
+                Ok(()) => (DONE, Vec::new()),
+                Err(error) => (
+                    FAILED,
+                    format!("left a result that is refused ({error})").into(),
+                ),
+            },
+            report => (
+                REPORT,
+                postcard::to_stdvec(&report).map_err(io::Error::other)?,
+            ),
+        };
+        let is_alone = matches!(wait(WaitOptions::NOHANG), Err(Errno::CHILD));
+        if !is_alone || !clear(side_files).unwrap_or(false) {
+            frames::write(&mut self.out, LAST, &[])?;
+        }
+        frames::write(&mut self.out, kind, &bytes)?;
+        self.out.flush()
+    }
+
+    fn receive(&mut self, launch: &Launch) -> io::Result<()> {
+        Path::new(&launch.path)
+            .parent()
+            .map_or(Ok(()), fs::create_dir_all)?;
+        let mut copy = File::create_new(&launch.path)?;
+        while frames::read(&mut self.source, &mut self.piece)? == DATA {
+            copy.write_all(&self.piece)?;
+        }
+        let modified = launch
+            .modified_ns
+            .map(|ns| UNIX_EPOCH + Duration::from_nanos(ns));
+        modified.map_or(Ok(()), |time| copy.set_modified(time))
+    }
+
+    fn run(&mut self, launch: &Launch) -> io::Result<Report> {
+        if launch.has_out {
+            fs::create_dir(OUT_FOLDER)?;
+        }
+        let variables = self.order.environment.iter();
+        let variables = variables.map(|it| (OsStr::from_bytes(&it.0), OsStr::from_bytes(&it.1)));
+        let name = launch.words.first().map_or("", String::as_str);
+        let mut command = Command::new(launch.program.as_deref().unwrap_or(name.as_ref()));
+        command
+            .arg0(name)
+            .args(launch.words.iter().skip(1))
+            .envs(variables);
+        command.stdin(File::open(if launch.is_piped {
+            &launch.path
+        } else {
+            "/dev/null"
+        })?);
+        command.stderr(self.errors.try_clone()?);
+        match &launch.stdout {
+            Some(name) => {
+                frames::write(&mut self.out, FILE, name.as_bytes())?;
+                command.stdout(Stdio::piped())
+            }
+            None => command.stdout(self.errors.try_clone()?),
+        };
+        let mut child = match command.spawn() {
+            Ok(child) => child,
+            Err(error) => return Ok(not_started(&error)),
+        };
+        self.send_output(&mut child)?;
+        let status = child.wait()?;
+        Ok(Report::Ended {
+            code: status.code(),
+            signal: status.signal(),
+            excess: None,
+        })
+    }
+
+    /// Sends standard output until the command ends. A process that it left may keep the pipe open.
+    fn send_output(&mut self, child: &mut Child) -> io::Result<()> {
+        let Some(mut output) = child.stdout.take() else {
+            return Ok(());
+        };
+        let ended = system::end_of(Pid::from_child(child))?;
+        loop {
+            let mut fds = [
+                PollFd::new(&ended, PollFlags::IN),
+                PollFd::new(&output, PollFlags::IN),
+            ];
+            retry_on_intr(|| poll(&mut fds, None))?;
+            let has_ended = !fds[0].revents().is_empty();
+            let bytes = ioctl_fionread(&output)?;
+            self.send((&mut output).take(bytes))?;
+            if has_ended || bytes == 0 {
+                return Ok(());
+            }
+        }
+    }
+
+    fn send_results(&mut self, launch: &Launch) -> io::Result<()> {
+        let mut folders = Vec::from_iter(launch.has_out.then(PathBuf::new));
+        while let Some(folder) = folders.pop() {
+            for name in names(&Path::new(OUT_FOLDER).join(&folder))? {
+                let name = folder.join(name);
+                let path = Path::new(OUT_FOLDER).join(&name);
+                let found = path.symlink_metadata()?;
+                if found.is_dir() {
+                    folders.push(name);
+                } else if found.is_file() {
+                    frames::write(&mut self.out, FILE, name.as_os_str().as_bytes())?;
+                    self.send(File::open(path)?)?;
+                } else {
+                    let name = name.display();
+                    return Err(io::Error::other(format!(
+                        "`{name}` is a link or a special file"
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, mut source: impl Read) -> io::Result<()> {
+        self.piece.resize(PIECE_BYTES, 0);
+        loop {
+            match source.read(&mut self.piece)? {
+                0 => return Ok(()),
+                bytes => frames::write(&mut self.out, DATA, &self.piece[..bytes])?,
+            }
+        }
+    }
+}
+
+fn names(folder: &Path) -> io::Result<BTreeSet<OsString>> {
+    fs::read_dir(folder)?
+        .map(|entry| Ok(entry?.file_name()))
+        .collect()
+}
+
+/// Deletes all but the side files. Returns false if one of those is gone.
+fn clear(side_files: &BTreeSet<OsString>) -> io::Result<bool> {
+    let found = names(Path::new("."))?;
+    for name in found.difference(side_files) {
+        fs::remove_file(name).or_else(|_is_folder| remove_tree(Path::new(name)))?;
+    }
+    Ok(found.is_superset(side_files))
+}

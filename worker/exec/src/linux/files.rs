@@ -1,0 +1,241 @@
+//! Restricts which files a command may read and write: the system's programs and libraries, the
+//! files that it was given, and its own directory.
+//!
+//! Symbolic links do not lead outside, because the kernel checks the file that is reached. In
+//! `/proc` a command sees only numbers. It cannot read the memory, environment or files of outside
+//! processes, because it may not trace them.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use landlock::{
+    ABI, Access, AccessFs, AccessNet, CompatLevel, Compatible, Ruleset, RulesetAttr,
+    RulesetCreatedAttr, RulesetError, RulesetStatus, Scope, path_beneath_rules,
+};
+use vivat_shared::commands::{MissingPart, SandboxPart};
+
+use super::lacks;
+use crate::confinement::Confinement;
+
+/// The newest Landlock version that this was tested with. Older kernels support fewer rules.
+const RULES: ABI = ABI::V7;
+
+/// Programs, libraries, and files that libraries read. Only files without secrets are listed from
+/// `/etc`, because a worker that runs as root may be able to read the rest.
+const SYSTEM: &[&str] = &[
+    "/usr",
+    "/bin",
+    "/sbin",
+    "/lib",
+    "/lib32",
+    "/lib64",
+    "/libx32",
+    "/opt",
+    "/nix/store",
+    "/gnu/store",
+    "/proc",
+    "/sys/devices/system",
+    "/sys/fs/cgroup",
+    "/sys/kernel/mm/transparent_hugepage",
+    "/dev/random",
+    "/dev/urandom",
+    "/etc/alternatives",
+    "/etc/ca-certificates",
+    "/etc/debian_version",
+    "/etc/fonts",
+    "/etc/gai.conf",
+    "/etc/group",
+    "/etc/host.conf",
+    "/etc/hosts",
+    "/etc/inputrc",
+    "/etc/ld.so.cache",
+    "/etc/ld.so.conf",
+    "/etc/ld.so.conf.d",
+    "/etc/ld.so.preload",
+    "/etc/ld-musl-x86_64.path",
+    "/etc/locale.alias",
+    "/etc/localtime",
+    "/etc/magic",
+    "/etc/mime.types",
+    "/etc/nsswitch.conf",
+    "/etc/os-release",
+    "/etc/passwd",
+    "/etc/perl",
+    "/etc/pki/tls/certs",
+    "/etc/pki/ca-trust",
+    "/etc/protocols",
+    "/etc/resolv.conf",
+    "/run/systemd/resolve/stub-resolv.conf",
+    "/run/systemd/resolve/resolv.conf",
+    "/etc/services",
+    "/etc/ssl/certs",
+    "/etc/ssl/openssl.cnf",
+    "/etc/timezone",
+];
+
+/// Directories in `/etc` whose names end in a version.
+const SYSTEM_PREFIXES: &[&str] = &["python", "java", "jvm", "R", "php", "ruby", "node"];
+
+/// Devices that store nothing.
+const DEVICES: &[&str] = &["/dev/null", "/dev/zero", "/dev/full", "/dev/tty"];
+
+/// Restricts this thread and everything that it starts, permanently. Returns what the kernel lacks.
+pub(super) fn restrict(
+    confinement: &Confinement,
+    shared_memory: Option<&Path>,
+) -> Vec<MissingPart> {
+    match restricted(confinement, shared_memory) {
+        Ok(RulesetStatus::NotEnforced) => vec![
+            lacks(SandboxPart::Files, "the kernel has no Landlock"),
+            signals(),
+        ],
+        // Older versions cannot restrict signals. Then only the permissions of the command's user
+        // limit them.
+        Ok(RulesetStatus::PartiallyEnforced | RulesetStatus::FullyEnforced) => {
+            if knows_signals() {
+                Vec::new()
+            } else {
+                vec![signals()]
+            }
+        }
+        Err(error) => vec![lacks(SandboxPart::Files, error), signals()],
+    }
+}
+
+fn signals() -> MissingPart {
+    lacks(SandboxPart::Signals, "the kernel is older than 6.12")
+}
+
+/// Returns true if the kernel can restrict signals.
+fn knows_signals() -> bool {
+    Ruleset::default()
+        .set_compatibility(CompatLevel::HardRequirement)
+        .scope(Scope::Signal)
+        .and_then(Ruleset::create)
+        .is_ok()
+}
+
+/// Returns true if the kernel can restrict who truncates files, which it does from 6.2 on.
+pub(super) fn knows_truncation() -> bool {
+    is_known(AccessFs::Truncate)
+}
+
+/// Returns true if the kernel has Landlock.
+pub(super) fn is_supported() -> bool {
+    is_known(AccessFs::WriteFile)
+}
+
+fn is_known(access: AccessFs) -> bool {
+    Ruleset::default()
+        .set_compatibility(CompatLevel::HardRequirement)
+        .handle_access(access)
+        .and_then(Ruleset::create)
+        .is_ok()
+}
+
+fn restricted(
+    confinement: &Confinement,
+    shared_memory: Option<&Path>,
+) -> Result<RulesetStatus, RulesetError> {
+    let read = AccessFs::from_read(RULES);
+    let device = AccessFs::ReadFile | AccessFs::WriteFile | AccessFs::IoctlDev;
+    let mut rules = Ruleset::default()
+        .handle_access(AccessFs::from_all(RULES))?
+        .scope(Scope::from_all(RULES))?;
+    if !confinement.network {
+        rules = rules.handle_access(AccessNet::from_all(RULES))?;
+    }
+    let closed = confinement.closed.as_deref().map(path);
+    let system = SYSTEM.iter().map(PathBuf::from).chain(numbered());
+    let open = system.chain(confinement.reads.iter().map(|bytes| path(bytes).to_owned()));
+    let open = open.flat_map(|open| around(open, closed));
+    let given = confinement.given.iter().map(|bytes| path(bytes));
+    let status = rules
+        .create()?
+        .add_rules(path_beneath_rules(open, read))?
+        .add_rules(path_beneath_rules(given, read))?
+        .add_rules(path_beneath_rules(DEVICES, device))?
+        .add_rules(path_beneath_rules(&confinement.devices, device))?
+        .add_rules(path_beneath_rules(
+            shared_memory
+                .into_iter()
+                .chain([path(&confinement.directory)]),
+            AccessFs::from_all(RULES),
+        ))?
+        .restrict_self()?;
+    Ok(status.ruleset)
+}
+
+/// Returns the path that the worker sent as bytes.
+pub(super) fn path(bytes: &[u8]) -> &Path {
+    Path::new(OsStr::from_bytes(bytes))
+}
+
+/// Returns the paths to allow for `open`. Access to a directory includes everything below it. So if
+/// `closed` is below `open`, this returns the siblings along the way to `closed` instead.
+fn around(open: PathBuf, closed: Option<&Path>) -> Vec<PathBuf> {
+    let Some(closed) = closed else {
+        return vec![open];
+    };
+    // The path may be a link to the closed directory.
+    let real = std::fs::canonicalize(&open).unwrap_or(open);
+    if real.starts_with(closed) {
+        return Vec::new();
+    }
+    let Ok(way) = closed.strip_prefix(&real) else {
+        return vec![real];
+    };
+    let mut beside = Vec::new();
+    let mut directory = real.clone();
+    for step in way {
+        let entries = std::fs::read_dir(&directory)
+            .into_iter()
+            .flatten()
+            .flatten();
+        let others = entries.filter(|entry| entry.file_name() != *step);
+        beside.extend(others.map(|entry| entry.path()));
+        directory.push(step);
+    }
+    beside
+}
+
+/// Returns the configuration directories of interpreters, such as `/etc/python3.12`.
+fn numbered() -> Vec<PathBuf> {
+    let is_one = |name: &OsStr| {
+        let name = name.to_string_lossy();
+        SYSTEM_PREFIXES.iter().any(|prefix| {
+            let rest = name.strip_prefix(prefix);
+            rest.is_some_and(|rest| !rest.starts_with(|next: char| next.is_ascii_alphabetic()))
+        })
+    };
+    let entries = std::fs::read_dir("/etc").into_iter().flatten().flatten();
+    entries
+        .filter(|entry| is_one(&entry.file_name()))
+        .map(|entry| entry.path())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_open_opens_no_closed_directory_below_it() {
+        let root = tempfile::tempdir().unwrap();
+        let root = std::fs::canonicalize(root.path()).unwrap();
+        for name in ["lib", "vivat/worker/blocks", "vivat/notes", "other"] {
+            std::fs::create_dir_all(root.join(name)).unwrap();
+        }
+        let closed = root.join("vivat/worker");
+        let mut open = around(root.clone(), Some(&closed));
+        open.sort();
+        assert_eq!(
+            open,
+            ["lib", "other", "vivat/notes"].map(|name| root.join(name))
+        );
+        assert!(around(closed.join("blocks"), Some(&closed)).is_empty());
+        assert_eq!(around(root.join("lib"), Some(&closed)), [root.join("lib")]);
+        assert_eq!(around(root.clone(), None), [root]);
+    }
+}

@@ -1,0 +1,165 @@
+//! Finds and kills the descendants of this process.
+
+use std::collections::HashMap;
+use std::time::Instant;
+
+use rustix::process::{Pid, Signal, getpid, kill_process};
+
+/// A process, as described by `/proc/PID/stat`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Process {
+    pid: i32,
+    parent: i32,
+    /// Pages in memory.
+    pages: u64,
+}
+
+/// Totals of all descendants of this process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Below {
+    /// Number of processes.
+    pub processes: u64,
+    /// Bytes in memory. Pages that several processes share are counted for each.
+    pub memory_bytes: u64,
+}
+
+/// Counts the descendants.
+pub(crate) fn below() -> Below {
+    let mut by_parent: HashMap<i32, Vec<Process>> = HashMap::new();
+    for process in pids().filter_map(look) {
+        by_parent.entry(process.parent).or_default().push(process);
+    }
+    let mut below = Below::default();
+    let mut pages: u64 = 0;
+    let mut parents = vec![this()];
+    while let Some(parent) = parents.pop() {
+        // Entries are removed, so the loop ends even if pids were reused while they were read.
+        for process in by_parent.remove(&parent).unwrap_or_default() {
+            pages = pages.saturating_add(process.pages);
+            below.processes += 1;
+            parents.push(process.pid);
+        }
+    }
+    below.memory_bytes = pages.saturating_mul(rustix::param::page_size() as u64);
+    below
+}
+
+/// Kills all current descendants of this process.
+///
+/// Stops them all before it kills any. Killing them one by one would make room under the process
+/// limit, and a fork bomb would fill it again. Stopped processes still count against the limit, and
+/// their pids are not reused, because nothing reaps them yet.
+pub(crate) fn kill_all(deadline: Instant) {
+    let mut herd = Descendants::new();
+    while herd.stop_newcomers() && Instant::now() < deadline {}
+    herd.kill();
+}
+
+/// Known processes by pid, and whether they are descendants.
+struct Descendants {
+    known: HashMap<i32, bool>,
+}
+
+impl Descendants {
+    fn new() -> Self {
+        Self {
+            known: HashMap::from([(this(), true)]),
+        }
+    }
+
+    /// Stops descendants that were not seen before. Returns false if there are none. It reads only
+    /// new pids, to outrun a fork bomb.
+    fn stop_newcomers(&mut self) -> bool {
+        let unknown = pids().filter(|pid| !self.known.contains_key(pid));
+        let mut fresh: Vec<Process> = unknown.filter_map(look).collect();
+        let mut stopped = false;
+        loop {
+            let before = fresh.len();
+            // A process may be listed before its parent. If the parent is unknown, check again
+            // later, because the parent may have just ended.
+            fresh.retain(|process| match self.known.get(&process.parent) {
+                Some(&ours) => {
+                    if ours {
+                        signal(process.pid, Signal::STOP);
+                        stopped = true;
+                    }
+                    self.known.insert(process.pid, ours);
+                    false
+                }
+                None if process.parent == 0 => {
+                    self.known.insert(process.pid, false);
+                    false
+                }
+                None => true,
+            });
+            if fresh.len() == before {
+                return stopped;
+            }
+        }
+    }
+
+    fn kill(self) {
+        let ours = self.known.into_iter().filter(|(_, ours)| *ours);
+        for (pid, _) in ours.filter(|(pid, _)| *pid != this()) {
+            signal(pid, Signal::KILL);
+        }
+    }
+}
+
+fn this() -> i32 {
+    getpid().as_raw_nonzero().get()
+}
+
+fn signal(pid: i32, signal: Signal) {
+    if let Some(pid) = Pid::from_raw(pid) {
+        // The process may have ended, or belong to another user.
+        let _gone = kill_process(pid, signal);
+    }
+}
+
+fn pids() -> impl Iterator<Item = i32> {
+    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+}
+
+/// Returns `None` if the process has ended or cannot be read.
+fn look(pid: i32) -> Option<Process> {
+    parse(pid, &std::fs::read(format!("/proc/{pid}/stat")).ok()?)
+}
+
+/// Parses `stat`. The name may contain anything, so fields are counted from its end: state is the
+/// first, parent the second, and pages in memory the 22nd.
+fn parse(pid: i32, stat: &[u8]) -> Option<Process> {
+    let name_end = memchr::memrchr(b')', stat)?;
+    let mut fields = str::from_utf8(&stat[name_end + 1..])
+        .ok()?
+        .split_ascii_whitespace();
+    let parent = fields.nth(1)?.parse().ok()?;
+    // Two fields were already read.
+    let pages = fields.nth(19)?.parse().ok()?;
+    Some(Process { pid, parent, pages })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_with_brackets_and_spaces_does_not_move_the_fields() {
+        let stat = b"7 (a) b (c)) S 3 7 7 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 999 4096 42 18 1";
+        let expected = Process {
+            pid: 7,
+            parent: 3,
+            pages: 42,
+        };
+        assert_eq!(parse(7, stat), Some(expected));
+        assert_eq!(parse(7, b"7 (a"), None);
+        assert_eq!(parse(7, b""), None);
+    }
+
+    #[test]
+    fn this_process_is_among_those_that_are_seen() {
+        assert!(pids().any(|pid| pid == this()));
+        assert!(look(this()).unwrap().pages > 0);
+    }
+}

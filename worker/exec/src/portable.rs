@@ -1,0 +1,137 @@
+//! Runs commands on systems other than Linux: each in a process group, which is killed as a whole.
+//! Nothing confines them, and their memory and processes are not counted. A process that leaves its
+//! group is not killed.
+//!
+//! The module `linux` has the same functions.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, SendFlags};
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
+use vivat_shared::commands::{MissingPart, SandboxPart};
+
+use super::confinement::Confinement;
+use super::wire::{Excess, Limits};
+
+/// How a request is sent.
+pub(super) const SEND_FLAGS: SendFlags = SendFlags::empty();
+/// How a request is received.
+pub(super) const RECEIVE_FLAGS: RecvFlags = RecvFlags::empty();
+/// Why the parts of the sandbox are missing.
+const WHY: &str = "not on this system";
+
+/// Returns the path of the binary that is running. If that is unknown, returns an empty path, which
+/// cannot be started.
+pub(super) fn own_binary() -> PathBuf {
+    std::env::current_exe().unwrap_or_default()
+}
+
+/// Does nothing: the pipe keeps its size.
+pub(super) fn widen_pipe(_: &OwnedFd) {}
+
+/// Creates a file without a name. It is deleted when its last descriptor is closed.
+#[cfg(feature = "wasm")]
+pub(super) fn nameless_file() -> io::Result<std::fs::File> {
+    tempfile::tempfile()
+}
+
+/// Does nothing: orphans become children of the system's first process.
+pub(super) fn adopt_orphans() -> io::Result<()> {
+    Ok(())
+}
+
+/// Returns a descriptor that becomes readable when the child exits. Does not reap the child.
+pub(super) fn end_of(child: Pid) -> io::Result<OwnedFd> {
+    let (ended, open) = io::pipe()?;
+    std::thread::Builder::new().spawn(move || {
+        // The child must stay a zombie, so that its pid is not reused.
+        let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        while matches!(waitid(WaitId::Pid(child), options), Err(Errno::INTR)) {}
+        drop(open);
+    })?;
+    Ok(ended.into())
+}
+
+/// Returns no limit for processes.
+pub(super) fn tasks_max(_: &Confinement) -> io::Result<Option<u64>> {
+    Ok(None)
+}
+
+/// Confines nothing. Returns all parts as missing.
+pub(super) fn confine(_: &Confinement) -> io::Result<Vec<MissingPart>> {
+    let missing = SandboxPart::ALL.map(|part| MissingPart {
+        part,
+        why: WHY.to_owned(),
+    });
+    Ok(missing.into())
+}
+
+/// Returns false, so that commands run as the worker's user.
+pub(super) fn can_change_users() -> bool {
+    false
+}
+
+/// A user for commands. There is none.
+#[derive(Debug)]
+pub(super) enum Lease {}
+
+impl Lease {
+    pub fn take() -> io::Result<Self> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub fn user(&self) -> u32 {
+        match *self {}
+    }
+
+    pub fn socket(&self) -> &OwnedFd {
+        match *self {}
+    }
+}
+
+/// Returns `None`: there are no control groups.
+#[must_use]
+pub fn delegated() -> Option<PathBuf> {
+    None
+}
+
+/// A control group. There is none.
+#[derive(Debug)]
+pub(super) enum Group {}
+
+impl Group {
+    pub fn create(_: &Path, _: &Limits, _: u64) -> io::Result<Self> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub fn add(&self, _: u32) -> io::Result<()> {
+        match *self {}
+    }
+
+    pub fn kill(&self) {
+        match *self {}
+    }
+
+    pub fn excess(&self, _: &Limits) -> Option<Excess> {
+        match *self {}
+    }
+}
+
+/// Totals of all descendants of this process.
+#[derive(Debug, Default)]
+pub(super) struct Below {
+    pub processes: u64,
+    pub memory_bytes: u64,
+}
+
+/// Counts nothing.
+pub(super) fn below() -> Below {
+    Below::default()
+}
+
+/// Does nothing: the command's process group has been killed already.
+pub(super) fn kill_all(_: Instant) {}

@@ -1,0 +1,321 @@
+//! Errors of object stores and web servers, sorted by what to do about them.
+
+use std::error::Error;
+use std::time::Duration;
+use std::{fmt, io};
+
+use object_store::client::{HttpError, HttpErrorKind};
+use vivat_client::Backoff;
+use vivat_engine::InputError;
+use vivat_shared::cause::FailureCause;
+
+use super::web::Closed;
+
+/// Number of tries of one call. With the pauses between them they take about four seconds.
+const TRIES_MAX: u32 = 6;
+/// Pauses between them.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Limit of an error code that a server sends.
+const CODE_BYTES_MAX: usize = 64;
+
+/// Why a call failed. The messages contain our own words only.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RemoteError {
+    /// There is no such object.
+    #[error("nothing is there")]
+    NotFound,
+    /// The credentials do not allow it, or there are none.
+    #[error("{detail}")]
+    Denied {
+        /// What the store said.
+        detail: String,
+    },
+    /// The request can never succeed.
+    #[error("{detail}")]
+    Refused {
+        /// What the store said.
+        detail: String,
+    },
+    /// This worker's settings forbid the address. Another worker may allow it.
+    #[error("{detail}")]
+    Closed {
+        /// What the store said.
+        detail: String,
+    },
+    /// A condition of the request does not hold: another writer was first.
+    #[error("another writer was first")]
+    Taken,
+    /// The store has no such operation.
+    #[error("the store cannot do that")]
+    Unsupported,
+    /// The call may succeed the next time.
+    #[error("{detail}")]
+    Temporary {
+        /// What the store said.
+        detail: String,
+    },
+}
+
+impl From<object_store::Error> for RemoteError {
+    fn from(error: object_store::Error) -> Self {
+        use object_store::Error as Of;
+        let words = |what: &str| format!("{what}{}", Answer::from_error(&error));
+        match &error {
+            Of::NotFound { .. } => Self::NotFound,
+            Of::PermissionDenied { .. } => Self::Denied {
+                detail: words("permission denied by the server"),
+            },
+            Of::Unauthenticated { .. } => Self::Denied {
+                detail: words("the server does not accept the worker's credentials"),
+            },
+            Of::Precondition { .. } | Of::AlreadyExists { .. } | Of::NotModified { .. } => {
+                Self::Taken
+            }
+            Of::NotImplemented { .. } | Of::NotSupported { .. } => Self::Unsupported,
+            Of::InvalidPath { .. } => Self::Refused {
+                detail: "the name contains an empty part, `.` or `..`".to_owned(),
+            },
+            Of::UnknownConfigurationKey { .. } => Self::Refused {
+                detail: "the worker's settings for this store cannot be used".to_owned(),
+            },
+            _ => match (told_by::<Closed>(&error), transport(&error)) {
+                (Some(closed), _) => closed.into(),
+                (None, Some(what)) => Self::Temporary {
+                    detail: what.to_owned(),
+                },
+                (None, None) => Answer::from_error(&error).error(),
+            },
+        }
+    }
+}
+
+impl From<&Closed> for RemoteError {
+    fn from(closed: &Closed) -> Self {
+        let detail = closed.to_string();
+        match closed {
+            Closed::Credentials => Self::Refused { detail },
+            Closed::Network { .. } => Self::Closed { detail },
+        }
+    }
+}
+
+impl RemoteError {
+    /// Converts the error of a request to a web server that sent no answer, or only a part of one.
+    pub(super) fn of_request(error: &reqwest::Error) -> Self {
+        let detail = match told_by::<Closed>(error) {
+            Some(closed) => return closed.into(),
+            None if error.is_connect() => "cannot connect to the server",
+            None => "the connection to the server broke",
+        };
+        Self::Temporary {
+            detail: detail.to_owned(),
+        }
+    }
+
+    /// Returns the error for an answer with this status.
+    pub(super) fn from_status(status: u16) -> Self {
+        let answer = Answer {
+            status: Some(status),
+            code: None,
+        };
+        answer.error()
+    }
+
+    pub(super) fn late() -> Self {
+        Self::Temporary {
+            detail: "the server did not answer in time".to_owned(),
+        }
+    }
+
+    pub(super) fn stalled() -> Self {
+        Self::Temporary {
+            detail: "the server stopped in the middle".to_owned(),
+        }
+    }
+}
+
+/// Describes a transport error. Returns `None` for any other error.
+fn transport(error: &(dyn Error + 'static)) -> Option<&'static str> {
+    told_by::<HttpError>(error).map(|http| match http.kind() {
+        HttpErrorKind::Connect => "cannot connect to the server",
+        HttpErrorKind::Timeout => "the server did not answer in time",
+        HttpErrorKind::Request
+        | HttpErrorKind::Interrupted
+        | HttpErrorKind::Decode
+        | HttpErrorKind::Unknown => "the connection to the server broke",
+        _ => "the connection to the server failed",
+    })
+}
+
+/// Returns the first error of this type among an error and its sources.
+fn told_by<'e, E: Error + 'static>(error: &'e (dyn Error + 'static)) -> Option<&'e E> {
+    let causes = std::iter::successors(Some(error), |&error| error.source());
+    causes.filter_map(|error| error.downcast_ref()).next()
+}
+
+/// What the server answered. For some calls the library returns only a text. We take two fields
+/// from it, the status and the store's error code, and nothing else, because the rest may quote a
+/// signed request.
+#[derive(Debug, PartialEq, Eq)]
+struct Answer {
+    status: Option<u16>,
+    code: Option<String>,
+}
+
+impl Answer {
+    fn from_error(error: &object_store::Error) -> Self {
+        let text = error.to_string();
+        let after = |start: &str| {
+            let rest = &text[text.find(start)? + start.len()..];
+            let end = rest.find(|c: char| !c.is_ascii_alphanumeric())?;
+            (1..=CODE_BYTES_MAX)
+                .contains(&end)
+                .then(|| rest[..end].to_owned())
+        };
+        Self {
+            status: after("status code: ").and_then(|digits| digits.parse().ok()),
+            code: after("<Code>"),
+        }
+    }
+
+    /// Returns the error for the answer. Unknown answers count as temporary: if that is wrong, the
+    /// call only takes longer to fail.
+    fn error(&self) -> RemoteError {
+        let detail = format!("the server answered with an error{self}");
+        match self.status {
+            Some(404) => RemoteError::NotFound,
+            Some(401 | 403) => RemoteError::Denied {
+                detail: format!("permission denied by the server{self}"),
+            },
+            Some(408 | 416 | 429) | None => RemoteError::Temporary { detail },
+            Some(400..500) => RemoteError::Refused { detail },
+            Some(_) => RemoteError::Temporary { detail },
+        }
+    }
+}
+
+impl fmt::Display for Answer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.status, &self.code) {
+            (Some(status), Some(code)) => write!(f, " ({status} {code})"),
+            (Some(status), None) => write!(f, " ({status})"),
+            (None, Some(code)) => write!(f, " ({code})"),
+            (None, None) => Ok(()),
+        }
+    }
+}
+
+impl RemoteError {
+    /// Converts this error to a job's failure to read its input.
+    pub fn of_input(self, display: &str) -> FailureCause {
+        let path = display.to_owned();
+        match self {
+            Self::NotFound => FailureCause::InputNotFound { path },
+            Self::Temporary { detail } => FailureCause::InputUnreachable { path, detail },
+            Self::Closed { detail } => FailureCause::Refused {
+                detail: format!("{path}: {detail}"),
+            },
+            Self::Denied { .. } | Self::Refused { .. } | Self::Taken | Self::Unsupported => {
+                FailureCause::InputUnreadable {
+                    path,
+                    detail: self.to_string(),
+                }
+            }
+        }
+    }
+
+    /// Converts this error to a job's failure to write its output.
+    pub fn of_output(&self, display: &str) -> FailureCause {
+        FailureCause::OutputUnwritable {
+            path: display.to_owned(),
+            detail: match self {
+                Self::NotFound => "there is no such bucket".to_owned(),
+                other => other.to_string(),
+            },
+        }
+    }
+}
+
+impl From<RemoteError> for InputError {
+    fn from(error: RemoteError) -> Self {
+        match error {
+            RemoteError::NotFound => Self::Io(io::ErrorKind::NotFound.into()),
+            RemoteError::Temporary { detail } | RemoteError::Closed { detail } => {
+                Self::Unreachable { detail }
+            }
+            RemoteError::Denied { .. }
+            | RemoteError::Refused { .. }
+            | RemoteError::Taken
+            | RemoteError::Unsupported => {
+                let kind = io::ErrorKind::PermissionDenied;
+                Self::Io(io::Error::new(kind, error.to_string()))
+            }
+        }
+    }
+}
+
+/// Returns the error of a call whose attempt was stopped. It is never shown, because the attempt is
+/// reported as killed.
+pub fn stopped() -> RemoteError {
+    RemoteError::Temporary {
+        detail: "the attempt was stopped".to_owned(),
+    }
+}
+
+/// Retries a call after temporary errors, with backoff, up to `TRIES_MAX` tries.
+pub async fn retry_for<T, F>(mut call: impl FnMut() -> F) -> Result<T, RemoteError>
+where
+    F: Future<Output = Result<T, RemoteError>>,
+{
+    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+    let mut tries = 1;
+    loop {
+        match call().await {
+            Err(RemoteError::Temporary { detail }) if tries == TRIES_MAX => {
+                return Err(RemoteError::Temporary {
+                    detail: format!("{detail}, {TRIES_MAX} times"),
+                });
+            }
+            Err(RemoteError::Temporary { .. }) => tries += 1,
+            ended => return ended,
+        }
+        tokio::time::sleep(backoff.pause()).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn generic(text: &str) -> object_store::Error {
+        object_store::Error::Generic {
+            store: "S3",
+            source: text.into(),
+        }
+    }
+
+    #[test]
+    fn answer_is_told_by_its_status_and_code_and_holds_no_word_of_the_request() {
+        let body = "Server returned non-2xx status code: 403 Forbidden: <Error><Code>\
+            SignatureDoesNotMatch</Code><StringToSign>hunter2</StringToSign></Error>";
+        let RemoteError::Denied { detail } = RemoteError::from(generic(body)) else {
+            panic!("another kind");
+        };
+        assert!(detail.ends_with("(403 SignatureDoesNotMatch)"), "{detail}");
+        for (status, expected) in [
+            ("404 Not Found", "NotFound"),
+            ("400 Bad Request", "Refused"),
+            ("429 Too Many Requests", "Temporary"),
+            ("503 Slow Down", "Temporary"),
+            ("?", "Temporary"),
+        ] {
+            let error = RemoteError::from(generic(&format!("status code: {status}: hunter2")));
+            let found = format!("{error:?}");
+            assert!(
+                found.starts_with(expected) && !found.contains("hunter2"),
+                "{found}"
+            );
+        }
+    }
+}

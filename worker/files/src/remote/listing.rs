@@ -1,0 +1,134 @@
+//! Lists objects, some of which may have names that the library rejects.
+//!
+//! Stores accept any name, such as `logs//a` and `logs/./a`. The library rejects a whole page of a
+//! listing if it contains such a name, so one object could make a prefix unreadable. To prevent
+//! that, a page that fails is requested again in smaller and smaller parts, until the bad name is
+//! alone and can be skipped.
+
+use std::sync::Arc;
+
+use futures_util::TryStreamExt;
+use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
+use object_store::path::{Error as PathError, Path};
+use object_store::{ObjectMeta, ObjectStore};
+
+use super::error::RemoteError;
+use super::object::soon;
+use super::stores::Store;
+
+/// The largest page that stores return.
+const PAGE_KEYS: usize = 1_000;
+/// Maximum number of bad names to skip in one listing. Each takes about twenty calls.
+const ODD_KEYS_MAX: usize = 1_000;
+/// Appended to a prefix, this sorts after every name with that prefix.
+const BEHIND: char = char::MAX;
+
+impl Store {
+    /// Lists the objects below a prefix, at any depth or directly below it. Stops early once it has
+    /// found more than `most` objects.
+    pub async fn list(
+        &self,
+        below: &Path,
+        is_deep: bool,
+        most: usize,
+    ) -> Result<Vec<ObjectMeta>, RemoteError> {
+        let listed = match is_deep {
+            true => everything(self.objects.as_ref(), below, most).await,
+            false => soon(self.objects.list_with_delimiter(Some(below)))
+                .await
+                .map(|listed| listed.objects),
+        };
+        match (listed, &self.pages) {
+            // Either a listed name or the prefix itself is bad. With a bad prefix, the fallback
+            // fails too.
+            (Err(RemoteError::Refused { .. }), Some(pages)) => {
+                around_odd_keys(pages, below, is_deep, most).await
+            }
+            (listed, _) => listed,
+        }
+    }
+}
+
+async fn everything(
+    store: &dyn ObjectStore,
+    below: &Path,
+    most: usize,
+) -> Result<Vec<ObjectMeta>, RemoteError> {
+    let mut listed = store.list(Some(below));
+    let mut found = Vec::new();
+    // One object over the limit is enough to show that there are too many.
+    while found.len() <= most
+        && let Some(object) = soon(listed.try_next()).await?
+    {
+        found.push(object);
+    }
+    Ok(found)
+}
+
+async fn around_odd_keys(
+    pages: &Arc<dyn PaginatedListStore>,
+    below: &Path,
+    is_deep: bool,
+    most: usize,
+) -> Result<Vec<ObjectMeta>, RemoteError> {
+    let prefix = match below.as_ref() {
+        "" => String::new(),
+        below => format!("{below}/"),
+    };
+    let mut options = PaginatedListOptions {
+        delimiter: (!is_deep).then_some("/".into()),
+        max_keys: Some(PAGE_KEYS),
+        ..PaginatedListOptions::default()
+    };
+    let (mut found, mut odd_keys) = (Vec::new(), 0);
+    while found.len() <= most && odd_keys < ODD_KEYS_MAX {
+        let keys = options.max_keys.unwrap_or(PAGE_KEYS);
+        match page(pages.as_ref(), &prefix, options.clone()).await? {
+            Ok(page) => {
+                found.extend(page.result.objects);
+                if page.page_token.is_none() {
+                    return Ok(found);
+                }
+                options.page_token = page.page_token;
+                options.max_keys = Some((keys * 2).min(PAGE_KEYS));
+            }
+            Err(_) if keys > 1 => options.max_keys = Some(keys / 2),
+            Err(mut odd) => {
+                odd_keys += 1;
+                tracing::warn!(key = odd, "an object whose name cannot be read is left out");
+                // It is a folder without a name: skip everything in it.
+                if odd.ends_with('/') {
+                    odd.push(BEHIND);
+                }
+                options.page_token = None;
+                options.offset = Some(odd);
+            }
+        }
+    }
+    if odd_keys == ODD_KEYS_MAX {
+        let detail = format!("{ODD_KEYS_MAX} names below it contain an empty part, `.` or `..`");
+        return Err(RemoteError::Refused { detail });
+    }
+    Ok(found)
+}
+
+/// Returns a page, or the bad name on it.
+async fn page(
+    pages: &dyn PaginatedListStore,
+    prefix: &str,
+    options: PaginatedListOptions,
+) -> Result<Result<PaginatedListResult, String>, RemoteError> {
+    let prefix = (!prefix.is_empty()).then_some(prefix);
+    let asked = async {
+        match pages.list_paginated(prefix, options).await {
+            Err(object_store::Error::InvalidPath { source }) => match source {
+                PathError::EmptySegment { path } | PathError::BadSegment { path, .. } => {
+                    Ok(Err(path))
+                }
+                source => Err(object_store::Error::InvalidPath { source }),
+            },
+            answer => answer.map(Ok),
+        }
+    };
+    soon(asked).await
+}

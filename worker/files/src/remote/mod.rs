@@ -1,0 +1,34 @@
+//! Reads from and writes to object stores and web servers.
+//!
+//! Credentials come from this process' environment, by the conventions of each store (`AWS_*`,
+//! `GOOGLE_*`, `AZURE_*`), and are never passed on: no message and no log line contains the text of
+//! a library's error, because it may quote a signed request. Every call has a deadline. Temporary
+//! errors are retried a limited number of times. The library's own retries are off, because it logs
+//! what it retries.
+
+mod error;
+mod listing;
+mod location;
+mod object;
+mod reader;
+mod stores;
+mod waiting;
+mod web;
+
+pub use error::{RemoteError, retry_for, stopped};
+pub use location::{Location, Scheme, shown};
+pub use object::{ObjectStat, RemoteObject, soon};
+pub use reader::RemoteFile;
+pub use stores::Stores;
+pub use waiting::Waiting;
+pub use web::{check_url, posting_client};
+
+/// Checks a URL that a user typed, and returns it in a form that may be shown and stored.
+///
+/// # Errors
+///
+/// Returns why workers would refuse the URL, without repeating it, because it may contain
+/// credentials.
+pub fn display_url(url: &str) -> Result<String, &'static str> {
+    Location::parse(url).map(|_| shown(url))
+}

@@ -1,0 +1,289 @@
+//! Reads a remote file for the engine: a task reads ahead, and the engine's thread waits for it.
+//!
+//! The task streams one range. If the stream breaks, it resumes at the same byte, and gives up
+//! after several tries in a row without progress. Every answer must have the version that the plan
+//! saw, so the engine gets bytes of one version, even if the object is replaced while it is read.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use futures_util::StreamExt;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::task::JoinHandle;
+use vivat_client::Backoff;
+use vivat_engine::{InputError, InputProblem, InputReader};
+
+use super::error::RemoteError;
+use super::object::{ObjectStat, Pieces, RemoteObject};
+use super::waiting::Waiting;
+
+/// Bytes that may wait in memory for the engine.
+const READ_AHEAD_BYTES: usize = 4 * 1024 * 1024;
+/// Number of bytes to request when a record continues after the expected range.
+const READ_ON_BYTES: u64 = 1024 * 1024;
+/// Number of tries in a row without progress before the input counts as unreachable. With their
+/// pauses they take about ten seconds, and twenty more for each call that hangs.
+const TRIES_MAX: u32 = 8;
+/// Minimum bytes for a try to count as progress, so that a very slow server leads to an error.
+const PROGRESS_BYTES: u64 = 64 * 1024;
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+
+/// An open remote file.
+#[derive(Debug)]
+pub struct RemoteFile {
+    object: Arc<Versioned>,
+    waiting: Waiting,
+    expected: Range<u64>,
+    flow: Option<Flow>,
+}
+
+/// An object that must still have the version that the plan saw.
+#[derive(Debug)]
+struct Versioned {
+    object: RemoteObject,
+    planned: ObjectStat,
+}
+
+/// A range that is being streamed.
+#[derive(Debug)]
+struct Flow {
+    /// Offset of the first byte that has not been returned.
+    position: u64,
+    end: u64,
+    pieces: mpsc::UnboundedReceiver<Result<Piece, InputError>>,
+    rest: Bytes,
+    task: JoinHandle<()>,
+}
+
+/// Bytes, with their permit from the read-ahead budget.
+type Piece = (Bytes, OwnedSemaphorePermit);
+
+impl Drop for Flow {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl RemoteFile {
+    /// Creates a reader of the version that the plan has seen.
+    pub fn new(object: RemoteObject, planned: ObjectStat, waiting: Waiting) -> Self {
+        Self {
+            expected: 0..planned.bytes,
+            object: Arc::new(Versioned { object, planned }),
+            waiting,
+            flow: None,
+        }
+    }
+
+    /// Starts to stream at this offset.
+    fn begin(&self, offset: u64) -> Flow {
+        let bytes = self.object.planned.bytes;
+        let end = if self.expected.contains(&offset) {
+            self.expected.end
+        } else {
+            offset.saturating_add(READ_ON_BYTES)
+        };
+        let end = end.min(bytes);
+        let (tell, pieces) = mpsc::unbounded_channel();
+        let (object, stopped) = (self.object.clone(), self.waiting.stopped.clone());
+        let task = self.waiting.runtime.spawn(async move {
+            tokio::select! {
+                ended = stream(&object, offset..end, &tell) => if let Err(error) = ended {
+                    // Sending fails if the reader is gone.
+                    let _unheard = tell.send(Err(error));
+                },
+                () = stopped.cancelled() => {
+                    let _unheard = tell.send(Err(InputError::Stopped));
+                }
+            }
+        });
+        Flow {
+            position: offset,
+            end,
+            pieces,
+            rest: Bytes::new(),
+            task,
+        }
+    }
+}
+
+impl InputReader for RemoteFile {
+    fn length(&self) -> Option<u64> {
+        Some(self.object.planned.bytes)
+    }
+
+    /// There is nothing to do: each answer is checked when it arrives.
+    fn check(&mut self) -> Result<(), InputError> {
+        Ok(())
+    }
+
+    fn expect(&mut self, range: Range<u64>) {
+        self.expected = range;
+    }
+
+    fn read_at(&mut self, buffer: &mut [u8], offset: u64) -> Result<usize, InputError> {
+        if Handle::try_current().is_ok() {
+            // A thread that runs async tasks cannot wait for one.
+            return Err(InputError::Io(std::io::ErrorKind::Unsupported.into()));
+        }
+        let goes_on = |flow: &Flow| flow.position == offset && offset < flow.end;
+        let mut flow = match self.flow.take() {
+            Some(flow) if goes_on(&flow) => flow,
+            Some(_) | None => self.begin(offset),
+        };
+        let mut filled = 0;
+        while filled < buffer.len() && flow.position < flow.end {
+            if flow.rest.is_empty() {
+                match flow.pieces.blocking_recv() {
+                    Some(piece) => flow.rest = piece?.0,
+                    None => return Err(InputError::Stopped),
+                }
+            }
+            let taken = flow.rest.len().min(buffer.len() - filled);
+            flow.rest.copy_to_slice(&mut buffer[filled..filled + taken]);
+            filled += taken;
+            flow.position += taken as u64;
+        }
+        self.flow = Some(flow);
+        Ok(filled)
+    }
+}
+
+/// Sends all bytes of a range, in order.
+async fn stream(
+    object: &Versioned,
+    range: Range<u64>,
+    tell: &mpsc::UnboundedSender<Result<Piece, InputError>>,
+) -> Result<(), InputError> {
+    let room = Arc::new(Semaphore::new(READ_AHEAD_BYTES));
+    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+    let is_all = range == (0..object.planned.bytes);
+    let (mut position, mut tries) = (range.start, 0);
+    while position < range.end {
+        let before = position;
+        let detail = match object.open(position..range.end, is_all).await {
+            Ok(mut pieces) => loop {
+                match pieces.next().await {
+                    Some(Ok(mut bytes)) => {
+                        let left = usize::try_from(range.end - position).unwrap_or(usize::MAX);
+                        bytes.truncate(left);
+                        position += bytes.len() as u64;
+                        for bytes in parts(bytes) {
+                            tell_piece(bytes, &room, tell).await?;
+                        }
+                        if position == range.end {
+                            return Ok(());
+                        }
+                    }
+                    Some(Err(RemoteError::Temporary { detail })) => break detail,
+                    Some(Err(error)) => return Err(error.into()),
+                    None => break "the server ended too early".to_owned(),
+                }
+            },
+            Err(Open::Remote(RemoteError::Temporary { detail })) => detail,
+            Err(Open::Remote(error)) => return Err(error.into()),
+            Err(Open::Changed(problem)) => return Err(InputError::Problem(problem)),
+        };
+        if position - before >= PROGRESS_BYTES {
+            tries = 0;
+            backoff.reset();
+        }
+        tries += 1;
+        if tries == TRIES_MAX {
+            return Err(InputError::Unreachable {
+                detail: format!("{detail}, at byte {position}, {TRIES_MAX} times"),
+            });
+        }
+        // If the object is shorter now, requesting a range past its end looks like a temporary
+        // error.
+        if let Ok((found, _)) = object.object.look().await
+            && let Err(Open::Changed(problem)) = object.checked(&found)
+        {
+            return Err(InputError::Problem(problem));
+        }
+        tracing::debug!(position, tries, detail, "reading a remote input again");
+        tokio::time::sleep(backoff.pause()).await;
+    }
+    Ok(())
+}
+
+/// Splits bytes into pieces that fit the memory for reading ahead.
+fn parts(mut bytes: Bytes) -> impl Iterator<Item = Bytes> {
+    std::iter::from_fn(move || {
+        let part = bytes.split_to(bytes.len().min(READ_AHEAD_BYTES));
+        (!part.is_empty()).then_some(part)
+    })
+}
+
+async fn tell_piece(
+    bytes: Bytes,
+    room: &Arc<Semaphore>,
+    tell: &mpsc::UnboundedSender<Result<Piece, InputError>>,
+) -> Result<(), InputError> {
+    let share = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+    let share = room.clone().acquire_many_owned(share).await;
+    // The semaphore is never closed, so this error cannot occur.
+    let share = share.map_err(|_closed| InputError::Stopped)?;
+    tell.send(Ok((bytes, share)))
+        .map_err(|_gone| InputError::Stopped)
+}
+
+/// Why no stream was opened.
+enum Open {
+    Remote(RemoteError),
+    Changed(InputProblem),
+}
+
+impl Versioned {
+    /// Opens a stream of a range, if the object still has the version that the plan saw. If the
+    /// server supports no ranges and all of the object is wanted, the whole object is read again
+    /// and its beginning is skipped.
+    async fn open(&self, range: Range<u64>, is_all: bool) -> Result<Pieces, Open> {
+        if range != (0..self.planned.bytes) {
+            let part = self.object.get(Some(range.clone())).await;
+            match part {
+                Ok((found, pieces)) => return self.checked(&found).map(|()| pieces),
+                Err(RemoteError::Unsupported) if is_all => {}
+                Err(error) => return Err(Open::Remote(error)),
+            }
+        }
+        let all = self.object.get_planned(&self.planned).await;
+        let (found, pieces) = all.map_err(Open::Remote)?;
+        self.checked(&found)?;
+        Ok(skip(pieces, range.start))
+    }
+
+    fn checked(&self, found: &ObjectStat) -> Result<(), Open> {
+        if found.bytes != self.planned.bytes {
+            return Err(Open::Changed(InputProblem::SizeChanged {
+                planned: self.planned.bytes,
+                found: found.bytes,
+            }));
+        }
+        if found.version != self.planned.version {
+            return Err(Open::Changed(InputProblem::VersionChanged));
+        }
+        Ok(())
+    }
+}
+
+/// Skips the first bytes of a stream.
+fn skip(pieces: Pieces, bytes: u64) -> Pieces {
+    let mut left = bytes;
+    pieces
+        .filter_map(move |piece| {
+            let piece = piece.map(|mut bytes| {
+                let passed = bytes.len().min(usize::try_from(left).unwrap_or(usize::MAX));
+                bytes.advance(passed);
+                left -= passed as u64;
+                bytes
+            });
+            let wanted = !matches!(&piece, Ok(bytes) if bytes.is_empty());
+            std::future::ready(wanted.then_some(piece))
+        })
+        .boxed()
+}

@@ -1,0 +1,35 @@
+//! Lets a slot's thread wait for async work.
+
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+use super::error::{RemoteError, stopped};
+
+/// A runtime, and the attempt's order to stop.
+#[derive(Debug, Clone)]
+pub struct Waiting {
+    /// The runtime that makes the requests.
+    pub runtime: Handle,
+    /// Ends the wait when the attempt is stopped.
+    pub stopped: CancellationToken,
+}
+
+impl Waiting {
+    /// Waits until the work is done, or the attempt is told to stop.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the attempt was stopped, or if this thread runs async tasks itself and
+    /// so cannot wait for one. The latter happens only in a simulation.
+    pub fn wait<T>(&self, work: impl Future<Output = T>) -> Result<T, RemoteError> {
+        if Handle::try_current().is_ok() {
+            return Err(RemoteError::Unsupported);
+        }
+        self.runtime.block_on(async {
+            tokio::select! {
+                done = work => Ok(done),
+                () = self.stopped.cancelled() => Err(stopped()),
+            }
+        })
+    }
+}

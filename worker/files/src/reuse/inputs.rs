@@ -1,0 +1,134 @@
+//! The names and versions of the inputs of a program that takes whole files.
+
+use std::collections::HashSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use vivat_shared::attempt::{InputFile, InputOrigin};
+use vivat_shared::dataset::is_contained;
+use vivat_shared::job::{InputPattern, OutputLocation};
+
+use crate::datasets::PlannedFile;
+use crate::source::above_glob;
+
+/// An input, as the plan has found it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Input {
+    /// The file itself.
+    pub file: InputFile,
+    /// Its path below the folder that the user named.
+    pub name: String,
+    /// Its time, its version on a server, or its checksum in a dataset. Empty if it is not known.
+    pub version: String,
+    /// The inode of a local file, and when that changed. Unlike the time, no tool can restore it.
+    pub stamp: Option<String>,
+}
+
+impl Input {
+    /// Returns an input whose results are never reused.
+    pub fn new(file: InputFile, name: String) -> Self {
+        Self {
+            file,
+            name,
+            version: String::new(),
+            stamp: None,
+        }
+    }
+
+    /// Returns its folder with the slash, and the last part of its name.
+    pub fn folder_and_name(&self) -> (&str, &str) {
+        self.name
+            .split_at(self.name.rfind('/').map_or(0, |at| at + 1))
+    }
+}
+
+/// Returns the path of a file below the folder that `typed` names, or in which its glob begins. A
+/// file that was named itself has no folder.
+#[must_use]
+pub fn relative_name<'f>(typed: &str, file: &'f str) -> &'f str {
+    let in_folder = file.strip_prefix(typed.trim_end_matches('/'));
+    let in_folder = in_folder.and_then(|rest| rest.strip_prefix('/'));
+    let below = in_folder.or_else(|| {
+        file.strip_prefix(above_glob(typed))
+            .filter(|_| file != typed)
+    });
+    let last = || {
+        file.trim_end_matches('/')
+            .rsplit('/')
+            .next()
+            .unwrap_or(file)
+    };
+    below.filter(|name| is_contained(name)).unwrap_or_else(last)
+}
+
+/// Names the files of each pattern. Leaves out repeated files, and those of the output itself.
+pub fn named_inputs(
+    listed: impl IntoIterator<Item = (InputPattern, Vec<PlannedFile>)>,
+    output: &OutputLocation,
+) -> Vec<Input> {
+    let output = match output {
+        OutputLocation::Directory { path, .. } | OutputLocation::Objects { url: path } => {
+            Some(PathBuf::from(path))
+        }
+        OutputLocation::Dataset { .. } => None,
+    };
+    let (mut inputs, mut seen) = (Vec::new(), HashSet::new());
+    for (pattern, files) in listed {
+        // Whoever names the result itself as an input means it.
+        let output = output
+            .as_ref()
+            .filter(|it| !Path::new(&pattern.path).starts_with(it));
+        for PlannedFile { file, blocks, .. } in files {
+            let is_result = output.is_some_and(|it| Path::new(&file.path).starts_with(it));
+            if is_result || !seen.insert(file.path.clone()) {
+                continue;
+            }
+            let name = relative_name(&pattern.display, &file.display).to_owned();
+            let (name, version, stamp) = match &file.origin {
+                InputOrigin::FileSystem { modified_ns } => {
+                    (name, modified_ns.to_string(), Some(stamp(&file.path)))
+                }
+                InputOrigin::Remote { version } => (name, version.clone(), None),
+                InputOrigin::Dataset { .. } => {
+                    (blocks.name, format!("{:08x}", blocks.crc32c), None)
+                }
+            };
+            inputs.push(Input {
+                file,
+                name,
+                version,
+                stamp,
+            });
+        }
+    }
+    inputs
+}
+
+fn stamp(path: &str) -> String {
+    let found = std::fs::metadata(path);
+    found.map_or(String::new(), |it| {
+        format!("{}:{}.{}", it.ino(), it.ctime(), it.ctime_nsec())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_begins_below_what_was_typed() {
+        for (typed, file, name) in [
+            ("../in/", "../in/a/b", "a/b"),
+            ("in/*/b", "in/a/b", "a/b"),
+            ("*.jpg", "a.jpg", "a.jpg"),
+            ("in/a/b", "in/a/b", "b"),
+            ("in [1]", "in [1]/b", "b"),
+            ("in [1]/b", "in [1]/b", "b"),
+            ("in/*/../b", "in/a/../b", "b"),
+            ("s3://raw/*.jsonl", "s3://raw/a.jsonl", "a.jsonl"),
+        ] {
+            assert_eq!(relative_name(typed, file), name, "{typed}");
+        }
+    }
+}

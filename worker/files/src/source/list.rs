@@ -1,0 +1,284 @@
+//! Finds the files that patterns name, and checks that they can be read.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use vivat_engine::LocalFiles;
+use vivat_shared::attempt::InputFile;
+use vivat_shared::cause::FailureCause;
+use vivat_shared::job::{InputPattern, is_url};
+use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
+
+use crate::datasets::PlannedFile;
+
+use super::pattern::{GLOB_CHARACTERS, Pattern};
+use super::walk::Walk;
+
+/// Lists the files of the patterns like a plan, for a job without a cluster.
+///
+/// # Errors
+///
+/// Returns the cause for the first pattern or file that cannot be read.
+pub fn list_inputs(patterns: &[InputPattern]) -> Result<Vec<InputFile>, FailureCause> {
+    if let Some(url) = patterns.iter().find(|pattern| is_url(&pattern.path)) {
+        return Err(FailureCause::InputUnreadable {
+            path: crate::remote::shown(&url.display),
+            detail: "only the workers of a cluster can read URLs".to_owned(),
+        });
+    }
+    list(patterns, &|| false)
+}
+
+/// Lists the files of the patterns, in the order of the patterns. The files of one pattern are
+/// sorted by path.
+///
+/// # Errors
+///
+/// Returns the cause for the first pattern or file that cannot be read. `stopped` is called between
+/// files. When it returns true, the list ends early; the caller must not use it then.
+pub fn list(
+    patterns: &[InputPattern],
+    stopped: &dyn Fn() -> bool,
+) -> Result<Vec<InputFile>, FailureCause> {
+    let mut files = Vec::new();
+    for pattern in patterns {
+        for found in expand(pattern, stopped)? {
+            if stopped() {
+                return Ok(files);
+            }
+            files.push(look_at(found)?);
+            if files.len() > INPUT_FILES_MAX as usize {
+                return Err(FailureCause::PlanTooLarge {
+                    detail: format!("more than {INPUT_FILES_MAX} input files"),
+                });
+            }
+        }
+    }
+    Ok(files)
+}
+
+/// Removes empty files from a list of CSV files, because they have no records and no header. If all
+/// files are empty, they stay, and reading them reports the missing header.
+pub fn leave_empty_tables(files: &mut Vec<PlannedFile>) {
+    if files.iter().any(|planned| planned.file.bytes > 0) {
+        files.retain(|planned| planned.file.bytes > 0);
+    }
+}
+
+/// A path that matches a pattern.
+#[derive(Debug)]
+struct MatchedPath {
+    path: PathBuf,
+    display: String,
+}
+
+fn expand(
+    pattern: &InputPattern,
+    stopped: &dyn Fn() -> bool,
+) -> Result<Vec<MatchedPath>, FailureCause> {
+    let path = PathBuf::from(&pattern.path);
+    let display = pattern.display.clone();
+    // If a file with exactly this name exists, the name is not a pattern.
+    match fs::metadata(&path) {
+        Ok(metadata) if metadata.is_dir() => return below(pattern, stopped),
+        Ok(_) => return Ok(vec![MatchedPath { path, display }]),
+        Err(error) if is_absent(&error) && fs::symlink_metadata(&path).is_err() => {}
+        Err(error) if is_absent(&error) => {
+            let path = format!("{display}: a link to a file that does not exist");
+            return Err(FailureCause::InputNotFound { path });
+        }
+        Err(error) => return Err(unreadable(display, &error)),
+    }
+    let glob = Glob::from_pattern(pattern).ok_or_else(|| FailureCause::InputNotFound {
+        path: display.clone(),
+    })?;
+    glob.expand(stopped)
+}
+
+/// Returns the files in a directory and in those below it, except names that begin with `_` or a
+/// dot, which programs use for their own purposes.
+fn below(
+    pattern: &InputPattern,
+    stopped: &dyn Fn() -> bool,
+) -> Result<Vec<MatchedPath>, FailureCause> {
+    let typed = pattern.display.trim_end_matches('/');
+    let glob = Glob {
+        pattern,
+        directory: &pattern.path,
+        display_directory: &format!("{typed}/"),
+        rest: "",
+    };
+    let all = Pattern::all();
+    let mut walk = Walk::new(&all, stopped);
+    walk.leaves_markers = true;
+    let walked = walk.begin(Path::new(&pattern.path));
+    walked.map_err(|(path, error)| unreadable(glob.display_of(&path), &error))?;
+    if walk.found.is_empty() && !stopped() {
+        let path = format!("{}: this directory contains no files", pattern.display);
+        return Err(FailureCause::InputNotFound { path });
+    }
+    Ok(in_order(glob.found(walk.found)))
+}
+
+/// Sorts by the bytes of the paths, like object stores and `sort`, and removes duplicates.
+fn in_order(mut found: Vec<MatchedPath>) -> Vec<MatchedPath> {
+    found.sort_by(|a, b| a.path.as_os_str().cmp(b.path.as_os_str()));
+    found.dedup_by(|a, b| a.path == b.path);
+    found
+}
+
+/// A pattern, divided before its first component with a glob.
+struct Glob<'p> {
+    pattern: &'p InputPattern,
+    /// The absolute directory above that component, with its `/`.
+    directory: &'p str,
+    /// The same as the user wrote it; may be empty.
+    display_directory: &'p str,
+    /// That component and everything after it.
+    rest: &'p str,
+}
+
+impl<'p> Glob<'p> {
+    /// Returns `None` if the user typed no glob. Glob characters in the current directory's path
+    /// were not typed, and stand for themselves.
+    fn from_pattern(pattern: &'p InputPattern) -> Option<Self> {
+        let (display_directory, rest) = split_at_glob(&pattern.display)?;
+        if let Some(directory) = pattern.path.strip_suffix(rest)
+            && directory.ends_with('/')
+        {
+            return Some(Self {
+                pattern,
+                directory,
+                display_directory,
+                rest,
+            });
+        }
+        // The path does not end with the typed glob, so show full paths instead.
+        let (directory, rest) = split_at_glob(&pattern.path)?;
+        Some(Self {
+            pattern,
+            directory,
+            display_directory: directory,
+            rest,
+        })
+    }
+
+    fn expand(&self, stopped: &dyn Fn() -> bool) -> Result<Vec<MatchedPath>, FailureCause> {
+        let display = &self.pattern.display;
+        let patterns = Pattern::parse(self.rest).map_err(|detail| FailureCause::InvalidInput {
+            path: display.clone(),
+            detail,
+        })?;
+        let mut found = Vec::new();
+        let mut has_directories = false;
+        for pattern in &patterns {
+            // In `{march,aprl}.log` both names are literal. Each is treated as if the user had
+            // typed it alone, so a missing file is an error.
+            if let Some(name) = pattern.literal().filter(|name| name != self.rest) {
+                found.append(&mut expand(&self.alone(&name), stopped)?);
+                continue;
+            }
+            let mut walk = Walk::new(pattern, stopped);
+            let walked = walk.begin(Path::new(self.directory));
+            walked.map_err(|(path, error)| unreadable(self.display_of(&path), &error))?;
+            has_directories |= walk.has_directories;
+            found.append(&mut self.found(walk.found));
+        }
+        if found.is_empty() && !stopped() {
+            let path = match has_directories {
+                true => format!("{display}: only directories match; use {display}/**"),
+                false => display.clone(),
+            };
+            return Err(FailureCause::InputNotFound { path });
+        }
+        Ok(in_order(found))
+    }
+
+    fn alone(&self, name: &str) -> InputPattern {
+        InputPattern {
+            path: format!("{}{name}", self.directory),
+            display: format!("{}{name}", self.display_directory),
+            visibility: self.pattern.visibility.clone(),
+        }
+    }
+
+    fn found(&self, paths: Vec<PathBuf>) -> Vec<MatchedPath> {
+        let found = |path: PathBuf| MatchedPath {
+            display: self.display_of(&path),
+            path,
+        };
+        paths.into_iter().map(found).collect()
+    }
+
+    fn display_of(&self, path: &Path) -> String {
+        let shown = match path.strip_prefix(self.directory) {
+            Ok(relative) => format!("{}{}", self.display_directory, relative.display()),
+            Err(_) => path.display().to_string(),
+        };
+        if shown.is_empty() {
+            ".".to_owned()
+        } else {
+            shown
+        }
+    }
+}
+
+/// Returns the directory in which a pattern begins, or the path itself if it has no glob.
+pub fn above_glob(path: &str) -> &str {
+    split_at_glob(path).map_or(path, |(directory, _)| directory)
+}
+
+/// Splits before the component with the first glob character.
+fn split_at_glob(path: &str) -> Option<(&str, &str)> {
+    let glob = path.find(GLOB_CHARACTERS)?;
+    let start = path[..glob].rfind('/').map_or(0, |slash| slash + 1);
+    Some(path.split_at(start))
+}
+
+fn look_at(found: MatchedPath) -> Result<InputFile, FailureCause> {
+    let MatchedPath { path, display } = found;
+    let invalid = |display: String, detail: &str| FailureCause::InvalidInput {
+        path: display,
+        detail: detail.to_owned(),
+    };
+    let metadata = match fs::metadata(&path) {
+        Ok(metadata) => metadata,
+        Err(error) if is_absent(&error) => {
+            return Err(FailureCause::InputNotFound { path: display });
+        }
+        Err(error) => return Err(unreadable(display, &error)),
+    };
+    if metadata.is_dir() {
+        return Err(FailureCause::InputIsDirectory { path: display });
+    }
+    // Checked before the file is opened, because opening a pipe waits for its writer.
+    if !metadata.is_file() {
+        return Err(invalid(display, "a pipe, a socket or a device, not a file"));
+    }
+    let Some(text) = path.to_str() else {
+        return Err(invalid(display, "the file's name is not UTF-8"));
+    };
+    if text.len() > PATH_BYTES_MAX || display.len() > PATH_BYTES_MAX {
+        let detail = format!("the path is longer than {PATH_BYTES_MAX} bytes");
+        return Err(invalid(display, &detail));
+    }
+    if let Err(error) = File::open(&path) {
+        return Err(unreadable(display, &error));
+    }
+    Ok(LocalFiles::planned(text, &metadata, display))
+}
+
+pub(super) fn is_absent(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+    )
+}
+
+fn unreadable(display: String, error: &io::Error) -> FailureCause {
+    FailureCause::InputUnreadable {
+        path: display,
+        detail: error.to_string(),
+    }
+}

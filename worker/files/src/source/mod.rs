@@ -1,0 +1,35 @@
+//! Finds the files that a job reads, and divides them into splits.
+//!
+//! Only this module lists and opens user data before maps do. Masters see the result, never the
+//! files.
+
+mod alone;
+mod combining;
+mod describe;
+pub mod history;
+mod list;
+mod parts;
+mod pattern;
+mod preview;
+mod remote;
+mod splits;
+mod urls;
+mod walk;
+
+pub use alone::readable;
+pub use combining::Combining;
+pub use combining::Sharing;
+pub use describe::{DescribedFiles, describe_files, describe_url, other_table_format};
+pub use list::list_inputs;
+pub use list::{above_glob, leave_empty_tables, list};
+pub use parts::{Parts, part_of};
+pub use pattern::{GLOB_CHARACTERS, alternatives};
+pub use preview::files_of;
+pub use preview::{Cutting, ExistingOutput, InputPreview, Preview, existing_output, preview};
+pub use remote::{RemoteOpener, list_remote};
+pub use splits::{CutOptions, PlanSums, PlanWriter, divided};
+pub use urls::waiting;
+pub use urls::{UrlFile, UrlReader};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,224 @@
+//! Shows what a plan would find, before a job is submitted.
+//!
+//! It lists and splits files with the code of a plan attempt, but on the client's machine and with
+//! the credentials of its environment. Nothing is stored.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use tokio::task::spawn_blocking;
+use vivat_client::LeaderClient;
+use vivat_engine::{InputOptions, LocalFiles};
+use vivat_shared::attempt::{InputOrigin, PlanChunk};
+use vivat_shared::cause::FailureCause;
+use vivat_shared::job::{InputFormat, InputPattern, is_url};
+
+use super::combining::{Combining, Sharing};
+use super::parts::Parts;
+use super::remote::list_remote;
+use super::splits::{CutOptions, PlanWriter, csv_file, divided};
+use super::{list, urls};
+use crate::datasets::PlannedFile;
+use crate::remote::Stores;
+use crate::sink::is_whole_output;
+use serde::Serialize;
+use vivat_shared::reading::{Reading, TableFormat};
+
+/// How to divide a job's input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Cutting {
+    /// How to find the records.
+    pub format: InputFormat,
+    /// How tables are written.
+    pub table: TableFormat,
+    /// Size of a split.
+    pub split_bytes: u64,
+    /// Fields of CSV may contain line ends.
+    pub multiline: bool,
+    /// What several small files may share.
+    pub sharing: Sharing,
+}
+
+/// What a plan finds for a job's input.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct InputPreview {
+    /// The whole input.
+    pub sum: Preview,
+    /// One for each pattern. A split that covers files of several patterns counts for each.
+    pub patterns: Vec<Preview>,
+}
+
+/// What a plan finds for one pattern or for all.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
+pub struct Preview {
+    /// Number of files.
+    pub files: u64,
+    /// Size of all files.
+    pub bytes: u64,
+    /// Number of map tasks that read them.
+    pub splits: u32,
+}
+
+/// Lists and divides the files of a job's patterns like a plan. `leader` is needed for datasets
+/// only.
+///
+/// # Errors
+///
+/// Returns the cause with which the job would fail.
+pub async fn preview(
+    patterns: &[InputPattern],
+    cutting: Cutting,
+    leader: Option<&LeaderClient>,
+) -> Result<InputPreview, FailureCause> {
+    let mut listed = Vec::with_capacity(patterns.len());
+    for pattern in patterns {
+        listed.push(files_of(pattern, leader).await?);
+    }
+    let cut = spawn_blocking(move || cut(listed, cutting)).await;
+    cut.unwrap_or_else(|_| Err(panicked()))
+}
+
+/// Lists the files of an input, wherever it is.
+pub async fn files_of(
+    pattern: &InputPattern,
+    leader: Option<&LeaderClient>,
+) -> Result<Vec<PlannedFile>, FailureCause> {
+    match (pattern.dataset(), leader) {
+        (Some(name), Some(leader)) => of_dataset(leader, name, &pattern.display).await,
+        (Some(_), None) => Err(FailureCause::InputUnreachable {
+            path: pattern.display.clone(),
+            detail: "it is in a cluster, but no cluster is given".to_owned(),
+        }),
+        (None, _) => files_outside_the_cluster(pattern.clone()).await,
+    }
+}
+
+async fn of_dataset(
+    leader: &LeaderClient,
+    name: &str,
+    display: &str,
+) -> Result<Vec<PlannedFile>, FailureCause> {
+    let found = leader.get_dataset(name).await;
+    let (view, _) = found.map_err(|error| crate::datasets::from_client_error(display, &error))?;
+    crate::datasets::files(leader, view.id, display).await
+}
+
+/// Lists files of this machine and URLs, on another thread, because both block.
+async fn files_outside_the_cluster(
+    pattern: InputPattern,
+) -> Result<Vec<PlannedFile>, FailureCause> {
+    if !is_url(&pattern.path) {
+        let listed = spawn_blocking(move || list(std::slice::from_ref(&pattern), &|| false)).await;
+        let listed = listed.unwrap_or_else(|_| Err(panicked()))?;
+        let planned = listed.into_iter().map(PlannedFile::from_file);
+        return Ok(planned.collect());
+    }
+    let (told, listed) = tokio::sync::oneshot::channel();
+    let waiting = urls::waiting();
+    // Waiting for a URL needs a thread outside the runtime.
+    std::thread::spawn(move || {
+        let stores = Arc::new(Stores::default());
+        let _unread = told.send(list_remote(&stores, &pattern, &waiting));
+    });
+    listed.await.unwrap_or_else(|_| Err(panicked()))
+}
+
+/// Divides all files together, because a split may cover files of several patterns: a shell makes
+/// one pattern for each file of a glob.
+fn cut(listed: Vec<Vec<PlannedFile>>, cutting: Cutting) -> Result<InputPreview, FailureCause> {
+    let Cutting {
+        format,
+        table,
+        split_bytes,
+        multiline,
+        sharing,
+    } = cutting;
+    let lengths: Vec<usize> = listed.iter().map(Vec::len).collect();
+    let files: Vec<PlannedFile> = listed.into_iter().flatten().collect();
+    let split_bytes = table.split_bytes(split_bytes);
+    let reading = Reading {
+        table,
+        ..Reading::default()
+    };
+    let options = CutOptions {
+        input: InputOptions {
+            format,
+            reading: &reading,
+        },
+        split_bytes,
+        multiline,
+        threads: std::num::NonZeroUsize::MIN,
+    };
+    let sizes: Vec<u64> = files.iter().map(|planned| planned.file.bytes).collect();
+    // How many splits begin in each file.
+    let mut begun = vec![0_u32; files.len()];
+    let combining = Combining::for_files(&files, split_bytes, sharing);
+    let mut writer = PlanWriter::new(format, split_bytes).combining(combining);
+    let mut count = |_: u32, chunk: PlanChunk| -> Result<(), FailureCause> {
+        for split in &chunk.splits {
+            if let Some(splits) = begun.get_mut(split.file as usize) {
+                *splits += 1;
+            }
+        }
+        Ok(())
+    };
+    for mut file in files {
+        let is_here = matches!(file.file.origin, InputOrigin::FileSystem { .. });
+        if format == InputFormat::Csv && table == TableFormat::Csv {
+            file = csv_file(file, options, None, &|| false)?;
+        } else if format == InputFormat::Csv && is_here {
+            let parts = &mut Parts::default();
+            file = divided(file, options, parts, &LocalFiles, &|| false)?;
+        }
+        writer.add(file, &mut count)?;
+    }
+    writer.finish(&mut count)?;
+    let files: Vec<(u64, u32)> = sizes.into_iter().zip(begun).collect();
+    let mut rest = files.iter().copied();
+    let patterns = lengths.into_iter();
+    let patterns = patterns.map(|length| added_up(rest.by_ref().take(length)));
+    Ok(InputPreview {
+        patterns: patterns.collect(),
+        sum: added_up(files.iter().copied()),
+    })
+}
+
+/// Sums consecutive files. Each item is a file's size and the number of splits that begin in it.
+fn added_up(files: impl Iterator<Item = (u64, u32)>) -> Preview {
+    let mut found = Preview::default();
+    for (bytes, begun) in files {
+        // The first file may be in a split that begins in an earlier one.
+        let is_shared = found.files == 0 && begun == 0;
+        found.files += 1;
+        found.bytes = found.bytes.saturating_add(bytes);
+        found.splits += begun + u32::from(is_shared);
+    }
+    found
+}
+
+fn panicked() -> FailureCause {
+    FailureCause::Internal {
+        detail: "listing the input panicked".to_owned(),
+    }
+}
+
+/// What is at the path of a job's output.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExistingOutput {
+    /// Nothing.
+    Free,
+    /// The whole output of a job: `--overwrite` replaces it.
+    Output,
+    /// Something that no job replaces.
+    Other,
+}
+
+/// Returns what is at a path of this machine.
+#[must_use]
+pub fn existing_output(path: &Path) -> ExistingOutput {
+    match std::fs::symlink_metadata(path) {
+        Err(_) => ExistingOutput::Free,
+        Ok(_) if is_whole_output(path) => ExistingOutput::Output,
+        Ok(_) => ExistingOutput::Other,
+    }
+}

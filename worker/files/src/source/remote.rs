@@ -1,0 +1,286 @@
+//! Lists files at URLs for a plan, and opens them for maps.
+//!
+//! An object store URL names one object, all objects that match a glob, or, if it ends with `/`,
+//! all objects below it. If a job wrote these objects, only the parts in its manifest are read, and
+//! an output without its `_SUCCESS` marker is refused. Otherwise objects whose names begin with `_`
+//! are skipped unless the pattern asks for them, because programs use such names for markers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use object_store::ObjectMeta;
+use object_store::path::Path;
+use vivat_engine::{InputError, InputOpener, InputReader};
+use vivat_shared::attempt::{InputFile, InputOrigin};
+use vivat_shared::cause::FailureCause;
+use vivat_shared::job::InputPattern;
+use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
+
+use super::pattern::{GLOB_CHARACTERS, Pattern};
+use crate::datasets::PlannedFile;
+use crate::remote::{
+    Location, ObjectStat, RemoteError, RemoteFile, RemoteObject, Scheme, Stores, Waiting,
+    retry_for, shown,
+};
+use crate::sink::objects;
+
+/// Opens the files that [`list_remote`] found.
+#[derive(Debug)]
+pub struct RemoteOpener<'w> {
+    /// The clients of the stores.
+    pub stores: &'w Stores,
+    /// How requests are awaited.
+    pub waiting: Waiting,
+}
+
+impl InputOpener for RemoteOpener<'_> {
+    fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
+        let InputOrigin::Remote { version } = &file.origin else {
+            return Err(InputError::Io(std::io::ErrorKind::Unsupported.into()));
+        };
+        let location = Location::parse(&file.path).map_err(|reason| {
+            let detail = reason.to_owned();
+            InputError::from(RemoteError::Refused { detail })
+        })?;
+        let planned = ObjectStat {
+            bytes: file.bytes,
+            version: version.clone(),
+        };
+        let object = self.stores.object(&location)?;
+        Ok(Box::new(RemoteFile::new(
+            object,
+            planned,
+            self.waiting.clone(),
+        )))
+    }
+}
+
+/// Lists the files of a pattern that is a URL.
+pub fn list_remote(
+    stores: &Arc<Stores>,
+    pattern: &InputPattern,
+    waiting: &Waiting,
+) -> Result<Vec<PlannedFile>, FailureCause> {
+    let display = shown(&pattern.display);
+    let listed = Location::parse(&pattern.path)
+        .map_err(|reason| FailureCause::InputUnreadable {
+            path: display.clone(),
+            detail: reason.to_owned(),
+        })
+        .and_then(|location| {
+            let listing = Listing {
+                stores,
+                location,
+                url: &pattern.path,
+                display: &display,
+            };
+            let listed = waiting.wait(listing.run());
+            listed.unwrap_or_else(|error| Err(error.of_input(&display)))
+        })?;
+    for planned in &listed {
+        if planned.file.path.len().max(planned.file.display.len()) > PATH_BYTES_MAX {
+            return Err(FailureCause::InvalidInput {
+                path: display,
+                detail: format!("a URL below it is longer than {PATH_BYTES_MAX} bytes"),
+            });
+        }
+    }
+    Ok(listed)
+}
+
+/// A URL whose files are being listed.
+struct Listing<'l> {
+    stores: &'l Stores,
+    location: Location,
+    url: &'l str,
+    /// The URL as the user typed it, without credentials and queries.
+    display: &'l str,
+}
+
+impl Listing<'_> {
+    async fn run(&self) -> Result<Vec<PlannedFile>, FailureCause> {
+        let key = &self.location.key;
+        let is_glob = self.location.scheme != Scheme::Web && key.contains(GLOB_CHARACTERS);
+        if self.location.scheme == Scheme::Web || !(key.is_empty() || key.ends_with('/')) {
+            match self.one().await {
+                Ok(found) => return Ok(vec![found]),
+                Err(RemoteError::NotFound) if is_glob => {}
+                // The URL may name a folder, without the `/` at its end.
+                Err(RemoteError::NotFound) if self.location.scheme != Scheme::Web => {
+                    return self.below().await.map_err(|cause| match cause {
+                        // The credentials may allow reading objects but not listing them.
+                        FailureCause::InputUnreadable { path, .. } => {
+                            FailureCause::InputNotFound { path }
+                        }
+                        cause => cause,
+                    });
+                }
+                // A glob need not be a valid name.
+                Err(RemoteError::Refused { .. }) if is_glob => {}
+                Err(error) => return Err(error.of_input(self.display)),
+            }
+        }
+        if is_glob {
+            self.matches().await
+        } else {
+            self.below().await
+        }
+    }
+
+    async fn one(&self) -> Result<PlannedFile, RemoteError> {
+        let object = self.stores.object(&self.location)?;
+        let (found, ranges) = retry_for(|| object.look()).await?;
+        Ok(PlannedFile {
+            is_whole: !ranges,
+            ..PlannedFile::from_file(InputFile {
+                header: Vec::new(),
+                path: self.url.to_owned(),
+                display: self.display.to_owned(),
+                bytes: found.bytes,
+                origin: InputOrigin::Remote {
+                    version: found.version,
+                },
+            })
+        })
+    }
+
+    async fn matches(&self) -> Result<Vec<PlannedFile>, FailureCause> {
+        let key = &self.location.key;
+        let first = key.find(GLOB_CHARACTERS).unwrap_or(key.len());
+        let directory = &key[..key[..first].rfind('/').map_or(0, |slash| slash + 1)];
+        let patterns = Pattern::parse(key).map_err(|detail| FailureCause::InvalidInput {
+            path: self.display.to_owned(),
+            detail,
+        })?;
+        let rest = &key[directory.len()..];
+        let is_deep = rest.contains('/') || rest.contains("**");
+        let listed = self.list(directory, is_deep).await;
+        let (found, all) = listed.map_err(|error| error.of_input(self.display))?;
+        let matching = found.into_iter().filter(|object| {
+            let is_marker = object
+                .location
+                .filename()
+                .unwrap_or_default()
+                .starts_with('_');
+            let mut patterns = patterns.iter().filter(|it| it.has_markers || !is_marker);
+            patterns.any(|pattern| pattern.matches(object.location.as_ref()))
+        });
+        self.parts_only(matching.collect(), &all).await
+    }
+
+    async fn below(&self) -> Result<Vec<PlannedFile>, FailureCause> {
+        let directory = self.location.key.trim_end_matches('/');
+        let listed = self.list(directory, true).await;
+        let (found, all) = listed.map_err(|error| error.of_input(self.display))?;
+        let depth = Path::from(directory).parts().count();
+        let is_data = |object: &ObjectMeta| {
+            let mut parts = object.location.parts().skip(depth);
+            !parts.any(|part| part.as_ref().starts_with(['_', '.']))
+        };
+        let matching = found.into_iter().filter(is_data);
+        self.parts_only(matching.collect(), &all).await
+    }
+
+    /// Lists the objects below a directory. The list omits empty objects that stand for
+    /// directories. Also returns the keys and sizes of all objects, including the omitted ones.
+    async fn list(
+        &self,
+        directory: &str,
+        is_deep: bool,
+    ) -> Result<(Vec<ObjectMeta>, Keys), RemoteError> {
+        let top = Location {
+            key: directory.trim_end_matches('/').to_owned(),
+            ..self.location.clone()
+        };
+        let RemoteObject { store, path, .. } = self.stores.object(&top)?;
+        let mut found = retry_for(|| store.list(&path, is_deep, INPUT_FILES_MAX as usize)).await?;
+        let keys: Keys = found
+            .iter()
+            .map(|object| (object.location.to_string(), object.size))
+            .collect();
+        let is_directory = |object: &ObjectMeta| {
+            let start = format!("{}/", object.location);
+            let next = keys.range(start.clone()..).next();
+            object.size == 0 && next.is_some_and(|(key, _)| key.starts_with(&start))
+        };
+        found.retain(|object| object.location != path && !is_directory(object));
+        Ok((found, keys))
+    }
+
+    /// Removes objects that a job wrote but its manifest does not list.
+    async fn parts_only(
+        &self,
+        found: Vec<ObjectMeta>,
+        all: &Keys,
+    ) -> Result<Vec<PlannedFile>, FailureCause> {
+        let mut results: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        let mut planned = Vec::new();
+        for object in found {
+            let key = object.location.as_ref();
+            let name = object.location.filename().unwrap_or_default();
+            if objects::is_attempt_name(name) {
+                let directory = key[..key.len() - name.len()].to_owned();
+                if !results.contains_key(&directory) {
+                    let named = self.named(&directory, all).await?;
+                    results.insert(directory.clone(), named);
+                }
+                if !results[&directory].iter().any(|named| named == name) {
+                    continue;
+                }
+            }
+            planned.push(self.planned(&object));
+            if planned.len() > INPUT_FILES_MAX as usize {
+                return Err(FailureCause::PlanTooLarge {
+                    detail: format!("more than {INPUT_FILES_MAX} input files"),
+                });
+            }
+        }
+        if planned.is_empty() {
+            return Err(FailureCause::InputNotFound {
+                path: self.display.to_owned(),
+            });
+        }
+        planned.sort_by(|a, b| a.file.path.cmp(&b.file.path));
+        Ok(planned)
+    }
+
+    /// Returns the names that the manifest of a directory lists.
+    async fn named(&self, directory: &str, all: &Keys) -> Result<Vec<String>, FailureCause> {
+        let [manifest, success] = objects::MARKERS.map(|name| format!("{directory}{name}"));
+        let invalid = |detail: &str| FailureCause::InvalidInput {
+            path: self.display.to_owned(),
+            detail: format!("{directory}: {detail}"),
+        };
+        if !all.contains_key(&success) {
+            return Err(invalid("this job's output is not complete"));
+        }
+        let location = Location {
+            key: manifest,
+            ..self.location.clone()
+        };
+        let read = match self.stores.object(&location) {
+            Ok(object) => retry_for(|| object.read(objects::MANIFEST_BYTES_MAX)).await,
+            Err(error) => Err(error),
+        };
+        let (json, _) = read.map_err(|error| error.of_input(self.display))?;
+        objects::named_by(&json).map_err(|error| invalid(&error.to_string()))
+    }
+
+    fn planned(&self, object: &ObjectMeta) -> PlannedFile {
+        let (scheme, _) = self.url.split_once("://").unwrap_or_default();
+        let url = format!("{scheme}://{}/{}", self.location.bucket, object.location);
+        let found = ObjectStat::from(object);
+        PlannedFile::from_file(InputFile {
+            header: Vec::new(),
+            path: url.clone(),
+            display: url,
+            bytes: found.bytes,
+            origin: InputOrigin::Remote {
+                version: found.version,
+            },
+        })
+    }
+}
+
+/// Keys with their sizes.
+type Keys = BTreeMap<String, u64>;

@@ -1,0 +1,233 @@
+//! Plans a round: checks the job, divides its input, and sends the splits to the leader.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tonic::Request;
+use vivat_client::{ClientError, Refusal, worker_service};
+use vivat_engine::InputOptions;
+use vivat_failpoint::point;
+use vivat_files::datasets::PlannedFile;
+use vivat_files::sink::check_output;
+use vivat_files::source::{Combining, CutOptions, Parts, PlanSums, PlanWriter, Sharing};
+use vivat_proto::convert::attempt::chunk_to_wire;
+use vivat_proto::convert::outcome::report_to_wire;
+use vivat_proto::v1;
+use vivat_proto::v1::error_detail::Kind;
+use vivat_shared::attempt::{Outcome, OutputIdentity, PlanChunk, PlanFindings};
+use vivat_shared::cause::FailureCause;
+use vivat_shared::ids::{AttemptId, DatasetId};
+use vivat_shared::job::OutputLocation;
+use vivat_shared::task_settings::{self, KEEP_GOING, writes_files};
+
+use super::programs::reading_of;
+use super::work::step;
+use super::{Fault, Runner, SendChunk, remote_files};
+use crate::held::Grant;
+use crate::leader::is_stale;
+
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
+const SEARCH_BUDGET: Duration = Duration::from_secs(30);
+
+/// A chunk of a plan with its number.
+type Piece = (u32, PlanChunk);
+
+impl Runner {
+    /// Checks the program, its parameters, the inputs and the output, in the order in which errors
+    /// help the user most, and sends the splits. `slots` is the number of slots that can run the
+    /// maps, or `None` if a split may not cover several files.
+    pub(super) fn plan(
+        &self,
+        grant: &Arc<Grant>,
+        datasets: &[DatasetId],
+        previous: Option<DatasetId>,
+        slots: Option<u32>,
+        send: &mut SendChunk<'_>,
+    ) -> Result<Outcome, Fault> {
+        let spec = &grant.spec;
+        let program = self.programs.get(grant)?;
+        let format = step(grant)?.format(spec.format);
+        let sharing = match slots {
+            // Skipping bad records works only with one file per split.
+            Some(slots) if spec.skipped_max == 0 => {
+                Sharing::for_program(program.executable.as_ref(), format, slots)
+            }
+            Some(_) | None => Sharing::Nothing,
+        };
+        let files = match previous {
+            None => self.inputs(grant, step(grant)?, datasets)?,
+            Some(written) => self.earlier_output(grant, written)?.files,
+        };
+        let listed = previous.is_none().then_some(files.as_slice());
+        let fingerprint = self.fingerprint(grant, datasets, listed);
+        let (replaces, staging_is_new) = self.check_destination(grant)?;
+        let table = reading_of(step(grant)?)?.table;
+        let split_bytes = table.split_bytes(spec.split_bytes);
+        let combining = Combining::for_files(&files, split_bytes, sharing);
+        let (sums, last) = write_plan(self, grant, files, split_bytes, combining, send)?;
+        point("plan-done").map_err(self.storage("a plan"))?;
+        if grant.cancel.is_cancelled() {
+            return Err(Fault::Stopped);
+        }
+        let planned = Outcome::Planned {
+            chunks: sums.chunks,
+            files: sums.files,
+            splits: sums.splits,
+            crc32c: sums.crc32c,
+            replaces,
+            findings: PlanFindings {
+                fingerprint,
+                staging_is_new,
+            },
+        };
+        if let Some((number, chunk)) = last {
+            send(number, chunk, Some(&planned))?;
+        }
+        Ok(planned)
+    }
+
+    /// Checks that the job may write its output. Returns the output that it will replace, and
+    /// whether its staging directory is new.
+    pub(super) fn check_destination(
+        &self,
+        grant: &Grant,
+    ) -> Result<(Option<OutputIdentity>, bool), Fault> {
+        let overwrite = grant.spec.overwrite;
+        match &grant.spec.output {
+            OutputLocation::Directory { .. } => {
+                let paths = self.output(grant)?;
+                let staging_is_new = !paths.staging.is_dir();
+                Ok((check_output(&paths, overwrite)?, staging_is_new))
+            }
+            // The log decides whether the name is taken.
+            OutputLocation::Dataset { .. } => Ok((None, false)),
+            OutputLocation::Objects { url } => {
+                let checked = self
+                    .objects(grant, url)?
+                    .check(overwrite, writes_files(&grant.spec));
+                let checked = checked.map_err(|cause| remote_files::unless_stopped(grant, cause));
+                Ok((checked?, false))
+            }
+        }
+    }
+
+    /// Sends one chunk and blocks until a leader has accepted it.
+    pub(super) fn append(
+        &self,
+        grant: &Grant,
+        chunk: u32,
+        content: PlanChunk,
+        seal: Option<&Outcome>,
+    ) -> Result<(), Fault> {
+        self.runtime
+            .block_on(self.send(grant, chunk, content, seal))
+    }
+
+    /// Sends one chunk and waits until a leader has accepted it.
+    pub(super) async fn send(
+        &self,
+        grant: &Grant,
+        chunk: u32,
+        content: PlanChunk,
+        seal: Option<&Outcome>,
+    ) -> Result<(), Fault> {
+        let (files, splits) = chunk_to_wire(content);
+        let request = v1::AppendPlanRequest {
+            worker: Some(grant.worker.into()),
+            attempt: Some(grant.attempt.into()),
+            chunk,
+            files,
+            splits,
+            seal: seal.map(|outcome| report_to_wire(grant.attempt, outcome.clone())),
+        };
+        point("plan-send").map_err(self.storage("a plan"))?;
+        let send = async {
+            loop {
+                let call = |channel| {
+                    let mut request = Request::new(request.clone());
+                    request.set_timeout(CHUNK_TIMEOUT);
+                    async move { worker_service(channel).append_plan(request).await }
+                };
+                let answer = self.leader.call(SEARCH_BUDGET, CHUNK_TIMEOUT, call).await;
+                match answer {
+                    Ok(_accepted) => return Ok(()),
+                    Err(error) if is_stale(&error) => return Err(Fault::Stopped),
+                    // There was no leader, or it was busy for the whole budget: try again.
+                    Err(error) if is_temporary(&error) => {}
+                    Err(error) => return Err(refused_chunk(grant.attempt, &error)),
+                }
+            }
+        };
+        tokio::select! {
+            sent = send => sent,
+            () = grant.stopped.cancelled() => Err(Fault::Stopped),
+        }
+    }
+}
+
+/// Sends all chunks of the plan but the last. The caller sends that one together with the outcome,
+/// so that both are in one log entry.
+pub(super) fn write_plan(
+    runner: &Runner,
+    grant: &Arc<Grant>,
+    mut files: Vec<PlannedFile>,
+    split_bytes: u64,
+    combining: Combining,
+    send: &mut SendChunk<'_>,
+) -> Result<(PlanSums, Option<Piece>), Fault> {
+    let spec = &grant.spec;
+    let format = step(grant)?.format(spec.format);
+    let multiline = step(grant)?.parameters.get("multiline");
+    let multiline = multiline.is_none_or(|value| value != "false");
+    let mut last: Option<Piece> = None;
+    let mut hold = |number, chunk| match last.replace((number, chunk)) {
+        Some((number, chunk)) => send(number, chunk, None),
+        None => Ok(()),
+    };
+    let mut reading = reading_of(step(grant)?)?;
+    reading.skips_bad = spec.skipped_max > 0;
+    let mut writer = PlanWriter::new(format, split_bytes).combining(combining);
+    let options = CutOptions {
+        input: InputOptions {
+            format,
+            reading: &reading,
+        },
+        split_bytes,
+        multiline,
+        threads: runner.threads_of_plan(),
+    };
+    runner.find_json_columns(grant, &mut files, options)?;
+    let tables = runner.united(grant, &files, options.input)?;
+    let mut parts = Parts::within(&runner.rules);
+    let keeps_going = task_settings::has(step(grant)?, KEEP_GOING);
+    for (number, file) in files.into_iter().enumerate() {
+        let undivided = keeps_going.then(|| PlannedFile {
+            is_whole: true,
+            ..PlannedFile::from_file(file.file.clone())
+        });
+        let file = match (
+            runner.divided(grant, file, options, &mut parts, number, &tables),
+            undivided,
+        ) {
+            // Its task will meet the same fault, and leave the file out.
+            (Err(Fault::Cause(FailureCause::InvalidInput { .. })), Some(file)) => file,
+            (divided, _) => divided?,
+        };
+        writer.add(file, &mut hold)?;
+    }
+    let sums = writer.finish(&mut hold)?;
+    Ok((sums, last))
+}
+
+fn is_temporary(error: &ClientError) -> bool {
+    let limit = matches!(error.detail(), Some(Kind::Limit(_)));
+    !limit && error.refusal() == Refusal::Temporary
+}
+
+fn refused_chunk(attempt: AttemptId, error: &ClientError) -> Fault {
+    tracing::warn!(%attempt, error = %error, "a piece of the plan was refused");
+    FailureCause::Internal {
+        detail: format!("a piece of the plan was refused: {error}"),
+    }
+    .into()
+}
