@@ -77,7 +77,9 @@ fn no_attempt_is_forgotten_when_a_worker_and_the_leader_die() {
             "{row}"
         );
     }
-    let node = parse(&cluster.vivat(&["node", "show", victim, "-o=json"]));
+    // The name looks like an id, which belongs to whichever worker registered in that turn.
+    let by_name = format!("worker/{victim}");
+    let node = parse(&cluster.vivat(&["node", "show", &by_name, "-o=json"]));
     let lost_at: jiff::Timestamp = node["lost_at"].as_str().unwrap().parse().unwrap();
     assert!(
         (killed_at..ended.finished_at()).contains(&lost_at),
