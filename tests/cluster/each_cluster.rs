@@ -22,6 +22,8 @@ fn start(masters: usize, workers: usize, flags: &[&str]) -> Cluster {
         },
         &extras,
     );
+    // A master that starts late delays the level, and `each` is refused until it has risen.
+    cluster.await_status("the level of stages", |status| status.level() >= 2);
     write(cluster.dir(), "shout.sh", SCRIPT);
     cluster
 }
