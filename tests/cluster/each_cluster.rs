@@ -22,8 +22,6 @@ fn start(masters: usize, workers: usize, flags: &[&str]) -> Cluster {
         },
         &extras,
     );
-    // A master that starts late delays the level, and `each` is refused until it has risen.
-    cluster.await_status("the level of stages", |status| status.level() >= 2);
     write(cluster.dir(), "shout.sh", SCRIPT);
     cluster
 }
@@ -216,5 +214,26 @@ fn a_job_waits_for_a_worker_with_its_resources_and_gets_only_its_own_devices() {
     assert_eq!(
         run(&cluster, &line(""), 0).stdout,
         without.repeat(6).as_bytes()
+    );
+}
+
+#[test]
+fn new_cluster_whose_masters_answer_slowly_takes_its_first_job() {
+    let shape = Shape {
+        masters: 3,
+        workers: 1,
+        slots: 1,
+    };
+    // This is longer than a leader waits for answers during a failover.
+    let extras = Extras {
+        settings: vec![("VIVAT_DESCRIBE_DELAY_MS", 320)],
+        ..Extras::default()
+    };
+    let cluster = Cluster::start_with(shape, &extras);
+    write(cluster.dir(), "in/a.txt", "one\n");
+    run(&cluster, "each in --output out -- cp {} {out}", 0);
+    assert_eq!(
+        fs::read_to_string(cluster.path("out/a.txt")).unwrap(),
+        "one\n"
     );
 }

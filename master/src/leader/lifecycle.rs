@@ -190,7 +190,7 @@ impl Lifecycle {
         if let Some(Reply::Rejected(rejection)) = committed.replies.pop() {
             return Err(rejection.into());
         }
-        level::raise(&self.raft, term)
+        level::raise_before_opening(&self.raft, term)
             .await
             .map_err(|error| unproposed(&error))?;
         let (proposer, pump) = proposer::proposer(self.raft.clone(), term);

@@ -29,8 +29,8 @@ impl Leader {
             let refusal = Rejection::InvalidSpec(SpecError {
                 field: "step".to_owned(),
                 problem: format!(
-                    "a query can run once every master has answered the leader with vivat {needs} \
-                     or later: see `vivat cluster status`"
+                    "this job can run once every master has answered the leader with vivat \
+                     {needs} or later: see `vivat cluster status`"
                 ),
             });
             return super::only(vec![Reply::Rejected(refusal)]);

@@ -5,6 +5,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use tokio::sync::{Mutex, watch};
 use tonic::{Request, Response, Status};
@@ -246,6 +247,9 @@ impl PeerService for PeerServer {
             && self.local.may_be_with(&caller)
         {
             self.peers.note_caller(&caller);
+        }
+        if let delay_ms @ 1.. = vivat_failpoint::setting("VIVAT_DESCRIBE_DELAY_MS", 0) {
+            tokio::time::sleep(Duration::from_millis(delay_ms as u64)).await;
         }
         let description = self.local.describe();
         Ok(Response::new(wire::description_to_proto(description)))
