@@ -178,13 +178,13 @@ mod tests {
     use super::*;
 
     fn parse(typed: &str) -> Result<Location, Failure> {
-        Location::parse(typed, "input", Path::new("/home/ada"))
+        Location::parse(typed, "input", Path::new("/project"))
     }
 
     #[test]
     fn plain_path_is_of_this_machine_and_keeps_its_typed_form() {
         let place = parse("./books//a*.txt").unwrap();
-        assert_eq!(place.path, "/home/ada/books/a*.txt");
+        assert_eq!(place.path, "/project/books/a*.txt");
         assert_eq!(place.display, "./books//a*.txt");
         assert!(!place.everyone);
         assert_eq!(parse("/x/../y").unwrap().path, "/x/../y");

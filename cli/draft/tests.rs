@@ -13,7 +13,7 @@ fn draft(words: &[&str], configured: &[String]) -> Result<Draft, Failure> {
     };
     let matches = matches.subcommand_matches("run").unwrap();
     let given = FlagSources::new(matches, configured);
-    Draft::new(args.what, &args.job, &given, Path::new("/home/ada"))
+    Draft::new(args.what, &args.job, &given, Path::new("/project"))
 }
 
 fn job_file(text: &str) -> (tempfile::TempDir, String) {
@@ -40,7 +40,7 @@ fn flag_goes_before_job_file_and_job_file_before_config_and_default() {
     assert_eq!(typed.steps[0].reducers, 2);
     assert_eq!(typed.steps[0].parameters["pattern"], "y");
     assert_eq!(typed.inputs.len(), 1);
-    assert_eq!(typed.inputs[0].path, "/home/ada/b.txt");
+    assert_eq!(typed.inputs[0].path, "/project/b.txt");
 }
 
 #[test]

@@ -18,14 +18,7 @@ fn is_done(row: &&Value) -> bool {
     row["kind"] == "map" && row["result"] == "accepted"
 }
 
-#[test]
-fn no_attempt_is_forgotten_when_a_worker_and_the_leader_die() {
-    let shape = Shape {
-        masters: 3,
-        workers: 3,
-        slots: 1,
-    };
-    let mut cluster = Cluster::start_with(shape, &Extras::short_lease());
+fn write_inputs(cluster: &Cluster) {
     fs::create_dir(cluster.path("in")).unwrap();
     for number in 0..10 {
         fs::write(
@@ -34,6 +27,17 @@ fn no_attempt_is_forgotten_when_a_worker_and_the_leader_die() {
         )
         .unwrap();
     }
+}
+
+#[test]
+fn no_attempt_is_forgotten_when_a_worker_and_the_leader_die() {
+    let shape = Shape {
+        masters: 3,
+        workers: 3,
+        slots: 1,
+    };
+    let mut cluster = Cluster::start_with(shape, &Extras::short_lease());
+    write_inputs(&cluster);
     let (job, held) = cluster.amid_reduces(|| {
         cluster.submit_line(&[
             "submit",
@@ -90,4 +94,33 @@ fn no_attempt_is_forgotten_when_a_worker_and_the_leader_die() {
         page.contains(" leads<title>") && page.contains("worker lost"),
         "{page}"
     );
+}
+
+#[test]
+fn attempt_that_its_backup_overtook_is_shown_as_killed() {
+    let cluster = Cluster::start(Shape {
+        masters: 1,
+        workers: 3,
+        slots: 1,
+    });
+    write_inputs(&cluster);
+    let mapper =
+        format!("{MAPPER}; case $mapreduce_task_attempt_id in *map-9.1) sleep 1000;; esac");
+    let job = cluster.submit_line(&[
+        "submit",
+        "exec",
+        "in",
+        "-pshell=true",
+        &mapper,
+        "--split-size=2",
+        "--output=out",
+    ]);
+    let ended = cluster.await_success(&job);
+
+    let rows = timeline(&cluster, &job);
+    assert_eq!(rows.len() as u64, ended.attempts("started"), "{rows:#?}");
+    let is_last_map = |row: &&Value| row["task"].as_str().unwrap().ends_with("map-9");
+    let attempts: Vec<&Value> = rows.iter().filter(is_last_map).collect();
+    assert_eq!(attempts[0]["result"], "killed", "{attempts:#?}");
+    assert_eq!(attempts.into_iter().filter(is_done).count(), 1);
 }

@@ -8,6 +8,9 @@ use crate::read;
 const ALARMS: &str = "deploy/k8s/components/monitoring/alarms.yaml";
 const DASHBOARD: &str = "deploy/k8s/components/monitoring/dashboard.json";
 const AUTOSCALER: &str = "deploy/k8s/components/autoscaling/autoscaler.yaml";
+/// Metrics that `tests/cluster/surface.rs` finds on real masters. Some of these names are composed,
+/// so the source does not have them.
+const RENDERED: &str = "tests/surface/released/0.2.0/metrics.txt";
 /// The file in which masters register their metrics.
 const METRICS: &str = "master/src/metrics.rs";
 
@@ -19,15 +22,14 @@ fn found(pattern: &str, text: &str) -> Vec<String> {
 
 #[test]
 fn alarms_dashboard_and_autoscaler_rest_on_metrics_that_masters_tell() {
-    let metrics = read(METRICS);
+    let (rendered, source) = (read(RENDERED), read(METRICS));
     for file in [ALARMS, DASHBOARD, AUTOSCALER] {
         let asked = found(r"vivat_master_([a-z_]+)", &read(file));
         assert!(!asked.is_empty(), "{file} uses no metrics");
         for name in asked {
-            let registered = format!("\"{}\"", name.trim_end_matches("_total"));
-            // The longest times are registered in two units, which are appended to their names.
-            let registered = registered.replace("_longest_seconds", "_longest");
-            assert!(metrics.contains(&registered), "{file}: no metric {name}");
+            let is_known = rendered.contains(&format!("vivat_master_{name}{{"))
+                || source.contains(&format!("\"{}\"", name.trim_end_matches("_total")));
+            assert!(is_known, "{file}: no metric {name}");
         }
     }
 }

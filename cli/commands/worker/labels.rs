@@ -131,6 +131,7 @@ mod tests {
         let lines = Node::new(&node(only)).facts();
         let expected = [("programs", "grep, sort"), ("files", "all by their paths")];
         let expected = expected.map(|(name, value)| (name, value.to_owned()));
-        assert!(lines.ends_with(&expected), "{lines:?}");
+        let settings = lines.rsplit(|(name, _)| *name == "holds").next();
+        assert_eq!(settings.unwrap(), expected);
     }
 }

@@ -271,7 +271,7 @@ mod tests {
         let text = r##"{"steps": [
             {"mapper": ["python3", "a b.py", "--mapper"], "combiner": ["cat"], "raw": true},
             {"reducer": ["head", "-n", "1"], "jobconf": {"mapreduce.job.reduces": "1"}}],
-            "files": {"a b.py": "/home/ada/a b.py"}, "environment": {"MODE": "x"}}"##;
+            "files": {"a b.py": "/project/a b.py"}, "environment": {"MODE": "x"}}"##;
         serde_json::from_str(text).unwrap()
     }
 
@@ -285,7 +285,7 @@ mod tests {
         assert_eq!(file["format"].as_str(), Some("whole-file"));
         assert_eq!(
             file["side-files"]["a b.py"].as_str(),
-            Some("/home/ada/a b.py")
+            Some("/project/a b.py")
         );
         let [first, second] = &file["step"].as_array().unwrap()[..] else {
             panic!("{}", text.toml);
