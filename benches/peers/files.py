@@ -83,7 +83,9 @@ def with_ray(folder: str, function: Any, **options: Any) -> None:
     import ray
 
     ray.init(num_cpus=SLOTS, include_dashboard=False, _node_ip_address="127.0.0.1")
-    table = ray.data.read_parquet(os.path.abspath(folder))
+    table = ray.data.read_parquet(
+        os.path.abspath(folder), override_num_blocks=len(os.listdir(folder))
+    )
     made = table.map_batches(function, batch_format="pyarrow", **options)
     made.write_parquet(os.path.abspath("out"))
 

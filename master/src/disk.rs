@@ -118,7 +118,8 @@ impl Disk for Directory {
 ///
 /// There is nothing to sync, because nothing survives the process. The masters of every other
 /// cluster need a [`Directory`]: they must not forget what they have acknowledged (S9).
-#[derive(Clone)]
+#[derive(derive_more::Debug, Clone)]
+#[debug("Memory")]
 pub struct Memory {
     log: MemoryLog,
     files: Arc<Mutex<Files>>,
@@ -137,12 +138,6 @@ impl Default for Memory {
             log: MemoryLog::new(SyncMode::AtOnce),
             files: Arc::default(),
         }
-    }
-}
-
-impl fmt::Debug for Memory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Memory")
     }
 }
 

@@ -9,7 +9,7 @@ use crate::commands::{
     refuses_environment, refuses_network, runs_commands,
 };
 use crate::features::Features;
-use crate::files::{OPEN_FILES_LABEL, OpenFiles};
+use crate::files::{GLOB_CHARACTERS, OPEN_FILES_LABEL, OpenFiles};
 use crate::ids::{TaskId, TaskKind};
 use crate::job::{InputPattern, JobSpec, OutputLocation, is_url};
 use crate::networks::{NETWORKS_LABEL, Networks};
@@ -29,19 +29,17 @@ pub struct Rule {
     pub refusal: &'static str,
 }
 
-const FORBIDDEN: &str = "its settings forbid the job's programs";
-
 /// All rules, in the order in which they are explained.
 pub const RULES: [Rule; 6] = [
     Rule {
         holds: knows_settings,
         ability: "know its settings (a newer vivat)",
-        refusal: FORBIDDEN,
+        refusal: "its vivat is too old for the job",
     },
     Rule {
         holds: runs_program,
         ability: "run its program (--programs)",
-        refusal: FORBIDDEN,
+        refusal: "its settings forbid the job's programs",
     },
     Rule {
         holds: opens_files,
@@ -56,12 +54,12 @@ pub const RULES: [Rule; 6] = [
     Rule {
         holds: confines,
         ability: "can confine its command (--sandbox require)",
-        refusal: FORBIDDEN,
+        refusal: "it cannot confine the job's commands (--sandbox require)",
     },
     Rule {
         holds: gives_network,
         ability: "give commands a network (--command-network)",
-        refusal: FORBIDDEN,
+        refusal: "it gives commands no network (--command-network)",
     },
 ];
 
@@ -188,10 +186,7 @@ fn is_file(input: &InputPattern) -> bool {
 
 /// Returns the part of a pattern before its first wildcard.
 fn named_part(pattern: &str) -> &str {
-    pattern
-        .split(['*', '?', '[', '{'])
-        .next()
-        .unwrap_or(pattern)
+    pattern.split(GLOB_CHARACTERS).next().unwrap_or(pattern)
 }
 
 #[cfg(test)]

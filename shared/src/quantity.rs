@@ -1,11 +1,13 @@
-//! Parses the sizes and times in the parameters of steps.
+//! Parses sizes, and the times in the parameters of steps.
 
-const SIZES: [(&str, u64); 5] = [
+/// The units of sizes, in ascending order.
+pub const SIZES: [(&str, u64); 6] = [
     ("B", 1),
     ("KiB", 1 << 10),
     ("MiB", 1 << 20),
     ("GiB", 1 << 30),
     ("TiB", 1 << 40),
+    ("PiB", 1 << 50),
 ];
 const TIMES: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000)];
 
@@ -35,12 +37,27 @@ pub fn millis(text: &str) -> Result<u64, String> {
 
 fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
     let text = text.trim();
-    let digits = text.find(|letter: char| !letter.is_ascii_digit());
+    let digits = text.find(|letter: char| !letter.is_ascii_digit() && letter != '.');
     let (number, unit) = text.split_at(digits.unwrap_or(text.len()));
     let unit = unit.trim();
     let named = |(name, _): &&(&str, u64)| {
         unit.eq_ignore_ascii_case(name) || (unit.is_empty() && *name == "B")
     };
     let (_, factor) = units.iter().find(named)?;
-    number.parse::<u64>().ok()?.checked_mul(*factor)
+    scale(number, *factor)
+}
+
+/// Returns `number` times `factor`, exactly for whole numbers, or `None` if it is not a number or
+/// too large.
+fn scale(number: &str, factor: u64) -> Option<u64> {
+    let Some((whole, fraction)) = number.split_once('.') else {
+        return number.parse::<u64>().ok()?.checked_mul(factor);
+    };
+    if fraction.is_empty() || fraction.len() > 6 {
+        return None;
+    }
+    let parts = 10_u64.pow(u32::try_from(fraction.len()).ok()?);
+    let whole = whole.parse::<u64>().ok()?.checked_mul(factor)?;
+    let rest = fraction.parse::<u64>().ok()?.checked_mul(factor)? / parts;
+    whole.checked_add(rest)
 }

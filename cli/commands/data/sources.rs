@@ -11,8 +11,9 @@ use std::fs::{self, FileType};
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
-use vivat_files::source::{GLOB_CHARACTERS, UrlFile};
+use vivat_files::source::UrlFile;
 use vivat_shared::dataset::{Shape, is_contained};
+use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::job::{InputFormat, is_url};
 use vivat_shared::limits::PATH_BYTES_MAX;
 use vivat_shared::shown::shown;

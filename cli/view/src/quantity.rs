@@ -9,15 +9,7 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use serde::Serialize;
-
-const UNITS: [(&str, u64); 6] = [
-    ("B", 1),
-    ("KiB", 1 << 10),
-    ("MiB", 1 << 20),
-    ("GiB", 1 << 30),
-    ("TiB", 1 << 40),
-    ("PiB", 1 << 50),
-];
+use vivat_shared::quantity::{SIZES, bytes};
 
 /// A text that is not a valid quantity.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -34,47 +26,20 @@ impl FromStr for ByteSize {
     type Err = ParseQuantityError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let error = ParseQuantityError {
+        bytes(text).map(Self).map_err(|_| ParseQuantityError {
             expected: "a number of bytes is needed, like 1000, 64KiB, 32MiB or 1.5GiB",
-        };
-        let text = text.trim();
-        let digits = text
-            .find(|character: char| !character.is_ascii_digit() && character != '.')
-            .unwrap_or(text.len());
-        let (number, unit) = text.split_at(digits);
-        let unit = unit.trim();
-        let factor = UNITS
-            .iter()
-            .find(|(name, _)| unit.eq_ignore_ascii_case(name) || (unit.is_empty() && *name == "B"))
-            .map(|(_, factor)| *factor)
-            .ok_or(error.clone())?;
-        scale(number, factor).map(Self).ok_or(error)
+        })
     }
-}
-
-/// Returns `number` times `factor`, exactly for whole numbers, or `None` if it is not a number or
-/// too large.
-fn scale(number: &str, factor: u64) -> Option<u64> {
-    let Some((whole, fraction)) = number.split_once('.') else {
-        return number.parse::<u64>().ok()?.checked_mul(factor);
-    };
-    if fraction.is_empty() || fraction.len() > 6 {
-        return None;
-    }
-    let parts = 10_u64.pow(u32::try_from(fraction.len()).ok()?);
-    let whole = whole.parse::<u64>().ok()?.checked_mul(factor)?;
-    let rest = fraction.parse::<u64>().ok()?.checked_mul(factor)? / parts;
-    whole.checked_add(rest)
 }
 
 impl fmt::Display for ByteSize {
     /// At most four significant digits, for people.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (unit, factor) = UNITS
+        let (unit, factor) = SIZES
             .into_iter()
             .rev()
             .find(|(_, factor)| self.0 >= *factor)
-            .unwrap_or(UNITS[0]);
+            .unwrap_or(SIZES[0]);
         if factor == 1 || self.0.is_multiple_of(factor) {
             return write!(f, "{}{unit}", self.0 / factor);
         }

@@ -10,8 +10,8 @@ use std::io::Read as _;
 use std::time::{Duration, Instant};
 
 use serde::{Serialize, Serializer};
-use vivat_files::source::GLOB_CHARACTERS;
 use vivat_shared::attempt::{SkippedRecord, counters};
+use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::limits::SKIPPED_RECORDS_MAX;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::shown::{shown, thousands};

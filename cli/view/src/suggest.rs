@@ -19,7 +19,7 @@ pub fn closest_file(typed: &str) -> Option<String> {
         Some(slash) => typed.split_at(slash + 1),
         None => ("", typed),
     };
-    if typed.contains("://") || name.contains(vivat_files::source::GLOB_CHARACTERS) {
+    if typed.contains("://") || name.contains(vivat_shared::files::GLOB_CHARACTERS) {
         return None;
     }
     let searched = if folder.is_empty() { "." } else { folder };

@@ -37,8 +37,9 @@ pub type CommittedLeaderId = alias::CommittedLeaderIdOf<TypeConfig>;
 /// An encoded [`Proposal`].
 /// A proposal is encoded once, before it is proposed. So the log, each follower's stream and
 /// openraft's queues share the bytes, and its size is known before Raft sees it.
-#[derive(Clone, PartialEq, Eq, Display)]
+#[derive(derive_more::Debug, Clone, PartialEq, Eq, Display)]
 #[display("{} bytes", self.0.len())]
+#[debug("Payload({} bytes)", self.0.len())]
 pub struct Payload(pub Bytes);
 
 impl Payload {
@@ -50,12 +51,6 @@ impl Payload {
     /// Decodes the proposal. An error means that another program wrote it.
     pub fn decode(&self) -> Result<Proposal, ProposalError> {
         encoding::decode(&self.0)
-    }
-}
-
-impl fmt::Debug for Payload {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Payload({} bytes)", self.0.len())
     }
 }
 

@@ -21,7 +21,8 @@ pub mod json;
 mod leader;
 mod leadership;
 mod options;
-mod services;
+#[doc(hidden)]
+pub mod services;
 mod sharing;
 mod watch;
 

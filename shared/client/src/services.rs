@@ -1,5 +1,7 @@
 //! The services of masters and workers, and the one way to ask the leader.
 
+use std::time::Duration;
+
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use vivat_proto::v1::block_service_client::BlockServiceClient;
@@ -71,7 +73,7 @@ pub fn enrolment_service(channel: Channel) -> EnrolmentServiceClient<Channel> {
 }
 
 /// Creates a request with a deadline, which is also sent to the server.
-pub(crate) fn timed<T>(message: T, timeout: std::time::Duration) -> Request<T> {
+pub(crate) fn timed<T>(message: T, timeout: Duration) -> Request<T> {
     let mut request = Request::new(message);
     request.set_timeout(timeout);
     request
@@ -79,12 +81,16 @@ pub(crate) fn timed<T>(message: T, timeout: std::time::Duration) -> Request<T> {
 
 pub(crate) type Jobs = JobServiceClient<Channel>;
 pub(crate) type Cluster = ClusterServiceClient<Channel>;
-pub(crate) type Data = DataServiceClient<Channel>;
+/// The directory of datasets.
+pub type Data = DataServiceClient<Channel>;
 pub(crate) type Values = ValueServiceClient<Channel>;
 pub(crate) type Enrolment = EnrolmentServiceClient<Channel>;
+/// What the leader offers to workers.
+pub type Tasks = WorkerServiceClient<Channel>;
 
 /// A service of the leader.
-pub(crate) trait Service {
+pub trait Service {
+    /// Creates its client.
     const CONNECT: fn(Channel) -> Self;
 }
 
@@ -98,6 +104,10 @@ impl Service for Cluster {
 
 impl Service for Data {
     const CONNECT: fn(Channel) -> Self = data_service;
+}
+
+impl Service for Tasks {
+    const CONNECT: fn(Channel) -> Self = worker_service;
 }
 
 impl Service for Values {
@@ -115,9 +125,24 @@ impl LeaderClient {
         method: impl AsyncFn(&mut S, Request<M>) -> Result<Response<T>, Status>,
         message: M,
     ) -> Result<T, ClientError> {
-        let timeout = self.options().try_timeout;
-        self.ask_with(method, || timed(message.clone(), timeout))
+        let options = self.options();
+        self.ask_within(options.call_budget, options.try_timeout, method, &message)
             .await
+    }
+
+    /// Like `ask`, with the times of [`Self::call`]. It is for workers, and not part of the API.
+    #[doc(hidden)]
+    pub async fn ask_within<S: Service, M: Clone, T>(
+        &self,
+        budget: Duration,
+        per_try: Duration,
+        method: impl AsyncFn(&mut S, Request<M>) -> Result<Response<T>, Status>,
+        message: &M,
+    ) -> Result<T, ClientError> {
+        let answer = self.call(budget, per_try, |channel| async {
+            method(&mut S::CONNECT(channel), timed(message.clone(), per_try)).await
+        });
+        Ok(answer.await?.into_inner())
     }
 
     /// Like `ask`, for a request that has no deadline because its answer is a stream.

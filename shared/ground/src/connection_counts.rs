@@ -1,7 +1,6 @@
 //! Limits how many connections each caller has.
 
 use std::collections::HashMap;
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -33,6 +32,8 @@ pub(crate) struct ConnectionCounts {
 }
 
 /// An open connection. It is counted until this is dropped.
+#[derive(derive_more::Debug)]
+#[debug("Member({:?})", self.parties)]
 pub(crate) struct Member {
     connection_counts: ConnectionCounts,
     parties: Vec<Party>,
@@ -86,12 +87,6 @@ impl Drop for Member {
                 left => counts.insert(party.clone(), left),
             };
         }
-    }
-}
-
-impl fmt::Debug for Member {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Member({:?})", self.parties)
     }
 }
 

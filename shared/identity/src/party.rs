@@ -5,8 +5,6 @@
 //! authority. An attacker in the middle can test one guess per exchange, and can't use the recorded
 //! messages to test more guesses offline.
 
-use std::fmt;
-
 use argon2::{Algorithm, Argon2, Params, Version};
 use ring::hmac;
 use spake2::{Ed25519Group, Identity, Password, Spake2};
@@ -19,7 +17,8 @@ const COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 const JOINER: &[u8] = b"vivat joiner";
 
 /// The key derived from a password. The key alone is enough to join.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(derive_more::Debug, Clone, Copy, PartialEq, Eq)]
+#[debug("PasswordKey(..)")]
 pub struct PasswordKey(pub [u8; 32]);
 
 impl PasswordKey {
@@ -39,13 +38,9 @@ impl PasswordKey {
     }
 }
 
-impl fmt::Debug for PasswordKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("PasswordKey(..)")
-    }
-}
-
 /// The joiner's state between its message and the answer.
+#[derive(derive_more::Debug)]
+#[debug("Greeting")]
 pub struct Greeting(Spake2<Ed25519Group>);
 
 impl Greeting {
@@ -68,12 +63,6 @@ impl Greeting {
     /// Returns an error if the answer is damaged.
     pub fn finish(self, answer: &[u8]) -> Result<Common, IdentityError> {
         common(self.0, answer)
-    }
-}
-
-impl fmt::Debug for Greeting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Greeting")
     }
 }
 
@@ -118,6 +107,8 @@ pub enum Side {
 }
 
 /// The secret that both sides share after an exchange.
+#[derive(derive_more::Debug)]
+#[debug("Common(..)")]
 pub struct Common(hmac::Key);
 
 impl Common {
@@ -143,12 +134,6 @@ fn of_side(side: Side, content: &[u8]) -> Vec<u8> {
         Side::Master => 1,
     };
     [&[side], content].concat()
-}
-
-impl fmt::Debug for Common {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Common(..)")
-    }
 }
 
 #[cfg(test)]

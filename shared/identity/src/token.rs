@@ -9,7 +9,6 @@
 //! its secret, and a checksum of four bytes. The checksum detects a mistyped token before any
 //! master is asked.
 
-use std::fmt;
 use std::str::FromStr;
 
 use base64::Engine as _;
@@ -26,7 +25,8 @@ const CHECK_BYTES: usize = 4;
 const PAYLOAD_BYTES: usize = 32 + 8 + 16 + CHECK_BYTES;
 
 /// 128 random bits. They are printed only as part of a token's text.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(derive_more::Debug, Clone, Copy, PartialEq, Eq)]
+#[debug("Secret(..)")]
 pub struct Secret([u8; 16]);
 
 impl Secret {
@@ -46,12 +46,6 @@ impl Secret {
     #[must_use]
     pub fn digest(&self) -> Digest {
         sha256(&self.0)
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret(..)")
     }
 }
 

@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use vivat_engine::{
     CancelFlag, ClosePart, CloseTask, ColumnSearch, EngineError, Executable, InputError,
-    InputOptions, InputReader, JsonTable, LocalFiles, MapTask, Progress, ReduceTask,
-    SegmentCompression, SegmentData, SegmentFile, SegmentSource, StorageUse, UnitedTables,
-    csv_cuts, is_indivisible, json_tables, plan_table, table_header,
+    InputOptions, InputReader, LocalFiles, MapTask, Progress, ReduceTask, SegmentCompression,
+    SegmentData, SegmentFile, SegmentSource, StorageUse, UnitedTables, csv_cuts, find_json_columns,
+    is_indivisible, plan_table, table_header,
 };
 use vivat_mapreduce::{Closed, NO_HOST, ProgramError, SideFiles};
 use vivat_shared::attempt::{CombinedFiles, Counters, InputFile, PartOutput, SplitRange};
@@ -204,32 +205,30 @@ fn cut_as(files: &mut [InputFile], options: &LocalOptions) -> Result<Vec<SplitRa
 }
 
 /// Gives each JSON lines file the columns of its table.
-fn find_json_columns(
+fn add_json_headers(
     program: &dyn Executable,
     files: &mut [InputFile],
     options: &LocalOptions,
 ) -> Result<(), EngineError> {
     // Invalid parameters are reported when the files are cut.
     let reading = Reading::take_from(&mut options.parameters.clone()).unwrap_or_default();
-    let is_table = options.format == InputFormat::Csv && !reading.as_is;
-    if !is_table || reading.table != TableFormat::JsonLines {
-        return Ok(());
-    }
+    let input = InputOptions {
+        format: options.format,
+        reading: &reading,
+    };
     let search = ColumnSearch {
         reading: &reading,
         threads: 1,
         stopped: &|| false,
     };
     let displays = files.iter().map(|file| file.display.as_str());
-    for numbers in json_tables(displays, |display| program.table_of(display)) {
-        let mut table = JsonTable::default();
-        for number in &numbers {
-            table.add(&files[*number], &LocalFiles, search)?;
-        }
-        if let Some(header) = table.header() {
-            for number in numbers {
-                files[number].header.clone_from(&header);
-            }
+    let table_of = |display: &str| program.table_of(display);
+    let headers = find_json_columns(displays, input, table_of, |table, number, _| {
+        table.add(&files[number], &LocalFiles, search)
+    })?;
+    for (numbers, header) in headers {
+        for number in numbers {
+            files[number].header.clone_from(&header);
         }
     }
     Ok(())
@@ -272,7 +271,17 @@ fn cut_csv(
     let mut splits = Vec::new();
     for (file, described) in (0_u32..).zip(files) {
         let mut ends = match reading.table {
-            TableFormat::Csv => csv_cuts(described, &LocalFiles, reading, split_bytes, &|| false)?,
+            TableFormat::Csv => {
+                let threads = NonZeroUsize::MIN;
+                csv_cuts(
+                    described,
+                    &LocalFiles,
+                    reading,
+                    split_bytes,
+                    threads,
+                    &|| false,
+                )?
+            }
             _ if described.bytes <= split_bytes => Vec::new(),
             _ => other_cuts(described, reading, split_bytes)?,
         };
@@ -348,7 +357,7 @@ impl<'j> Job<'j> {
             .iter()
             .map(|(path, display)| LocalFiles::describe(path, display))
             .collect::<Result<Vec<_>, _>>()?;
-        find_json_columns(self.program, &mut files, self.options)?;
+        add_json_headers(self.program, &mut files, self.options)?;
         let splits = cut_as(&mut files, self.options)?;
         unite(self.program, &mut files, self.options)?;
         let mut segments = Vec::with_capacity(splits.len());

@@ -39,10 +39,10 @@ pub use input::{
     CSV_HEADER_BYTES_MAX, ColumnDescription, ColumnSearch, Count, Description, FileSplit,
     InputError, InputOpener, InputOptions, InputReader, JsonTable, KeptFile, LocalFiles,
     ResultKind, RowGroup, Rows, TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind, WholeFile,
-    WholeInput, check_log_pattern, columns_of_table, csv_cuts, csv_cuts_behind,
-    csv_cuts_in_parallel, csv_header, csv_header_line, csv_line_of, describe,
-    header_of_another_file, is_indivisible, json_object, json_tables, knows_encoding, plan_table,
-    table_format_of, table_header, typed, write_as_read, written_row,
+    WholeInput, check_log_pattern, columns_of_table, csv_cuts, csv_cuts_behind, csv_header,
+    csv_header_line, csv_line_of, describe, find_json_columns, header_of_another_file,
+    is_indivisible, json_object, knows_encoding, plan_table, table_format_of, table_header, typed,
+    write_as_read, written_row,
 };
 pub use map::free_spare_memory;
 pub use per_file::{FileProgram, FileTask, Results, TableFacts, TakeBytes, read_stored};

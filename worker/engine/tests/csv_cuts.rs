@@ -4,7 +4,7 @@
 
 use std::num::NonZeroUsize;
 
-use vivat_engine::{LocalFiles, csv_cuts_in_parallel};
+use vivat_engine::{LocalFiles, csv_cuts};
 use vivat_shared::reading::Reading;
 
 use crate::common::Bench;
@@ -14,7 +14,7 @@ const SPLIT_BYTES: usize = 256 * 1024;
 fn cuts(bench: &Bench, threads: usize, stopped: &dyn Fn() -> bool) -> Vec<u64> {
     let threads = NonZeroUsize::new(threads).unwrap();
     let (file, reading, bytes) = (&bench.file, Reading::default(), SPLIT_BYTES as u64);
-    csv_cuts_in_parallel(file, &LocalFiles, &reading, bytes, threads, stopped).unwrap()
+    csv_cuts(file, &LocalFiles, &reading, bytes, threads, stopped).unwrap()
 }
 
 /// Returns rows without line ends in their fields, which fill about this many splits.

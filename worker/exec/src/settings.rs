@@ -427,7 +427,8 @@ mod tests {
         assert_eq!(millis("90"), Ok(90_000));
         assert_eq!(millis("500ms"), Ok(500));
         assert_eq!(millis("10m"), Ok(600_000));
-        for text in ["", "x", "-1", "1.5GiB", "99999999999TiB", "10 parsec"] {
+        assert_eq!(bytes("1.5GiB"), Ok(3 << 29));
+        for text in ["", "x", "-1", "1.GiB", "99999999999TiB", "10 parsec"] {
             assert!(bytes(text).is_err(), "{text}");
             assert!(millis(text).is_err(), "{text}");
         }

@@ -1,7 +1,8 @@
 //! Errors of reading, sending and storing blocks, and their gRPC statuses.
 
 use tonic::{Code, Status};
-use vivat_proto::error::{detail_of, status};
+use vivat_client::data::BlockProblem;
+use vivat_proto::error::status;
 use vivat_proto::v1;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_shared::ids::{BlockId, WorkerId};
@@ -11,36 +12,9 @@ use vivat_store::StoreError;
 /// Why a holder did not deliver a block, or not all of it.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
-    /// The holder does not have the block, and tells the leader so.
-    #[error("it does not have it")]
-    Gone,
-    /// The holder's copy is damaged, and it tells the leader so.
-    #[error("its copy is damaged")]
-    Damaged,
-    /// Another worker uses its address now.
-    #[error("another worker is at {address}")]
-    OtherWorker {
-        /// `HOST:PORT`.
-        address: String,
-    },
-    /// The holder has no free stream. Ask again.
-    #[error("all its streams are taken")]
-    Busy,
-    /// The holder did not answer, or the connection broke. Ask again.
-    #[error("{address} does not answer: {}", source.message())]
-    Unreachable {
-        /// `HOST:PORT`.
-        address: String,
-        /// The status of the call.
-        #[source]
-        source: Box<Status>,
-    },
-    /// The holder sent something other than what was requested.
-    #[error("it sent {problem}")]
-    Nonsense {
-        /// What is wrong with it.
-        problem: &'static str,
-    },
+    /// The holder failed.
+    #[error(transparent)]
+    Holder(#[from] BlockProblem),
     /// This worker's own disk failed.
     #[error("{}", with_sources(.0))]
     Disk(StoreError),
@@ -54,28 +28,14 @@ impl FetchError {
     /// `OtherWorker`, which means that the holder was just restarted or replaced. Without the
     /// pause, a task could use up all its attempts before the leader knows that the holder is lost.
     pub(super) fn is_transient(&self) -> bool {
-        match self {
-            Self::Busy | Self::Unreachable { .. } | Self::OtherWorker { .. } => true,
-            Self::Gone | Self::Damaged | Self::Nonsense { .. } | Self::Disk(_) | Self::Panicked => {
-                false
-            }
-        }
-    }
-
-    /// Converts the status that a call to this address returned.
-    pub(super) fn new(address: &str, answer: Status) -> Self {
-        match detail_of(&answer) {
-            Some(Kind::BlockGone(_)) => Self::Gone,
-            Some(Kind::BlockDamaged(_)) => Self::Damaged,
-            Some(Kind::OtherWorker(_)) => Self::OtherWorker {
-                address: address.to_owned(),
-            },
-            Some(_) | None if answer.code() == Code::ResourceExhausted => Self::Busy,
-            Some(_) | None => Self::Unreachable {
-                address: address.to_owned(),
-                source: Box::new(answer),
-            },
-        }
+        let Self::Holder(problem) = self else {
+            return false;
+        };
+        problem.is_temporary()
+            || matches!(
+                problem,
+                BlockProblem::OtherWorker | BlockProblem::Refused { .. }
+            )
     }
 }
 

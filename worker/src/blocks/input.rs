@@ -4,13 +4,14 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use vivat_client::data::{BlockProblem, BlockStream};
 use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock};
 use vivat_shared::limits::STREAM_CHUNK_BYTES;
 use vivat_store::{BlockReader, StoreError};
 
 use super::Blocks;
 use super::error::{BlockReadError, FetchError, Refusal};
-use super::fetch::{Fetch, Wanted};
+use super::fetch::Wanted;
 
 /// Pauses before busy and unreachable holders are asked again.
 const PAUSES: [Duration; 2] = [Duration::from_millis(300), Duration::from_secs(1)];
@@ -46,7 +47,7 @@ enum Source {
     None,
     /// `None` while a thread reads from it.
     Local(Option<BlockReader>),
-    Remote(Holder, Box<Fetch>),
+    Remote(Holder, Box<BlockStream>),
 }
 
 impl Blocks {
@@ -127,13 +128,13 @@ impl BlockInput {
                     let read = read_here(&self.blocks, reader, self.left.clone()).await;
                     (read.map(Some), true)
                 }
-                Source::Remote(_, fetch) => (fetch.next().await, false),
+                Source::Remote(_, fetch) => (fetch.next().await.map_err(Into::into), false),
             };
             match came {
                 Ok(Some(piece)) => return self.take(piece, is_local).map(Some),
                 Ok(None) => {
-                    let problem = "less than was asked for";
-                    self.refuse(FetchError::Nonsense { problem });
+                    let said = "it sent less than was asked for".to_owned();
+                    self.refuse(BlockProblem::Refused { said }.into());
                 }
                 Err(error) => self.refuse(error),
             }
@@ -206,7 +207,7 @@ impl BlockInput {
                 Ok(Ok(_)) => {}
                 Ok(Err(StoreError::NotFound { .. })) if self.is_here => {
                     self.blocks.upkeep().add_lost(id);
-                    self.refused_here(FetchError::Gone);
+                    self.refused_here(BlockProblem::Gone.into());
                 }
                 Ok(Err(StoreError::NotFound { .. })) => {}
                 Ok(Err(error)) => self.refused_here(FetchError::Disk(error)),
@@ -225,9 +226,9 @@ impl BlockInput {
             range: self.left.clone(),
             ticket: self.ticket.clone(),
         };
-        match Fetch::open(&self.blocks, identity.cluster, &holder, wanted).await {
+        match self.blocks.fetch(identity.cluster, &holder, wanted).await {
             Ok(fetch) => self.source = Source::Remote(holder, Box::new(fetch)),
-            Err(error) => self.refused_by(holder, error),
+            Err(problem) => self.refused_by(holder, problem.into()),
         }
         Ok(())
     }

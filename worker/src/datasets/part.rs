@@ -7,9 +7,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use memchr::memrchr;
 use tokio_util::sync::CancellationToken;
-use tonic::Request;
 use vivat_client::LeaderClient;
-use vivat_client::data::data_service;
+use vivat_client::services::Data;
 use vivat_proto::v1;
 use vivat_shared::dataset::output_block;
 use vivat_shared::dataset::{BLOCK_BYTES_DEFAULT, Holder, REPLICAS_DEFAULT, ReplicatedBlock};
@@ -209,15 +208,10 @@ pub(crate) async fn next_hops(
         near_host: String::new(),
     };
     let answered = leader
-        .call(PLACE_BUDGET, PLACE_TIMEOUT, |channel| {
-            let mut request = Request::new(request.clone());
-            request.set_timeout(PLACE_TIMEOUT);
-            async move { data_service(channel).place_blocks(request).await }
-        })
+        .ask_within(PLACE_BUDGET, PLACE_TIMEOUT, Data::place_blocks, &request)
         .await;
     match answered {
         Ok(answer) => {
-            let answer = answer.into_inner();
             let pipeline = answer.pipelines.into_iter().next();
             let pipeline = pipeline.unwrap_or_default();
             NextHops {

@@ -83,10 +83,7 @@ pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
     let temporary = path.with_extension("new");
     write_lines(&temporary, text)?.sync_all()?;
     fs::rename(&temporary, path)?;
-    match path.parent() {
-        Some(parent) => File::open(parent)?.sync_all(),
-        None => Ok(()),
-    }
+    vivat_disk::sync_parent(path)
 }
 
 /// Replaces the file without a sync, for text that must outlive only the process. After a power

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use vivat_engine::{ColumnSearch, JsonTable, is_indivisible, json_tables};
+use vivat_engine::{ColumnSearch, find_json_columns, is_indivisible};
 use vivat_files::datasets::PlannedFile;
 use vivat_files::source::CutOptions;
-use vivat_shared::job::InputFormat;
-use vivat_shared::reading::TableFormat;
 
 use super::tables::{PLANNED_BYTES_MAX, may_be_compared};
 use super::{Fault, Runner};
@@ -15,17 +13,13 @@ use crate::held::Grant;
 impl Runner {
     /// Stores the table's columns in each JSON lines file of the plan. A file that is a whole table
     /// and has only one split is skipped, because its map finds the columns.
-    pub(super) fn find_json_columns(
+    pub(super) fn add_json_headers(
         &self,
         grant: &Arc<Grant>,
         files: &mut [PlannedFile],
         options: CutOptions<'_>,
     ) -> Result<(), Fault> {
         let input = options.input;
-        let is_table = input.format == InputFormat::Csv && !input.reading.as_is;
-        if !is_table || input.reading.table != TableFormat::JsonLines {
-            return Ok(());
-        }
         let program = self.programs.get(grant)?;
         let executable = program.executable.as_ref();
         let search = ColumnSearch {
@@ -35,30 +29,24 @@ impl Runner {
         };
         let may_unite = may_be_compared(files);
         let displays = files.iter().map(|planned| planned.file.display.as_str());
-        let tables = json_tables(displays, |display| {
-            executable.table_of(display).filter(|_| may_unite)
-        });
-        for numbers in tables {
-            let is_alone = numbers.len() == 1;
-            let mut table = JsonTable::default();
-            for planned in numbers.iter().filter_map(|number| files.get(*number)) {
-                let file = &planned.file;
-                let is_cut = file.bytes > options.split_bytes || !planned.cuts.is_empty();
-                if is_alone && !is_cut {
-                    continue;
-                }
-                self.read_with_retries(grant, planned, |opener| {
-                    // A read error is reported later, when the file is split.
-                    if is_alone && is_indivisible(file, opener, input).unwrap_or(true) {
-                        return Ok(());
-                    }
-                    let added = table.add(file, opener, search);
-                    added.map_err(|error| error.cause())
-                })?;
+        let table_of = |display: &str| executable.table_of(display).filter(|_| may_unite);
+        let headers = find_json_columns(displays, input, table_of, |table, number, is_alone| {
+            let (planned, file) = (&files[number], &files[number].file);
+            let is_cut = file.bytes > options.split_bytes || !planned.cuts.is_empty();
+            if is_alone && !is_cut {
+                return Ok(());
             }
-            let header = table.header();
-            let fits = |header: &Vec<u8>| header.len() * numbers.len() <= PLANNED_BYTES_MAX;
-            if let Some(header) = header.filter(fits) {
+            self.read_with_retries(grant, planned, |opener| {
+                // A read error is reported later, when the file is split.
+                if is_alone && is_indivisible(file, opener, input).unwrap_or(true) {
+                    return Ok(());
+                }
+                let added = table.add(file, opener, search);
+                added.map_err(|error| error.cause())
+            })
+        })?;
+        for (numbers, header) in headers {
+            if header.len() * numbers.len() <= PLANNED_BYTES_MAX {
                 for number in numbers {
                     files[number].file.header.clone_from(&header);
                 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tonic::Request;
-use vivat_client::{ClientError, Refusal, worker_service};
+use vivat_client::services::Tasks;
+use vivat_client::{ClientError, Refusal};
 use vivat_engine::InputOptions;
 use vivat_failpoint::point;
 use vivat_files::datasets::PlannedFile;
@@ -143,12 +143,10 @@ impl Runner {
         point("plan-send").map_err(self.storage("a plan"))?;
         let send = async {
             loop {
-                let call = |channel| {
-                    let mut request = Request::new(request.clone());
-                    request.set_timeout(CHUNK_TIMEOUT);
-                    async move { worker_service(channel).append_plan(request).await }
-                };
-                let answer = self.leader.call(SEARCH_BUDGET, CHUNK_TIMEOUT, call).await;
+                let answer = self
+                    .leader
+                    .ask_within(SEARCH_BUDGET, CHUNK_TIMEOUT, Tasks::append_plan, &request)
+                    .await;
                 match answer {
                     Ok(_accepted) => return Ok(()),
                     Err(error) if is_stale(&error) => return Err(Fault::Stopped),
@@ -196,7 +194,7 @@ pub(super) fn write_plan(
         multiline,
         threads: runner.threads_of_plan(),
     };
-    runner.find_json_columns(grant, &mut files, options)?;
+    runner.add_json_headers(grant, &mut files, options)?;
     let tables = runner.united(grant, &files, options.input)?;
     let mut parts = Parts::within(&runner.rules);
     let keeps_going = task_settings::has(step(grant)?, KEEP_GOING);

@@ -33,7 +33,7 @@ const LINE_SEARCH_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// themselves.
 const HEADERS_MAX: usize = 10_000;
 /// Replaces [`HEADERS_MAX`] if some files are not local, because each read takes a round trip.
-const FAR_HEADERS_MAX: usize = 1_000;
+const REMOTE_HEADERS_MAX: usize = 1_000;
 /// Maximum bytes of column names in a plan, because masters keep plans in memory.
 pub(super) const PLANNED_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long a plan waits for an unreachable holder of a file's header. A worker may need 45 seconds
@@ -282,7 +282,7 @@ pub(super) fn may_be_compared(files: &[PlannedFile]) -> bool {
         |planned: &PlannedFile| matches!(planned.file.origin, InputOrigin::FileSystem { .. });
     let files_max = match files.iter().all(is_here) {
         true => HEADERS_MAX,
-        false => FAR_HEADERS_MAX,
+        false => REMOTE_HEADERS_MAX,
     };
     files.len() <= files_max
 }

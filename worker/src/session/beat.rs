@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::MissedTickBehavior;
-use vivat_client::worker_service;
+use vivat_client::services::Tasks;
 use vivat_proto::v1;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId};
 use vivat_shared::view::WorkerLimit;
@@ -43,14 +43,7 @@ impl Session {
             passed = 0;
             let request = self.heartbeat(registration);
             let answer = self
-                .call(
-                    BEAT_TIMEOUT,
-                    BEAT_TIMEOUT,
-                    &request,
-                    |channel, request| async move {
-                        worker_service(channel).heartbeat(request).await
-                    },
-                )
+                .call(BEAT_TIMEOUT, BEAT_TIMEOUT, Tasks::heartbeat, &request)
                 .await;
             match answer {
                 Ok(answer) => {

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use vivat_client::ClientError;
-use vivat_client::data::data_service;
+use vivat_client::services::Data;
 use vivat_proto::v1;
 use vivat_shared::ids::BlockId;
 use vivat_shared::limits::BLOCKS_LISTED_MAX;
@@ -64,15 +64,7 @@ impl Session {
             last: is_last,
         };
         let answer = self
-            .call(
-                CALL_TIMEOUT,
-                CALL_TIMEOUT,
-                &request,
-                |channel, request| async move {
-                    let mut client = data_service(channel);
-                    client.report_blocks(request).await
-                },
-            )
+            .call(CALL_TIMEOUT, CALL_TIMEOUT, Data::report_blocks, &request)
             .await?;
         if !(answer.remove.is_empty() && answer.unknown.is_empty()) {
             tracing::debug!(
@@ -103,10 +95,8 @@ impl Session {
                 .call(
                     CALL_TIMEOUT,
                     CALL_TIMEOUT,
+                    Data::report_lost_blocks,
                     &request,
-                    |channel, request| async move {
-                        data_service(channel).report_lost_blocks(request).await
-                    },
                 )
                 .await;
             match answer {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tonic::Request;
-use vivat_client::{ClientError, LeaderClient, Refusal, worker_service};
+use vivat_client::services::Tasks;
+use vivat_client::{ClientError, LeaderClient, Refusal};
 use vivat_proto::v1;
 use vivat_shared::ids::WorkerEpoch;
 
@@ -63,11 +63,7 @@ async fn ask(
         worker: Some(worker.into()),
         deadline_ms: u64::try_from(attempts_time.as_millis()).unwrap_or(u64::MAX),
     };
-    let call = |channel| {
-        let mut request = Request::new(request);
-        request.set_timeout(CALL_TIMEOUT);
-        async move { worker_service(channel).leave(request).await }
-    };
-    let answer = leader.call(CALL_TIMEOUT, CALL_TIMEOUT, call).await?;
-    Ok(answer.into_inner())
+    leader
+        .ask_within(CALL_TIMEOUT, CALL_TIMEOUT, Tasks::leave, &request)
+        .await
 }

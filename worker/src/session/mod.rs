@@ -22,9 +22,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
-use vivat_client::{ClientError, LeaderClient, Refusal, worker_service};
+use vivat_client::services::{Service, Tasks};
+use vivat_client::{ClientError, LeaderClient, Refusal};
 use vivat_proto::error::WireError;
 use vivat_proto::v1;
 use vivat_shared::ids::{AttemptId, ClusterId, WorkerEpoch};
@@ -154,10 +154,8 @@ impl Session {
                 .call(
                     SEARCH_BUDGET,
                     CALL_TIMEOUT,
+                    Tasks::register_worker,
                     &request,
-                    |channel, request| async move {
-                        worker_service(channel).register_worker(request).await
-                    },
                 )
                 .await;
             if let Ok(answer) = &answer {
@@ -200,27 +198,18 @@ impl Session {
 
     /// Calls one of the leader's services. The deadline applies on this side and is also sent to
     /// the leader.
-    async fn call<R, T, F, Fut>(
+    async fn call<S: Service, M: Clone, T>(
         &self,
         budget: Duration,
         per_try: Duration,
-        request: &R,
-        call: F,
-    ) -> Result<T, ClientError>
-    where
-        R: Clone,
-        F: Fn(Channel, Request<R>) -> Fut,
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
+        method: impl AsyncFn(&mut S, Request<M>) -> Result<Response<T>, Status> + Copy,
+        message: &M,
+    ) -> Result<T, ClientError> {
         loop {
-            let answer = self.leader.call(budget, per_try, |channel| {
-                let mut request = Request::new(request.clone());
-                request.set_timeout(per_try);
-                call(channel, request)
-            });
+            let answer = self.leader.ask_within(budget, per_try, method, message);
             tokio::select! {
                 biased;
-                answer = answer => return answer.map(Response::into_inner),
+                answer = answer => return answer,
                 // A leader that was stopped or cut off does not answer. As soon as another call has
                 // found the next leader, this call is retried there.
                 () = another_leader(&self.leader) => {}

@@ -9,7 +9,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use vivat_client::{ClientError, worker_service};
+use vivat_client::ClientError;
+use vivat_client::services::Tasks;
 use vivat_proto::v1;
 
 use super::beat::attempts;
@@ -52,12 +53,7 @@ impl Session {
         request: &v1::PullAttemptsRequest,
         room: Room,
     ) -> Option<Result<v1::PullAttemptsResponse, ClientError>> {
-        let call = self.call(
-            PULL_TIMEOUT,
-            PULL_TIMEOUT,
-            request,
-            |channel, request| async move { worker_service(channel).pull_attempts(request).await },
-        );
+        let call = self.call(PULL_TIMEOUT, PULL_TIMEOUT, Tasks::pull_attempts, request);
         tokio::select! {
             biased;
             answer = call => Some(answer),

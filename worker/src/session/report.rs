@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use vivat_client::worker_service;
+use vivat_client::services::Tasks;
 use vivat_failpoint::point;
 use vivat_proto::convert::outcome::report_to_wire;
 use vivat_proto::v1;
@@ -58,14 +58,7 @@ impl Session {
                 continue;
             }
             let answer = self
-                .call(
-                    CALL_TIMEOUT,
-                    CALL_TIMEOUT,
-                    &request,
-                    |channel, request| async move {
-                        worker_service(channel).report_outcomes(request).await
-                    },
-                )
+                .call(CALL_TIMEOUT, CALL_TIMEOUT, Tasks::report_outcomes, &request)
                 .await;
             match answer {
                 // This failpoint simulates a lost answer.

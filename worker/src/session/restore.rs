@@ -2,7 +2,7 @@
 //! on its disk, deletes damaged ones, leaves those of a newer format, and reports the rest to the
 //! leader.
 
-use vivat_client::worker_service;
+use vivat_client::services::Tasks;
 use vivat_engine::{SegmentError, verify};
 use vivat_proto::convert::outcome::sizes_to_wire;
 use vivat_proto::v1;
@@ -32,10 +32,8 @@ impl Session {
                     .call(
                         SEARCH_BUDGET,
                         CALL_TIMEOUT,
+                        Tasks::restore_segments,
                         &request,
-                        |channel, request| async move {
-                            worker_service(channel).restore_segments(request).await
-                        },
                     )
                     .await;
                 match answer {

@@ -9,8 +9,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::Request;
-use vivat_client::worker_service;
+use vivat_client::services::Tasks;
 use vivat_engine::{SegmentError, SegmentFile};
 use vivat_proto::v1;
 use vivat_shared::attempt::{AttemptFailure, Outcome, SegmentLocation, Work};
@@ -241,12 +240,9 @@ impl Fetcher {
         };
         let leader = self.shuffle.leader.clone();
         self.complaints.spawn(async move {
+            let method = Tasks::report_fetch_failure;
             let told = leader
-                .call(COMPLAINT_TIMEOUT, COMPLAINT_TIMEOUT, |channel| {
-                    let mut request = Request::new(request);
-                    request.set_timeout(COMPLAINT_TIMEOUT);
-                    async move { worker_service(channel).report_fetch_failure(request).await }
-                })
+                .ask_within(COMPLAINT_TIMEOUT, COMPLAINT_TIMEOUT, method, &request)
                 .await;
             // If the report fails, it is repeated with the next failed try.
             if let Err(error) = told {

@@ -151,11 +151,10 @@ pub enum BlockProblem {
     },
 }
 
-impl BlockProblem {
-    /// Translates a worker's status.
-    pub(crate) fn from_status(status: &Status) -> Self {
+impl From<Status> for BlockProblem {
+    fn from(status: Status) -> Self {
         let said = status.message().to_owned();
-        if let Some(kind) = detail_of(status) {
+        if let Some(kind) = detail_of(&status) {
             match kind {
                 Kind::BlockGone(_) => return Self::Gone,
                 Kind::BlockDamaged(_) => return Self::Damaged { said },
@@ -186,9 +185,9 @@ impl BlockProblem {
             }
         }
         // A status has a source if this process created it for a broken connection.
-        if std::error::Error::source(status).is_some() {
+        if std::error::Error::source(&status).is_some() {
             return Self::Unreachable {
-                said: innermost(status),
+                said: innermost(&status),
             };
         }
         match status.code() {
@@ -209,7 +208,9 @@ impl BlockProblem {
             | Code::Internal => Self::Refused { said },
         }
     }
+}
 
+impl BlockProblem {
     /// Returns true if the same worker may answer differently soon.
     #[must_use]
     pub fn is_temporary(&self) -> bool {

@@ -9,21 +9,20 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{Instant, timeout};
-use tonic::{Request, Streaming};
+use tokio::time::Instant;
+use tonic::Request;
 use vivat_proto::v1;
 use vivat_shared::dataset::{BlockSummary, Holder};
 use vivat_shared::ids::WorkerId;
 
 use super::directory::BlockView;
-use super::error::{BlockProblem, DataError, HolderProblem};
+use super::error::{DataError, HolderProblem};
+use super::stream::BlockStream;
 use super::workers::Workers;
 use crate::backoff::Backoff;
 use crate::leader::LeaderClient;
 
-/// Time limit for the first message. It is long, because the disk may be busy.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time limit for each further message.
+/// Time limit for each message. It is long, because the disk may be busy.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long to retry workers that don't answer. This is longer than a lease, so the leader has
 /// stopped listing dead workers by then.
@@ -43,20 +42,13 @@ pub struct BlockFetch {
     lost_holders: Vec<WorkerId>,
     /// Workers that failed in this round.
     asked: Vec<HolderProblem>,
-    open: Option<Open>,
+    open: Option<(WorkerId, BlockStream)>,
     /// Number of bytes received so far, and their checksum.
     offset: u64,
     crc32c: u32,
     /// When the retries began. Cleared whenever data arrives.
     dry_since: Option<Instant>,
     backoff: Backoff,
-}
-
-#[derive(Debug)]
-struct Open {
-    holder: Holder,
-    messages: Streaming<v1::ReadBlockResponse>,
-    has_summary: bool,
 }
 
 impl BlockFetch {
@@ -107,64 +99,26 @@ impl BlockFetch {
                 // checksum. So this is a bug, not damage.
                 return Err(self.unreadable());
             }
-            let Some(open) = self.open.take() else {
+            let Some((worker, mut stream)) = self.open.take() else {
                 self.turn_to_next().await?;
                 continue;
             };
-            match self.receive(open).await {
-                Ok((open, data)) => {
-                    self.open = Some(open);
-                    if data.is_empty() {
-                        continue;
-                    }
+            match stream.next().await {
+                Ok(None) => {}
+                Ok(Some(data)) => {
+                    self.open = Some((worker, stream));
                     self.offset += data.len() as u64;
                     self.crc32c = crc32c::crc32c_append(self.crc32c, &data);
                     self.dry_since = None;
                     return Ok(Some(data));
                 }
-                Err(failed) => {
-                    tracing::debug!(
-                        block = %self.summary.id, worker = %failed.worker,
-                        problem = %failed.problem, "holder left for the next"
-                    );
-                    self.asked.push(failed);
+                Err(problem) => {
+                    let block = self.summary.id;
+                    tracing::debug!(%block, %worker, %problem, "holder left for the next");
+                    self.asked.push(HolderProblem { worker, problem });
                 }
             }
         }
-    }
-
-    async fn receive(&self, mut open: Open) -> Result<(Open, Bytes), HolderProblem> {
-        let worker = open.holder.worker;
-        let failed = |problem| HolderProblem { worker, problem };
-        let limit = if open.has_summary {
-            MESSAGE_TIMEOUT
-        } else {
-            OPEN_TIMEOUT
-        };
-        let message = match timeout(limit, open.messages.message()).await {
-            Ok(Ok(Some(message))) => message,
-            Ok(Ok(None)) => return Err(failed(silent("the stream ended too early"))),
-            Ok(Err(status)) => return Err(failed(BlockProblem::from_status(&status))),
-            Err(_elapsed) => return Err(failed(silent("no data arrived in time"))),
-        };
-        if !open.has_summary {
-            let found = message.summary.map(BlockSummary::try_from);
-            let Some(Ok(found)) = found else {
-                return Err(failed(BlockProblem::Refused {
-                    said: "an answer without a summary".to_owned(),
-                }));
-            };
-            if found != self.summary {
-                return Err(failed(BlockProblem::Differs { found }));
-            }
-            open.has_summary = true;
-        }
-        let left = self.summary.bytes - self.offset;
-        let is_whole = crc32c::crc32c(&message.data) == message.crc32c;
-        if !is_whole || message.data.len() as u64 > left {
-            return Err(failed(BlockProblem::Corrupt));
-        }
-        Ok((open, message.data))
     }
 
     /// Opens a stream from the next worker. If none is left, asks the leader for holders again.
@@ -185,22 +139,10 @@ impl BlockFetch {
             // stream.
             service.read_block(Request::new(message)).await
         });
-        let outcome = match timeout(OPEN_TIMEOUT, opening).await {
-            Ok(outcome) => outcome,
-            Err(_elapsed) => Err(silent("no data arrived in time")),
-        };
-        match outcome {
-            Ok(messages) => {
-                self.open = Some(Open {
-                    holder,
-                    messages,
-                    has_summary: false,
-                });
-            }
-            Err(problem) => self.asked.push(HolderProblem {
-                worker: holder.worker,
-                problem,
-            }),
+        let (worker, bytes) = (holder.worker, self.summary.bytes - self.offset);
+        match BlockStream::open(opening, self.summary, bytes, MESSAGE_TIMEOUT).await {
+            Ok(stream) => self.open = Some((worker, stream)),
+            Err(problem) => self.asked.push(HolderProblem { worker, problem }),
         }
         Ok(())
     }
@@ -255,11 +197,5 @@ impl BlockFetch {
             asked: self.asked.clone(),
             lost_holders: self.lost_holders.clone(),
         }
-    }
-}
-
-fn silent(said: &str) -> BlockProblem {
-    BlockProblem::Unreachable {
-        said: said.to_owned(),
     }
 }

@@ -19,6 +19,7 @@ mod place;
 mod read;
 mod running_log;
 mod send;
+mod stream;
 mod values;
 mod workers;
 
@@ -30,6 +31,8 @@ pub use files::{decode_files, encode_files, encode_result, files_fit_the_log};
 pub use forgotten::{Forgotten, HeldCopies, find_forgotten};
 pub use read::DatasetReader;
 pub use send::{BlockBytes, BlockSender, SendProgress, Sent};
+#[doc(hidden)]
+pub use stream::BlockStream;
 pub use values::{Value, ValueView};
 pub use workers::Workers;
 

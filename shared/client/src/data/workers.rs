@@ -99,7 +99,7 @@ impl Workers {
         };
         let answer = call(block_service(built.channel.clone())).await;
         answer.map(tonic::Response::into_inner).map_err(|status| {
-            let problem = BlockProblem::from_status(&status);
+            let problem = BlockProblem::from(status);
             if problem.is_connection_fault() {
                 self.inner.channels.give_up(&holder.address, &built);
             }

@@ -28,29 +28,13 @@ const PROBE_BYTES: usize = 16 * 1024;
 const GUESSED_SPLIT_BYTES_MIN: u64 = 256 * 1024;
 
 /// Returns the places where a CSV file is cut into splits of `split_bytes` or a little more, in
-/// ascending order. Reads the file once, and calls `stopped` between reads. If that returns true,
-/// the result is incomplete and must not be used.
+/// ascending order. Reads the file once, with up to `threads` threads, and calls `stopped` between
+/// reads. If that returns true, the result is incomplete and must not be used.
 ///
 /// # Errors
 ///
 /// The file cannot be read, or has no header.
 pub fn csv_cuts(
-    file: &InputFile,
-    opener: &dyn InputOpener,
-    reading: &Reading,
-    split_bytes: u64,
-    stopped: &dyn Fn() -> bool,
-) -> Result<Vec<u64>, EngineError> {
-    let threads = NonZeroUsize::MIN;
-    csv_cuts_in_parallel(file, opener, reading, split_bytes, threads, stopped)
-}
-
-/// Returns the same as [`csv_cuts`], and reads with up to this many threads.
-///
-/// # Errors
-///
-/// The file cannot be read, or has no header.
-pub fn csv_cuts_in_parallel(
     file: &InputFile,
     opener: &dyn InputOpener,
     reading: &Reading,

@@ -50,13 +50,13 @@ use crate::error::{EngineError, InputProblem};
 
 pub use crate::scalar::ValueKind;
 pub use csv::{CSV_HEADER_BYTES_MAX, csv_header, csv_header_line, header_of_another_file};
-pub use csv_cuts::{csv_cuts, csv_cuts_behind, csv_cuts_in_parallel};
+pub use csv_cuts::{csv_cuts, csv_cuts_behind};
 pub use describe::{
     ColumnDescription, Count, Description, ResultKind, UNKNOWN_ENCODING, describe, table_format_of,
 };
 pub(crate) use dialect::looks_like_record;
 pub use file::LocalFiles;
-pub use json::{ColumnSearch, JsonTable, json_tables, object as json_object};
+pub use json::{ColumnSearch, JsonTable, find_json_columns, object as json_object};
 pub use kept_file::KeptFile;
 pub use logs::check_log_pattern;
 pub use reader::{InputError, InputOpener, InputReader};

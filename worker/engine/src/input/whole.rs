@@ -13,9 +13,8 @@ use vivat_shared::reading::{Layout, Reading, TableFormat};
 use super::describe::{ResultKind, find_format};
 use super::table_plan::lines_before;
 use super::{
-    Input, InputError, InputOpener, InputOptions, PeekedReader, TABLE_FRONT_BYTES,
-    csv_cuts_in_parallel, csv_header, csv_line_of, is_indivisible, of_input, plan_table, typed,
-    with_columns,
+    Input, InputError, InputOpener, InputOptions, PeekedReader, TABLE_FRONT_BYTES, csv_cuts,
+    csv_header, csv_line_of, is_indivisible, of_input, plan_table, typed, with_columns,
 };
 use crate::control::CancelFlag;
 use crate::error::{EngineError, InputProblem};
@@ -139,9 +138,7 @@ impl WholeFile {
         let cuts = match format.map(TableFormat::layout) {
             // Finding the ends of its records would mean to fetch it twice.
             Some(Layout::Csv) if matches!(file.origin, InputOrigin::Remote { .. }) => Vec::new(),
-            Some(Layout::Csv) => {
-                csv_cuts_in_parallel(file, opener, reading, split_bytes, threads, stopped)?
-            }
+            Some(Layout::Csv) => csv_cuts(file, opener, reading, split_bytes, threads, stopped)?,
             Some(Layout::JsonLines) | None => anywhere.collect(),
             Some(Layout::Log | Layout::Typed(_)) => {
                 let Some(plan) = plan_table(file, opener, reading, split_bytes, stopped)? else {

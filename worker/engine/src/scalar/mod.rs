@@ -12,7 +12,7 @@ mod time;
 pub(crate) use grouped::with_point;
 pub use kind::ValueKind;
 pub use number::{Numeral, double, is_not_finite, short, whole};
-pub use time::{Moment, is_ambiguous, shown, sorted_text, time_key, time_of_day};
+pub use time::{MONTHS, Moment, WEEKDAYS, is_ambiguous, shown, sorted_text, time_key, time_of_day};
 
 /// The texts that mean a missing value unless the user names others, with commas between them.
 pub const USUALLY_MISSING: &str = "NA,NaN,null";

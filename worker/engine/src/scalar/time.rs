@@ -13,7 +13,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::number::{Numeral, leading_digits, whole};
 
-const MONTHS: [&str; 12] = [
+/// The English names of months.
+pub const MONTHS: [&str; 12] = [
     "january",
     "february",
     "march",
@@ -27,7 +28,8 @@ const MONTHS: [&str; 12] = [
     "november",
     "december",
 ];
-const WEEKDAYS: [&str; 7] = [
+/// The English names of days.
+pub const WEEKDAYS: [&str; 7] = [
     "monday",
     "tuesday",
     "wednesday",

@@ -163,15 +163,10 @@ fn room(buffer: &mut Vec<u8>, bytes: usize) -> &mut [u8] {
 }
 
 /// Decompresses the blocks of one run.
-#[derive(Default)]
+#[derive(derive_more::Debug, Default)]
+#[debug("Unpacker")]
 pub(super) struct Unpacker {
     zstd: Option<Box<Decompressor<'static>>>,
-}
-
-impl fmt::Debug for Unpacker {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Unpacker")
-    }
 }
 
 impl Unpacker {

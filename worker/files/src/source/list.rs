@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use vivat_engine::LocalFiles;
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::job::{InputPattern, is_url};
 use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
 
 use crate::datasets::PlannedFile;
 
-use super::pattern::{GLOB_CHARACTERS, Pattern};
+use super::pattern::Pattern;
 use super::walk::Walk;
 
 /// Lists the files of the patterns like a plan, for a job without a cluster.

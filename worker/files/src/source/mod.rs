@@ -23,7 +23,7 @@ pub use describe::{DescribedFiles, describe_files, describe_url, other_table_for
 pub use list::list_inputs;
 pub use list::{above_glob, leave_empty_tables, list};
 pub use parts::{Parts, part_of};
-pub use pattern::{GLOB_CHARACTERS, alternatives};
+pub use pattern::alternatives;
 pub use preview::files_of;
 pub use preview::{Cutting, ExistingOutput, InputPreview, Preview, existing_output, preview};
 pub use remote::{RemoteOpener, list_remote};

@@ -6,9 +6,6 @@
 //!
 //! A path is matched name by name, so that folders which cannot contain a match are not read.
 
-/// A path with one of these characters is a pattern.
-pub const GLOB_CHARACTERS: [char; 4] = ['*', '?', '[', '{'];
-
 /// Limit of the patterns that braces may expand to: `{a,b}` twenty times would give a million.
 const ALTERNATIVES_MAX: usize = 10_000;
 

@@ -13,10 +13,11 @@ use object_store::path::Path;
 use vivat_engine::{InputError, InputOpener, InputReader};
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::job::InputPattern;
 use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
 
-use super::pattern::{GLOB_CHARACTERS, Pattern};
+use super::pattern::Pattern;
 use crate::datasets::PlannedFile;
 use crate::remote::{
     Location, ObjectStat, RemoteError, RemoteFile, RemoteObject, Scheme, Stores, Waiting,

@@ -6,8 +6,8 @@
 use std::num::NonZeroUsize;
 
 use vivat_engine::{
-    EngineError, InputOpener, InputOptions, LocalFiles, csv_cuts, csv_cuts_behind,
-    csv_cuts_in_parallel, csv_header_line, is_indivisible, plan_table,
+    EngineError, InputOpener, InputOptions, LocalFiles, csv_cuts, csv_cuts_behind, csv_header_line,
+    is_indivisible, plan_table,
 };
 use vivat_shared::attempt::{InputOrigin, PlanChunk, SplitRange};
 use vivat_shared::cause::FailureCause;
@@ -107,11 +107,11 @@ pub fn csv_file(
         return Ok(planned);
     }
     let block_ends = std::mem::take(&mut planned.cuts);
-    let is_far = !matches!(file.origin, InputOrigin::FileSystem { .. });
+    let is_remote = !matches!(file.origin, InputOrigin::FileSystem { .. });
     let cuts = match (&file.origin, opener) {
         _ if !multiline => Ok(steps(file.bytes, &block_ends, split_bytes)),
         (InputOrigin::FileSystem { .. }, _) => {
-            csv_cuts_in_parallel(file, &LocalFiles, reading, split_bytes, threads, stopped)
+            csv_cuts(file, &LocalFiles, reading, split_bytes, threads, stopped)
         }
         (InputOrigin::Remote { .. }, _) => Ok(Vec::new()),
         (InputOrigin::Dataset { .. }, None) => Ok(block_ends),
@@ -120,13 +120,20 @@ pub fn csv_file(
             let are_small = block_bytes <= split_bytes.saturating_mul(SPLITS_PER_BLOCK_MAX);
             match planned.blocks.end_csv && are_small {
                 true => csv_cuts_behind(file, opener, reading, &block_ends, stopped),
-                false => csv_cuts(file, opener, reading, split_bytes, stopped),
+                false => csv_cuts(
+                    file,
+                    opener,
+                    reading,
+                    split_bytes,
+                    NonZeroUsize::MIN,
+                    stopped,
+                ),
             }
         }
     };
     let cuts = cuts.map_err(|error| error.cause())?;
     let has_header = !planned.file.header.is_empty();
-    if let (true, false, Some(opener)) = (is_far && !has_header, cuts.is_empty(), opener) {
+    if let (true, false, Some(opener)) = (is_remote && !has_header, cuts.is_empty(), opener) {
         let header = csv_header_line(file, opener, reading);
         planned.file.header = header.map_err(|error| error.cause())?;
     }

@@ -1,6 +1,7 @@
 //! Fetches a block from another worker and keeps it.
 
 use tonic::{Code, Status};
+use vivat_client::data::BlockProblem;
 use vivat_identity::BlockRight;
 use vivat_proto::error::{required, status};
 use vivat_proto::v1;
@@ -10,8 +11,8 @@ use vivat_shared::dataset::{BlockSummary, Holder};
 use vivat_store::StoreError;
 
 use super::{BlockServer, own};
-use crate::blocks::error::{FetchError, keep_status, store_status};
-use crate::blocks::fetch::{Fetch, Wanted};
+use crate::blocks::error::{keep_status, store_status};
+use crate::blocks::fetch::Wanted;
 use crate::blocks::pipeline::{Pipeline, ShownTicket, WriteRequest};
 
 impl BlockServer {
@@ -37,7 +38,7 @@ impl BlockServer {
             range: 0..block.bytes,
             ticket: request.copy_ticket,
         };
-        let fetch = Fetch::open(&self.blocks, identity.cluster, &from, wanted).await;
+        let fetch = self.blocks.fetch(identity.cluster, &from, wanted).await;
         let mut fetch = fetch.map_err(refused)?;
         let order = WriteRequest {
             block: block.id,
@@ -76,19 +77,21 @@ fn same(stored: BlockSummary, wanted: BlockSummary) -> Result<(), Status> {
 }
 
 /// Converts an error of the source worker to a status that does not blame this worker.
-fn refusal(from: &Holder, error: &FetchError) -> Status {
+fn refusal(from: &Holder, error: &BlockProblem) -> Status {
     let message = format!("cannot copy from {}: {error}", from.worker);
     match error {
-        FetchError::Gone => status(Code::NotFound, message, Kind::BlockGone(v1::BlockGone {})),
-        FetchError::Damaged => {
+        BlockProblem::Gone => status(Code::NotFound, message, Kind::BlockGone(v1::BlockGone {})),
+        BlockProblem::Damaged { .. } => {
             let damaged = Kind::BlockDamaged(v1::BlockDamaged {});
             status(Code::DataLoss, message, damaged)
         }
-        FetchError::Busy => Status::resource_exhausted(message),
-        FetchError::OtherWorker { .. }
-        | FetchError::Unreachable { .. }
-        | FetchError::Nonsense { .. }
-        | FetchError::Disk(_)
-        | FetchError::Panicked => Status::aborted(message),
+        BlockProblem::Busy { .. } => Status::resource_exhausted(message),
+        BlockProblem::OtherWorker
+        | BlockProblem::Unreachable { .. }
+        | BlockProblem::Ticket { .. }
+        | BlockProblem::Differs { .. }
+        | BlockProblem::Corrupt
+        | BlockProblem::NoRoom { .. }
+        | BlockProblem::Refused { .. } => Status::aborted(message),
     }
 }

@@ -47,7 +47,7 @@ pub(super) struct Values {
     whole: usize,
     places: usize,
     /// A time is too far from 1970 to be counted in nanoseconds.
-    is_far: bool,
+    overflows_nanos: bool,
 }
 
 impl Values {
@@ -77,7 +77,7 @@ impl Values {
             kind,
             whole,
             places,
-            is_far: false,
+            overflows_nanos: false,
         }
     }
 
@@ -86,7 +86,7 @@ impl Values {
         other.kind.into_iter().for_each(|kind| self.widen(kind));
         self.whole = self.whole.max(other.whole);
         self.places = self.places.max(other.places);
-        self.is_far |= other.is_far;
+        self.overflows_nanos |= other.overflows_nanos;
     }
 
     /// Returns true if the column is text only for lack of values that tell another type.
@@ -147,7 +147,7 @@ impl Values {
     }
 
     fn measure_time(&mut self, time_ns: i128) {
-        self.is_far |= i64::try_from(time_ns).is_err();
+        self.overflows_nanos |= i64::try_from(time_ns).is_err();
         if time_ns % 1_000 != 0 {
             self.places = MICRO_PLACES + 1;
         }
@@ -173,7 +173,9 @@ impl Values {
             Kind::Float => DataType::Float64,
             Kind::Date => DataType::Date32,
             // No unit holds both the year and the last digits.
-            Kind::Timestamp | Kind::ZonedTimestamp if self.is_far && self.places > MICRO_PLACES => {
+            Kind::Timestamp | Kind::ZonedTimestamp
+                if self.overflows_nanos && self.places > MICRO_PLACES =>
+            {
                 DataType::Utf8
             }
             Kind::Timestamp => DataType::Timestamp(unit, None),

@@ -10,7 +10,7 @@ use std::thread;
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::job::InputFormat;
 use vivat_shared::limits::CSV_HEADER_BYTES_MAX;
-use vivat_shared::reading::Reading;
+use vivat_shared::reading::{Reading, TableFormat};
 
 use super::{BadLine, is_cut_off, object, problem};
 use crate::error::{EngineError, InputProblem};
@@ -144,10 +144,36 @@ pub struct ColumnSearch<'t> {
     pub stopped: &'t dyn Fn() -> bool,
 }
 
+/// Finds the columns of each table of JSON among these files. Returns the indexes of a table's
+/// files with the header that the plan gives them, and nothing for other formats. `add` reads the
+/// file with an index, and is told whether that is the table's only file.
+///
+/// # Errors
+///
+/// Returns the first error of `add`.
+pub fn find_json_columns<'f, E>(
+    displays: impl Iterator<Item = &'f str>,
+    input: InputOptions<'_>,
+    table_of: impl Fn(&str) -> Option<u32>,
+    mut add: impl FnMut(&mut JsonTable, usize, bool) -> Result<(), E>,
+) -> Result<BTreeMap<Vec<usize>, Vec<u8>>, E> {
+    let mut headers = BTreeMap::new();
+    if !input.is_converted() || input.reading.table != TableFormat::JsonLines {
+        return Ok(headers);
+    }
+    for numbers in json_tables(displays, table_of) {
+        let mut table = JsonTable::default();
+        for &number in &numbers {
+            add(&mut table, number, numbers.len() == 1)?;
+        }
+        headers.extend(table.header().map(|header| (numbers, header)));
+    }
+    Ok(headers)
+}
+
 /// Groups the files' indexes by table. A file for which `table_of` returns `None` is a table of its
 /// own.
-#[must_use]
-pub fn json_tables<'f>(
+fn json_tables<'f>(
     displays: impl Iterator<Item = &'f str>,
     table_of: impl Fn(&str) -> Option<u32>,
 ) -> Vec<Vec<usize>> {
@@ -198,8 +224,7 @@ impl JsonTable {
 
     /// Returns the header that the plan gives to all files of the table. Returns `None` if there
     /// are no columns, or too many for a plan: each file is then planned separately.
-    #[must_use]
-    pub fn header(&self) -> Option<Vec<u8>> {
+    fn header(&self) -> Option<Vec<u8>> {
         header_of(&self.0.names)
             .ok()
             .filter(|_| !self.0.names.is_empty())

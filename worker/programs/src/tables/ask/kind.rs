@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use vivat_engine::scalar::{MONTHS, WEEKDAYS};
 use vivat_mapreduce::{CounterSet, CsvFields, PassedOver};
 
 use super::time::{is_ambiguous, sorted_text};
@@ -203,27 +204,6 @@ pub(crate) fn doubt(text: &[u8]) -> Cow<'static, str> {
 
 /// Recognises `3/4/2026`, `03-04-2026`, `March 3rd, 2026` and `8:05 PM`.
 fn is_like_time(text: &[u8]) -> bool {
-    const NAMES: [&str; 19] = [
-        "january",
-        "february",
-        "march",
-        "april",
-        "may",
-        "june",
-        "july",
-        "august",
-        "september",
-        "october",
-        "november",
-        "december",
-        "monday",
-        "tuesday",
-        "wednesday",
-        "thursday",
-        "friday",
-        "saturday",
-        "sunday",
-    ];
     if is_ambiguous(text) || has_form(text, b"00-00-0000") {
         return true;
     }
@@ -238,7 +218,8 @@ fn is_like_time(text: &[u8]) -> bool {
             let start = name.as_bytes().get(..word.len());
             start.is_some_and(|start| start.eq_ignore_ascii_case(word))
         };
-        let is_name = (3..=9).contains(&word.len()) && NAMES.into_iter().any(begins);
+        let is_name =
+            (3..=9).contains(&word.len()) && MONTHS.into_iter().chain(WEEKDAYS).any(begins);
         if is_name || (is_among(word, &["am", "pm"]) && text.contains(&b':')) {
             is_named = true;
         } else if !is_among(word, &["st", "nd", "rd", "th", "utc", "gmt"]) {
