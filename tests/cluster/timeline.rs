@@ -1,10 +1,10 @@
 //! The timeline has every attempt, with the time that it really ran.
 
 use std::collections::BTreeSet;
-use std::fs;
 
 use serde_json::Value;
 
+use crate::each::write;
 use crate::harness::{Cluster, Extras, Shape, Ui, parse};
 
 /// Each map takes at least a second.
@@ -19,13 +19,12 @@ fn is_done(row: &&Value) -> bool {
 }
 
 fn write_inputs(cluster: &Cluster) {
-    fs::create_dir(cluster.path("in")).unwrap();
     for number in 0..10 {
-        fs::write(
-            cluster.path(&format!("in/{number}.txt")),
+        write(
+            cluster.dir(),
+            &format!("in/{number}.txt"),
             format!("{number}\n"),
-        )
-        .unwrap();
+        );
     }
 }
 
