@@ -356,7 +356,7 @@ fn fail(
     job.counts.failed += 1;
     // If another worker has the input or may return with it, the failure counts as a loss. A job
     // can't wait for ever this way, because losses are limited too.
-    let (fate, failures_max) = if may_be_read {
+    let (loss, failures_max) = if may_be_read {
         (AttemptLoss::Moved, LOSSES_MAX)
     } else {
         (AttemptLoss::Failed, job.spec.attempts_max)
@@ -366,7 +366,7 @@ fn fail(
         .active_mut()
         .and_then(|active| active.table_mut(task))
         .map_or(0, |table| {
-            table.record_loss(task.index, number, worker.worker, fate)
+            table.record_loss(task.index, number, worker.worker, loss)
         });
     if failure.cause.is_final() || failures >= failures_max {
         let failure = JobFailure {
@@ -523,7 +523,7 @@ fn stop(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch) {
     let lost = Lost {
         attempt,
         worker,
-        fate: None,
+        loss: None,
     };
     if !charge_loss(context, lost) && idle {
         let task = attempt.task;

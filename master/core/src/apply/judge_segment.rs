@@ -119,7 +119,7 @@ fn move_reader(
     let lost = Lost {
         attempt,
         worker: reader.worker,
-        fate: Some(AttemptLoss::Moved),
+        loss: Some(AttemptLoss::Moved),
     };
     if !charge_loss(context, lost) && idle {
         context.events.push(Event::TaskIdle { task });

@@ -82,7 +82,7 @@ impl AttemptLoss {
 struct LostAttempt {
     number: u16,
     worker: WorkerId,
-    fate: AttemptLoss,
+    loss: AttemptLoss,
 }
 
 /// Tasks of one kind in one round.
@@ -285,7 +285,7 @@ impl TaskTable {
             .get(&index)
             .into_iter()
             .flatten()
-            .filter(|attempt| attempt.fate.blames_worker())
+            .filter(|attempt| attempt.loss.blames_worker())
             .map(|attempt| attempt.worker)
     }
 
@@ -476,7 +476,7 @@ impl TaskTable {
         index: u32,
         number: u16,
         worker: WorkerId,
-        fate: AttemptLoss,
+        loss: AttemptLoss,
     ) -> u8 {
         self.lost_attempts
             .entry(index)
@@ -484,9 +484,9 @@ impl TaskTable {
             .push(LostAttempt {
                 number,
                 worker,
-                fate,
+                loss,
             });
-        match fate {
+        match loss {
             AttemptLoss::Failed => bump(&mut self.failures, index),
             AttemptLoss::Crashed => bump(&mut self.crashes, index),
             AttemptLoss::Lost | AttemptLoss::Moved => bump(&mut self.losses, index),
@@ -504,11 +504,11 @@ impl TaskTable {
         let lost = LostAttempt {
             number,
             worker,
-            fate: AttemptLoss::Lost,
+            loss: AttemptLoss::Lost,
         };
         let remembered = self.lost_attempts.get_mut(&index)?;
         let attempt = remembered.iter_mut().find(|known| **known == lost)?;
-        attempt.fate = AttemptLoss::Crashed;
+        attempt.loss = AttemptLoss::Crashed;
         let losses = &mut self.losses[index as usize];
         *losses = losses.saturating_sub(1);
         Some(bump(&mut self.crashes, index))

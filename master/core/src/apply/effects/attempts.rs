@@ -121,7 +121,7 @@ pub(in crate::apply) struct Lost {
     pub attempt: AttemptId,
     pub worker: WorkerEpoch,
     /// Why the attempt ended; `None` if it had already ended, or was stopped.
-    pub fate: Option<AttemptLoss>,
+    pub loss: Option<AttemptLoss>,
 }
 
 /// Counts a loss of a task. If the task reaches the limit, fails its job and returns true.
@@ -134,8 +134,8 @@ pub(in crate::apply) fn charge_loss(context: &mut Context<'_>, lost: Lost) -> bo
     let Some(table) = table else {
         return true;
     };
-    let losses = match lost.fate {
-        Some(fate) => table.record_loss(task.index, number, lost.worker.worker, fate),
+    let losses = match lost.loss {
+        Some(loss) => table.record_loss(task.index, number, lost.worker.worker, loss),
         None => table.count_loss(task.index),
     };
     if losses < LOSSES_MAX {
@@ -201,7 +201,7 @@ pub(in crate::apply) fn lose_map(
     let lost = Lost {
         attempt: map,
         worker: holder,
-        fate: None,
+        loss: None,
     };
     if !charge_loss(context, lost) {
         context.events.push(Event::TaskIdle { task: map.task });

@@ -235,7 +235,7 @@ fn lose_reduce(context: &mut Context<'_>, job: JobId, partition: u32, holder: Wo
     let lost = Lost {
         attempt,
         worker: holder,
-        fate: None,
+        loss: None,
     };
     if !charge_loss(context, lost) {
         context.events.push(Event::TaskIdle { task: attempt.task });

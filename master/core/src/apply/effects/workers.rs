@@ -45,14 +45,14 @@ pub(in crate::apply) fn expire(
     });
     let running: Vec<AttemptId> = running.into_iter().collect();
     for attempts in running.chunk_by(|one, next| one.task == next.task) {
-        let fate = match attempts.iter().any(|attempt| crashed.contains(attempt)) {
+        let loss = match attempts.iter().any(|attempt| crashed.contains(attempt)) {
             true => AttemptLoss::Crashed,
             false => AttemptLoss::Lost,
         };
         // A lone worker may have had both attempts of a task. Count the loss only once.
-        let fates = std::iter::once(Some(fate)).chain(std::iter::repeat(None));
-        for (attempt, fate) in attempts.iter().zip(fates) {
-            lose_attempt(context, *attempt, worker, fate);
+        let losses = std::iter::once(Some(loss)).chain(std::iter::repeat(None));
+        for (attempt, loss) in attempts.iter().zip(losses) {
+            lose_attempt(context, *attempt, worker, loss);
         }
     }
     let jobs: Vec<JobId> = context.state.active.iter().copied().collect();
@@ -144,13 +144,13 @@ fn forget_outputs(state: &mut State, worker: WorkerId) {
     }
 }
 
-/// Takes an attempt from a lost worker. `fate` is charged to its task; `None` if the loss of that
+/// Takes an attempt from a lost worker. `loss` is charged to its task; `None` if the loss of that
 /// worker was charged already.
 fn lose_attempt(
     context: &mut Context<'_>,
     attempt: AttemptId,
     worker: WorkerEpoch,
-    fate: Option<AttemptLoss>,
+    loss: Option<AttemptLoss>,
 ) {
     if attempt.task.kind == TaskKind::Notify {
         context
@@ -175,14 +175,14 @@ fn lose_attempt(
     }
     let revoked = Event::AttemptRevoked { attempt, worker };
     context.events.push(revoked);
-    let ended = match fate {
+    let ended = match loss {
         None => false,
         Some(AttemptLoss::Crashed) => charge_crash(context, attempt, worker),
         Some(AttemptLoss::Failed | AttemptLoss::Lost | AttemptLoss::Moved) => {
             let lost = Lost {
                 attempt,
                 worker,
-                fate,
+                loss,
             };
             charge_loss(context, lost)
         }
