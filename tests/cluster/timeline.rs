@@ -103,8 +103,9 @@ fn attempt_that_its_backup_overtook_is_shown_as_killed() {
         slots: 1,
     });
     write_inputs(&cluster);
+    // The first map begins at once. The first attempt of a later one may be handed back unstarted.
     let mapper =
-        format!("{MAPPER}; case $mapreduce_task_attempt_id in *map-9.1) sleep 1000;; esac");
+        format!("{MAPPER}; case $mapreduce_task_attempt_id in *map-0.1) sleep 1000;; esac");
     let job = cluster.submit_line(&[
         "submit",
         "exec",
@@ -118,8 +119,8 @@ fn attempt_that_its_backup_overtook_is_shown_as_killed() {
 
     let rows = timeline(&cluster, &job);
     assert_eq!(rows.len() as u64, ended.attempts("started"), "{rows:#?}");
-    let is_last_map = |row: &&Value| row["task"].as_str().unwrap().ends_with("map-9");
-    let attempts: Vec<&Value> = rows.iter().filter(is_last_map).collect();
+    let is_first_map = |row: &&Value| row["task"].as_str().unwrap().ends_with("map-0");
+    let attempts: Vec<&Value> = rows.iter().filter(is_first_map).collect();
     assert_eq!(attempts[0]["result"], "killed", "{attempts:#?}");
     assert_eq!(attempts.into_iter().filter(is_done).count(), 1);
 }
