@@ -92,21 +92,21 @@ impl World {
             key: format!("key-{at}"),
             spec,
             job: None,
-            repeats: self.faulty && self.ground.dice.chance(REPEATS),
-            cancels: self.faulty && self.ground.dice.chance(CANCELS),
-            cancels_late: self.ground.dice.chance(500),
+            repeats: self.faulty && self.env.dice.chance(REPEATS),
+            cancels: self.faulty && self.env.dice.chance(CANCELS),
+            cancels_late: self.env.dice.chance(500),
             cancel_answered: false,
-            retries: self.ground.dice.chance(RETRIES),
-            lonely: self.ground.dice.chance(LONELY),
+            retries: self.env.dice.chance(RETRIES),
+            lonely: self.env.dice.chance(LONELY),
             calls: Vec::new(),
-            target: self.ground.dice.index(self.masters.len()),
+            target: self.env.dice.index(self.masters.len()),
         };
         self.submissions.push(submission);
         self.client_timer(delay_ms, at, ClientTimer::Submit);
     }
 
     fn client_timer(&mut self, delay_ms: u64, submission: SubmissionAt, timer: ClientTimer) {
-        self.ground
+        self.env
             .after(delay_ms, Event::Client { submission, timer });
     }
 
@@ -156,7 +156,7 @@ impl World {
                 self.ask(at, Asked::Retry, Request::Retry { key, job });
             }
             Some(_) | None => {
-                let delay_ms = self.ground.dice.within(500..=4_000);
+                let delay_ms = self.env.dice.within(500..=4_000);
                 self.client_timer(delay_ms, at, ClientTimer::Retry);
             }
         }
@@ -170,7 +170,7 @@ impl World {
         let master = submission.target;
         self.client_timer(CALL_TIMEOUT_MS, at, ClientTimer::Timeout { call });
         let from = Caller::Client(at);
-        self.ground.send(Message::Request {
+        self.env.send(Message::Request {
             call,
             from,
             master,
@@ -192,7 +192,7 @@ impl World {
             // The next request for the state is already scheduled.
             Asked::Status => return,
         };
-        let pause_ms = self.ground.dice.within(20..=150);
+        let pause_ms = self.env.dice.within(20..=150);
         self.client_timer(pause_ms, at, again);
     }
 
@@ -253,14 +253,14 @@ impl World {
         }
         submission.job = Some(job);
         let (repeats, cancels) = (submission.repeats, submission.cancels);
-        self.ground.say(|| format!("submission {at} is {job}"));
+        self.env.say(|| format!("submission {at} is {job}"));
         if repeats {
-            self.ground.note(Fact::SubmissionRepeated);
-            let delay_ms = self.ground.dice.within(10..=20_000);
+            self.env.note(Fact::SubmissionRepeated);
+            let delay_ms = self.env.dice.within(10..=20_000);
             self.client_timer(delay_ms, at, ClientTimer::Submit);
         }
         if cancels {
-            let delay_ms = self.ground.dice.within(1..=12_000);
+            let delay_ms = self.env.dice.within(1..=12_000);
             self.client_timer(delay_ms, at, ClientTimer::Cancel);
         }
         self.client_timer(STATUS_MS, at, ClientTimer::Status);
@@ -278,7 +278,7 @@ impl World {
         };
         submission.retries = false;
         match body {
-            Response::Done => self.ground.note(Fact::JobRetried),
+            Response::Done => self.env.note(Fact::JobRetried),
             Response::Refused(
                 Rejection::NotRetryable { .. }
                 | Rejection::DatasetExists { .. }
@@ -297,7 +297,7 @@ impl World {
         let won = match body {
             Response::Done => true,
             Response::Refused(Rejection::TooLate(_)) => {
-                self.ground.note(Fact::CancelTooLate);
+                self.env.note(Fact::CancelTooLate);
                 false
             }
             Response::Refused(_)
@@ -323,11 +323,11 @@ impl World {
         self.calls += 1;
         let call = CallId(self.calls);
         self.operator.calls.push((call, worker, draining));
-        let master = self.ground.dice.index(self.masters.len());
-        self.ground
+        let master = self.env.dice.index(self.masters.len());
+        self.env
             .after(CALL_TIMEOUT_MS, Event::OperatorTimeout { call });
         let body = Request::Drain { worker, draining };
-        self.ground.send(Message::Request {
+        self.env.send(Message::Request {
             call,
             from: Caller::Operator,
             master,

@@ -11,10 +11,10 @@
 //! whole clusters can.
 
 mod client;
+mod environment;
 mod event;
 mod evidence;
 mod faults;
-mod ground;
 mod jobs;
 mod leader;
 mod master;

@@ -64,15 +64,13 @@ impl World {
             Condition::Up | Condition::Down => None,
             // At least 1 ms, because an event without a delay would repeat in a busy
             // loop.
-            Condition::Frozen { until_ms } => {
-                Some(until_ms.saturating_sub(self.ground.now_ms).max(1))
-            }
+            Condition::Frozen { until_ms } => Some(until_ms.saturating_sub(self.env.now_ms).max(1)),
         }
     }
 
     /// Returns what a master's wall clock shows, in milliseconds since 1970.
     pub fn wall_clock_ms(&self, at: MasterAt) -> u64 {
-        let now_ms = i64::try_from(self.ground.now_ms).unwrap_or(i64::MAX);
+        let now_ms = i64::try_from(self.env.now_ms).unwrap_or(i64::MAX);
         let shown = EPOCH_MS + now_ms + self.masters[at].clock_off_ms;
         u64::try_from(shown).unwrap_or(0)
     }
@@ -80,7 +78,7 @@ impl World {
     /// Returns the cluster's age according to a master's monotonic clock, as a leader
     /// in this term sees it.
     pub fn age_ms(&mut self, at: MasterAt, term: u64) -> u64 {
-        let monotonic_ms = self.ground.now_ms;
+        let monotonic_ms = self.env.now_ms;
         let Master { state, age, .. } = &mut self.masters[at];
         age.read(term, state.age_ms(), monotonic_ms)
     }
@@ -92,16 +90,16 @@ impl World {
             return;
         }
         self.masters[at].applies = true;
-        let lags = self.faulty && self.ground.dice.chance(20);
+        let lags = self.faulty && self.env.dice.chance(20);
         let delay_ms = if lags {
-            self.ground.note(Fact::ReplicaLagged);
-            self.ground.dice.within(500..=4_000)
+            self.env.note(Fact::ReplicaLagged);
+            self.env.dice.within(500..=4_000)
         } else if self.raft.leader == Some(at) {
-            self.ground.dice.within(0..=2)
+            self.env.dice.within(0..=2)
         } else {
-            self.ground.dice.within(1..=200)
+            self.env.dice.within(1..=200)
         };
-        self.ground.after(delay_ms, Event::Apply { master: at });
+        self.env.after(delay_ms, Event::Apply { master: at });
     }
 
     pub fn on_apply(&mut self, at: MasterAt) {
@@ -111,7 +109,7 @@ impl World {
         }
         if let Some(delay_ms) = self.frozen_for_ms(at) {
             self.masters[at].applies = true;
-            self.ground.after(delay_ms, Event::Apply { master: at });
+            self.env.after(delay_ms, Event::Apply { master: at });
             return;
         }
         loop {
@@ -140,13 +138,12 @@ impl World {
         if self.masters[at].condition == Condition::Down {
             return;
         }
-        self.ground.note(Fact::SnapshotTaken);
+        self.env.note(Fact::SnapshotTaken);
         let state = &self.masters[at].state;
         self.oracle.compare_whole(at, state);
         self.masters[at].snapshot = Some(snapshot::encode(state));
         let index = self.masters[at].state.applied_index();
-        self.ground
-            .say(|| format!("seat {at}: snapshot at {index}"));
+        self.env.say(|| format!("seat {at}: snapshot at {index}"));
     }
 
     /// Replaces the state of a replica that fell behind with another replica's
@@ -162,7 +159,7 @@ impl World {
         let bytes = self.masters[from].snapshot.clone();
         self.masters[to].snapshot = bytes;
         self.restore_replica(to);
-        self.ground.note(Fact::SnapshotInstalled);
+        self.env.note(Fact::SnapshotInstalled);
         self.apply_soon(to);
     }
 
@@ -171,7 +168,7 @@ impl World {
         self.masters[at].state = match decoded {
             None => State::new(),
             Some(Ok(state)) => {
-                self.ground.note(Fact::ReplicaRestored);
+                self.env.note(Fact::ReplicaRestored);
                 state
             }
             Some(Err(error)) => {
@@ -181,7 +178,7 @@ impl World {
             }
         };
         let index = self.masters[at].state.applied_index();
-        self.ground.say(|| format!("seat {at}: state of {index}"));
+        self.env.say(|| format!("seat {at}: state of {index}"));
         if index > 0 {
             self.oracle.compare(index, at, &self.masters[at].state);
         }
@@ -192,20 +189,20 @@ impl World {
         if self.masters[at].condition == Condition::Down {
             return;
         }
-        self.ground.say(|| format!("seat {at} killed"));
+        self.env.say(|| format!("seat {at} killed"));
         self.masters[at].leader = None;
         self.masters[at].age = AgeClock::default();
         self.masters[at].condition = Condition::Down;
         if self.raft.leader == Some(at) {
-            self.ground.note(Fact::LeaderKilled);
+            self.env.note(Fact::LeaderKilled);
             if self.oracle.is_some_round_closing() {
-                self.ground.note(Fact::LeaderDiedInClose);
+                self.env.note(Fact::LeaderDiedInClose);
             }
             self.end_term();
         } else {
-            self.ground.note(Fact::ReplicaKilled);
+            self.env.note(Fact::ReplicaKilled);
         }
-        self.ground
+        self.env
             .after(return_ms, Event::MasterReturns { master: at });
     }
 
@@ -213,25 +210,24 @@ impl World {
         if !self.is_up(at) {
             return;
         }
-        self.ground.say(|| format!("seat {at} frozen for {for_ms}"));
+        self.env.say(|| format!("seat {at} frozen for {for_ms}"));
         self.masters[at].condition = Condition::Frozen {
-            until_ms: self.ground.now_ms + for_ms,
+            until_ms: self.env.now_ms + for_ms,
         };
         // A short freeze ends before the other masters notice it.
         if self.raft.leader == Some(at) {
-            self.ground.note(Fact::LeaderFrozen);
-            if for_ms > 500 && self.ground.dice.chance(800) {
+            self.env.note(Fact::LeaderFrozen);
+            if for_ms > 500 && self.env.dice.chance(800) {
                 self.end_term();
             }
         }
-        self.ground
-            .after(for_ms, Event::MasterReturns { master: at });
+        self.env.after(for_ms, Event::MasterReturns { master: at });
     }
 
     pub fn on_master_returns(&mut self, at: MasterAt) {
         match self.masters[at].condition {
             Condition::Up => return,
-            Condition::Frozen { until_ms } if until_ms > self.ground.now_ms => return,
+            Condition::Frozen { until_ms } if until_ms > self.env.now_ms => return,
             Condition::Frozen { .. } => {
                 self.masters[at].condition = Condition::Up;
                 self.learn_that_it_is_over(at);
@@ -241,7 +237,7 @@ impl World {
                 self.restore_replica(at);
             }
         }
-        self.ground.say(|| format!("seat {at} is back"));
+        self.env.say(|| format!("seat {at} is back"));
         self.apply_soon(at);
     }
 }

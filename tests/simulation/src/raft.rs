@@ -67,7 +67,7 @@ impl World {
     pub fn propose(&mut self, origin: Origin, commands: Vec<Command>) {
         let append = Append {
             origin,
-            sent_at_ms: self.ground.now_ms,
+            sent_at_ms: self.env.now_ms,
             proposal: Proposal {
                 proposed_at_ms: self.wall_clock_ms(origin.master),
                 term: origin.term,
@@ -84,7 +84,7 @@ impl World {
             .iter()
             .any(|command| matches!(command, Command::ExpireWorker { .. }));
         let more = if expires && self.faulty { 150 } else { 0 };
-        let bad = self.ground.dice.chance(self.ground.weather.log + more);
+        let bad = self.env.dice.chance(self.env.fault_rates.log + more);
         if !leads {
             self.propose_deposed(append, bad);
             return;
@@ -93,18 +93,18 @@ impl World {
             self.take(append);
             return;
         }
-        match self.ground.dice.below(if expires { 8 } else { 4 }) {
+        match self.env.dice.below(if expires { 8 } else { 4 }) {
             0 => {
-                self.ground.note(Fact::ProposalLost);
-                self.ground.say(|| format!("proposal lost: {append:?}"));
+                self.env.note(Fact::ProposalLost);
+                self.env.say(|| format!("proposal lost: {append:?}"));
             }
             1 => {
-                self.ground.note(Fact::ProposalRepeated);
+                self.env.note(Fact::ProposalRepeated);
                 self.stray(append.clone());
                 self.take(append);
             }
             _ => {
-                self.ground.note(Fact::ProposalDelayed);
+                self.env.note(Fact::ProposalDelayed);
                 self.stray(append);
             }
         }
@@ -123,14 +123,14 @@ impl World {
             ticket,
             ..
         } = append.origin;
-        let delay_ms = self.ground.dice.within(1..=20);
+        let delay_ms = self.env.dice.within(1..=20);
         let timer = LeaderTimer::Refused { ticket };
         self.leader_timer(delay_ms, master, opening, timer);
     }
 
     fn stray(&mut self, append: Append) {
-        let delay_ms = self.ground.dice.within(50..=9_000);
-        self.ground.after(delay_ms, Event::Stray(append));
+        let delay_ms = self.env.dice.within(50..=9_000);
+        self.env.after(delay_ms, Event::Stray(append));
     }
 
     /// Delivers a delayed proposal to the current leader.
@@ -140,41 +140,37 @@ impl World {
             return;
         }
         if append.origin.term != self.raft.term {
-            self.ground.note(Fact::ProposalOfDeposedCommitted);
+            self.env.note(Fact::ProposalOfDeposedCommitted);
             let expires = |command: &Command| matches!(command, Command::ExpireWorker { .. });
             if append.proposal.commands.iter().any(expires) {
-                self.ground.note(Fact::ExpiryOfDeposedCommitted);
+                self.env.note(Fact::ExpiryOfDeposedCommitted);
             }
         }
         self.take(append);
     }
 
     fn take(&mut self, append: Append) {
-        let slow = self.ground.dice.chance(self.ground.weather.slowness);
-        let latency_ms = self
-            .ground
-            .dice
-            .within(if slow { 50..=700 } else { 1..=12 });
+        let slow = self.env.dice.chance(self.env.fault_rates.slowness);
+        let latency_ms = self.env.dice.within(if slow { 50..=700 } else { 1..=12 });
         let after_last = self.raft.in_flight.back().map_or(0, |(due_ms, _)| *due_ms);
-        let due_ms = (self.ground.now_ms + latency_ms).max(after_last);
+        let due_ms = (self.env.now_ms + latency_ms).max(after_last);
         self.raft.in_flight.push_back((due_ms, append));
-        if self.faulty && self.ground.dice.chance(10) {
+        if self.faulty && self.env.dice.chance(10) {
             // The leader is deposed while the entry is in flight, or right after.
-            let delay_ms = self.ground.dice.below(latency_ms + 3);
-            self.ground.after(delay_ms, Event::Depose);
+            let delay_ms = self.env.dice.below(latency_ms + 3);
+            self.env.after(delay_ms, Event::Depose);
         }
-        self.ground
-            .after(due_ms - self.ground.now_ms, Event::Commit);
+        self.env.after(due_ms - self.env.now_ms, Event::Commit);
     }
 
     pub fn on_commit(&mut self) {
-        if self.raft.leader.is_none() || self.ground.now_ms < self.raft.silent_until_ms {
+        if self.raft.leader.is_none() || self.env.now_ms < self.raft.silent_until_ms {
             // Entries in flight wait. Another `Commit` event follows when a majority
             // answers again.
             return;
         }
         while let Some((due_ms, _)) = self.raft.in_flight.front() {
-            if *due_ms > self.ground.now_ms {
+            if *due_ms > self.env.now_ms {
                 break;
             }
             if let Some((_, append)) = self.raft.in_flight.pop_front() {
@@ -188,7 +184,7 @@ impl World {
         self.raft.log.push(Entry { append });
         let index = self.raft.log.len() as u64;
         if let Some(entry) = self.raft.log.last() {
-            self.oracle.decide(&mut self.ground, index, entry);
+            self.oracle.decide(&mut self.env, index, entry);
         }
         for master in 0..self.masters.len() {
             self.apply_soon(master);
@@ -202,25 +198,25 @@ impl World {
             return;
         }
         let in_flight = std::mem::take(&mut self.raft.in_flight);
-        let kept = self.ground.dice.index(in_flight.len() + 1);
+        let kept = self.env.dice.index(in_flight.len() + 1);
         let cut = in_flight.len() - kept;
         self.raft
             .inherited
             .extend(in_flight.into_iter().take(kept).map(|(_, append)| append));
         if kept > 0 {
-            self.ground.note(Fact::EntriesKeptAtElection);
+            self.env.note(Fact::EntriesKeptAtElection);
         }
         if cut > 0 {
-            self.ground.note(Fact::EntriesCutAtElection);
+            self.env.note(Fact::EntriesCutAtElection);
         }
-        self.ground
+        self.env
             .say(|| format!("term over; in flight: {kept} kept, {cut} cut"));
-        let delay_ms = if self.faulty && self.ground.dice.chance(150) {
-            self.ground.dice.within(1_500..=6_000)
+        let delay_ms = if self.faulty && self.env.dice.chance(150) {
+            self.env.dice.within(1_500..=6_000)
         } else {
-            self.ground.dice.within(200..=900)
+            self.env.dice.within(200..=900)
         };
-        self.ground.after(delay_ms, Event::Elect);
+        self.env.after(delay_ms, Event::Elect);
     }
 
     pub fn on_elect(&mut self) {
@@ -232,16 +228,15 @@ impl World {
             .collect();
         // Without a majority of masters there is no election.
         if up.len() * 2 <= self.masters.len() {
-            self.ground.after(200, Event::Elect);
+            self.env.after(200, Event::Elect);
             return;
         }
-        let elected = up[self.ground.dice.index(up.len())];
-        self.raft.term += 1 + self.ground.dice.below(2);
+        let elected = up[self.env.dice.index(up.len())];
+        self.raft.term += 1 + self.env.dice.below(2);
         self.raft.leader = Some(elected);
         self.raft.silent_until_ms = 0;
         let term = self.raft.term;
-        self.ground
-            .say(|| format!("seat {elected} leads term {term}"));
+        self.env.say(|| format!("seat {elected} leads term {term}"));
         for append in std::mem::take(&mut self.raft.inherited) {
             self.decide(Some(append));
         }

@@ -120,7 +120,7 @@ impl World {
     /// removed.
     pub fn add_upload(&mut self, delay_ms: u64) {
         let number = self.uploads.len();
-        let dice = &mut self.ground.dice;
+        let dice = &mut self.env.dice;
         let may_vanish = number > 0;
         let blocks = usize::try_from(DATASET_BLOCKS).unwrap_or(0);
         let upload = Upload {
@@ -141,7 +141,7 @@ impl World {
     }
 
     fn upload_timer(&mut self, delay_ms: u64, upload: usize, timer: UploadTimer) {
-        self.ground.after(delay_ms, Event::Upload { upload, timer });
+        self.env.after(delay_ms, Event::Upload { upload, timer });
     }
 
     pub fn on_upload_timer(&mut self, at: usize, timer: UploadTimer) {
@@ -158,7 +158,7 @@ impl World {
         if upload.breaks_off_after == Some(upload.blocks.len()) && upload.dataset.is_some() {
             upload.progress = Progress::Over;
             upload.call = None;
-            self.ground.note(Fact::UploadBrokenOff);
+            self.env.note(Fact::UploadBrokenOff);
             return;
         }
         self.calls += 1;
@@ -167,7 +167,7 @@ impl World {
         let (body, master) = (upload.request(), upload.target);
         self.upload_timer(CALL_TIMEOUT_MS, at, UploadTimer::Timeout { call });
         let from = Caller::Upload(at);
-        self.ground.send(Message::Request {
+        self.env.send(Message::Request {
             call,
             from,
             master,
@@ -182,7 +182,7 @@ impl World {
             return;
         }
         upload.call = None;
-        let mut pause_ms = self.ground.dice.within(1..=60);
+        let mut pause_ms = self.env.dice.within(1..=60);
         match body {
             Response::Dataset {
                 dataset, sealed, ..
@@ -226,11 +226,11 @@ impl World {
         } else {
             Progress::Sealed
         };
-        self.ground.note(Fact::DatasetSealed);
+        self.env.note(Fact::DatasetSealed);
         let (blocks, stays) = (upload.blocks.clone(), !upload.removes);
         self.oracle.sealed(dataset, &blocks, stays);
         if !stays {
-            let delay_ms = self.ground.dice.within(1_000..=20_000);
+            let delay_ms = self.env.dice.within(1_000..=20_000);
             self.upload_timer(delay_ms, at, UploadTimer::Next);
         }
     }
@@ -251,7 +251,7 @@ impl World {
         } else if is_over {
             // The leader abandoned the dataset meanwhile, or a block lost all its
             // copies before the dataset was sealed.
-            self.ground.note(Fact::UploadBegunAnew);
+            self.env.note(Fact::UploadBegunAnew);
             upload.begin_anew();
         } else if !removing || !matches!(rejection, Rejection::DatasetInUse { .. }) {
             let detail = format!("upload {at} was refused: {rejection}");
@@ -269,7 +269,7 @@ impl World {
         let summary = block(BlockId { dataset, index });
         let mut workers = Vec::new();
         for hop in hops {
-            let breaks = self.faulty && self.ground.dice.chance(100);
+            let breaks = self.faulty && self.env.dice.chance(100);
             let machine = self.machine_of(*hop).filter(|on| self.answers(*on));
             match machine.filter(|_| !breaks) {
                 Some(machine) => {
@@ -282,7 +282,7 @@ impl World {
             }
         }
         if workers.is_empty() {
-            self.ground.note(Fact::PipelineDied);
+            self.env.note(Fact::PipelineDied);
             return;
         }
         self.uploads[at].written = Some(ReplicatedBlock { summary, workers });

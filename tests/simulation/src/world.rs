@@ -6,9 +6,9 @@ use vivat_core::limits::RETURN_WAIT_MS;
 use vivat_shared::ids::WorkerId;
 
 use crate::client::{Operator, Submission};
+use crate::environment::Environment;
 use crate::event::{Caller, Event, Message, OpenCall};
 use crate::evidence::{Evidence, Fact};
-use crate::ground::Ground;
 use crate::jobs;
 use crate::master::Master;
 use crate::oracle::{Disks, Oracle, Violation};
@@ -50,7 +50,7 @@ pub struct Run {
 /// The state of a simulation.
 #[derive(Debug)]
 pub struct World {
-    pub ground: Ground,
+    pub env: Environment,
     pub raft: Raft,
     pub masters: Vec<Master>,
     pub machines: Vec<Machine>,
@@ -77,7 +77,7 @@ pub struct World {
 impl World {
     fn new(seed: u64, traced: bool) -> Self {
         let mut world = Self {
-            ground: Ground::new(seed, traced),
+            env: Environment::new(seed, traced),
             raft: Raft::default(),
             masters: (0..MASTERS).map(|_| Master::default()).collect(),
             machines: Vec::new(),
@@ -100,32 +100,32 @@ impl World {
             ended_at_ms: None,
             looks_at_ms: 0,
         };
-        let machines = world.ground.dice.within(2..=4);
+        let machines = world.env.dice.within(2..=4);
         for _ in 0..machines {
-            let slots = u32::try_from(world.ground.dice.within(1..=2)).unwrap_or(1);
+            let slots = u32::try_from(world.env.dice.within(1..=2)).unwrap_or(1);
             let at = world.machines.len();
             world.machines.push(Machine::new(at, slots));
             world.start_machine(at);
         }
-        let faults_ms = world.ground.dice.within(FAULTS_MS);
-        for number in 0..world.ground.dice.index(6) + 3 {
-            let spec = jobs::draw(&mut world.ground.dice, number, world.level);
-            let delay_ms = world.ground.dice.below(faults_ms * 9 / 10);
+        let faults_ms = world.env.dice.within(FAULTS_MS);
+        for number in 0..world.env.dice.index(6) + 3 {
+            let spec = jobs::draw(&mut world.env.dice, number, world.level);
+            let delay_ms = world.env.dice.below(faults_ms * 9 / 10);
             world.add_submission(spec, delay_ms);
         }
-        for number in 0..world.ground.dice.index(3) + 1 {
+        for number in 0..world.env.dice.index(3) + 1 {
             let latest_ms = if number == 0 {
                 5_000
             } else {
                 faults_ms * 9 / 10
             };
-            let delay_ms = world.ground.dice.below(latest_ms);
+            let delay_ms = world.env.dice.below(latest_ms);
             world.add_upload(delay_ms);
         }
-        world.ground.weather = world.draw_weather();
-        world.ground.after(0, Event::Elect);
-        world.ground.after(1_000, Event::Fault);
-        world.ground.after(faults_ms, Event::Heal);
+        world.env.fault_rates = world.draw_fault_rates();
+        world.env.after(0, Event::Elect);
+        world.env.after(1_000, Event::Fault);
+        world.env.after(faults_ms, Event::Heal);
         world
     }
 
@@ -135,7 +135,7 @@ impl World {
         let mut events = 0_u64;
         while world.oracle.violation().is_none() {
             events += 1;
-            let Some(event) = world.ground.next().filter(|_| events < EVENTS_MAX) else {
+            let Some(event) = world.env.next().filter(|_| events < EVENTS_MAX) else {
                 world
                     .oracle
                     .report(Violation::new("L1", "events without an end".to_owned()));
@@ -148,14 +148,14 @@ impl World {
         }
         let violation = world.oracle.violation().cloned();
         if let Some(violation) = &violation {
-            world.ground.say(|| format!("{violation:?}"));
+            world.env.say(|| format!("{violation:?}"));
         }
         Run {
             violation,
-            evidence: world.ground.evidence.clone(),
+            evidence: world.env.evidence.clone(),
             entries: world.raft.log.len() as u64,
-            took_ms: world.ground.now_ms,
-            trace: world.ground.into_trace(),
+            took_ms: world.env.now_ms,
+            trace: world.env.into_trace(),
         }
     }
 
@@ -202,11 +202,10 @@ impl World {
             } => None,
         };
         if let Some(wait_ms) = wait_ms {
-            self.ground
-                .after(wait_ms, Event::Message(Box::new(message)));
+            self.env.after(wait_ms, Event::Message(Box::new(message)));
             return;
         }
-        self.ground.say(|| format!("{message:?}"));
+        self.env.say(|| format!("{message:?}"));
         match message {
             Message::Request {
                 call,
@@ -261,7 +260,7 @@ impl World {
         if self.faulty {
             return false;
         }
-        if self.ground.now_ms > self.healed_at_ms + HEALING_MS {
+        if self.env.now_ms > self.healed_at_ms + HEALING_MS {
             let waiting = self.oracle.unfinished();
             let settled = self.submissions.iter().all(Submission::is_settled);
             let data = self.oracle.data_problem(&self.disks());
@@ -283,13 +282,13 @@ impl World {
             return false;
         }
         if self.last_at_ms.is_none() {
-            self.last_at_ms = Some(self.ground.now_ms);
+            self.last_at_ms = Some(self.env.now_ms);
             self.submit_last();
             return false;
         }
-        let ended_at_ms = *self.ended_at_ms.get_or_insert(self.ground.now_ms);
+        let ended_at_ms = *self.ended_at_ms.get_or_insert(self.env.now_ms);
         let holds = self.machines.iter().any(Machine::is_busy);
-        if holds && self.ground.now_ms < ended_at_ms + SETTLING_MS {
+        if holds && self.env.now_ms < ended_at_ms + SETTLING_MS {
             return false;
         }
         if holds {
@@ -297,18 +296,18 @@ impl World {
             self.oracle
                 .report(Violation::new("attempt accounting", detail));
         }
-        if self.ground.now_ms < self.looks_at_ms {
+        if self.env.now_ms < self.looks_at_ms {
             return false;
         }
-        self.looks_at_ms = self.ground.now_ms + LOOK_MS;
+        self.looks_at_ms = self.env.now_ms + LOOK_MS;
         // If the data is still wrong when the healing time is over, the check above
         // reports it.
         if self.oracle.data_problem(&self.disks()).is_some() {
             return false;
         }
         let last = self.submissions.last().and_then(|last| last.job);
-        self.oracle.finish(&mut self.ground, last);
-        if self.ground.evidence.count(Fact::JobSucceeded) == 0 {
+        self.oracle.finish(&mut self.env, last);
+        if self.env.evidence.count(Fact::JobSucceeded) == 0 {
             let detail = "not even the last job succeeded".to_owned();
             self.oracle.report(Violation::new("L1", detail));
         }

@@ -56,7 +56,7 @@ impl World {
                 true => Fact::PlanGrantedWithItsJob,
                 false => Fact::GrantRefused,
             };
-            self.ground.note(fact);
+            self.env.note(fact);
         }
         self.schedule(at);
     }

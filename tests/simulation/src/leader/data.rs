@@ -56,7 +56,7 @@ impl World {
     }
 
     pub(super) fn touch(&mut self, at: MasterAt, dataset: DatasetId) {
-        let now_ms = self.ground.now_ms;
+        let now_ms = self.env.now_ms;
         if let Some(leader) = self.masters[at].leader.as_mut() {
             leader.data.touched.insert(dataset, now_ms);
         }
@@ -64,7 +64,7 @@ impl World {
 
     /// Abandons datasets that nobody writes to any more, and orders copies of blocks.
     pub(super) fn do_data(&mut self, at: MasterAt) {
-        let now_ms = self.ground.now_ms;
+        let now_ms = self.env.now_ms;
         let master = &mut self.masters[at];
         let Some(leader) = master.leader.as_mut() else {
             return;
@@ -93,7 +93,7 @@ impl World {
             .map(|order| master.state.current_epoch(order.to))
             .collect();
         for (order, epoch) in orders.into_iter().zip(epochs) {
-            let delay_ms = self.ground.dice.within(10..=400);
+            let delay_ms = self.env.dice.within(10..=400);
             if let Some(epoch) = epoch {
                 let worker = WorkerEpoch {
                     worker: order.to,
@@ -104,7 +104,7 @@ impl World {
             }
         }
         if !idle.is_empty() {
-            self.ground.note(Fact::UploadGivenUp);
+            self.env.note(Fact::UploadGivenUp);
             self.submit(at, Purpose::Unawaited, idle);
         }
     }
@@ -116,7 +116,7 @@ impl World {
         let to = self.machine_of(order.to).filter(|on| self.answers(*on));
         let found = from.and_then(|from| self.machines[from].blocks.get(&id).copied());
         if let (Some(to), Some(found)) = (to, found) {
-            self.ground.note(Fact::BlockCopied);
+            self.env.note(Fact::BlockCopied);
             self.machines[to].blocks.insert(id, found);
             let blocks = vec![found];
             let add = DataCommand::AddReplicas { worker, blocks };

@@ -109,7 +109,7 @@ impl World {
         }
         if let Some(delay_ms) = self.frozen_for_ms(at) {
             let open = Event::Open { master: at, term };
-            self.ground.after(delay_ms, open);
+            self.env.after(delay_ms, open);
             return;
         }
         self.openings += 1;
@@ -117,7 +117,7 @@ impl World {
             term,
             opening: self.openings,
             open_since_ms: None,
-            ticked_at_ms: self.ground.now_ms,
+            ticked_at_ms: self.env.now_ms,
             sessions: Sessions::default(),
             queue: Vec::new(),
             flush_due: false,
@@ -141,7 +141,7 @@ impl World {
         let Some(mut leader) = self.masters[at].leader.take() else {
             return;
         };
-        self.ground
+        self.env
             .say(|| format!("seat {at}: leadership of term {} closed", leader.term));
         for call in leader.sessions.take_all_waiting() {
             self.answer(call, Response::NotLeader { hint: None });
@@ -157,7 +157,7 @@ impl World {
         if self.raft.leader == Some(at) && self.raft.term == term {
             return;
         }
-        let delay_ms = self.ground.dice.within(0..=600);
+        let delay_ms = self.env.dice.within(0..=600);
         self.leader_timer(delay_ms, at, opening, LeaderTimer::Closed);
     }
 
@@ -166,8 +166,8 @@ impl World {
         let Some(at) = self.raft.leader else {
             return;
         };
-        self.ground.note(Fact::LeaderDeposed);
-        self.ground.say(|| format!("seat {at} is cut off"));
+        self.env.note(Fact::LeaderDeposed);
+        self.env.say(|| format!("seat {at} is cut off"));
         self.end_term();
         self.learn_that_it_is_over(at);
     }
@@ -178,18 +178,18 @@ impl World {
         let Some(at) = self.raft.leader else {
             return;
         };
-        self.ground.note(Fact::LeaderSilenced);
-        self.ground
+        self.env.note(Fact::LeaderSilenced);
+        self.env
             .say(|| format!("no majority answers seat {at} for {for_ms}"));
-        self.raft.silent_until_ms = self.ground.now_ms + for_ms;
+        self.raft.silent_until_ms = self.env.now_ms + for_ms;
         if let Some(leader) = &self.masters[at].leader {
             let opening = leader.opening;
             self.leader_timer(for_ms.min(600), at, opening, LeaderTimer::Closed);
         }
-        self.ground.after(for_ms, Event::Commit);
+        self.env.after(for_ms, Event::Commit);
         let term = self.raft.term;
         let open = Event::Open { master: at, term };
-        self.ground.after(for_ms.max(650) + 5, open);
+        self.env.after(for_ms.max(650) + 5, open);
     }
 
     pub fn leader_timer(&mut self, delay_ms: u64, at: MasterAt, opening: u64, timer: LeaderTimer) {
@@ -198,12 +198,12 @@ impl World {
             opening,
             timer,
         };
-        self.ground.after(delay_ms, event);
+        self.env.after(delay_ms, event);
     }
 
     pub fn answer(&mut self, call: OpenCall, body: Response) {
         let (call, to) = (call.id, call.from);
-        self.ground.send(Message::Response { call, to, body });
+        self.env.send(Message::Response { call, to, body });
     }
 
     pub fn on_leader_timer(&mut self, at: MasterAt, opening: u64, timer: LeaderTimer) {
@@ -241,7 +241,7 @@ impl World {
         if !leader.flush_due {
             leader.flush_due = true;
             let opening = leader.opening;
-            let delay_ms = self.ground.dice.below(3);
+            let delay_ms = self.env.dice.below(3);
             self.leader_timer(delay_ms, at, opening, LeaderTimer::Flush);
         }
     }

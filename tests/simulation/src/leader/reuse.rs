@@ -17,7 +17,7 @@ const DROPS: u64 = 20;
 impl World {
     /// Copies segments between workers that answer, and proposes to move them.
     pub(super) fn hand_over(&mut self, at: MasterAt) {
-        let turn = usize::try_from(self.ground.now_ms / 7).unwrap_or(0);
+        let turn = usize::try_from(self.env.now_ms / 7).unwrap_or(0);
         for order in placement::handovers(&self.masters[at].state, &BTreeSet::new(), turn) {
             let (from, to, mut maps) = (order.from, order.to, order.maps);
             let ends = [from, to].map(|end| self.machine_of(end.worker));
@@ -31,7 +31,7 @@ impl World {
                 found.map(|segments| disk.insert(*map, segments)).is_some()
             });
             if !maps.is_empty() {
-                self.ground.note(Fact::SegmentsHandedOver);
+                self.env.note(Fact::SegmentsHandedOver);
                 let moved = Command::MoveSegments { from, to, maps };
                 self.submit(at, Purpose::Unawaited, vec![moved]);
             }
@@ -41,8 +41,8 @@ impl World {
     /// Drops kept tasks at random times, so that some retries find them and others do not.
     pub(super) fn drop_kept_tasks(&mut self, at: MasterAt) {
         for job in duties::kept_too_long(&self.masters[at].state, 0, 0) {
-            if !self.faulty || self.ground.dice.chance(DROPS) {
-                self.ground.note(Fact::KeptTasksDropped);
+            if !self.faulty || self.env.dice.chance(DROPS) {
+                self.env.note(Fact::KeptTasksDropped);
                 self.submit(at, Purpose::Unawaited, vec![Command::DropKeptTasks { job }]);
             }
         }

@@ -98,7 +98,7 @@ impl World {
     /// Renews a worker's lease. Returns false if the worker's epoch is no longer
     /// current.
     fn hear(&mut self, at: MasterAt, worker: WorkerEpoch) -> bool {
-        let now_ms = self.ground.now_ms;
+        let now_ms = self.env.now_ms;
         let current = self.masters[at].state.current_epoch(worker.worker) == Some(worker.epoch);
         let Some(leader) = self.masters[at].leader.as_mut() else {
             return false;
@@ -145,7 +145,7 @@ impl World {
         self.masters[at]
             .leader
             .as_ref()
-            .is_some_and(|leader| self.raft.confirms(at, leader.term, self.ground.now_ms))
+            .is_some_and(|leader| self.raft.confirms(at, leader.term, self.env.now_ms))
     }
 
     fn pull(&mut self, at: MasterAt, worker: WorkerEpoch, mut waiter: Waiter) {
@@ -178,7 +178,7 @@ impl World {
             return;
         }
         if !delivery.assignments.is_empty() {
-            self.ground.note(Fact::AttemptRedelivered);
+            self.env.note(Fact::AttemptRedelivered);
         }
         delivery.kill.extend(orders.0);
         delivery.take_back.extend(orders.1);
@@ -243,7 +243,7 @@ impl World {
         let liveness = leader.sessions.liveness();
         let state = &self.masters[at].state;
         if view::wait_reason(state, job, &liveness) == Some(WaitReason::NoWorkers) {
-            self.ground.note(Fact::JobWaitedForWorkers);
+            self.env.note(Fact::JobWaitedForWorkers);
         }
         let body = match view::job(state, job, &liveness) {
             Some(seen) => {

@@ -70,7 +70,7 @@ impl World {
                 let stale = match replies.pop() {
                     Some(Reply::Assigned(answers)) => {
                         if answers.iter().any(refused) {
-                            self.ground.note(Fact::GrantRefused);
+                            self.env.note(Fact::GrantRefused);
                         }
                         answers.iter().all(refused)
                     }
@@ -177,7 +177,7 @@ impl World {
     }
 
     fn opened(&mut self, at: MasterAt) {
-        let now_ms = self.ground.now_ms;
+        let now_ms = self.env.now_ms;
         let term = self.masters[at].leader.as_ref().map_or(0, |it| it.term);
         let age_ms = self.age_ms(at, term);
         let master = &mut self.masters[at];
@@ -192,13 +192,12 @@ impl World {
         }
         let (opening, term) = (leader.opening, leader.term);
         self.oracle.opened(at, term, now_ms);
-        self.ground
-            .say(|| format!("seat {at}: open in term {term}"));
+        self.env.say(|| format!("seat {at}: open in term {term}"));
         self.leader_timer(0, at, opening, LeaderTimer::Tick);
     }
 
     pub(super) fn begin_session(&mut self, at: MasterAt, worker: WorkerEpoch) {
-        let now_ms = self.ground.now_ms;
+        let now_ms = self.env.now_ms;
         let current = self.masters[at].state.current_epoch(worker.worker) == Some(worker.epoch);
         let Some(leader) = self.masters[at].leader.as_mut().filter(|_| current) else {
             return;
@@ -293,7 +292,7 @@ impl World {
     }
 
     pub(super) fn tick(&mut self, at: MasterAt) {
-        let now_ms = self.ground.now_ms;
+        let now_ms = self.env.now_ms;
         let Some(leader) = self.masters[at].leader.as_mut() else {
             return;
         };
@@ -301,7 +300,7 @@ impl World {
         leader.ticked_at_ms = now_ms;
         if late_ms > LATE_MIN_MS {
             leader.sessions.extend_leases(late_ms);
-            self.ground.note(Fact::LeaseExtended);
+            self.env.note(Fact::LeaseExtended);
         }
         let expired = leader.sessions.take_expired(now_ms);
         let (term, opening) = (leader.term, leader.opening);
@@ -352,7 +351,7 @@ impl World {
 
     /// Looks for slow attempts, once per heartbeat period.
     fn back_up(&mut self, at: MasterAt) {
-        let now_ms = self.ground.now_ms;
+        let now_ms = self.env.now_ms;
         let Some(term) = self.masters[at].leader.as_ref().map(|leader| leader.term) else {
             return;
         };
@@ -368,7 +367,7 @@ impl World {
         let liveness = leader.sessions.liveness();
         let backups = vivat_core::backups(&master.state, &liveness, age_ms);
         if !backups.is_empty() {
-            self.ground.note(Fact::BackupProposed);
+            self.env.note(Fact::BackupProposed);
             self.propose_grants(at, backups);
         }
     }
@@ -387,7 +386,7 @@ impl World {
     }
 
     fn take_back(&mut self, at: MasterAt) {
-        let now_ms = self.ground.now_ms;
+        let now_ms = self.env.now_ms;
         let master = &self.masters[at];
         let Some(leader) = &master.leader else {
             return;
@@ -414,7 +413,7 @@ impl World {
             }
         }
         for (holder, back) in orders {
-            self.ground.note(Fact::AttemptTakenBack);
+            self.env.note(Fact::AttemptTakenBack);
             if let Some(session) = self.session_mut(at, holder) {
                 session.took_back_at_ms = Some(now_ms);
                 session.take_back = back;
@@ -459,13 +458,13 @@ impl World {
         if !leader.probing.insert((map, holder)) {
             return;
         }
-        self.ground.note(Fact::SegmentProbed);
+        self.env.note(Fact::SegmentProbed);
         let answers = self
             .machine_of(holder.worker)
             .is_some_and(|on| self.answers(on));
         let healthy = answers && self.has_segment(holder.worker, map);
         let delay_ms = if answers {
-            self.ground.dice.within(2..=60)
+            self.env.dice.within(2..=60)
         } else {
             5_000
         };

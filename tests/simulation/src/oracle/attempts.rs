@@ -5,14 +5,21 @@ use vivat_core::command::{Applied, Command, Event, Reply};
 use vivat_shared::attempt::Outcome;
 use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind, WorkerEpoch};
 
-use super::{Fate, Oracle};
+use super::{AttemptState, Oracle};
+use crate::environment::Environment;
 use crate::evidence::Fact;
-use crate::ground::Ground;
 
 impl Oracle {
-    pub(super) fn granted(&mut self, ground: &mut Ground, attempt: AttemptId, worker: WorkerEpoch) {
+    pub(super) fn granted(
+        &mut self,
+        env: &mut Environment,
+        attempt: AttemptId,
+        worker: WorkerEpoch,
+    ) {
         let task = attempt.task;
-        let known = self.fates.insert(attempt, (worker, Fate::Live));
+        let known = self
+            .attempt_states
+            .insert(attempt, (worker, AttemptState::Live));
         self.ensure(known.is_none(), "S4", || {
             format!("{attempt} is granted a second time")
         });
@@ -24,7 +31,7 @@ impl Oracle {
             return;
         }
         let beside = self.live.get(&task).copied();
-        self.note_beside(ground, attempt, worker, beside);
+        self.note_beside(env, attempt, worker, beside);
         self.live
             .insert(task, (attempt, beside.map(|(other, _)| other)));
         let done = self.accepted.get(&task).copied();
@@ -38,7 +45,7 @@ impl Oracle {
         // A backup attempt for a rerun is not a second rerun.
         let rerun = self.ever_accepted.contains(&task) && beside.is_none();
         if rerun {
-            ground.note(Fact::MapRanAgain);
+            env.note(Fact::MapRanAgain);
         }
         let account = self.account(attempt.job());
         account.granted += 1;
@@ -65,10 +72,10 @@ impl Oracle {
     }
 
     /// Records the end of a live attempt.
-    fn end(&mut self, attempt: AttemptId, worker: WorkerEpoch, fate: Fate) {
-        let was = self.fates.insert(attempt, (worker, fate));
-        self.ensure(was == Some((worker, Fate::Live)), "S4", || {
-            format!("{attempt} of {worker} is {fate:?}, and was {was:?}")
+    fn end(&mut self, attempt: AttemptId, worker: WorkerEpoch, state: AttemptState) {
+        let was = self.attempt_states.insert(attempt, (worker, state));
+        self.ensure(was == Some((worker, AttemptState::Live)), "S4", || {
+            format!("{attempt} of {worker} is {state:?}, and was {was:?}")
         });
         let live = self.live.remove(&attempt.task);
         let other = live.and_then(|(newer, older)| {
@@ -84,7 +91,7 @@ impl Oracle {
     /// have two.
     fn note_beside(
         &mut self,
-        ground: &mut Ground,
+        env: &mut Environment,
         attempt: AttemptId,
         worker: WorkerEpoch,
         beside: Option<(AttemptId, Option<AttemptId>)>,
@@ -97,14 +104,19 @@ impl Oracle {
             format!("{attempt} is granted to {worker} beside {first} and {second:?}")
         });
         self.backups.insert(attempt);
-        ground.note(Fact::BackupGranted);
+        env.note(Fact::BackupGranted);
     }
 
-    pub(super) fn revoked(&mut self, ground: &mut Ground, attempt: AttemptId, worker: WorkerEpoch) {
+    pub(super) fn revoked(
+        &mut self,
+        env: &mut Environment,
+        attempt: AttemptId,
+        worker: WorkerEpoch,
+    ) {
         if self.backups.contains(&attempt) {
-            ground.note(Fact::BackupRevoked);
+            env.note(Fact::BackupRevoked);
         }
-        self.end(attempt, worker, Fate::Revoked);
+        self.end(attempt, worker, AttemptState::Revoked);
         if attempt.task.kind == TaskKind::Notify {
             return;
         }
@@ -114,19 +126,19 @@ impl Oracle {
 
     pub(super) fn finished(
         &mut self,
-        ground: &mut Ground,
+        env: &mut Environment,
         commands: &[Command],
         attempt: AttemptId,
         worker: WorkerEpoch,
         accepted: bool,
     ) {
         let task = attempt.task;
-        let fate = if accepted {
-            Fate::Accepted
+        let state = if accepted {
+            AttemptState::Accepted
         } else {
-            Fate::Returned
+            AttemptState::Returned
         };
-        self.end(attempt, worker, fate);
+        self.end(attempt, worker, state);
         if task.kind == TaskKind::Notify {
             return;
         }
@@ -154,7 +166,7 @@ impl Oracle {
                 // The attempt never started.
                 account.granted -= 1;
                 account.reruns -= u64::from(rerun);
-                ground.note(Fact::AttemptHandedBack);
+                env.note(Fact::AttemptHandedBack);
             }
             Outcome::Planned { .. }
             | Outcome::Staged(_)
@@ -164,7 +176,7 @@ impl Oracle {
             | Outcome::Notified => account.accepted += 1,
             Outcome::Closed { broadcast, .. } => {
                 account.accepted += 1;
-                self.round_closed(ground, task.round, broadcast);
+                self.round_closed(env, task.round, broadcast);
             }
         }
         // An attempt that was handed back caused no trouble: no work was done or lost.
@@ -177,18 +189,18 @@ impl Oracle {
             self.trouble(task);
         }
         if accepted {
-            self.accept(ground, attempt);
+            self.accept(env, attempt);
         }
     }
 
-    fn accept(&mut self, ground: &mut Ground, attempt: AttemptId) {
+    fn accept(&mut self, env: &mut Environment, attempt: AttemptId) {
         let task = attempt.task;
         let beside = self.live.get(&task).copied();
         self.ensure(beside.is_none(), "S2", || {
             format!("{attempt} was accepted, but {beside:?} is still live")
         });
         if self.backups.contains(&attempt) {
-            ground.note(Fact::BackupWon);
+            env.note(Fact::BackupWon);
         }
         let other = self.accepted.insert(task, attempt);
         self.ensure(other.is_none(), "S2", || {
@@ -203,13 +215,14 @@ impl Oracle {
 
     /// Checks that a map's segments may be used: either its outcome was just accepted,
     /// or its worker was lost and has come back.
-    pub(super) fn located(&mut self, ground: &mut Ground, map: AttemptId) {
+    pub(super) fn located(&mut self, env: &mut Environment, map: AttemptId) {
         let counts = self.accepted.get(&map.task).copied();
         if counts == Some(map) {
             return;
         }
-        ground.note(Fact::MapRestored);
-        let once = self.fates.get(&map).map(|(_, fate)| *fate) == Some(Fate::Accepted);
+        env.note(Fact::MapRestored);
+        let once =
+            self.attempt_states.get(&map).map(|(_, state)| *state) == Some(AttemptState::Accepted);
         let running = self.live.get(&map.task).copied();
         self.ensure(once && counts.is_none() && running.is_none(), "S2", || {
             format!("{map} comes back; accepted: {counts:?}, running: {running:?}")

@@ -15,8 +15,8 @@ use vivat_shared::job::OutputLocation;
 
 use super::Oracle;
 use super::segments::changes_workers;
+use crate::environment::Environment;
 use crate::evidence::Fact;
-use crate::ground::Ground;
 use crate::jobs;
 
 /// The blocks on the disk of each machine.
@@ -112,7 +112,7 @@ impl Oracle {
 
     /// Handles a reduce task that runs again because all copies of its output were
     /// lost. Another attempt may then be accepted.
-    pub(super) fn idle_again(&mut self, ground: &mut Ground, task: TaskId) {
+    pub(super) fn idle_again(&mut self, env: &mut Environment, task: TaskId) {
         if task.kind != TaskKind::Reduce || self.accepted.remove(&task).is_none() {
             return;
         }
@@ -121,10 +121,10 @@ impl Oracle {
         }
         let into_dataset = self.may_lose_blocks(task);
         if !into_dataset && self.varies(task.round.job) {
-            ground.note(Fact::ReduceReset);
+            env.note(Fact::ReduceReset);
             return;
         }
-        ground.note(Fact::OutputLost);
+        env.note(Fact::OutputLost);
         self.ensure(into_dataset, "S3", || format!("{task} runs again"));
         self.trouble(task);
     }

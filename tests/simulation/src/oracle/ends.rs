@@ -10,12 +10,12 @@ use vivat_shared::limits::{CRASHES_MAX, LOSSES_MAX};
 use vivat_shared::view::JobState;
 
 use super::Oracle;
+use crate::environment::Environment;
 use crate::evidence::Fact;
-use crate::ground::Ground;
 use crate::jobs;
 
 impl Oracle {
-    pub(super) fn job_ended(&mut self, ground: &mut Ground, id: JobId) {
+    pub(super) fn job_ended(&mut self, env: &mut Environment, id: JobId) {
         let end = self.reference.job(id).map(Job::state);
         if end.is_some_and(|end| !end.is_final()) {
             // The job was retried in the same entry.
@@ -26,9 +26,9 @@ impl Oracle {
             Life::Ended(ended) => ended.unsettled_commit.is_some(),
         });
         if unsettled {
-            ground.note(Fact::CommitAbandoned);
+            env.note(Fact::CommitAbandoned);
         }
-        self.check_time(ground.now_ms, id);
+        self.check_time(env.now_ms, id);
         let account = self.account(id);
         account.abandoned |= unsettled;
         let silent = account.commits && end == Some(JobState::Cancelled) && !unsettled;
@@ -121,7 +121,7 @@ impl Oracle {
     }
 
     /// Checks everything that must hold once all jobs have ended.
-    pub fn finish(&mut self, ground: &mut Ground, last: Option<JobId>) {
+    pub fn finish(&mut self, env: &mut Environment, last: Option<JobId>) {
         for (key, job) in self.keys.clone() {
             let known = self.reference.job_of_key(None, &key);
             self.ensure(known == Some(job), "S1", || {
@@ -131,7 +131,7 @@ impl Oracle {
         let state = self.reference.clone();
         for job in state.jobs() {
             self.check_counts(job);
-            self.check_end(ground, job, Some(job.id) == last);
+            self.check_end(env, job, Some(job.id) == last);
             self.check_told(job);
         }
         for worker in state.workers() {
@@ -172,7 +172,7 @@ impl Oracle {
         });
     }
 
-    fn check_end(&mut self, ground: &mut Ground, job: &Job, is_last: bool) {
+    fn check_end(&mut self, env: &mut Environment, job: &Job, is_last: bool) {
         let state = job.state();
         let account = self.account(job.id);
         let (end, won, proposed) = (account.end, account.cancel_won, account.cancel_proposed);
@@ -194,19 +194,19 @@ impl Oracle {
         };
         match &ended.end {
             JobEnd::Succeeded => {
-                ground.note(Fact::JobSucceeded);
+                env.note(Fact::JobSucceeded);
                 if job.spec.steps.len() > 1 {
-                    ground.note(Fact::StepPassed);
+                    env.note(Fact::StepPassed);
                 }
                 if jobs::Nature::of(&job.spec) == jobs::Nature::Staged {
-                    ground.note(Fact::StagesPassed);
+                    env.note(Fact::StagesPassed);
                 }
                 self.check_success(job);
             }
-            JobEnd::Cancelled => ground.note(Fact::JobCancelled),
+            JobEnd::Cancelled => env.note(Fact::JobCancelled),
             JobEnd::Failed(failure) => {
-                ground.note(Fact::JobFailed);
-                self.check_failure(ground, job, failure);
+                env.note(Fact::JobFailed);
+                self.check_failure(env, job, failure);
             }
         }
     }
@@ -262,7 +262,7 @@ impl Oracle {
     }
 
     /// Checks that a job failed for a reason that really occurred (L1, L7).
-    fn check_failure(&mut self, ground: &mut Ground, job: &Job, failure: &JobFailure) {
+    fn check_failure(&mut self, env: &mut Environment, job: &Job, failure: &JobFailure) {
         let age_ms = self.reference.age_ms();
         let task = failure.attempt.map(|attempt| attempt.task);
         let attempts_max = u32::from(job.spec.attempts_max);
@@ -279,7 +279,7 @@ impl Oracle {
                 of(&account.failures) >= attempts_max
             }
             FailureCause::WorkerCrashed => {
-                ground.note(Fact::JobCrashedItsWorkers);
+                env.note(Fact::JobCrashedItsWorkers);
                 let named = task.and_then(|task| account.crashes.get(&task));
                 named.is_some_and(|named| named.len() >= usize::from(CRASHES_MAX))
             }
@@ -287,7 +287,7 @@ impl Oracle {
                 of(&account.troubles) >= u32::from(LOSSES_MAX)
             }
             FailureCause::JobTimeout { .. } => {
-                ground.note(Fact::JobTimedOut);
+                env.note(Fact::JobTimedOut);
                 job.deadline_age_ms()
                     .is_some_and(|deadline_ms| deadline_ms <= age_ms)
             }

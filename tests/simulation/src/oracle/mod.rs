@@ -28,9 +28,9 @@ use vivat_shared::view::JobState;
 
 pub use data::Disks;
 
+use crate::environment::Environment;
 use crate::event::MasterAt;
 use crate::evidence::Fact;
-use crate::ground::Ground;
 use crate::leader::LEASE_MS;
 use crate::raft::Entry;
 
@@ -57,7 +57,7 @@ impl Violation {
 
 /// What happened to a granted attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum AttemptState {
     Live,
     Accepted,
     Returned,
@@ -102,7 +102,7 @@ pub struct Oracle {
     chain: Vec<u64>,
     whole: BTreeMap<u64, u64>,
     violation: Option<Violation>,
-    fates: BTreeMap<AttemptId, (WorkerEpoch, Fate)>,
+    attempt_states: BTreeMap<AttemptId, (WorkerEpoch, AttemptState)>,
     /// The newest live attempt at a task, and the other one if there are two.
     live: BTreeMap<TaskId, (AttemptId, Option<AttemptId>)>,
     /// Attempts that were granted while another attempt at the task was live.
@@ -145,7 +145,7 @@ impl Oracle {
     }
 
     /// Handles a committed entry.
-    pub fn decide(&mut self, ground: &mut Ground, index: u64, entry: &Entry) {
+    pub fn decide(&mut self, env: &mut Environment, index: u64, entry: &Entry) {
         let Some(append) = &entry.append else {
             self.reference.note_index(index);
             self.chain.push(self.reference.chained_hash());
@@ -154,7 +154,7 @@ impl Oracle {
         let before = self.reference.clone();
         let applied = apply(&mut self.reference, index, &append.proposal);
         self.chain.push(self.reference.chained_hash());
-        ground.say(|| format!("{index}: {append:?}\n         {applied:?}"));
+        env.say(|| format!("{index}: {append:?}\n         {applied:?}"));
         for reply in &applied.replies {
             if let Reply::Job { job, created: true } = reply {
                 self.account(*job).submitted_at_ms = append.sent_at_ms;
@@ -167,10 +167,10 @@ impl Oracle {
                 self.account(*job).submitted_at_ms = append.sent_at_ms;
             }
         }
-        self.check_replies(ground, &before, &append.proposal.commands, &applied);
+        self.check_replies(env, &before, &append.proposal.commands, &applied);
         self.reusing.clear();
         for event in &applied.events {
-            self.take_event(ground, &append.proposal.commands, event);
+            self.take_event(env, &append.proposal.commands, event);
         }
         self.check_surplus(&before, &append.proposal.commands);
         self.check_reports(&append.proposal.commands, &applied);
@@ -219,7 +219,7 @@ impl Oracle {
     /// refused if they come from the leader of an old term.
     fn check_replies(
         &mut self,
-        ground: &mut Ground,
+        env: &mut Environment,
         before: &State,
         commands: &[Command],
         applied: &Applied,
@@ -230,7 +230,7 @@ impl Oracle {
         });
         for (command, reply) in commands.iter().zip(&applied.replies) {
             if let Reply::Rejected(Rejection::StaleTerm { .. }) = reply {
-                ground.note(Fact::CommandOfOldTermRefused);
+                env.note(Fact::CommandOfOldTermRefused);
             }
             let fenced = match command {
                 Command::ExpireWorker { term, .. }
@@ -286,25 +286,25 @@ impl Oracle {
         self.accounts.entry(job).or_default()
     }
 
-    fn take_event(&mut self, ground: &mut Ground, commands: &[Command], event: &Event) {
+    fn take_event(&mut self, env: &mut Environment, commands: &[Command], event: &Event) {
         match event {
-            Event::AttemptGranted { attempt, worker } => self.granted(ground, *attempt, *worker),
+            Event::AttemptGranted { attempt, worker } => self.granted(env, *attempt, *worker),
             Event::AttemptRevoked { attempt, worker } => {
                 let healthy = |command: &Command| {
                     matches!(command, Command::JudgeSegment { healthy: true, .. })
                 };
                 if attempt.task.kind == TaskKind::Reduce && commands.iter().any(healthy) {
-                    ground.note(Fact::ReduceMoved);
+                    env.note(Fact::ReduceMoved);
                 }
-                self.revoked(ground, *attempt, *worker);
+                self.revoked(env, *attempt, *worker);
             }
             Event::AttemptFinished {
                 attempt,
                 worker,
                 accepted,
-            } => self.finished(ground, commands, *attempt, *worker, *accepted),
+            } => self.finished(env, commands, *attempt, *worker, *accepted),
             Event::SegmentsLost { map } => {
-                ground.note(Fact::MapLost);
+                env.note(Fact::MapLost);
                 self.segments_lost(commands, *map);
                 let was = self.accepted.remove(&map.task);
                 self.trouble(map.task);
@@ -312,29 +312,29 @@ impl Oracle {
                     format!("segments of {map} are lost, but it was not accepted")
                 });
             }
-            Event::SegmentsLocated { map, .. } => self.located(ground, *map),
+            Event::SegmentsLocated { map, .. } => self.located(env, *map),
             Event::WorkerRegistered { worker } => {
                 self.epochs.insert(worker.worker, *worker);
             }
             Event::WorkerExpired { worker, .. } | Event::WorkerStopped { worker } => {
-                ground.note(Fact::WorkerExpired);
+                env.note(Fact::WorkerExpired);
                 let was = self.epochs.remove(&worker.worker);
                 self.ensure(was == Some(*worker), "S4", || {
                     format!("{worker} expired, but its epoch was not current")
                 });
             }
-            Event::JobEnded { job } => self.job_ended(ground, *job),
-            Event::JobRetried { job } => self.job_retried(ground, *job),
-            Event::TasksReused { job } => self.tasks_reused(ground, *job),
+            Event::JobEnded { job } => self.job_ended(env, *job),
+            Event::JobRetried { job } => self.job_retried(env, *job),
+            Event::TasksReused { job } => self.tasks_reused(env, *job),
             Event::TermOpened { .. }
             | Event::JobChanged { .. }
             | Event::SegmentSuspected { .. } => {}
-            Event::TaskIdle { task } => self.idle_again(ground, *task),
+            Event::TaskIdle { task } => self.idle_again(env, *task),
             Event::DatasetChanged { dataset } => {
-                ground.note(Fact::DatasetChanged);
+                env.note(Fact::DatasetChanged);
                 let known = self.reference.directory().get(*dataset);
                 if known.is_some_and(|known| known.job.is_some()) {
-                    ground.note(Fact::OutputVisible);
+                    env.note(Fact::OutputVisible);
                 }
             }
         }

@@ -9,9 +9,9 @@ use vivat_shared::notify::JobEvent;
 use vivat_shared::view::JobState;
 
 use super::Oracle;
+use crate::environment::Environment;
 use crate::event::Response;
 use crate::evidence::Fact;
-use crate::ground::Ground;
 
 /// The maps and reduces that a round had finished when its job was retried.
 #[derive(Debug, Default)]
@@ -30,8 +30,8 @@ impl Oracle {
     }
 
     /// Lets the tasks from before a retry count again. Their input must be the same.
-    pub(super) fn tasks_reused(&mut self, ground: &mut Ground, job: JobId) {
-        ground.note(Fact::TasksReused);
+    pub(super) fn tasks_reused(&mut self, env: &mut Environment, job: JobId) {
+        env.note(Fact::TasksReused);
         let kept = self.kept.remove(&job).unwrap_or_default();
         self.ensure(self.input_version(job) == 0, "S2", || {
             format!("{job} reuses tasks although its input has changed")
@@ -77,7 +77,7 @@ impl Oracle {
 
     /// Handles a retry. Results from before the unfinished round still count. Those of
     /// that round count only if the retry takes them over.
-    pub(super) fn job_retried(&mut self, ground: &mut Ground, id: JobId) {
+    pub(super) fn job_retried(&mut self, env: &mut Environment, id: JobId) {
         let was = self.account(id).end;
         let unsuccessful = matches!(was, Some(JobState::Failed | JobState::Cancelled) | None);
         self.ensure(unsuccessful, "S3", || {
@@ -96,7 +96,7 @@ impl Oracle {
             return;
         };
         if active.phase == Phase::Commit {
-            ground.note(Fact::JobWentOn);
+            env.note(Fact::JobWentOn);
             return;
         }
         let start = active.round().id;
@@ -106,7 +106,7 @@ impl Oracle {
             round: 0,
         };
         let had = self.has_closed_a_round(id);
-        ground.note(match (start == first, had) {
+        env.note(match (start == first, had) {
             (true, true) => Fact::JobWentBack,
             (true, false) | (false, _) => Fact::JobWentOn,
         });
@@ -126,12 +126,12 @@ impl Oracle {
     }
 
     /// Records a notification about the end of a job. It must be the same every time.
-    pub fn told(&mut self, ground: &mut Ground, event: &JobEvent) {
+    pub fn told(&mut self, env: &mut Environment, event: &JobEvent) {
         let told = &mut self.account(event.id.job).told;
         let (state, times) = told.entry(event.id.ending).or_insert((event.state, 0));
         let same = *state == event.state;
         *times += 1;
-        ground.note(if *times == 1 {
+        env.note(if *times == 1 {
             Fact::EndTold
         } else {
             Fact::EndToldAgain

@@ -6,22 +6,22 @@ use vivat_shared::ids::{AttemptId, BlockId, RoundId};
 use vivat_shared::job::{JobSpec, StepInput};
 
 use super::Oracle;
+use crate::environment::Environment;
 use crate::evidence::Fact;
-use crate::ground::Ground;
 use crate::jobs;
 
 impl Oracle {
     pub(super) fn round_closed(
         &mut self,
-        ground: &mut Ground,
+        env: &mut Environment,
         round: RoundId,
         broadcast: &ClosedBroadcast,
     ) {
-        ground.note(Fact::RoundClosed);
+        env.note(Fact::RoundClosed);
         let blocks = match broadcast {
             ClosedBroadcast::Inline(_) => Vec::new(),
             ClosedBroadcast::Stored(blocks) => {
-                ground.note(Fact::BroadcastStored);
+                env.note(Fact::BroadcastStored);
                 blocks.iter().map(|block| block.summary.id).collect()
             }
         };

@@ -67,10 +67,10 @@ impl World {
             if let Some(held) = process.held.get_mut(&attempt) {
                 held.phase = Phase::Running { run };
             }
-            let mut takes_ms = self.ground.dice.within(20..=1_200);
-            if self.faulty && self.ground.dice.chance(40) {
-                self.ground.note(Fact::FinishedLate);
-                takes_ms *= if self.ground.dice.chance(250) { 30 } else { 8 };
+            let mut takes_ms = self.env.dice.within(20..=1_200);
+            if self.faulty && self.env.dice.chance(40) {
+                self.env.note(Fact::FinishedLate);
+                takes_ms *= if self.env.dice.chance(250) { 30 } else { 8 };
             }
             self.worker_timer(takes_ms, at, WorkerTimer::AttemptDone { attempt, run });
         }
@@ -120,14 +120,14 @@ impl World {
         let nature = Nature::of(&spec);
         self.oracle.check_reads(attempt, &spec, &work);
         if nature.kills(attempt.task) {
-            self.ground.note(Fact::TaskPoisoned);
-            let return_ms = self.ground.dice.within(200..=1_500);
+            self.env.note(Fact::TaskPoisoned);
+            let return_ms = self.env.dice.within(200..=1_500);
             self.kill_machine(at, return_ms);
             return;
         }
         self.machines[at].marks.remove(&attempt);
         if let Some(cause) = nature.failure(attempt, sick) {
-            self.ground.note(Fact::AttemptFailed);
+            self.env.note(Fact::AttemptFailed);
             self.finish(at, attempt, failed(cause));
             return;
         }
@@ -185,7 +185,7 @@ impl World {
                 self.finish(at, attempt, Outcome::Committed);
             }
             Work::Notify { event, .. } => {
-                self.oracle.told(&mut self.ground, &event);
+                self.oracle.told(&mut self.env, &event);
                 self.finish(at, attempt, Outcome::Notified);
             }
         }
@@ -284,7 +284,7 @@ impl World {
             }
         }
         if stopped > 0 {
-            self.ground.note(Fact::AttemptKilledByOrder);
+            self.env.note(Fact::AttemptKilledByOrder);
             self.fill_slots(at);
             self.pull_work(at);
         }

@@ -59,7 +59,7 @@ impl World {
     ) {
         for block in remove {
             if self.machines[at].blocks.remove(block).is_some() {
-                self.ground.note(Fact::BlockDeleted);
+                self.env.note(Fact::BlockDeleted);
                 self.oracle.block_deleted(*block);
             }
         }
@@ -155,12 +155,12 @@ impl World {
             machines.any(|(at, it)| self.answers(at) && it.blocks.contains_key(&block))
         };
         if !read.flatten().all(is_there) {
-            self.ground.note(Fact::StageInputMissed);
+            self.env.note(Fact::StageInputMissed);
             let (path, detail) = ("a stage".to_owned(), "nobody has it".to_owned());
             return failed(FailureCause::InputUnreachable { path, detail });
         }
         if stages::outdates(attempt) {
-            self.ground.note(Fact::PlanOutdated);
+            self.env.note(Fact::PlanOutdated);
             let reason = "it was a guess".to_owned();
             return Outcome::Outdated { reason };
         }
@@ -171,7 +171,7 @@ impl World {
     fn store_block(&mut self, at: MachineAt, id: BlockId, bytes: u64) -> ReplicatedBlock {
         let mut summary = crate::upload::block(id);
         summary.bytes = bytes;
-        let other = self.ground.dice.index(self.machines.len());
+        let other = self.env.dice.index(self.machines.len());
         let mut workers = Vec::new();
         for machine in [at, other] {
             let Some(worker) = self.machines[machine].worker else {

@@ -204,7 +204,7 @@ impl World {
     }
 
     fn registered(&mut self, at: MachineAt, worker: WorkerEpoch) {
-        self.ground.say(|| format!("machine {at} is {worker}"));
+        self.env.say(|| format!("machine {at} is {worker}"));
         self.machines[at].worker = Some(worker.worker);
         let Some(process) = self.process_mut(at) else {
             return;
@@ -218,9 +218,9 @@ impl World {
             self.restored(at);
         } else {
             // Reading through a large disk takes time.
-            let large = self.ground.dice.chance(200);
+            let large = self.env.dice.chance(200);
             let range = if large { 1_000..=6_000 } else { 1..=200 };
-            let delay_ms = self.ground.dice.within(range);
+            let delay_ms = self.env.dice.within(range);
             self.worker_timer(delay_ms, at, WorkerTimer::Restore);
         }
     }
@@ -235,8 +235,8 @@ impl World {
     /// Drops everything that was granted under the old epoch. Segments on the disk
     /// stay.
     fn epoch_is_over(&mut self, at: MachineAt) {
-        self.ground.note(Fact::ZombieRefused);
-        self.ground.say(|| format!("machine {at}: epoch is over"));
+        self.env.note(Fact::ZombieRefused);
+        self.env.say(|| format!("machine {at}: epoch is over"));
         let machine = &mut self.machines[at];
         machine.marks.clear();
         let Some(process) = machine.process.as_mut() else {
@@ -247,14 +247,14 @@ impl World {
         process.ready.clear();
         process.control_ready.clear();
         process.calls.clear();
-        let delay_ms = self.ground.dice.within(1..=50);
+        let delay_ms = self.env.dice.within(1..=50);
         self.worker_timer(delay_ms, at, WorkerTimer::Register);
     }
 
     /// Handles a call without a useful answer, and tries the next master.
     pub(super) fn call_failed(&mut self, at: MachineAt, call: CallId, hint: Option<MasterAt>) {
         let masters = self.masters.len();
-        let pause_ms = self.ground.dice.within(15..=120);
+        let pause_ms = self.env.dice.within(15..=120);
         let Some(process) = self.process_mut(at) else {
             return;
         };
@@ -267,7 +267,7 @@ impl World {
             Pending::Restore => WorkerTimer::Restore,
             Pending::Pull { .. } => WorkerTimer::Pull,
             Pending::Report => {
-                self.ground.note(Fact::ReportRepeated);
+                self.env.note(Fact::ReportRepeated);
                 WorkerTimer::Report
             }
             Pending::Blocks { .. } => WorkerTimer::ReportBlocks,

@@ -46,7 +46,7 @@ impl World {
     }
 
     pub(super) fn fetch_again(&mut self, at: MachineAt, attempt: AttemptId) {
-        let delay_ms = self.ground.dice.within(100..=400);
+        let delay_ms = self.env.dice.within(100..=400);
         self.worker_timer(delay_ms, at, WorkerTimer::Fetch { attempt });
     }
 
@@ -103,8 +103,8 @@ impl World {
     fn fetch(&mut self, at: MachineAt, reducer: AttemptId, location: &SegmentLocation) -> Fetched {
         let map = map_of(reducer, location);
         let here = &self.machines[at];
-        if here.lies && self.ground.dice.chance(700) {
-            self.ground.note(Fact::FetchLied);
+        if here.lies && self.env.dice.chance(700) {
+            self.env.note(Fact::FetchLied);
             return Fetched::Unreachable;
         }
         let Some(there) = self.machine_of(location.holder.worker) else {
@@ -115,11 +115,11 @@ impl World {
             return if whole { Fetched::Whole } else { Fetched::Gone };
         }
         if self.machines[at].cut_from.contains(&there) {
-            self.ground.note(Fact::FetchCut);
+            self.env.note(Fact::FetchCut);
             return Fetched::Unreachable;
         }
-        let lost = self.ground.weather.loss / 2;
-        if !self.answers(there) || self.ground.dice.chance(lost) {
+        let lost = self.env.fault_rates.loss / 2;
+        if !self.answers(there) || self.env.dice.chance(lost) {
             return Fetched::Unreachable;
         }
         if self.machines[there].disk.contains_key(&map) {
@@ -138,7 +138,7 @@ impl World {
         location: &SegmentLocation,
         fetched: Fetched,
     ) {
-        let now_ms = self.ground.now_ms;
+        let now_ms = self.env.now_ms;
         let gone = fetched == Fetched::Gone;
         let Some(held) = self.fetching(at, reducer) else {
             return;

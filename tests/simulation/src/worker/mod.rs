@@ -173,7 +173,7 @@ impl World {
     /// Returns true if the machine's process would answer now.
     pub fn answers(&self, at: MachineAt) -> bool {
         let machine = &self.machines[at];
-        machine.process.is_some() && machine.stalled_until_ms <= self.ground.now_ms
+        machine.process.is_some() && machine.stalled_until_ms <= self.env.now_ms
     }
 
     /// Returns true if the worker's disk has the segments of a map attempt.
@@ -183,7 +183,7 @@ impl World {
     }
 
     pub fn start_machine(&mut self, at: MachineAt) {
-        let target = self.ground.dice.index(self.masters.len());
+        let target = self.env.dice.index(self.masters.len());
         let machine = &mut self.machines[at];
         if machine.process.is_some() {
             return;
@@ -202,7 +202,7 @@ impl World {
             target,
             runs: 0,
         });
-        self.ground.say(|| format!("machine {at} starts"));
+        self.env.say(|| format!("machine {at} starts"));
         self.worker_timer(0, at, WorkerTimer::Register);
         self.worker_timer(1, at, WorkerTimer::Beat);
     }
@@ -214,16 +214,16 @@ impl World {
         if machine.process.take().is_none() {
             return;
         }
-        self.ground.note(Fact::WorkerKilled);
-        self.ground
+        self.env.note(Fact::WorkerKilled);
+        self.env
             .say(|| format!("machine {at} dies, back in {return_ms}"));
-        self.ground
+        self.env
             .after(return_ms, Event::MachineReturns { machine: at });
     }
 
     /// Erases a machine's disk.
     pub fn wipe_machine(&mut self, at: MachineAt) {
-        self.ground.note(Fact::WorkerLostItsDisk);
+        self.env.note(Fact::WorkerLostItsDisk);
         self.wiped += 1;
         let machine = &mut self.machines[at];
         machine.disk.clear();
@@ -231,7 +231,7 @@ impl World {
         machine.marks.clear();
         // Half of the machines come back as another worker. The others keep their uid,
         // as if a volume had been restored empty.
-        if self.ground.dice.chance(500) {
+        if self.env.dice.chance(500) {
             machine.uid = format!("machine-{at}-{}", self.wiped);
             machine.worker = None;
         }
@@ -239,13 +239,12 @@ impl World {
 
     /// Stops the process as SIGSTOP does.
     pub fn stall_machine(&mut self, at: MachineAt, for_ms: u64) {
-        self.ground.note(Fact::WorkerStalled);
+        self.env.note(Fact::WorkerStalled);
         if for_ms > LEASE_MS {
-            self.ground.note(Fact::WorkerStalledPastLease);
+            self.env.note(Fact::WorkerStalledPastLease);
         }
-        self.ground
-            .say(|| format!("machine {at} stalls for {for_ms}"));
-        let until_ms = self.ground.now_ms + for_ms;
+        self.env.say(|| format!("machine {at} stalls for {for_ms}"));
+        let until_ms = self.env.now_ms + for_ms;
         let machine = &mut self.machines[at];
         machine.stalled_until_ms = machine.stalled_until_ms.max(until_ms);
     }
@@ -265,7 +264,7 @@ impl World {
     fn stalled_for_ms(&self, at: MachineAt) -> Option<u64> {
         let left_ms = self.machines[at]
             .stalled_until_ms
-            .saturating_sub(self.ground.now_ms);
+            .saturating_sub(self.env.now_ms);
         (left_ms > 0).then_some(left_ms)
     }
 
@@ -275,7 +274,7 @@ impl World {
             life: self.machines[at].life,
             timer,
         };
-        self.ground.after(delay_ms, event);
+        self.env.after(delay_ms, event);
     }
 
     fn process_mut(&mut self, at: MachineAt) -> Option<&mut Process> {
@@ -330,7 +329,7 @@ impl World {
         let master = process.target;
         self.worker_timer(timeout_ms, at, WorkerTimer::Timeout { call });
         let from = Caller::Worker { machine: at, life };
-        self.ground.send(Message::Request {
+        self.env.send(Message::Request {
             call,
             from,
             master,

@@ -14,7 +14,7 @@ use crate::prng::Prng;
 
 /// Current fault rates of the network and the log, per thousand.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Weather {
+pub struct FaultRates {
     /// Messages that are lost.
     pub loss: u64,
     /// Messages that arrive twice.
@@ -27,7 +27,7 @@ pub struct Weather {
 
 /// The environment that the module describes.
 #[derive(Debug)]
-pub struct Ground {
+pub struct Environment {
     /// Milliseconds since the run began, as a monotonic clock shows them.
     pub now_ms: u64,
     /// The only source of randomness.
@@ -35,13 +35,13 @@ pub struct Ground {
     /// Counts what happened.
     pub evidence: Evidence,
     /// The current fault rates.
-    pub weather: Weather,
+    pub fault_rates: FaultRates,
     agenda: BTreeMap<(u64, u64), Event>,
     sequence: u64,
     trace: Option<String>,
 }
 
-impl Ground {
+impl Environment {
     /// Creates the environment of a run. If `traced` is true, the run records a trace.
     #[must_use]
     pub fn new(seed: u64, traced: bool) -> Self {
@@ -49,7 +49,7 @@ impl Ground {
             now_ms: 0,
             dice: Prng::of_seed(seed),
             evidence: Evidence::default(),
-            weather: Weather::default(),
+            fault_rates: FaultRates::default(),
             agenda: BTreeMap::new(),
             sequence: 0,
             trace: traced.then(String::new),
@@ -90,13 +90,13 @@ impl Ground {
 
     /// Sends a message. Sometimes it is lost, late, or arrives twice.
     pub fn send(&mut self, message: crate::event::Message) {
-        let weather = self.weather;
-        if self.dice.chance(weather.loss) {
+        let fault_rates = self.fault_rates;
+        if self.dice.chance(fault_rates.loss) {
             self.note(Fact::MessageLost);
             self.say(|| format!("lost: {message:?}"));
             return;
         }
-        if self.dice.chance(weather.doubling) {
+        if self.dice.chance(fault_rates.doubling) {
             self.note(Fact::MessageDoubled);
             let delay_ms = self.transit_ms();
             self.after(delay_ms, Event::Message(Box::new(message.clone())));
@@ -106,7 +106,7 @@ impl Ground {
     }
 
     fn transit_ms(&mut self) -> u64 {
-        if self.dice.chance(self.weather.slowness) {
+        if self.dice.chance(self.fault_rates.slowness) {
             self.note(Fact::MessageSlow);
             return self.dice.within(200..=6_000);
         }
