@@ -101,7 +101,7 @@ fn main() {
         Some(other) => {
             panic!(
                 "`{other}`: leader-kill, hand-over, long-job, put, security, workloads, growth, \
-                 large-sort, skew, control, sql or compare"
+                 large-sort, skew, control, sql, programs or compare"
             )
         }
     }

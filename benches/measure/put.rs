@@ -4,11 +4,10 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, Shape, parse};
+use crate::harness::{Cluster, Shape, command, parse};
 use crate::memory::peak_kib;
 
 const REPEATS: usize = 3;
@@ -98,11 +97,9 @@ fn time_copies(cluster: &Cluster) -> Duration {
 /// Puts the file, and returns the client's time and its peak memory in KiB.
 fn time_put(cluster: &Cluster, name: &str) -> (Duration, u64) {
     let started = Instant::now();
-    let mut client: Child = Command::new(env!("CARGO_BIN_EXE_vivat"))
+    let mut client = command(cluster.dir())
         .args(["data", "put", name, "words.txt", "--quiet"])
-        .current_dir(cluster.dir())
         .env("VIVAT_CLUSTER", cluster.addresses())
-        .stderr(Stdio::null())
         .spawn()
         .expect("the client can be started");
     let mut peak = 0;

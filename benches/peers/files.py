@@ -20,7 +20,7 @@ from statistics import median
 from typing import Any
 
 SLOTS = 2
-RUNS = 3
+RUNS = int(os.environ.get("VIVAT_BENCH_RUNS", "3"))
 BATCH = 64
 MODEL = {"model.onnx": "onnx/model.onnx", "tokenizer.json": "tokenizer.json"}
 BINARY = os.environ.get("VIVAT_BINARY", "vivat")
