@@ -13,8 +13,8 @@ title != "" { said[title] = said[title] "    " $0 "\n"; next }
 /^    `-.*`$/ {
     gsub(/`/, "")
     sub(/^ +/, "")
-    # One package alone has other features, and would be built again.
-    sub(/^-p [^ ]+/, "--workspace")
+    # `cargo test -p` has other features, and would build the dependencies again.
+    sub(/^-p /, "")
     targets[++listed] = $0
 }
 
@@ -23,6 +23,6 @@ END {
     for (i = 1; i <= count; i++) {
         while (block < blocks && i > ends[block]) block++
         printf "\nFAILED: %s\n%s", names[i], said[names[i]]
-        printf "  again: cargo test %s -- --exact %s\n", targets[block], names[i]
+        printf "  again: cargo test-crate %s -- --exact %s\n", targets[block], names[i]
     }
 }

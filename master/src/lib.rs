@@ -11,6 +11,5 @@ pub mod process;
 pub mod raft;
 pub mod storage;
 
-pub use http::browsers;
 pub use raft::bootstrap;
 pub use vivat_core::Level;

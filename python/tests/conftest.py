@@ -25,6 +25,13 @@ def pytest_configure() -> None:
         os.environ["VIVAT_BINARY"] = str(built)
 
 
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Prints skipped tests in the form that `.ci/run` lists."""
+    for report in terminalreporter.stats.get("skipped", []):
+        _file, _line, reason = report.longrepr
+        terminalreporter.write_line(f"SKIPPED: {reason} ({report.nodeid})")
+
+
 @pytest.fixture(autouse=True)
 def no_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Hides the clusters that the user's own settings name, and keeps temporary files apart."""

@@ -28,6 +28,7 @@ pub mod passed_over;
 pub mod permission;
 pub mod plan;
 pub mod quantity;
+pub mod query;
 pub mod reading;
 pub mod resources;
 pub mod run_time;

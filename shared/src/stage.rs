@@ -15,7 +15,7 @@ use crate::job::JobSpec;
 use crate::limits::{REDUCERS_MAX, STAGES_MAX};
 
 /// The programs whose steps may have stages. Only the first one always has.
-pub const PROGRAMS: [&str; 4] = ["sql", "group-by", "join", "sort"];
+pub const PROGRAMS: [&str; 4] = [crate::query::PROGRAM, "group-by", "join", "sort"];
 
 /// The parameter of a job's last step that makes each part a file of its own, with this suffix.
 pub const PART_SUFFIX: &str = "part-suffix";

@@ -150,7 +150,7 @@ impl Deck {
 
     /// Removes a fault that is not possible here.
     pub fn remove(&mut self, fault: Fault, reason: &str) {
-        println!("SKIPPED: {fault}: {reason}");
+        vivat_testkit::skip(format!("{fault}: {reason}"));
         self.dealt.remove(&fault);
         self.kinds.retain(|kind| *kind != fault);
         assert!(

@@ -62,11 +62,11 @@ fn main() {
     match options.on {
         On::Containers => match Containers::start(options.seed) {
             Ok(place) => run(&options, place),
-            Err(reason) => println!("SKIPPED: chaos on containers: {reason}"),
+            Err(reason) => vivat_testkit::skip(format!("chaos on containers: {reason}")),
         },
         On::Compose => match Compose::start() {
             Ok(place) => run(&options, place),
-            Err(reason) => println!("SKIPPED: chaos with compose: {reason}"),
+            Err(reason) => vivat_testkit::skip(format!("chaos with compose: {reason}")),
         },
         On::Processes => run(&options, Processes::start()),
     }

@@ -77,7 +77,7 @@ impl Options {
             }
         }
         if !is_asked {
-            eprintln!("SKIPPED: chaos runs only on request: cargo test --test chaos -- --seed 1");
+            eprintln!("chaos runs only on request: cargo test --test chaos -- --seed 1");
             return None;
         }
         Some(options)

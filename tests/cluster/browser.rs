@@ -37,7 +37,7 @@ impl Browser {
     fn open(cluster: &Cluster, url: &str) -> Option<Self> {
         let runs = |name: &&str| Command::new(name).arg("--version").output().is_ok();
         let Some(name) = BROWSERS.into_iter().find(runs) else {
-            eprintln!("SKIPPED: there is no Chromium");
+            vivat_testkit::skip("there is no Chromium");
             return None;
         };
         let pipes = ["requests", "answers"].map(|name| cluster.path(name));

@@ -40,7 +40,7 @@ impl LossyDisk {
         match probe() {
             Ok(()) => Some([(); COUNT].map(|()| Self::mount())),
             Err(reason) => {
-                eprintln!("SKIPPED: {reason}");
+                vivat_testkit::skip(reason);
                 None
             }
         }

@@ -67,7 +67,7 @@ fn an_unreadable_input_is_not_allowed() {
     }
     // This user may read every file, so the test runs the binary as another user.
     let Some(output) = as_nobody(dir.path(), &args) else {
-        eprintln!("skipped: this user reads everything and there is no setpriv");
+        vivat_testkit::skip("this user reads everything and there is no setpriv");
         return;
     };
     assert_refused(&output, 6, "secret.txt");

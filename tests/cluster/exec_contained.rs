@@ -109,7 +109,7 @@ fn secrets_stay_closed_and_nothing_outside_is_written(cluster: &Cluster) {
 /// Uses Bash, which can open a connection without another program.
 fn only_who_may_reaches_the_network(cluster: &Cluster) {
     if !std::path::Path::new("/bin/bash").exists() {
-        eprintln!("SKIPPED: there is no /bin/bash to connect with");
+        vivat_testkit::skip("there is no /bin/bash to connect with");
         return;
     }
     let nodes = parse(&cluster.vivat(&["node", "list", "-o", "json"]));
@@ -196,7 +196,7 @@ pub fn has_landlock(cluster: &Cluster) -> bool {
     let missing = missing(cluster);
     let has = !missing.contains("files (") && !missing.contains("signals (");
     if !has {
-        eprintln!("SKIPPED: this machine lacks {missing}");
+        vivat_testkit::skip(format!("this machine lacks {missing}"));
     }
     has
 }
@@ -204,7 +204,7 @@ pub fn has_landlock(cluster: &Cluster) -> bool {
 fn is_root() -> bool {
     let root = geteuid().is_root();
     if !root {
-        eprintln!("SKIPPED: only root can run processes as another user");
+        vivat_testkit::skip("only root can run processes as another user");
     }
     root
 }

@@ -219,7 +219,7 @@ fn side_files_lie_beside_the_commands_wherever_they_come_from() {
 #[test]
 fn command_that_hangs_once_does_not_hold_up_a_run_without_a_cluster() {
     if std::thread::available_parallelism().map_or(1, usize::from) == 1 {
-        eprintln!("SKIPPED: with one core there is no free slot for a second attempt");
+        vivat_testkit::skip("with one core there is no free slot for a second attempt");
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");

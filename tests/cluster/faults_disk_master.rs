@@ -61,7 +61,7 @@ fn a_leader_whose_disk_is_full_ends_and_returns_when_there_is_room() {
         (0..3).map(|_| SmallDisk::mount(SMALL_BYTES)).collect();
     let disks = match disks {
         Ok(disks) => disks,
-        Err(error) => return eprintln!("SKIPPED: no small disk can be mounted: {error}"),
+        Err(error) => return vivat_testkit::skip(format!("no small disk can be mounted: {error}")),
     };
     let paths = disks.iter().map(|disk| Some(disk.path().to_owned()));
     let mut cluster = Cluster::start_with(SHAPE, &on_paths(paths.collect()));

@@ -26,7 +26,7 @@ fn small_disk(bytes: usize) -> Option<SmallDisk> {
     match SmallDisk::mount(u64::try_from(bytes).expect("small")) {
         Ok(disk) => Some(disk),
         Err(error) => {
-            eprintln!("SKIPPED: no small disk can be mounted here: {error}");
+            vivat_testkit::skip(format!("no small disk can be mounted here: {error}"));
             None
         }
     }

@@ -185,7 +185,7 @@ fn args_of(cluster: &Cluster, seat: usize) -> Vec<String> {
 #[test]
 fn clocks_that_jump_by_hours_and_years_change_no_leader_and_no_lease() {
     if !Path::new(FAKETIME).exists() {
-        eprintln!("SKIPPED: the Debian package faketime is not installed");
+        vivat_testkit::skip("the Debian package faketime is not installed");
         return;
     }
     // Without TLS: certificates depend on the clock, and expired ones would be refused.

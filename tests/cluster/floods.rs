@@ -61,7 +61,7 @@ fn assert_serves_on(cluster: &Cluster, (seat, term, _): (usize, u64, SocketAddr)
 fn thousands_of_silent_and_slow_connections_keep_nobody_out() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     if maximum.is_some_and(|maximum| maximum < SILENT as u64 + OTHERS) {
-        eprintln!("SKIPPED: only {maximum:?} open files are allowed here");
+        vivat_testkit::skip(format!("only {maximum:?} open files are allowed here"));
         return;
     }
     let raised = Rlimit {

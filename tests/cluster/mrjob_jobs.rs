@@ -19,16 +19,13 @@ const TEXTS: [&str; 1] = ["data/input/*.txt"];
 
 /// A Python with mrjob. Returns `None`, and prints why, if mrjob cannot be installed.
 fn python() -> Option<&'static Path> {
-    static PYTHON: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let python = PYTHON.get_or_init(|| {
-        let python = python::installed("mrjob==0.7.4 setuptools<81", "python")?;
-        let modules = "import mrjob.job, mrjob.bin, mrjob.inline, mrjob.local";
-        python::imports(&python, modules).then_some(python)
-    });
-    if python.is_none() {
-        eprintln!("SKIPPED: mrjob 0.7.4 cannot be installed here for python3");
+    static PYTHON: OnceLock<PathBuf> = OnceLock::new();
+    if PYTHON.get().is_none() {
+        let modules = "mrjob.job, mrjob.bin, mrjob.inline, mrjob.local";
+        let python = python::with_modules("mrjob==0.7.4 setuptools<81", modules)?;
+        PYTHON.get_or_init(|| python);
     }
-    python.as_deref()
+    PYTHON.get().map(PathBuf::as_path)
 }
 
 /// A script with its inputs and arguments.

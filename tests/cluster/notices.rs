@@ -129,7 +129,7 @@ const TELLS: &str = r#"own=none; head -c 1 "$KEY" > taken 2> /dev/null && [ -s t
 #[test]
 fn command_gets_the_event_and_no_access_to_the_worker() {
     if !std::path::Path::new("/bin/bash").exists() {
-        eprintln!("SKIPPED: there is no /bin/bash to connect with");
+        vivat_testkit::skip("there is no /bin/bash to connect with");
         return;
     }
     let listener = Listener::start(&[]);

@@ -163,7 +163,7 @@ fn a_worker_waits_for_the_party_and_renews_a_key_that_masters_did_not_see_join()
 #[test]
 fn a_disk_that_others_have_filled_is_shown_and_gets_no_tasks() {
     let Ok(disk) = SmallDisk::mount(64 << 20) else {
-        return eprintln!("SKIPPED: no small disk can be mounted");
+        return vivat_testkit::skip("no small disk can be mounted");
     };
     let cluster = start(1, &[]);
     issue(

@@ -2,22 +2,43 @@
 //! `tests/released` has the files of a cluster that was killed in the middle of a job, and a
 //! backup. `tests/released/record` made them.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
+use vivat_testkit::files;
+
+use crate::each;
 use crate::harness::{Cluster, Extras, Setup, at, describe, parse};
 
 /// Lines of the dataset `lines` in each of the clusters.
 const LINES: usize = 300;
 
 fn releases() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
-    let entries = fs::read_dir(folder).expect("it is in the checkout");
+    let entries = fs::read_dir(fixture("")).expect("it is in the checkout");
     let paths = entries.map(|entry| entry.expect("it can be listed").path());
     let is_release = |path: &PathBuf| path.join("backup.vivat").is_file();
     let releases: Vec<PathBuf> = paths.filter(is_release).collect();
     assert!(!releases.is_empty(), "there is no release");
     releases
+}
+
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/released")
+        .join(name)
+}
+
+/// Starts a cluster from a copy of its files.
+fn resume(files: PathBuf) -> Cluster {
+    Cluster::start_as(&Setup {
+        plain: true,
+        extras: Extras {
+            files: Some(files),
+            ..Extras::default()
+        },
+        ..Setup::default()
+    })
 }
 
 /// What a command prints.
@@ -30,14 +51,7 @@ fn clusters_of_older_releases_keep_their_jobs_and_data() {
     for release in releases() {
         let is_first = release.ends_with("0.1.0");
         let submitter = if is_first { "" } else { "0@laptop" };
-        let cluster = Cluster::start_as(&Setup {
-            plain: true,
-            extras: Extras {
-                files: Some(release),
-                ..Extras::default()
-            },
-            ..Setup::default()
-        });
+        let cluster = resume(release);
         // This job was running when the cluster was killed.
         cluster.await_success("job-2");
         assert_eq!(
@@ -88,15 +102,7 @@ fn clusters_of_older_releases_keep_their_jobs_and_data() {
 /// key the same text.
 #[test]
 fn group_by_over_parquet_that_an_older_release_has_begun_is_finished() {
-    let files = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/parquet-0.2.0");
-    let cluster = Cluster::start_as(&Setup {
-        plain: true,
-        extras: Extras {
-            files: Some(files),
-            ..Extras::default()
-        },
-        ..Setup::default()
-    });
+    let cluster = resume(fixture("parquet-0.2.0"));
     cluster.await_success("job-1");
     let expected = "day,at,price,count,sum_price,max_at,first_day\n\
         ,2026-11-22T00:00:00+00:00,2.25,60,135,2026-11-22T00:00:00+00:00,\n\
@@ -105,6 +111,37 @@ fn group_by_over_parquet_that_an_older_release_has_begun_is_finished() {
     // No finished map has run again.
     let job = parse(&cluster.vivat(&["job", "show", "job-1", "-o", "json"]));
     assert_eq!(*at(&job, "/counters/map.input.records"), 120, "{job}");
+}
+
+#[test]
+fn query_that_an_older_release_left_between_two_stages_is_finished() {
+    let cluster = resume(fixture("query-0.3.0"));
+    cluster.await_success("job-1");
+    let expected = "rest,total\n0,1501500\n1,1499500\n2,1500500\n";
+    assert_eq!(printed(&cluster, &["data", "cat", "sums"]), expected);
+}
+
+/// The result has `a` and `b`. A later job has finished `c`, and failed at `d`.
+#[test]
+fn results_and_pending_files_of_an_older_release_are_reused() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    files::copy(&fixture("each-0.3.0"), dir.path());
+    let recorded_at = UNIX_EPOCH + Duration::from_secs(1_700_000_000);
+    for path in files::below(dir.path()) {
+        let dated = File::open(path).and_then(|file| file.set_modified(recorded_at));
+        dated.expect("the test owns it");
+    }
+    each::write(dir.path(), "in/d", "good d\n");
+
+    let line = "each in --output out --reuse -o json --stdout {name}.found -- grep good";
+    let output = crate::harness::vivat(dir.path(), None, &Vec::from_iter(line.split(' ')));
+    assert!(output.status.success(), "{}", describe(&output));
+    assert_eq!(each::counts(&output), [1, 3, 0]);
+    let results = each::results(&dir.path().join("out"));
+    for name in ["a", "b", "c", "d"] {
+        assert_eq!(results[format!("{name}.found")], format!("good {name}\n"));
+    }
+    assert!(!dir.path().join(".out.pending").exists());
 }
 
 #[test]

@@ -72,7 +72,10 @@ fn examples_of_the_manual_run_as_they_stand() {
         text(stdout(&format!("vivat run {}", job.display()))),
         text(stdout(alone))
     );
-    assert!(stdout(vivat_table::ENTRY.example).starts_with(b"count(*)\n"));
+    let program: serde_json::Value =
+        serde_json::from_slice(&stdout("vivat program show sql -o json")).expect("JSON");
+    let example = program["example"].as_str().expect("it has an example");
+    assert!(stdout(example).starts_with(b"count(*)\n"));
 }
 
 #[test]

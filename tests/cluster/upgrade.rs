@@ -1,7 +1,7 @@
 //! A cluster is upgraded from an older release to this one, process by process, while it
 //! works. It can be downgraded until its level has risen.
 //!
-//! `VIVAT_RELEASED` names the older release's binary. Without it, these tests do nothing.
+//! `VIVAT_RELEASED` names the older release's binary. Without it, these tests are skipped.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,7 +17,7 @@ const LEVEL: u64 = 2;
 fn released() -> Option<PathBuf> {
     let binary = std::env::var_os("VIVAT_RELEASED").map(PathBuf::from);
     if binary.is_none() {
-        eprintln!("skipped: VIVAT_RELEASED names no binary of a former release");
+        vivat_testkit::skip("VIVAT_RELEASED names no binary of a former release");
     }
     binary
 }
@@ -26,7 +26,13 @@ fn released() -> Option<PathBuf> {
 fn level_of(binary: &Path) -> u64 {
     let output = command_of(binary, Path::new(".")).arg("--version").output();
     let output = output.expect("VIVAT_RELEASED names a program");
-    u64::from(!output.stdout.starts_with(b"vivat 0.1.0"))
+    let version = String::from_utf8_lossy(&output.stdout);
+    match version.split_whitespace().nth(1) {
+        Some("0.1.0") => 0,
+        Some("0.2.0") => 1,
+        Some("0.3.0") => 2,
+        _ => panic!("the level of {version} is not known"),
+    }
 }
 
 fn start(binary: PathBuf) -> Cluster {
@@ -175,9 +181,10 @@ fn masters_of_two_releases_hand_over_to_each_other_and_elect_each_other() {
 
 #[test]
 fn master_of_a_former_release_refuses_the_directory_of_a_cluster_whose_level_has_risen() {
-    let Some(binary) = released().filter(|binary| level_of(binary) < LEVEL) else {
-        return;
-    };
+    let Some(binary) = released() else { return };
+    if level_of(&binary) == LEVEL {
+        return vivat_testkit::skip("the release in VIVAT_RELEASED reads the newest level");
+    }
     let mut cluster = Cluster::start(crate::harness::Shape::default());
     cluster.await_status("the newest level", |status| status.level() == LEVEL);
     let identity = cluster.master_dir(1).join("identity");

@@ -9,7 +9,7 @@ fn words_are_counted_by_the_lines_of_the_readme() {
     let project = match Project::start(2) {
         Ok(project) => project,
         Err(reason) => {
-            eprintln!("SKIPPED: {reason}");
+            vivat_testkit::skip(reason);
             return;
         }
     };

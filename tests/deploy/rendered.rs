@@ -35,21 +35,23 @@ pub struct Rendered {
 }
 
 impl Rendered {
-    /// Returns an overlay, which is rendered once for all tests of the process. Returns `None` and
+    /// Returns an overlay, which is kept for the later tests of the process. Returns `None` and
     /// prints the reason if a tool is missing.
     pub fn overlay(name: &str) -> Option<&'static Self> {
-        static DEV: OnceLock<Option<Rendered>> = OnceLock::new();
-        static PRODUCTION: OnceLock<Option<Rendered>> = OnceLock::new();
+        static DEV: OnceLock<Rendered> = OnceLock::new();
+        static PRODUCTION: OnceLock<Rendered> = OnceLock::new();
         let rendered = match name {
             "dev" => &DEV,
             "production" => &PRODUCTION,
             _ => panic!("no overlay {name}"),
         };
-        let render = || {
+        // A missing tool is not remembered, so that each test reports it.
+        if rendered.get().is_none() {
             let copy = with_secrets(name);
-            Self::folder(&copy.path().join("k8s/overlays").join(name))
-        };
-        rendered.get_or_init(render).as_ref()
+            let overlay = Self::folder(&copy.path().join("k8s/overlays").join(name))?;
+            rendered.get_or_init(|| overlay);
+        }
+        rendered.get()
     }
 
     /// Renders a folder as `kubectl apply -k` would do it. Returns `None` and prints the
@@ -57,7 +59,7 @@ impl Rendered {
     pub fn folder(folder: &Path) -> Option<Self> {
         let mut command = Command::new("kubectl");
         let Ok(rendered) = command.arg("kustomize").arg(folder).output() else {
-            eprintln!("SKIPPED: no kubectl to render {} with", folder.display());
+            vivat_testkit::skip("there is no kubectl");
             return None;
         };
         let message = String::from_utf8_lossy(&rendered.stderr);
@@ -67,12 +69,7 @@ impl Rendered {
 
     /// Renders the Helm chart. Returns `None` and prints the reason if a tool is missing.
     pub fn chart(values: &Value) -> Option<Self> {
-        let python = python::installed(HELM, "python");
-        let python = python.filter(|python| python::imports(python, "import helm_python"));
-        let Some(python) = python else {
-            eprintln!("SKIPPED: no {HELM} (Python 3.10 and PyPI are needed)");
-            return None;
-        };
+        let python = python::with_modules(HELM, "helm_python")?;
         let mut command = Command::new(python);
         command
             .args(["-c", RENDER_CHART])
@@ -86,10 +83,7 @@ impl Rendered {
 
     /// Reads manifests. Returns `None` and prints the reason if a tool is missing.
     pub fn parse(yaml: String) -> Option<Self> {
-        let Some(validator) = python::installed(VALIDATOR, "kubernetes-validate") else {
-            eprintln!("SKIPPED: no {VALIDATOR} (python3 and PyPI are needed)");
-            return None;
-        };
+        let validator = python::installed(VALIDATOR, "kubernetes-validate")?;
         let json = pipe(
             Command::new(validator.with_file_name("python")).args(["-c", TO_JSON]),
             &yaml,

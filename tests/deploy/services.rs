@@ -14,7 +14,7 @@ fn objections(unit: &Path) -> Option<String> {
         .arg(unit)
         .output();
     let Ok(verified) = verified else {
-        eprintln!("SKIPPED: no systemd-analyze");
+        vivat_testkit::skip("no systemd-analyze");
         return None;
     };
     let message = String::from_utf8_lossy(&verified.stderr).into_owned();

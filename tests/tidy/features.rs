@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use crate::tree::Tree;
+use crate::tree::{Tree, root};
 
 /// What goes into the binary, and what is only needed to build it. Cargo resolves their features
 /// separately.
@@ -14,7 +14,7 @@ type Builds = BTreeSet<String>;
 
 fn builds(packages: &[&str], edges: &str) -> Builds {
     let output = Command::new(env!("CARGO"))
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .current_dir(root())
         .args(["tree", "--frozen", "--color=never", "--prefix=none"])
         .args(["--format={p} {f}", "--edges", edges])
         .args(packages)
@@ -35,6 +35,23 @@ pub fn check_sharing() -> Vec<String> {
     });
     let remedy = "tests build it with more features: name them in tests/features/Cargo.toml";
     unshared.map(|build| format!("{build}: {remedy}")).collect()
+}
+
+/// Returns the foreign crates that `cargo test-crate` may build with other features than
+/// `cargo test --workspace`.
+pub fn check_single_crates() -> Vec<String> {
+    unreached("--package=vivat-test-features")
+}
+
+/// Returns the foreign crates of the workspace that a package's tests lack, or have with other
+/// features.
+fn unreached(package: &str) -> Vec<String> {
+    let edges = "normal,build,dev";
+    builds(&["--workspace"], edges)
+        .difference(&builds(&[package], edges))
+        .filter(|build| !build.is_empty() && !build.starts_with("vivat"))
+        .map(|build| format!("{build}: add it to the dev-dependencies of tests/features"))
+        .collect()
 }
 
 /// Returns what the chosen packages have that only tests need.
@@ -72,6 +89,12 @@ mod tests {
     fn the_features_of_tests_are_found_in_what_cargo_run_builds() {
         let found = for_tests(&[]);
         assert!(found.iter().any(|it| it.starts_with("tokio ")), "{found:?}");
+    }
+
+    #[test]
+    fn a_crate_alone_lacks_features_of_the_workspace() {
+        let found = unreached("--package=vivat-files");
+        assert!(found.iter().any(|build| build.starts_with("tokio ")));
     }
 
     #[test]

@@ -40,6 +40,16 @@ fn cargo_run_and_cargo_test_share_what_they_build() {
 }
 
 #[test]
+fn tests_of_one_crate_share_the_build_of_the_workspace() {
+    assert_none(&features::check_single_crates());
+}
+
+#[test]
+fn heavy_crates_are_leaves() {
+    assert_none(&manifests::check_leaves(&Tree::load()));
+}
+
+#[test]
 fn release_builds_have_no_features_of_tests() {
     assert_none(&features::check_shipped());
     assert_none(&features::check_commands(&Tree::load()));

@@ -67,20 +67,13 @@ const MUST_NOT_USE: [(&str, &[&str], &str); 10] = [
             "vivat-worker",
             "vivat-engine",
             "vivat-programs",
-            "vivat-table",
             "vivat-mapreduce",
         ],
         "masters never open user data or run user code",
     ),
     (
         "worker",
-        &[
-            "vivat-master",
-            "vivat-core",
-            "vivat-table",
-            "openraft",
-            "sled",
-        ],
+        &["vivat-master", "vivat-core", "openraft", "sled"],
         "a worker knows the masters by the wire only",
     ),
     (
@@ -97,8 +90,7 @@ const MUST_NOT_USE: [(&str, &[&str], &str); 10] = [
 ];
 
 /// Dependencies that only one crate may have.
-const OWNED: [(&str, &str); 8] = [
-    ("datafusion", "worker/table"),
+const OWNED: [(&str, &str); 7] = [
     ("maud", "cli/pages"),
     ("openraft", "master"),
     ("sled", "master"),
@@ -108,12 +100,47 @@ const OWNED: [(&str, &str); 8] = [
     ("seccompiler", "worker/exec"),
 ];
 
-/// Returns the violations of the rules above.
+/// Crates that take long to build or to link, and the only folders whose code or tests may need
+/// them. All but the last bring DataFusion.
+const LEAVES: [(&str, &[&str]); 5] = [
+    ("vivat-table", &[""]),
+    ("vivat", &["tests/decoders", "data/examples/own-program"]),
+    ("vivat-decoders", &["tests/features", "fuzz"]),
+    ("datafusion", &["worker/table"]),
+    ("vivat-master", &["", "tests/decoders", "tests/system"]),
+];
+
+/// The sections of a manifest with the dependencies of a crate's code.
+const FOR_CODE: &[&str] = &["dependencies", "build-dependencies"];
+/// The same, with those of its tests.
+const FOR_TESTS: &[&str] = &["dependencies", "build-dependencies", "dev-dependencies"];
+
+/// Returns the dependencies that break the rule of [`LEAVES`], or make this test wait for the
+/// product.
+pub fn check_leaves(tree: &Tree) -> Vec<String> {
+    let mut violations = Vec::new();
+    for file in manifests(tree) {
+        let folder = folder_of(file);
+        for name in dependencies(file, FOR_TESTS) {
+            let is_heavy = LEAVES
+                .iter()
+                .any(|(leaf, users)| *leaf == name && !users.contains(&folder));
+            if is_heavy || folder == "tests/tidy" && name.starts_with("vivat") {
+                let why = "the tests of this crate would wait for its build";
+                violations.push(format!("{}: `{name}`: {why}", file.path));
+            }
+        }
+    }
+    violations
+}
+
+/// Returns the dependencies that a crate must not know. Those of tests are not restricted: a test
+/// of the core may use random numbers.
 pub fn check(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
     for file in manifests(tree) {
         let folder = folder_of(file);
-        let names = dependencies(file);
+        let names = dependencies(file, FOR_CODE);
         if folder == "master/core" {
             for name in names
                 .iter()
@@ -172,21 +199,20 @@ fn parse(file: &SourceFile) -> Table {
         .unwrap_or_else(|error| panic!("{}: {error}", file.path))
 }
 
-/// Returns the normal and build dependencies for every platform. Test dependencies are
-/// not restricted: a test of the core may use random numbers.
-fn dependencies(file: &SourceFile) -> Vec<String> {
+/// Returns the dependencies in these sections, for every platform.
+fn dependencies(file: &SourceFile, sections: &[&str]) -> Vec<String> {
     let manifest = parse(file);
-    let mut names = tables_of(&manifest);
+    let mut names = tables_of(&manifest, sections);
     if let Some(targets) = manifest.get("target").and_then(toml::Value::as_table) {
         for target in targets.values().filter_map(toml::Value::as_table) {
-            names.extend(tables_of(target));
+            names.extend(tables_of(target, sections));
         }
     }
     names
 }
 
-fn tables_of(table: &Table) -> Vec<String> {
-    ["dependencies", "build-dependencies"]
+fn tables_of(table: &Table, sections: &[&str]) -> Vec<String> {
+    sections
         .iter()
         .filter_map(|section| table.get(*section).and_then(toml::Value::as_table))
         .flat_map(|section| section.keys().cloned())
@@ -236,6 +262,21 @@ mod tests {
         assert_eq!(violations("master/Cargo.toml", text).len(), 1);
         let text = "[build-dependencies]\nvivat-core.workspace = true\n";
         assert_eq!(violations("worker/Cargo.toml", text).len(), 1);
+    }
+
+    #[test]
+    fn a_crate_whose_tests_would_wait_for_a_heavy_one_is_refused() {
+        for (path, text) in [
+            ("cli/view/Cargo.toml", "[dependencies]\nvivat-table = {}"),
+            ("cli/pages/Cargo.toml", "[dependencies]\nvivat-master = {}"),
+            ("worker/Cargo.toml", "[dev-dependencies]\nvivat = {}"),
+            (
+                "tests/tidy/Cargo.toml",
+                "[dev-dependencies]\nvivat-shared = {}",
+            ),
+        ] {
+            assert_eq!(check_leaves(&Tree::of(&[(path, text)])).len(), 1, "{path}");
+        }
     }
 
     #[test]

@@ -92,6 +92,7 @@ pub fn check_style(tree: &Tree) -> Vec<String> {
     for file in tree.with_suffix(".rs") {
         check_shape(file, &mut violations);
         check_habits(file, &mut violations);
+        check_skips(file, &mut violations);
     }
     for file in tree.with_suffix(".proto") {
         check_lengths(file, &mut violations);
@@ -231,6 +232,15 @@ fn check_habits(file: &SourceFile, violations: &mut Vec<String>) {
     }
 }
 
+fn check_skips(file: &SourceFile, violations: &mut Vec<String>) {
+    for (number, line) in (1..).zip(file.text.lines()) {
+        if !is_own(file) && line.to_lowercase().contains("println!(\"skip") {
+            let why = "nobody sees what a test prints: call `vivat_testkit::skip`";
+            violations.push(format!("{}:{number}: {why}", file.path));
+        }
+    }
+}
+
 /// Returns the targets of links `[text](target)` that are files, without URLs and
 /// anchors.
 fn link_targets(text: &str) -> Vec<&str> {
@@ -349,6 +359,11 @@ mod tests {
             style("worker/src/x.rs", "//! x\nmacro_rules! f { () => {} }\n"),
             1
         );
+    }
+
+    #[test]
+    fn a_skip_that_is_only_printed_is_refused() {
+        assert_eq!(style("tests/x.rs", "//! x\neprintln!(\"SKIPPED\");\n"), 1);
     }
 
     #[test]

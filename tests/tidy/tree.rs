@@ -24,10 +24,16 @@ pub struct Tree {
 const SKIPPED_FOLDERS: [&str; 3] = ["target", "generated", "node_modules"];
 const EXTENSIONS: [&str; 4] = ["rs", "proto", "toml", "md"];
 
+/// Returns the root folder of the repository.
+pub fn root() -> &'static Path {
+    let mut folders = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+    folders.nth(2).expect("this crate is in tests/tidy")
+}
+
 impl Tree {
     /// Reads the repository from which this test was built.
     pub fn load() -> Self {
-        let root = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
+        let root = root().to_owned();
         let mut files = Vec::new();
         collect(&root, &root, &mut files);
         files.sort_by(|a, b| a.path.cmp(&b.path));

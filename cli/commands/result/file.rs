@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use tempfile::{Builder, TempDir};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputFormat;
-use vivat_table::PARTS_FORMAT;
+use vivat_shared::query::PARTS_FORMAT;
 use vivat_view::failure::Failure;
 use vivat_view::query::{NoTable, no_table};
 

@@ -6,10 +6,9 @@ mod tables;
 
 use std::io::{self, IsTerminal};
 
+use vivat_shared::query::{PARTITIONS, PARTS_FORMAT, QUERY, TABLES};
 use vivat_shared::stage::PART_SUFFIX;
-use vivat_table::{
-    Action, Catalog, ENTRY, Mistake, PARTITIONS, PARTS_FORMAT, QUERY, Query, TABLES,
-};
+use vivat_table::{Action, Catalog, ENTRY, Mistake, Query};
 use vivat_view::failure::Failure;
 use vivat_view::hints::check_success;
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use comfy_table::{Cell, CellAlignment, Color};
 use serde_json::json;
+use vivat_engine::typed::Preview;
 use vivat_shared::shown::{shown, thousands};
-use vivat_table::Preview;
 use vivat_view::failure::Failure;
 
 use crate::app::App;

@@ -9,8 +9,8 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use vivat_ground::browsers::{Foreign, Names};
 use vivat_identity::sha256;
-use vivat_master::browsers::{Foreign, Names};
 
 use super::listen::Listening;
 use super::peer::is_own;

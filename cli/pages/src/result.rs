@@ -8,13 +8,13 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use vivat_client::LeaderClient;
 use vivat_client::data::{DatasetReader, Workers};
+use vivat_engine::typed::Preview;
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
 use vivat_shared::shown::shown_lines;
 use vivat_shared::task_settings::writes_files;
 use vivat_shared::view::JobView;
-use vivat_table::Preview;
 use vivat_view::query::no_table;
 
 use super::frame::{lines, table, text};

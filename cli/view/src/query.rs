@@ -6,14 +6,14 @@ use vivat_programs::tables::question::Question;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::EACH_PROGRAM;
 use vivat_shared::job::{InputFormat, StepInput, StepSpec};
+use vivat_shared::query::{KEY_ORDER, PARTS_FORMAT, PROGRAM, QUERY};
 use vivat_shared::reading::TABLE_OF_STEP;
 use vivat_shared::shown::shown;
 use vivat_shared::task_settings::is_map_only;
-use vivat_table::{ENTRY, KEY_ORDER, PARTS_FORMAT, QUERY};
 
 /// Returns true if a step is a query. A binary's own program may have that name instead.
 pub fn is_query(step: &StepSpec) -> bool {
-    step.program == ENTRY.name && step.parameters.contains_key(QUERY)
+    step.program == PROGRAM && step.parameters.contains_key(QUERY)
 }
 
 /// Returns true if a step runs `each`. A binary's own program may have that name instead.
@@ -123,7 +123,7 @@ pub fn mistake(cause: &FailureCause) -> Option<&str> {
             program,
             parameter,
             detail,
-        } if program == ENTRY.name && parameter == QUERY => Some(detail),
+        } if program == PROGRAM && parameter == QUERY => Some(detail),
         _ => None,
     }
 }

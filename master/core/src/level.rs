@@ -28,6 +28,8 @@
 //! | 2 | 0.3.0 | steps without a shuffle, whose results may be files with names of their own |
 //! | 2 | 0.3.0 | the timeline has every attempt, with its input and measured times |
 //!
+//! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
+//!
 //! The level rises through the log, after every master said that it can read the next one. It never
 //! falls. Until it rises, any master can go back to the previous release. A master that meets a
 //! level above [`Level::NEWEST`] stops, and names the version that it needs.

@@ -5,7 +5,7 @@
 //! and restarting it would not help. It is ready when it knows a leader and follows it. It need not
 //! lead.
 
-pub mod browsers;
+mod browsers;
 
 use std::sync::{Arc, OnceLock};
 use std::time::UNIX_EPOCH;
@@ -18,11 +18,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio_util::sync::CancellationToken;
 use vivat_core::{State, view};
+use vivat_ground::browsers::Names;
 use vivat_ground::{Arriving, Authentication, Caller, Listener};
 use vivat_identity::Keyring;
 use vivat_shared::view::{JobState, WorkerState};
 
-pub(crate) use self::browsers::Names;
 use crate::leader::Gate;
 use crate::metrics::{Metrics, Snapshot};
 use crate::raft::{Handle, Role};

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use vivat_core::command::LeaderRecord;
 use vivat_ground::Listener;
+use vivat_ground::browsers::Names;
 use vivat_proto::v1::worker_service_server::WorkerService;
 use vivat_shared::ids::{ClusterId, NodeId, Seat};
 
@@ -138,10 +139,10 @@ async fn start(mut config: MasterConfig) -> Result<MasterHandle, StartError> {
 }
 
 /// Returns the names by which browsers may call the HTTP endpoint.
-fn names(config: &MasterConfig, addresses: &Addresses) -> http::Names {
+fn names(config: &MasterConfig, addresses: &Addresses) -> Names {
     let own = config.peers.get(&config.seat);
     let own = own.into_iter().chain(&addresses.http);
-    http::Names::from_addresses(own.map(String::as_str))
+    Names::from_addresses(own.map(String::as_str))
 }
 
 /// The signals that tell the parts of a master to end.

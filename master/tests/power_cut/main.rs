@@ -83,7 +83,7 @@ fn no_acknowledged_record_or_vote_is_missing_after_a_power_cut() {
             Ok(life) => totals.add(life),
             Err(wrong) => panic!(
                 "{wrong}\nseed={seed}; replay: POWER_CUT_SEED={seed} \
-                 cargo test -p vivat-master --test power_cut no_acknowledged"
+                 cargo test-crate vivat-master --test power_cut no_acknowledged"
             ),
         }
     }

@@ -52,7 +52,7 @@ pub fn survive(seeds: Range<u64>) {
             assert!(
                 newest == acknowledged || newest == begun,
                 "seed={seed}: acknowledged {:?}, found {:?}; replay: POWER_CUT_SEED={seed} \
-                 cargo test -p vivat-master --test power_cut newest_snapshot",
+                 cargo test-crate vivat-master --test power_cut newest_snapshot",
                 acknowledged.map(|it| it.index),
                 newest.map(|it| it.index),
             );

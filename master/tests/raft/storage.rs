@@ -227,7 +227,7 @@ fn fsync_of_the_database_lies_between_an_append_and_its_acknowledgement() {
         .env(TRACED_DIR, &database)
         .output();
     let Ok(output) = status else {
-        eprintln!("skipped: strace is not installed");
+        vivat_testkit::skip("strace is not installed");
         return;
     };
     let text = fs::read_to_string(&trace).unwrap_or_default();
@@ -237,7 +237,7 @@ fn fsync_of_the_database_lies_between_an_append_and_its_acknowledgement() {
             message.contains("ptrace") || message.contains("Operation not permitted"),
             "{message}"
         );
-        eprintln!("skipped: ptrace is refused here");
+        vivat_testkit::skip("ptrace is refused here");
         return;
     }
     let file = database.join("db");

@@ -17,7 +17,7 @@ impl Cluster {
         };
         let works = run(&["--version"]).is_ok_and(|output| output.status.success());
         if !works {
-            eprintln!("SKIPPED: no mount namespace can be made here");
+            vivat_testkit::skip("no mount namespace can be made here");
             return None;
         }
         Some(run(args).expect("it ran just now"))

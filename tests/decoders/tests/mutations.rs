@@ -3,6 +3,9 @@
 //! The same seed gives the same inputs. `VIVAT_MUTATIONS` sets the number of inputs for
 //! each target. An input that fails is written to a file. Add this file to
 //! `fuzz/corpus` together with the fix.
+//!
+//! `VIVAT_RECORD_CORPUS` names a folder, from the repository's root, that gets today's valid
+//! values.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -19,6 +22,17 @@ const CORPUS_BYTES_MAX: u64 = 1024 * 1024;
 
 fn corpus() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus")
+}
+
+/// Writes the encoded valid values. Files that fuzzing has added are kept.
+fn record(corpus: &Path) {
+    for target in &TARGETS {
+        let folder = corpus.join(target.name);
+        fs::create_dir_all(&folder).expect("the corpus is writable");
+        for (position, bytes) in (target.values)().iter().enumerate() {
+            fs::write(folder.join(value_name(position)), bytes).expect("the corpus is writable");
+        }
+    }
 }
 
 /// Returns the inputs of a target, each with the path of its file.
@@ -85,6 +99,9 @@ fn no_bytes_make_a_decoder_panic_or_take_memory_without_bound() {
 
 #[test]
 fn corpus_is_small_and_has_a_fuzz_target_for_every_folder() {
+    if let Some(folder) = env::var_os("VIVAT_RECORD_CORPUS") {
+        record(&corpus().join("../..").join(folder));
+    }
     let mut bytes = 0;
     for target in &TARGETS {
         let source = corpus().join(format!("../fuzz_targets/{}.rs", target.name));

@@ -11,6 +11,7 @@
 //! - [`ports`] finds free ports.
 //! - [`python`] installs tools written in Python.
 //! - [`seeds`] chooses seeds and runs many in parallel.
+//! - [`skip`] reports a check that cannot run here.
 //!
 //! Each injector counts the faults that it caused, so that a test can prove that its
 //! fault took place. A test whose fault did not happen must fail.
@@ -29,4 +30,7 @@ pub mod ports;
 pub mod proxy;
 pub mod python;
 pub mod seeds;
+mod skipping;
 pub mod small_disk;
+
+pub use skipping::skip;

@@ -31,10 +31,7 @@ impl Moto {
     /// Panics if moto is installed but does not start.
     #[must_use]
     pub fn start() -> Option<Self> {
-        let Some(server) = python::installed(PACKAGE, "moto_server") else {
-            eprintln!("SKIPPED: no moto server (python3 and PyPI are needed)");
-            return None;
-        };
+        let server = python::installed(PACKAGE, "moto_server")?;
         let port = free_port();
         let child = Command::new(server)
             .args(["-H", "127.0.0.1", "-p", &port.to_string()])

@@ -9,9 +9,34 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// Installs a package, given as `name==version`, and returns the path of one of its
-/// programs. More packages may follow, after blanks. Returns `None` if it cannot be installed.
+/// programs. More packages may follow, after blanks. Returns `None`, and reports the test as
+/// skipped, if it cannot be installed.
 #[must_use]
 pub fn installed(package: &str, program: &str) -> Option<PathBuf> {
+    find_or_install(package, program).or_else(|| not_installed(package))
+}
+
+/// Installs a package like [`installed`], and returns a Python that can import these modules.
+#[must_use]
+pub fn with_modules(package: &str, modules: &str) -> Option<PathBuf> {
+    find_or_install(package, "python")
+        .filter(|python| imports(python, modules))
+        .or_else(|| not_installed(package))
+}
+
+/// Returns a Python that has NumPy.
+#[must_use]
+pub fn with_numpy() -> Option<PathBuf> {
+    with_modules("numpy==2.*", "numpy")
+}
+
+fn not_installed(package: &str) -> Option<PathBuf> {
+    // With `CI` set, `.ci/run` fails for a reason that begins like this.
+    crate::skip(format!("cannot install {package} with python3 and pip"));
+    None
+}
+
+fn find_or_install(package: &str, program: &str) -> Option<PathBuf> {
     let exe = std::env::current_exe().ok()?;
     // Tests are in `target/debug/deps`, whatever the first folder is called.
     let target = exe.ancestors().nth(3)?;
@@ -28,14 +53,13 @@ pub fn installed(package: &str, program: &str) -> Option<PathBuf> {
     (there && program.exists()).then_some(program)
 }
 
-/// Returns true if a statement that imports modules succeeds. They stay compiled, also for a Python
-/// that will not or cannot keep them itself. Compiling all modules of a package would take longer
-/// than installing it.
-#[must_use]
-pub fn imports(python: &Path, statement: &str) -> bool {
+/// Returns true if the modules can be imported. They stay compiled, also for a Python that will not
+/// or cannot keep them itself. Compiling all modules of a package would take longer than installing
+/// it.
+fn imports(python: &Path, modules: &str) -> bool {
     let mut command = Command::new(python);
     command.env_remove("PYTHONDONTWRITEBYTECODE");
-    let ran = command.args(["-c", statement]).output();
+    let ran = command.args(["-c", &format!("import {modules}")]).output();
     ran.is_ok_and(|ran| ran.status.success())
 }
 

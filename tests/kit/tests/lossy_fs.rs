@@ -26,7 +26,7 @@ impl Rig {
     /// Returns `None` and prints the reason if FUSE cannot be mounted.
     fn new() -> Option<Self> {
         if let Err(reason) = probe() {
-            eprintln!("SKIPPED: {reason}");
+            vivat_testkit::skip(reason);
             return None;
         }
         let backing = tempfile::tempdir().unwrap();

@@ -132,7 +132,7 @@ fn a_longer_file_in_the_place_of_the_planned_one_is_a_changed_input() {
     let planned = File::open(bench.path("input")).unwrap();
     let before = planned.metadata().unwrap();
     if before.created().is_err() {
-        eprintln!("skipped: this file system does not tell when a file was made");
+        vivat_testkit::skip("this file system does not tell when a file was made");
         return;
     }
     // File timestamps may not change for a few milliseconds.

@@ -260,6 +260,7 @@ fn inputs_that_cannot_be_read_have_their_own_causes() {
 #[test]
 fn a_full_disk_is_a_full_disk() {
     if !std::path::Path::new("/dev/full").exists() {
+        vivat_testkit::skip("there is no /dev/full");
         return;
     }
     let bench = Bench::new(b"a\n");

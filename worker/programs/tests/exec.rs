@@ -48,7 +48,7 @@ pub fn have(programs: &[&str]) -> bool {
         .iter()
         .find(|name| !std::env::split_paths(&path).any(|directory| directory.join(name).exists()));
     if let Some(missing) = missing {
-        eprintln!("skipped: there is no `{missing}` on this machine");
+        vivat_testkit::skip(format!("there is no `{missing}` on this machine"));
     }
     prepare();
     missing.is_none()

@@ -1,8 +1,7 @@
 //! Compares training with a plain NumPy program that runs the same algorithm from the same weights.
 //!
-//! Without NumPy, the test prints a message and checks nothing. `VIVAT_PYTHON` names an interpreter
-//! to use instead of `python3`. `VIVAT_LETTERS` names a directory with shards `train_*.txt` and a
-//! `validate_*.txt` to use instead of generated files.
+//! `VIVAT_LETTERS` names a directory with shards `train_*.txt` and a `validate_*.txt` to use
+//! instead of generated files.
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
@@ -65,12 +64,6 @@ for _ in range(3):
     _, Z, _, _ = forward(W, V, X_v)
     print(repr(float(total / rows)), int((Z.argmax(axis=1) != y_v).sum()), len(y_v))
 "#;
-
-fn python() -> Option<String> {
-    let python = std::env::var("VIVAT_PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    let found = Command::new(&python).args(["-c", "import numpy"]).output();
-    found.is_ok_and(|it| it.status.success()).then_some(python)
-}
 
 /// Returns the shards in order, and the file with validation rows.
 fn data(directory: &Path) -> (Vec<PathBuf>, PathBuf) {
@@ -145,8 +138,7 @@ fn train(
 
 #[test]
 fn training_agrees_with_a_plain_numpy_run_from_the_same_weights() {
-    let Some(python) = python() else {
-        eprintln!("skipped: there is no python3 with numpy; VIVAT_PYTHON names one");
+    let Some(python) = vivat_testkit::python::with_numpy() else {
         return;
     };
     let directory = tempfile::tempdir().unwrap();

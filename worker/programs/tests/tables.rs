@@ -4,7 +4,6 @@
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
 use std::fmt::Write;
-use std::path::PathBuf;
 use std::process::Command;
 
 use crate::common::{Inputs, Shape};
@@ -464,14 +463,6 @@ proptest! {
     }
 }
 
-/// Returns a Python with NumPy: the one that `VIVAT_TEST_PYTHON` names, or else `python3`.
-fn python() -> Option<PathBuf> {
-    let named = std::env::var_os("VIVAT_TEST_PYTHON");
-    let python = PathBuf::from(named.unwrap_or_else(|| "python3".into()));
-    let found = Command::new(&python).args(["-c", "import numpy"]).output();
-    found.is_ok_and(|it| it.status.success()).then_some(python)
-}
-
 /// Solves the least squares by singular values, from the numbers themselves and not from their
 /// products.
 const LEAST_SQUARES: &str = "\
@@ -491,8 +482,7 @@ print(repr(float(numpy.sqrt(left @ left / len(y)))))
 
 #[test]
 fn coefficients_agree_with_numpys_least_squares() {
-    let Some(python) = python() else {
-        println!("SKIPPED: there is no Python with NumPy (VIVAT_TEST_PYTHON names one)");
+    let Some(python) = vivat_testkit::python::with_numpy() else {
         return;
     };
     let mut text = "a,b,c,k,y\n".to_owned();

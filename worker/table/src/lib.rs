@@ -40,7 +40,6 @@ mod tuning;
 mod waiting;
 
 pub use convert::convert;
-pub use preview::Preview;
-pub use program::{ENTRY, KEY_ORDER, PARTITIONS, PARTS_FORMAT, QUERY, TABLES, install};
+pub use program::{ENTRY, install};
 pub use sink::PARTS_FORMATS;
 pub use sql::{Action, Catalog, Mistake, Query, Statement, in_folder, is_complete, statements};

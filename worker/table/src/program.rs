@@ -18,6 +18,7 @@ use vivat_programs::{
 };
 use vivat_shared::attempt::{PartOutput, counters};
 use vivat_shared::job::{InputFormat, StepSpec};
+use vivat_shared::query::{KEY_ORDER, PARTITIONS, PARTS_FORMAT, PROGRAM, QUERY, TABLES};
 use vivat_shared::stage::{PART_SUFFIX, is_suffix};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -31,16 +32,6 @@ use crate::task::{Ended, Task};
 use crate::tuning::TASKS_MAX;
 use crate::waiting::{Waiting, failed, joined};
 
-/// The parameter with the query's text.
-pub const QUERY: &str = "query";
-/// The parameter with the names of the inputs.
-pub const TABLES: &str = "tables";
-/// The parameter with the format of the result.
-pub const PARTS_FORMAT: &str = "parts-format";
-/// The parameter of a program's step that puts groups and joined rows in the order of their keys.
-pub const KEY_ORDER: &str = "key-order";
-/// The parameter with the number of partitions.
-pub const PARTITIONS: &str = "partitions";
 /// The name of the table of all inputs, if they have no names of their own.
 const INPUT: &str = "input";
 /// How many pieces of a part may wait for the slot's thread.
@@ -79,12 +70,15 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
     example: "vivat run sql data/input/game-logs.csv -p query='select count(*) from input'",
     steps: Steps::OfFormat(with_stages),
     always_writes_tables: true,
-    ..ProgramEntry::new("sql", "answers a query; `vivat sql` is shorter", build)
+    ..ProgramEntry::new(PROGRAM, "answers a query; `vivat sql` is shorter", build)
 };
 
 /// Lets the programs of this process read Parquet, and run as queries.
 pub fn install() {
-    vivat_engine::typed::install(crate::source::open_typed);
+    vivat_engine::typed::install(vivat_engine::typed::Decoder {
+        open: crate::source::open_typed,
+        preview: crate::preview::first_rows,
+    });
     vivat_programs::tables::question::install(build_question);
     crate::batches::READER.install();
 }

@@ -203,7 +203,7 @@ pub fn probe() -> Result<(), String> {
 pub fn is_skipped() -> bool {
     let reason = probe().err();
     if let Some(reason) = &reason {
-        eprintln!("SKIPPED: {reason}");
+        crate::skip(reason);
     }
     reason.is_some()
 }

@@ -1,9 +1,11 @@
 //! Reads files with typed columns, such as Parquet, as rows of text.
 //!
-//! The engine decodes no such format. The binary [installs](install) the function that does.
+//! The engine decodes no such format. The binary [installs](install) a decoder.
 
+use std::fs::File;
 use std::io::{self, Read};
 use std::ops::Range;
+use std::path::Path;
 use std::sync::OnceLock;
 
 use vivat_shared::reading::{Reading, TableFormat};
@@ -18,8 +20,14 @@ use crate::scalar::ValueKind;
 /// No format has longer magic bytes.
 const MAGIC_BYTES_MAX: usize = 8;
 
-/// Reads what a file says about its columns and rows.
-pub type OpenTyped = fn(TableFormat, StoredBytes) -> io::Result<TypedFile>;
+/// The functions that decode typed files.
+#[derive(Debug)]
+pub struct Decoder {
+    /// Reads what a file says about its columns and rows.
+    pub open: fn(TableFormat, StoredBytes) -> io::Result<TypedFile>,
+    /// Reads at most this many rows of a Parquet file.
+    pub preview: fn(File, usize) -> io::Result<Preview>,
+}
 
 /// Appends the next rows as lines of CSV. Returns false after the last one.
 pub type TextRows = Box<dyn FnMut(&mut Vec<u8>) -> io::Result<bool> + Send>;
@@ -28,11 +36,34 @@ pub type TextRows = Box<dyn FnMut(&mut Vec<u8>) -> io::Result<bool> + Send>;
 /// empty.
 pub type ReadRows = Box<dyn FnOnce(&[Range<u64>], &[bool]) -> io::Result<TextRows>>;
 
-static OPEN: OnceLock<OpenTyped> = OnceLock::new();
+static DECODER: OnceLock<Decoder> = OnceLock::new();
 
 /// Sets the decoder of this process. The first call counts.
-pub fn install(open: OpenTyped) {
-    OPEN.get_or_init(|| open);
+pub fn install(decoder: Decoder) {
+    DECODER.get_or_init(|| decoder);
+}
+
+/// The first rows of a table, as text.
+#[derive(Debug, Default)]
+pub struct Preview {
+    /// The name of each column, and whether it has numbers.
+    pub columns: Vec<(String, bool)>,
+    /// The rows. `None` is a missing value.
+    pub rows: Vec<Vec<Option<String>>>,
+    /// How many rows the table has.
+    pub total: u64,
+}
+
+impl Preview {
+    /// Reads at most `rows_max` rows of a Parquet file.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read, or is not Parquet.
+    pub fn from_parquet(path: &Path, rows_max: usize) -> io::Result<Self> {
+        let lacking = || io::Error::other("this binary has no decoder for Parquet");
+        (DECODER.get().ok_or_else(lacking)?.preview)(File::open(path)?, rows_max)
+    }
 }
 
 /// An open file.
@@ -103,7 +134,7 @@ impl Opened {
             return Err(foreign("not a Parquet file", advice));
         };
         let lacking = || foreign("a Parquet file", "this binary has no decoder for it");
-        let open = OPEN.get().ok_or_else(lacking)?;
+        let open = DECODER.get().ok_or_else(lacking)?.open;
         let below = Below::new(Box::new(reader));
         let file = open(
             format,

@@ -40,7 +40,7 @@ fn no_acknowledged_block_is_missing_or_damaged_after_a_power_cut() {
             Ok(life) => totals.lock().unwrap().add(life),
             Err(wrong) => panic!(
                 "{wrong}\nseed={seed}; replay: POWER_CUT_SEED={seed} \
-                 cargo test -p vivat-store --test store power_cut"
+                 cargo test-crate vivat-store --test store power_cut"
             ),
         }
         true

@@ -1,21 +1,12 @@
 //! Tests disks that return errors (S13).
 
 use vivat_store::{Damage, Scrubber, Store, StoreError};
-use vivat_testkit::lossy_fs::{CAPACITY_BYTES, Fault, LossyFs, probe};
+use vivat_testkit::lossy_fs::{CAPACITY_BYTES, Fault, LossyFs, is_skipped};
 
 use super::{BUDGET, content, files, get, id, indexes, open, put, writer};
 
-/// Returns true, and prints the reason, if FUSE cannot be mounted.
-pub fn skipped() -> bool {
-    let reason = probe().err();
-    if let Some(reason) = &reason {
-        eprintln!("SKIPPED: {reason}");
-    }
-    reason.is_some()
-}
-
 fn disk() -> Option<(LossyFs, [tempfile::TempDir; 2])> {
-    if skipped() {
+    if is_skipped() {
         return None;
     }
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];

@@ -5,7 +5,6 @@ use std::thread;
 use vivat_store::{Created, Limit, Store, StoreError};
 use vivat_testkit::lossy_fs::{Fault, LossyFs};
 
-use super::faults::skipped;
 use super::{BUDGET, content, files, get, id, put, writer};
 
 /// The space that a small block counts as.
@@ -94,7 +93,7 @@ fn lowered_budget_keeps_what_is_here_and_takes_nothing() {
 const DISK: u64 = 8 << 20;
 
 fn small_disk() -> Option<(LossyFs, [tempfile::TempDir; 2])> {
-    if skipped() {
+    if vivat_testkit::lossy_fs::is_skipped() {
         return None;
     }
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];

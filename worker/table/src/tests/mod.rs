@@ -21,10 +21,11 @@ use vivat_engine::{
 use vivat_programs::validate_parameters;
 use vivat_shared::attempt::{Counters, InputFile};
 use vivat_shared::job::InputFormat;
+use vivat_shared::query::{PARTS_FORMAT, QUERY, TABLES};
 
+use crate::ENTRY;
 use crate::source::add_counters;
 use crate::sql::{Action, Catalog, Query, statements};
-use crate::{ENTRY, PARTS_FORMAT, QUERY, TABLES};
 
 /// Every table is small beside such a split, so one task runs the query.
 const ONE_TASK: u64 = 1 << 40;

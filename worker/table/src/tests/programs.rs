@@ -5,10 +5,11 @@ use std::fs::File;
 
 use vivat_programs::{OracleInput, expand, find, hidden, placed, validate_parameters};
 use vivat_shared::job::{InputFormat, StepSpec};
+use vivat_shared::query::{KEY_ORDER, PARTS_FORMAT};
 use vivat_shared::reading::{PREFIX, TableFormat};
 
 use super::{Files, ONE_TASK};
-use crate::{KEY_ORDER, PARTS_FORMAT, convert};
+use crate::convert;
 
 type Asked<'a> = &'a [(&'a str, &'a str)];
 
