@@ -242,6 +242,15 @@ fn check(text: &[u8]) {
 }
 
 #[test]
+fn only_the_first_byte_order_mark_is_dropped_whatever_the_line_ends() {
+    for marks in 1..=3 {
+        for rest in ["\ra", "\"\u{feff}\"\ra", "\ra\nb", "\"a,b\"\nc", ",\na\nb"] {
+            check(("\u{feff}".repeat(marks) + rest).as_bytes());
+        }
+    }
+}
+
+#[test]
 fn records_are_those_of_the_csv_crate_however_the_file_is_cut() {
     for text in [
         &b"a,b\n1,2\n3,4\n"[..],

@@ -128,6 +128,10 @@ impl Rewrite for Rewriting {
             true => self.end(),
             false => self.rewrite(unmarked.unwrap_or(&piece))?,
         }
+        // The reader of this text drops a mark, too. It must not take that of the first name.
+        if self.lines.is_none() && self.text.starts_with(BYTE_ORDER_MARK) {
+            self.text.splice(0..0, BYTE_ORDER_MARK.iter().copied());
+        }
         self.lines = Some(self.lines.unwrap_or(0) + count(b'\n', &piece));
         std::mem::swap(text, &mut self.text);
         Ok(!piece.is_empty())
