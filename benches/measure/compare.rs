@@ -22,8 +22,9 @@ const ROWS: [&str; 10] = [
     "hand-over",
 ];
 
-/// Compares the rows of these names, or the usual ones.
-pub fn run(options: &Options, names: &[&str]) {
+/// Compares the named rows, or the usual ones.
+pub fn run(options: &Options) {
+    let names = &options.words_from(1);
     let old = options.old.clone().expect("compare needs --old BINARY");
     let runs = options.runs_asked.unwrap_or(RUNS_DEFAULT);
     let pair = Pair::new([old, options.binary()], runs);

@@ -5,21 +5,22 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, JobView};
+use crate::scale::Scaled;
 
 /// Bytes of a task. It runs for some tens of milliseconds, so that the tasks that a worker holds in
 /// advance last for seconds.
-const TASK_BYTES: usize = 4 * 1024 * 1024;
+const TASK_BYTES: Scaled<usize> = Scaled::new(4 * 1024 * 1024, 128 * 1024);
 const REDUCERS: &str = "2";
 /// Tasks of each job in the chain.
-const CHAIN_TASKS: usize = 500;
+const CHAIN_TASKS: Scaled<usize> = Scaled::new(500, 80);
 /// When a job has fewer tasks left, the next one is submitted.
-const LEFT_MIN: u64 = 200;
+const LEFT_MIN: Scaled<u64> = Scaled::new(200, 20);
 
 /// Gives a file of words this many names in `dir/`.
 pub fn write_inputs(cluster: &Cluster, dir: &str, tasks: usize) {
     let file = cluster.path("words.txt");
     if !file.exists() {
-        cluster.write_words("words.txt", TASK_BYTES, 1);
+        cluster.write_words("words.txt", TASK_BYTES.get(), 1);
     }
     let folder = cluster.path(dir);
     fs::create_dir(&folder).expect("a folder can be made");
@@ -51,12 +52,12 @@ impl Chain {
     /// Makes sure that there is work for the next seconds.
     pub fn feed(&mut self, cluster: &Cluster) {
         if self.jobs.is_empty() {
-            write_inputs(cluster, "load", CHAIN_TASKS);
+            write_inputs(cluster, "load", CHAIN_TASKS.get());
             self.add(cluster);
         }
         let newest = self.jobs.last().expect("one was submitted");
         let seen = cluster.await_job(newest, "the newest job", |_| true);
-        if seen.map("completed") + LEFT_MIN > seen.map("total") && seen.map("total") > 0 {
+        if seen.map("completed") + LEFT_MIN.get() > seen.map("total") && seen.map("total") > 0 {
             self.add(cluster);
         }
         // Later, an older job is at work.

@@ -5,20 +5,23 @@ use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, Shape};
 use crate::load;
+use crate::scale::Scaled;
 
 const KILL_EVERY: Duration = Duration::from_secs(10);
+/// A tiny job is too short to wait for its kill.
+const FIRST_KILL: Scaled<Duration> = Scaled::new(KILL_EVERY, Duration::ZERO);
 /// Tasks of a trial that measures the speed of the machine.
-const TRIAL_TASKS: usize = 300;
+const TRIAL_TASKS: Scaled<usize> = Scaled::new(300, 30);
 const TOLERATED: f64 = 0.03;
 
 /// Runs a job of about this many seconds, in turn without kills and with them.
 pub fn run(seconds: usize) {
     let mut cluster = Cluster::start(Shape::default());
-    load::write_inputs(&cluster, "trial", TRIAL_TASKS);
+    load::write_inputs(&cluster, "trial", TRIAL_TASKS.get());
     let trial = time_job(&mut cluster, "trial", "trial-out", false).0;
     let trial_ms = Duration::from_secs_f64(trial).as_millis().max(1);
     let trial_ms = usize::try_from(trial_ms).expect("a trial is short");
-    let tasks = TRIAL_TASKS * seconds * 1_000 / trial_ms;
+    let tasks = (TRIAL_TASKS.get() * seconds * 1_000 / trial_ms).max(TRIAL_TASKS.get());
     load::write_inputs(&cluster, "input", tasks);
     println!("job of {tasks} tasks, a busy slot per core, default profile");
     let mut took = [Vec::new(), Vec::new()];
@@ -44,7 +47,7 @@ pub fn run(seconds: usize) {
 fn time_job(cluster: &mut Cluster, dir: &str, output: &str, disturbed: bool) -> (f64, usize) {
     let submitted = jiff::Timestamp::now();
     let job = load::submit(cluster, dir, output);
-    let mut next_kill = Instant::now() + KILL_EVERY;
+    let mut next_kill = Instant::now() + FIRST_KILL.get();
     let mut kills = 0;
     loop {
         let view = cluster.await_job(&job, "an answer", |_| true);

@@ -19,6 +19,9 @@
 //! They are run by hand, on a machine with nothing else to do. No test measures times. A benchmark
 //! fails if something happens that must not happen, but a missed goal is only printed. Without a
 //! name, everything but `sql`, `programs` and `compare` runs.
+//!
+//! `list` prints the benchmarks and their rows. `benches/check` runs each of these with `--tiny`,
+//! which shrinks all sizes and waits.
 
 #![expect(clippy::print_stdout, reason = "its output is what it is for")]
 
@@ -46,6 +49,7 @@ mod pair;
 mod plot;
 mod programs;
 mod put;
+mod scale;
 mod security;
 mod skew;
 mod sql;
@@ -53,56 +57,86 @@ mod workloads;
 mod writer;
 
 use options::Options;
+use scale::Scaled;
 
 /// The hand-written programs have the same allocator as the product.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const KILLS_DEFAULT: usize = 60;
-const HAND_OVERS_DEFAULT: usize = 20;
-const SECONDS_DEFAULT: usize = 60;
-const PUT_MEBIBYTES_DEFAULT: usize = 1024;
+const KILLS_DEFAULT: Scaled<usize> = Scaled::new(60, 1);
+const HAND_OVERS_DEFAULT: Scaled<usize> = Scaled::new(20, 1);
+const SECONDS_DEFAULT: Scaled<usize> = Scaled::new(60, 1);
+const PUT_MEBIBYTES_DEFAULT: Scaled<usize> = Scaled::new(1024, 1);
+
+/// A benchmark's name, and what runs it.
+type Benchmark = (&'static str, fn(&Options));
+
+const BENCHMARKS: [Benchmark; 13] = [
+    ("leader-kill", |options| {
+        let kills = options.number().unwrap_or(KILLS_DEFAULT.get());
+        leader_kill::run(kills, &options.words_from(2));
+    }),
+    ("hand-over", |options| {
+        let times = options.number().unwrap_or(HAND_OVERS_DEFAULT.get());
+        hand_over::run(times, &options.words_from(2));
+    }),
+    ("long-job", |options| {
+        long_job::run(options.number().unwrap_or(SECONDS_DEFAULT.get()));
+    }),
+    ("put", |options| {
+        put::run(options.number().unwrap_or(PUT_MEBIBYTES_DEFAULT.get()));
+    }),
+    ("security", security::run),
+    ("workloads", workloads::run),
+    ("growth", workloads::growth::run),
+    ("large-sort", workloads::large_sort::run),
+    ("skew", skew::run),
+    ("control", control::run),
+    ("sql", sql::run),
+    ("programs", programs::run),
+    ("compare", compare::run),
+];
+/// These need options, so they run only if they are named.
+const ONLY_BY_NAME: [&str; 3] = ["sql", "programs", "compare"];
 
 fn main() {
     let options = Options::read(std::env::args().skip(1));
-    let number = options.number();
     match options.words.first().map(String::as_str) {
-        Some("leader-kill") => {
-            leader_kill::run(number.unwrap_or(KILLS_DEFAULT), &options.words_from(2));
-        }
-        Some("hand-over") => {
-            hand_over::run(number.unwrap_or(HAND_OVERS_DEFAULT), &options.words_from(2));
-        }
-        Some("long-job") => long_job::run(number.unwrap_or(SECONDS_DEFAULT)),
-        Some("put") => put::run(number.unwrap_or(PUT_MEBIBYTES_DEFAULT)),
-        Some("security") => security::run(&options),
-        Some("workloads") => workloads::run(&options, &options.words_from(1)),
-        Some("growth") => workloads::growth::run(&options, &options.words_from(1)),
-        Some("large-sort") => workloads::large_sort::run(&options),
-        Some("skew") => skew::run(&options, &options.words_from(1)),
-        Some("control") => control::run(&options, &options.words_from(1)),
-        Some("sql") => sql::run(&options, &options.words_from(1)),
-        Some("programs") => programs::run(&options, &options.words_from(1)),
-        Some("compare") => compare::run(&options, &options.words_from(1)),
+        Some("list") => list(),
         // A side of a workload, in a process of its own.
         Some("limit") => workloads::run_limit(&options.words_from(1)),
-        None => {
-            leader_kill::run(KILLS_DEFAULT, &[]);
-            hand_over::run(HAND_OVERS_DEFAULT, &[]);
-            long_job::run(SECONDS_DEFAULT);
-            put::run(PUT_MEBIBYTES_DEFAULT);
-            security::run(&options);
-            workloads::run(&options, &[]);
-            workloads::growth::run(&options, &[]);
-            workloads::large_sort::run(&options);
-            skew::run(&options, &[]);
-            control::run(&options, &[]);
+        Some(asked) => {
+            let Some((_, run)) = BENCHMARKS.into_iter().find(|(name, _)| *name == asked) else {
+                let names = BENCHMARKS.map(|(name, _)| name).join(", ");
+                panic!("no benchmark `{asked}`: {names}");
+            };
+            run(&options);
         }
-        Some(other) => {
-            panic!(
-                "`{other}`: leader-kill, hand-over, long-job, put, security, workloads, growth, \
-                 large-sort, skew, control, sql, programs or compare"
-            )
+        None => {
+            for (name, run) in BENCHMARKS {
+                if !ONLY_BY_NAME.contains(&name) {
+                    run(&options);
+                }
+            }
+        }
+    }
+}
+
+/// Prints the arguments that run each benchmark. Rows that have little in common get a line each.
+fn list() {
+    for (name, _) in BENCHMARKS {
+        let rows = match name {
+            "workloads" => workloads::row_names(),
+            "skew" => skew::ROWS.map(|(row, _)| row).into(),
+            "control" => control::ROWS.map(|(row, _)| row).into(),
+            "sql" => [&sql::ROWS[..], &sql::STRESS_ROWS, &sql::OTHER_PEERS].concat(),
+            _ => {
+                println!("{name}");
+                continue;
+            }
+        };
+        for row in rows {
+            println!("{name} {row}");
         }
     }
 }

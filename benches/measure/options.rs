@@ -2,8 +2,14 @@
 
 use std::path::PathBuf;
 
+use crate::scale::{TINY, is_tiny};
+
 /// Size of a workload's input, in bytes.
 const SIZE_DEFAULT: u64 = 256 << 20;
+/// Size of every input in a tiny run, in bytes.
+const SIZE_TINY: u64 = 1 << 20;
+/// Simulated workers in a tiny run.
+const WORKERS_TINY: usize = 20;
 /// How often each side of a workload runs.
 const RUNS_DEFAULT: usize = 3;
 /// The variable that names the peers' interpreter, if `--python` does not.
@@ -35,13 +41,14 @@ pub struct Options {
 }
 
 impl Options {
-    /// Reads the command line, and ignores cargo's own `--bench`.
+    /// Reads the command line, and ignores cargo's own `--bench`. `--tiny` implies small values for
+    /// `--size`, `--runs` and `--workers`.
     pub fn read(args: impl Iterator<Item = String>) -> Self {
         let mut options = Self {
             words: Vec::new(),
-            size_asked: None,
-            runs_asked: None,
-            workers: None,
+            size_asked: is_tiny().then_some(SIZE_TINY),
+            runs_asked: is_tiny().then_some(1),
+            workers: is_tiny().then_some(WORKERS_TINY),
             python: std::env::var_os(PYTHON).map(PathBuf::from),
             old: None,
             new: None,
@@ -49,7 +56,7 @@ impl Options {
             queries: None,
             is_official: false,
         };
-        let mut args = args.filter(|arg| arg != "--bench");
+        let mut args = args.filter(|arg| arg != "--bench" && arg != TINY);
         while let Some(arg) = args.next() {
             let mut value = || args.next().unwrap_or_else(|| panic!("{arg} needs a value"));
             match arg.as_str() {

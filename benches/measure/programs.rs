@@ -100,8 +100,9 @@ struct Bench {
     runs: usize,
 }
 
-/// Runs the questions of these names, or all.
-pub fn run(options: &Options, names: &[&str]) {
+/// Runs the named questions, or all.
+pub fn run(options: &Options) {
+    let names = &options.words_from(1);
     let tables = options
         .tables
         .as_ref()

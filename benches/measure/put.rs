@@ -4,19 +4,16 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, Shape, command, parse};
-use crate::memory::peak_kib;
+use crate::memory::{self, Ended, peak_kib};
 
 const REPEATS: usize = 3;
 /// Goal: `data put` reaches at least this part of the speed of the copies.
 const GOAL_PERCENT: f64 = 60.0;
 /// Goal: no process takes more than this above its memory when idle.
 const MEMORY_GOAL_KIB: u64 = 256 * 1024;
-/// How often the client's memory is read. After its end, that is no longer possible.
-const LOOK: Duration = Duration::from_millis(20);
 
 /// Puts this many MiB in each way, and prints the times.
 pub fn run(mebibytes: usize) {
@@ -35,13 +32,13 @@ pub fn run(mebibytes: usize) {
     // Side by side in one run, so that a slow minute of the machine hits both.
     for repeat in 0..REPEATS {
         let copied = time_copies(&cluster);
-        let (put, peak) = time_put(&cluster, &format!("words-{repeat}"));
-        client_kib = client_kib.max(peak);
-        let percent = copied.as_secs_f64() / put.as_secs_f64() * 100.0;
+        let put = time_put(&cluster, &format!("words-{repeat}"));
+        client_kib = client_kib.max(put.peak_kib);
+        let percent = copied.as_secs_f64() / put.took.as_secs_f64() * 100.0;
         println!(
             "  cp and fsync, twice {:.2} s, put {:.2} s: {percent:.0} %",
             copied.as_secs_f64(),
-            put.as_secs_f64()
+            put.took.as_secs_f64()
         );
         ratios.push(percent);
     }
@@ -94,21 +91,9 @@ fn time_copies(cluster: &Cluster) -> Duration {
     took
 }
 
-/// Puts the file, and returns the client's time and its peak memory in KiB.
-fn time_put(cluster: &Cluster, name: &str) -> (Duration, u64) {
-    let started = Instant::now();
-    let mut client = command(cluster.dir())
-        .args(["data", "put", name, "words.txt", "--quiet"])
-        .env("VIVAT_CLUSTER", cluster.addresses())
-        .spawn()
-        .expect("the client can be started");
-    let mut peak = 0;
-    loop {
-        if let Some(status) = client.try_wait().expect("it is our child") {
-            assert!(status.success(), "data put: {status}");
-            return (started.elapsed(), peak);
-        }
-        peak = peak.max(peak_kib(u64::from(client.id())));
-        thread::sleep(LOOK);
-    }
+/// Puts the file, and returns the client's time and its peak memory.
+fn time_put(cluster: &Cluster, name: &str) -> Ended {
+    let mut client = command(cluster.dir());
+    client.args(["data", "put", name, "words.txt", "--quiet"]);
+    memory::run(client.env("VIVAT_CLUSTER", cluster.addresses()))
 }

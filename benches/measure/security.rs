@@ -7,10 +7,11 @@ use crate::figures::{Times, ms};
 use crate::harness::{Cluster, Setup, Shape};
 use crate::leader_kill::kill_and_wait;
 use crate::options::Options;
+use crate::scale::Scaled;
 use crate::writer::Writer;
 
 /// Kills of each cluster's leader.
-const KILLS_DEFAULT: usize = 20;
+const KILLS_DEFAULT: Scaled<usize> = Scaled::new(20, 1);
 /// Goal: TLS adds at most this many percent to the job's time, and to the median of the stalls.
 const PERCENT_MAX: f64 = 10.0;
 
@@ -22,7 +23,11 @@ pub fn run(options: &Options) {
         ..Setup::default()
     });
     shuffle(options, &secured, &clear);
-    stalls(options.number().unwrap_or(KILLS_DEFAULT), &secured, &clear);
+    stalls(
+        options.number().unwrap_or(KILLS_DEFAULT.get()),
+        &secured,
+        &clear,
+    );
 }
 
 /// Measures a sort of records that nothing can compress. Half of them go to the other worker.

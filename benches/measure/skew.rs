@@ -15,10 +15,12 @@ use crate::client::Client;
 use crate::figures::Times;
 use crate::harness::{Cluster, Shape};
 use crate::options::Options;
+use crate::scale::Scaled;
 
 type Row = (&'static str, fn(&Options));
 
-const ROWS: [Row; 3] = [("key", key), ("split", split), ("worker", worker)];
+/// All rows.
+pub const ROWS: [Row; 3] = [("key", key), ("split", split), ("worker", worker)];
 
 const RECORD_BYTES: usize = 100;
 /// The key of every second record. It is as long as a key, and lies amid the random ones.
@@ -31,8 +33,8 @@ const SLEEPERS: Shape = Shape {
     slots: 4,
 };
 /// Seconds that each task sleeps, as lines of eight bytes.
-const SHORT: &str = "1.00000\n";
-const LONG: &str = "10.0000\n";
+const SHORT: Scaled<&str> = Scaled::new("1.00000\n", "0.01000\n");
+const LONG: Scaled<&str> = Scaled::new("10.0000\n", "0.10000\n");
 const SHORT_TASKS: usize = 71;
 
 /// Bytes of words for the slow worker: some seconds of work, because only attempts that are older
@@ -42,8 +44,9 @@ const WORDS_DEFAULT: u64 = 2 << 30;
 const RUNS: Duration = Duration::from_millis(10);
 const STOPS: Duration = Duration::from_millis(90);
 
-/// Runs the rows of these names, or all.
-pub fn run(options: &Options, names: &[&str]) {
+/// Runs the named rows, or all.
+pub fn run(options: &Options) {
+    let names = &options.words_from(1);
     for name in names {
         let known = ROWS.iter().any(|(row, _)| row == name);
         assert!(known, "no row `{name}`: key, split or worker");
@@ -86,7 +89,7 @@ fn key(options: &Options) {
 
 fn split(options: &Options) {
     let cluster = Cluster::start(SLEEPERS);
-    let lines = SHORT.repeat(SHORT_TASKS) + LONG;
+    let lines = SHORT.get().repeat(SHORT_TASKS) + LONG.get();
     fs::write(cluster.path("seconds.txt"), lines).expect("a file can be written");
     let args = [
         "exec",
@@ -101,9 +104,9 @@ fn split(options: &Options) {
     let took = (0..options.runs()).map(|_| finish(&cluster, &args));
     let took = took.collect();
     let seconds = |line: &str| line.trim_end().parse::<f64>().expect("it is a number");
-    let sum = seconds(SHORT) * SHORT_TASKS as f64 + seconds(LONG);
+    let sum = seconds(SHORT.get()) * SHORT_TASKS as f64 + seconds(LONG.get());
     let slots = SLEEPERS.workers * SLEEPERS.slots;
-    let best = seconds(LONG).max(sum / slots as f64);
+    let best = seconds(LONG.get()).max(sum / slots as f64);
     print("one split ten times as slow", took, best);
 }
 

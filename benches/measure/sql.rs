@@ -14,8 +14,12 @@ use crate::options::Options;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/peers/queries.py");
 const REFERENCE: &str = "datafusion";
-const OTHER_PEERS: [&str; 2] = ["duckdb", "pyspark"];
-const ROWS: [&str; 2] = ["alone", "cluster"];
+/// The peers whose answers may differ.
+pub const OTHER_PEERS: [&str; 2] = ["duckdb", "pyspark"];
+/// The rows that run if none is named.
+pub const ROWS: [&str; 2] = ["alone", "cluster"];
+/// The rows that check the answers on three workers.
+pub const STRESS_ROWS: [&str; 3] = ["tiny-splits", "leader-kills", "worker-kills"];
 const MEMORY: [&str; 2] = ["--memory", "1GiB"];
 const TINY_SPLITS: [&str; 2] = ["--split-size", "64KiB"];
 
@@ -31,8 +35,9 @@ struct Bench {
     answers: tempfile::TempDir,
 }
 
-/// Runs the rows of these names, or the usual ones.
-pub fn run(options: &Options, names: &[&str]) {
+/// Runs the named rows, or the usual ones.
+pub fn run(options: &Options) {
+    let names = &options.words_from(1);
     let folder = |given: &Option<PathBuf>, flag| {
         let given = given.as_ref().and_then(|it| it.canonicalize().ok());
         given.unwrap_or_else(|| panic!("sql needs {flag} with a folder that exists"))
@@ -120,7 +125,7 @@ impl Bench {
         let mut cluster = match row {
             "alone" => None,
             "cluster" => Some(self.cluster(2)),
-            "tiny-splits" | "leader-kills" | "worker-kills" => Some(self.cluster(3)),
+            row if STRESS_ROWS.contains(&row) => Some(self.cluster(3)),
             other => panic!("`{other}`: alone, cluster, tiny-splits, leader-kills or worker-kills"),
         };
         let (mut seconds, mut struck) = (Seconds::new(), 0);

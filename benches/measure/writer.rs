@@ -9,11 +9,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, DEADLINE};
+use crate::scale::Scaled;
 use vivat_client::LeaderClient;
 
 /// How many writes are awaited before and after an interruption, so that the client runs at full
 /// speed.
-const WRITES_AROUND: usize = 100;
+const WRITES_AROUND: Scaled<usize> = Scaled::new(100, 10);
 /// An acknowledgement may be late for other reasons. So only one that comes this long after the
 /// beginning of an interruption shows that it is over.
 const AFTER: Duration = Duration::from_millis(100);
@@ -47,7 +48,7 @@ impl Writer {
     /// Waits until writes flow, and drops all acknowledgements but the last.
     pub fn settle(&self) {
         let from = self.acks().len();
-        self.await_count(from + WRITES_AROUND);
+        self.await_count(from + WRITES_AROUND.get());
         let mut acks = self.acks();
         let last = acks.pop();
         acks.clear();
@@ -60,7 +61,7 @@ impl Writer {
         let over = || {
             let acks = self.acks();
             let after = acks.iter().filter(|at| **at > began + AFTER);
-            after.count() > WRITES_AROUND
+            after.count() > WRITES_AROUND.get()
         };
         await_true("writes after an interruption", over);
         let acks = self.acks();

@@ -3,6 +3,8 @@
 files.py each DIR        10,000 files beside GNU parallel, and --reuse over 100,000
 files.py identity DIR    1 GiB of Parquet to Parquet, beside Ray Data and Dask
 files.py embed DIR       3,000 paragraphs beside two plain processes and Ray Data; kills a leader
+
+With VIVAT_BENCH_TINY=1 the inputs are tiny, and a stub replaces the model.
 """
 
 import os
@@ -15,20 +17,23 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from glob import glob
+from importlib.util import find_spec
 from pathlib import Path
 from statistics import median
 from typing import Any
 
 SLOTS = 2
-RUNS = int(os.environ.get("VIVAT_BENCH_RUNS", "3"))
+IS_TINY = os.environ.get("VIVAT_BENCH_TINY") == "1"
+RUNS = int(os.environ.get("VIVAT_BENCH_RUNS", "1" if IS_TINY else "3"))
+PEERS = {"parallel": shutil.which("parallel"), "ray": find_spec("ray"), "dask": find_spec("dask")}
 BATCH = 64
 MODEL = {"model.onnx": "onnx/model.onnx", "tokenizer.json": "tokenizer.json"}
 BINARY = os.environ.get("VIVAT_BINARY", "vivat")
 SCRIPT = os.path.abspath(__file__)
 
 
-class Embed:
-    """Adds the mean of a text's token vectors, with one thread."""
+class Model:
+    """Computes the mean of a text's token vectors, with one thread."""
 
     def __init__(self) -> None:
         import onnxruntime
@@ -39,20 +44,38 @@ class Embed:
         options.intra_op_num_threads = 1
         self.model = onnxruntime.InferenceSession("model.onnx", options)
         self.tokenizer = Tokenizer.from_file("tokenizer.json")
-        self.process, self.calls = os.getpid(), 0
 
-    def __call__(self, batch: Any) -> Any:
+    def __call__(self, texts: list[str]) -> list[Any]:
         import numpy
-        import pyarrow
 
-        tokens = self.tokenizer.encode_batch(batch["text"].to_pylist())
+        tokens = self.tokenizer.encode_batch(texts)
         ids = numpy.array([it.ids for it in tokens])
         mask = numpy.array([it.attention_mask for it in tokens])
         given = {"input_ids": ids, "attention_mask": mask, "token_type_ids": ids * 0}
         means = (self.model.run(None, given)[0] * mask[..., None]).sum(1) / mask.sum(1)[:, None]
+        return list(means.astype("float32"))
+
+
+def stub_model(texts: list[str]) -> list[Any]:
+    # The job must last until its leader is killed.
+    time.sleep(0.15)
+    return [[float(len(text))] for text in texts]
+
+
+class Embed:
+    """Adds a text's vector, and the call that computed it."""
+
+    def __init__(self) -> None:
+        self.model = stub_model if IS_TINY else Model()
+        self.process, self.calls = os.getpid(), 0
+
+    def __call__(self, batch: Any) -> Any:
+        import pyarrow
+
+        vectors = pyarrow.array(self.model(batch["text"].to_pylist()))
         self.calls += 1
-        batch = batch.append_column("call", pyarrow.array([[self.process, self.calls]] * len(ids)))
-        return batch.append_column("vector", pyarrow.array(list(means.astype("float32"))))
+        calls = pyarrow.array([[self.process, self.calls]] * len(vectors))
+        return batch.append_column("call", calls).append_column("vector", vectors)
 
 
 def embed_vivat() -> None:
@@ -140,6 +163,10 @@ def compare(
     meanwhile: Callable[[], None] = lambda: None,
 ) -> None:
     """Prints the medians. The first side is Vivat, and all must give its answer."""
+    for name, found in PEERS.items():
+        if name in sides and not found:
+            print(f"SKIPPED: {name} is not installed")
+            del sides[name]
     figures: dict[str, list[tuple[float, float]]] = {name: [] for name in sides}
     answers = []
     for _ in range(RUNS):
@@ -156,7 +183,8 @@ def compare(
 
 
 def each() -> None:
-    for folder, count in (("small", 10_000), ("many", 100_000)):
+    small, many = (10, 20) if IS_TINY else (10_000, 100_000)
+    for folder, count in (("small", small), ("many", many)):
         os.makedirs(folder, exist_ok=True)
         for number in range(count):
             Path(folder, str(number)).write_text(f"{number}\n")
@@ -167,10 +195,11 @@ def each() -> None:
         "parallel": ["sh", "-c", parallel],
     }
     compare(sides, lambda: {name: Path(name).read_text() for name in glob("out/[0-9]*")})
+    assert len(glob("out/[0-9]*")) == small
     line = [BINARY, "each", "many", "--output=kept", "--reuse", *copy]
     first, *again = (timed(line)[0] for _ in range(1 + RUNS))
     Path("many/0").write_text("changed")
-    print(f"100,000: {first:.1f} s; no change: {median(again):.1f} s; one: {timed(line)[0]:.1f} s")
+    print(f"{many:,}: {first:.1f} s; no change: {median(again):.1f} s; one: {timed(line)[0]:.1f} s")
 
 
 def identity() -> None:
@@ -179,7 +208,7 @@ def identity() -> None:
     from pyarrow import compute, parquet
 
     os.makedirs("rows", exist_ok=True)
-    random, rows = numpy.random.default_rng(1), 2_200_000
+    random, rows = numpy.random.default_rng(1), 100 if IS_TINY else 2_200_000
     for number in range(16):
         ids = pyarrow.array(random.integers(2**40, size=rows))
         columns = {
@@ -192,17 +221,28 @@ def identity() -> None:
     print(f"{sum(map(os.path.getsize, glob('rows/*'))) >> 20} MiB")
     sides = {"vivat": side(identity_vivat), "ray": side(identity_ray), "dask": side(identity_dask)}
     compare(sides, lambda: compute.sum(parquet.read_table("out", columns=["id"])["id"]))
+    assert parquet.read_table("out", columns=["id"]).num_rows == 16 * rows
+
+
+def download_model() -> None:
+    if IS_TINY:
+        print("SKIPPED: the model of `embed`, which a stub replaces")
+        for name in MODEL:
+            Path(name).write_text("stub")
+        return
+    from huggingface_hub import hf_hub_download
+
+    for name, source in MODEL.items():
+        shutil.copyfile(hf_hub_download("Xenova/all-MiniLM-L6-v2", source), name)
 
 
 def embed() -> None:
     import pyarrow
-    from huggingface_hub import hf_hub_download
     from pyarrow import parquet
 
     import vivat
 
-    for name, source in MODEL.items():
-        shutil.copyfile(hf_hub_download("Xenova/all-MiniLM-L6-v2", source), name)
+    download_model()
     words = subprocess.check_output([BINARY, "gen", "words", "--size=4MiB", "-"], text=True).split()
     os.makedirs("docs", exist_ok=True)
     for number in range(30):

@@ -7,8 +7,9 @@ use crate::figures::Times;
 use crate::harness::{command, describe, vivat, words};
 use crate::memory;
 use crate::options::Options;
+use crate::scale::Scaled;
 
-const TIMES: usize = 20;
+const TIMES: Scaled<usize> = Scaled::new(20, 1);
 const INPUT_BYTES: usize = 1024;
 const ARGS: [&str; 3] = ["run", "word-count", "words.txt"];
 const GOAL: Duration = Duration::from_millis(50);
@@ -21,7 +22,7 @@ pub fn run(_options: &Options) {
     let dir = tempfile::tempdir().expect("a directory can be made");
     let input = words::generate(INPUT_BYTES, 1);
     std::fs::write(dir.path().join("words.txt"), input).expect("a file can be written");
-    let times = (0..TIMES).map(|_| {
+    let times = (0..TIMES.get()).map(|_| {
         let began = Instant::now();
         let ran = vivat(dir.path(), None, &ARGS);
         let took = began.elapsed();

@@ -12,8 +12,9 @@ use crate::harness::{Cluster, JobView};
 use crate::memory::peak_kib;
 use crate::options::Options;
 use crate::pair::Pair;
+use crate::scale::Scaled;
 
-const TASKS: usize = 1_000_000;
+const TASKS: Scaled<usize> = Scaled::new(1_000_000, 2_000);
 const PARTITIONS: &str = "8";
 const MEMORY_GOAL_KIB: u64 = 256 * 1024;
 const RESTART_GOAL: Duration = Duration::from_secs(1);
@@ -21,24 +22,25 @@ const SNAPSHOT_GOAL_US: u64 = 2_000_000;
 /// The shortest time after which a follower would stand for election.
 const ELECTION_MIN_US: u64 = 300_000;
 /// Numbers of completed maps at which a master is restarted.
-const RESTARTS_AT: [u64; 2] = [250_000, 750_000];
+const RESTARTS_AT: Scaled<[u64; 2]> = Scaled::new([250_000, 750_000], [500, 1_500]);
 /// How often the job is polled. Each poll is a process.
 const LOOK: Duration = Duration::from_millis(250);
 const JOB_DEADLINE: Duration = Duration::from_secs(900);
 
 /// Runs the job, and prints what it cost each master.
 pub fn run(_options: &Options) {
-    println!("a job of {TASKS} tasks and {PARTITIONS} partitions, 3 masters, 2 workers");
+    let tasks = TASKS.get();
+    println!("a job of {tasks} tasks and {PARTITIONS} partitions, 3 masters, 2 workers");
     let mut cluster = cluster();
     let (took, restarts) = run_maps(&mut cluster);
-    for (count, took) in RESTARTS_AT.into_iter().zip(restarts) {
+    for (count, took) in RESTARTS_AT.get().into_iter().zip(restarts) {
         println!(
             "  restart of a master at {count} maps: {:.2} s {}",
             took.as_secs_f64(),
             verdict(took <= RESTART_GOAL)
         );
     }
-    let rate = TASKS as f64 / took.as_secs_f64();
+    let rate = tasks as f64 / took.as_secs_f64();
     println!("  all maps after {:.1} s, {rate:.0}/s", took.as_secs_f64());
     for seat in 0..3 {
         paces(&cluster, seat);
@@ -56,10 +58,10 @@ pub fn compare(pair: &Pair) -> [Times; 2] {
 /// Submits the job, restarts a follower twice amid it, and waits for the maps. Returns the time of
 /// all that, and of each restart.
 fn run_maps(cluster: &mut Cluster) -> (Duration, [Duration; 2]) {
-    write_lines(cluster, "lines.txt", TASKS);
+    write_lines(cluster, "lines.txt", TASKS.get());
     let began = Instant::now();
     let job = submit_noops(cluster, "out", PARTITIONS);
-    let restarts = RESTARTS_AT.map(|count| {
+    let restarts = RESTARTS_AT.get().map(|count| {
         let reached = |job: &JobView| job.map("completed") >= count;
         await_maps(cluster, &job, began, &reached);
         restart_follower(cluster)

@@ -19,7 +19,7 @@ use crate::options::Options;
 type Row = (&'static str, fn(&Options));
 
 /// All rows.
-const ROWS: [Row; 7] = [
+pub const ROWS: [Row; 7] = [
     ("tasks", tasks::run),
     ("one-record", one_record::run),
     ("embedded", embedded::run),
@@ -29,8 +29,9 @@ const ROWS: [Row; 7] = [
     ("shuffle", shuffle::run),
 ];
 
-/// Runs the rows of these names, or all.
-pub fn run(options: &Options, names: &[&str]) {
+/// Runs the named rows, or all.
+pub fn run(options: &Options) {
+    let names = &options.words_from(1);
     for name in names {
         let known = ROWS.iter().any(|(row, _)| row == name);
         assert!(

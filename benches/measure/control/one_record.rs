@@ -15,10 +15,11 @@ use super::cluster;
 use crate::figures::Times;
 use crate::harness::Cluster;
 use crate::options::Options;
+use crate::scale::Scaled;
 
-const TIMES: usize = 50;
+const TIMES: Scaled<usize> = Scaled::new(50, 1);
 /// Runs that are not counted, because they warm up the cluster.
-const WARM_UP: usize = 10;
+const WARM_UP: Scaled<usize> = Scaled::new(10, 1);
 const GOAL: Duration = Duration::from_millis(10);
 const BIN: Duration = Duration::from_millis(1);
 
@@ -49,12 +50,12 @@ pub fn run(_options: &Options) {
 /// Commits empty entries, one after another. Each step of a job takes at least as long.
 async fn commits(client: &LeaderClient) {
     let mut times = Vec::new();
-    for _ in 0..TIMES + WARM_UP {
+    for _ in 0..TIMES.get() + WARM_UP.get() {
         let began = Instant::now();
         client.commit_noop().await.expect("a leader commits it");
         times.push(began.elapsed());
     }
-    let times = Times::new(times.split_off(WARM_UP));
+    let times = Times::new(times.split_off(WARM_UP.get()));
     times.print("one commit", Duration::from_micros(250));
 }
 
@@ -64,14 +65,14 @@ async fn jobs(
     output: impl Fn(usize) -> OutputLocation,
 ) -> Times {
     let mut times = Vec::new();
-    for number in 0..TIMES + WARM_UP {
+    for number in 0..TIMES.get() + WARM_UP.get() {
         let spec = spec(cluster, output(number));
         let key = format!("{}-{number}", spec.output.path().is_some());
         let began = Instant::now();
         one(client, &key, &spec).await;
         times.push(began.elapsed());
     }
-    Times::new(times.split_off(WARM_UP))
+    Times::new(times.split_off(WARM_UP.get()))
 }
 
 async fn one(client: &LeaderClient, key: &str, spec: &JobSpec) {

@@ -17,29 +17,30 @@ use super::{median, processor_time, submit, submit_noops, verdict, write_lines};
 use crate::figures::ms;
 use crate::harness::{Cluster, Extras, Shape, Ui};
 use crate::options::Options;
+use crate::scale::Scaled;
 
 /// Jobs in the history.
-const JOBS: usize = 10_000;
+const JOBS: Scaled<usize> = Scaled::new(10_000, 40);
 /// How many of them are submitted at once.
 const AT_ONCE: usize = 32;
 /// Tasks of the large job.
-const TASKS: usize = 1_000_000;
+const TASKS: Scaled<usize> = Scaled::new(1_000_000, 30_000);
 /// Tasks of it that are left when its workers end.
-const TASKS_LEFT: u64 = 50_000;
+const TASKS_LEFT: Scaled<u64> = Scaled::new(50_000, 29_500);
 const WORKERS: usize = 2;
 /// Tasks of the job that runs while the pages are open. They must last for all rounds. With fewer
 /// than a thousand files, each file is a task.
 const BUSY_TASKS: usize = 900;
 /// Bytes of each of them. They are large, so that the leader has little to do for the job itself.
-const BUSY_TASK_BYTES: usize = 64 * 1024 * 1024;
+const BUSY_TASK_BYTES: Scaled<usize> = Scaled::new(64 * 1024 * 1024, 4 * 1024 * 1024);
 /// How often each filter is asked for.
 const TIMES: usize = 5;
 /// How often the leader is measured without pages and with them, in turn.
-const ROUNDS: usize = 3;
+const ROUNDS: Scaled<usize> = Scaled::new(3, 1);
 /// How long the pages are open each time.
-const OPEN_FOR: Duration = Duration::from_secs(10);
+const OPEN_FOR: Scaled<Duration> = Scaled::new(Duration::from_secs(10), Duration::from_secs(2));
 /// How long the masters may still be writing snapshots of what happened before.
-const SETTLE: Duration = Duration::from_secs(5);
+const SETTLE: Scaled<Duration> = Scaled::new(Duration::from_secs(5), Duration::ZERO);
 
 const PAGE_GOAL: Duration = Duration::from_millis(300);
 const PAGE_BYTES_GOAL: usize = 500_000;
@@ -62,9 +63,10 @@ const FILTERS: [&str; 10] = [
 
 /// Makes the history and the job, and measures the pages.
 pub fn run(_options: &Options) {
-    println!("the pages of {JOBS} ended jobs and of a job of {TASKS} tasks, 3 masters");
+    let (jobs, tasks) = (JOBS.get(), TASKS.get());
+    println!("the pages of {jobs} ended jobs and of a job of {tasks} tasks, 3 masters");
     let extras = Extras {
-        master_args: vec![format!("--finished-jobs={}", 2 * JOBS)],
+        master_args: vec![format!("--finished-jobs={}", 2 * jobs)],
         ..Extras::default()
     };
     let shape = Shape {
@@ -74,7 +76,7 @@ pub fn run(_options: &Options) {
     let mut cluster = Cluster::start_with(shape, &extras);
     fill_history(&cluster);
     let job = large_job(&mut cluster);
-    thread::sleep(SETTLE);
+    thread::sleep(SETTLE.get());
     let ui = Ui::start(&cluster);
     // The first page also connects to the leader.
     ui.page("/");
@@ -93,7 +95,7 @@ fn fill_history(cluster: &Cluster) {
         for first in 0..AT_ONCE {
             let client = client.clone();
             submitters.spawn(async move {
-                for number in (first..JOBS).step_by(AT_ONCE) {
+                for number in (first..JOBS.get()).step_by(AT_ONCE) {
                     let key = format!("history-{number}");
                     let submitted = client.submit_job(&key, &spec(number)).await;
                     let job = submitted.expect("it is accepted").job;
@@ -133,10 +135,10 @@ fn large_job(cluster: &mut Cluster) -> String {
     for _ in 0..WORKERS {
         cluster.add_worker();
     }
-    write_lines(cluster, "lines.txt", TASKS);
+    write_lines(cluster, "lines.txt", TASKS.get());
     let job = submit_noops(cluster, "out", "8");
     await_maps(cluster, &job, Instant::now(), &|job| {
-        job.map("completed") + TASKS_LEFT >= job.map("total")
+        job.map("completed") + TASKS_LEFT.get() >= job.map("total")
     });
     for worker in 0..WORKERS {
         cluster.kill_worker(worker);
@@ -144,7 +146,11 @@ fn large_job(cluster: &mut Cluster) -> String {
     cluster.await_status("the workers are lost", |status| status.workers_live() == 0);
     let left = cluster.await_job(&job, "an answer", |_| true);
     let completed = left.map("completed");
-    assert!(completed + TASKS_LEFT >= left.map("total"), "{}", left.0);
+    assert!(
+        completed + TASKS_LEFT.get() >= left.map("total"),
+        "{}",
+        left.0
+    );
     println!("  {job} waits with {completed} maps done");
     job
 }
@@ -154,7 +160,8 @@ fn measure_job(ui: &Ui, job: &str) {
     let began = Instant::now();
     let page = ui.page(&format!("/jobs/{job}"));
     let took = began.elapsed();
-    assert!(page.contains("of 1,000,000"), "{page}");
+    let total = format!("of {}", TASKS.get());
+    assert!(page.replace(',', "").contains(&total), "{page}");
     println!(
         "  the job's page: {} ms {}, {} KB {}",
         ms(took),
@@ -185,7 +192,7 @@ fn measure_filters(ui: &Ui) {
 /// Starts the workers again, with a job that keeps them busy. It is urgent, so the large job still
 /// waits. Also stores a dataset, because the page of none would be too cheap.
 fn busy_job(cluster: &mut Cluster) -> String {
-    cluster.write_words("words.txt", BUSY_TASK_BYTES, 1);
+    cluster.write_words("words.txt", BUSY_TASK_BYTES.get(), 1);
     let folder = cluster.path("busy");
     fs::create_dir(&folder).expect("a folder can be made");
     for task in 0..BUSY_TASKS {
@@ -223,7 +230,7 @@ fn measure_leader(cluster: &mut Cluster, ui: &Ui, jobs: &[String; 2]) {
         pages.extend([format!("/jobs/{job}"), format!("/jobs/{job}/replay")]);
     }
     let (mut costs, mut bytes) = (Vec::new(), 0);
-    for _ in 0..ROUNDS {
+    for _ in 0..ROUNDS.get() {
         let without = percent_of_core(pid);
         let open: Vec<OpenPage> = pages.iter().map(|page| OpenPage::new(ui, page)).collect();
         let with = percent_of_core(pid);
@@ -236,7 +243,7 @@ fn measure_leader(cluster: &mut Cluster, ui: &Ui, jobs: &[String; 2]) {
         "  {} open pages cost it {cost:.1} % of a core {}; {} KB of events each time",
         pages.len(),
         verdict(cost <= PERCENT_GOAL),
-        bytes / ROUNDS / 1_000
+        bytes / ROUNDS.get() / 1_000
     );
     let status = cluster.await_status("a leader", |status| status.leader().is_some());
     assert_eq!(status.leader(), Some(leader), "another master leads now");
@@ -249,7 +256,7 @@ fn measure_leader(cluster: &mut Cluster, ui: &Ui, jobs: &[String; 2]) {
 /// Returns how much of a core a process uses for some seconds.
 fn percent_of_core(pid: u32) -> f64 {
     let (began, before) = (Instant::now(), processor_time(pid));
-    thread::sleep(OPEN_FOR);
+    thread::sleep(OPEN_FOR.get());
     let used = processor_time(pid) - before;
     used.as_secs_f64() / began.elapsed().as_secs_f64() * 100.0
 }

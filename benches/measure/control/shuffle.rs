@@ -11,10 +11,15 @@ use super::workers;
 use crate::client::Client;
 use crate::harness::{Cluster, Extras, Shape};
 use crate::options::Options;
+use crate::scale::Scaled;
 
 /// Numbers of maps and reducers for real workers, and for simulated ones.
-const REAL: [(usize, usize); 3] = [(1_000, 100), (4_000, 100), (4_000, 400)];
-const SIMULATED: [(u32, u32); 3] = [(1_000, 100), (10_000, 100), (10_000, 1_000)];
+const REAL: Scaled<&[(usize, usize)]> =
+    Scaled::new(&[(1_000, 100), (4_000, 100), (4_000, 400)], &[(20, 4)]);
+const SIMULATED: Scaled<&[(u32, u32)]> = Scaled::new(
+    &[(1_000, 100), (10_000, 100), (10_000, 1_000)],
+    &[(100, 10)],
+);
 const SIMULATED_WORKERS: usize = 1_000;
 /// Words in each split for each reducer, so that nearly every map has a segment for every reduce.
 const WORDS: usize = 4;
@@ -22,18 +27,18 @@ const LOG_FILTER: &str = "warn,vivat_worker::shuffle=debug";
 /// What a worker logs when it closes its stream to another worker, ten seconds after the last
 /// request.
 const CLOSED: &str = "stream closed";
-const CLOSED_AFTER: Duration = Duration::from_secs(12);
+const CLOSED_AFTER: Scaled<Duration> = Scaled::new(Duration::from_secs(12), Duration::ZERO);
 const LOOK: Duration = Duration::from_millis(10);
 
 /// Measures all sizes.
 pub fn run(options: &Options) {
     println!("shuffles of M maps x R reducers\n  2 real workers of 1 slot");
-    for (maps, reducers) in REAL {
+    for &(maps, reducers) in REAL.get() {
         real(maps, reducers);
     }
     let workers = options.workers.unwrap_or(SIMULATED_WORKERS);
     println!("  the leader of {workers} simulated workers of 1 slot");
-    for (maps, reducers) in SIMULATED {
+    for &(maps, reducers) in SIMULATED.get() {
         let runtime = Builder::new_multi_thread().enable_all().build();
         let runtime = runtime.expect("a runtime can be made");
         runtime.block_on(workers::shuffle::run(workers, maps, reducers));
@@ -73,7 +78,7 @@ fn real(maps: usize, reducers: usize) {
         open = pids.into_iter().map(open_files).fold(open, usize::max);
         thread::sleep(LOOK);
     };
-    thread::sleep(CLOSED_AFTER);
+    thread::sleep(CLOSED_AFTER.get());
     let logs = [0, 1].map(|worker| cluster.worker(worker).log());
     let sum = |field: &str| -> u64 {
         let lines = logs.iter().flat_map(|log| log.lines());

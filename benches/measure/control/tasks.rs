@@ -12,15 +12,17 @@ use crate::harness::{Cluster, DEADLINE};
 use crate::memory::peak_kib;
 use crate::options::Options;
 use crate::pair::Pair;
+use crate::scale::Scaled;
 
-const TASKS: usize = 100_000;
+const TASKS: Scaled<usize> = Scaled::new(100_000, 1_000);
 const GOAL_PER_S: f64 = 25_000.0;
 
 /// Runs the job, and counts its maps from the first that is done to the last.
 pub fn run(options: &Options) {
-    println!("{TASKS} tasks that do nothing, 3 masters, 2 workers of 1 slot");
+    let tasks = TASKS.get();
+    println!("{tasks} tasks that do nothing, 3 masters, 2 workers of 1 slot");
     let mut cluster = cluster();
-    write_lines(&cluster, "lines.txt", TASKS);
+    write_lines(&cluster, "lines.txt", tasks);
     let mut rates = Vec::new();
     for turn in 0..options.runs() {
         let job = submit_noops(&cluster, &format!("out-{turn}"), "1");
@@ -46,12 +48,12 @@ pub fn run(options: &Options) {
 pub fn compare(pair: &Pair) -> [Times; 2] {
     let clusters = pair.clusters();
     for cluster in &clusters {
-        write_lines(cluster, "lines.txt", TASKS);
+        write_lines(cluster, "lines.txt", TASKS.get());
     }
     pair.in_turn(|side, run| {
         let job = submit_noops(&clusters[side], &format!("out-{run}"), "1");
         let seen = watch(&clusters[side], &job, Instant::now());
-        Duration::from_secs_f64(TASKS as f64 / seen.rate)
+        Duration::from_secs_f64(TASKS.get() as f64 / seen.rate)
     })
 }
 
@@ -76,16 +78,16 @@ fn watch(cluster: &Cluster, job: &str, submitted: Instant) -> Seen {
             let Some(change) = change else { break };
             let maps = change.job.map;
             let now = (Instant::now(), maps.completed);
-            if maps.completed > 0 && first.is_none() {
+            if (1..maps.total).contains(&maps.completed) && first.is_none() {
                 first = Some(now);
             }
             if maps.completed == maps.total && maps.total > 0 && last.is_none() {
                 last = Some(now);
             }
         }
-        let (Some((from, before)), Some((to, after))) = (first, last) else {
-            panic!("the job ended and its maps were never seen done");
-        };
+        // All maps of a short job may end between two changes.
+        let (from, before) = first.unwrap_or((submitted, 0));
+        let (to, after) = last.expect("the job's maps are done before it ends");
         let maps = to - from;
         Seen {
             rate: f64::from(after - before) / maps.as_secs_f64(),

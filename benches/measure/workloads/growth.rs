@@ -17,6 +17,7 @@ use crate::figures::Times;
 use crate::harness::Cluster;
 use crate::options::Options;
 use crate::plot::{Panel, Points, svg};
+use crate::scale::is_tiny;
 
 const PROGRAMS: [&str; 3] = ["word-count", "group-by", "sort"];
 /// Sizes of the input in bytes, if the command line names none.
@@ -33,8 +34,9 @@ const HEADER: &str = "program\tMiB\tseconds\tpeak MiB of the workers";
 /// Seconds and peak memory in MiB, by program and MiB of input.
 type Table = BTreeMap<(String, u64), (f64, u64)>;
 
-/// Measures the programs of these names, or all, and updates table and plot.
-pub fn run(options: &Options, names: &[&str]) {
+/// Measures the named programs, or all, and updates table and plot.
+pub fn run(options: &Options) {
+    let names = &options.words_from(1);
     for name in names {
         let list = PROGRAMS.join(", ");
         assert!(PROGRAMS.contains(name), "`{name}`: {list}");
@@ -53,8 +55,12 @@ pub fn run(options: &Options, names: &[&str]) {
             table.insert((name.to_owned(), bytes >> 20), figures);
         }
     }
-    write(&table);
-    println!("{TABLE} and {PLOT} have these figures now\n");
+    let (text, plot) = render(&table);
+    if !is_tiny() {
+        fs::write(TABLE, text).expect("the table can be written");
+        fs::write(PLOT, plot).expect("the plot can be written");
+        println!("{TABLE} and {PLOT} have these figures now\n");
+    }
 }
 
 /// Returns the median time, and the peak memory of both workers.
@@ -109,12 +115,12 @@ fn read() -> Table {
     rows.collect()
 }
 
-fn write(table: &Table) {
+/// Returns the table as text, and its plot.
+fn render(table: &Table) -> (String, String) {
     let lines = table
         .iter()
         .map(|((name, mib), figures)| line(name, *mib, *figures));
     let lines: Vec<String> = std::iter::once(HEADER.to_owned()).chain(lines).collect();
-    fs::write(TABLE, lines.join("\n") + "\n").expect("the table can be written");
     let panel = |title, figure: fn(&(f64, u64)) -> f64| {
         let points = |name: &str| {
             let rows = table.iter().filter(|((program, _), _)| program == name);
@@ -133,5 +139,5 @@ fn write(table: &Table) {
             figures.1 as f64
         }),
     ];
-    fs::write(PLOT, svg(&panels)).expect("the plot can be written");
+    (lines.join("\n") + "\n", svg(&panels))
 }

@@ -21,7 +21,7 @@ use std::path::PathBuf;
 
 use crate::attempts::LOG_FILTER;
 use crate::figures::Times;
-use crate::harness::{Cluster, Extras, Shape, vivat};
+use crate::harness::{Cluster, Extras, Shape};
 use crate::limit;
 use crate::memory;
 use crate::options::Options;
@@ -36,8 +36,9 @@ use sides::Side;
 /// Workers of a cluster, of one slot each: as many as the machine has cores.
 const WORKERS: usize = 2;
 
-/// Runs the rows of these names, or all.
-pub fn run(options: &Options, names: &[&str]) {
+/// Runs the named rows, or all.
+pub fn run(options: &Options) {
+    let names = &options.words_from(1);
     for name in names {
         let known = ROWS.iter().any(|row| row.name == *name);
         assert!(known, "no workload `{name}`: {}", row_names().join(", "));
@@ -48,7 +49,9 @@ pub fn run(options: &Options, names: &[&str]) {
             continue;
         }
         match missing(&row, &peers) {
-            Some(missing) => println!("{}: skipped, there is no {missing} yet\n", row.name),
+            Some(missing) => {
+                vivat_testkit::skip(format!("{}, because there is no {missing}", row.name))
+            }
             None => Bench::start(row, options, &peers).run(options.runs()),
         }
     }
@@ -82,7 +85,8 @@ pub fn run_limit(words: &[&str]) {
     (row.limit)(&task).unwrap_or_else(|error| panic!("{name}: {error}"));
 }
 
-fn row_names() -> Vec<&'static str> {
+/// Returns the names of all workloads.
+pub fn row_names() -> Vec<&'static str> {
     ROWS.iter().map(|row| row.name).collect()
 }
 
@@ -91,22 +95,12 @@ fn missing(row: &Row, peers: &[sides::Peer]) -> Option<String> {
     if sides::needs_python(row) && peers.is_empty() {
         return Some("Python with a peer (--python)".to_owned());
     }
-    let here = std::env::temp_dir();
-    let has = |args: &[&str]| vivat(&here, None, args).status.success();
-    if !has(&["program", "show", row.program]) {
-        return Some(format!("program {}", row.program));
-    }
     if let Form::Packed { by, .. } = row.input.form
         && !sides::has(by.name)
     {
         return Some(format!("command {}", by.name));
     }
-    let kind = row.input.kind;
-    let probe = here.join(format!("vivat-bench-probe-{}", std::process::id()));
-    let probe = probe.to_str().expect("temporary paths are text");
-    let generates = has(&["gen", kind, "--size", "64KiB", "--seed", "1", probe]);
-    let _none = fs::remove_file(probe);
-    (!generates).then(|| format!("generator of {kind}"))
+    None
 }
 
 /// Starts a cluster whose workers get extra arguments.

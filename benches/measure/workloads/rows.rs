@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use super::check::Check;
 use crate::limit;
 use crate::options::Options;
+use crate::scale::Scaled;
 
 /// What a workload reads.
 #[derive(Debug, Clone, Copy)]
@@ -18,7 +19,7 @@ pub struct Input {
     /// Factor for the size that was asked for.
     pub factor: u64,
     /// Bytes in all, whatever was asked for.
-    pub fixed: Option<u64>,
+    pub fixed: Option<Scaled<u64>>,
     /// How the files are converted before they are read.
     pub form: Form,
 }
@@ -101,7 +102,7 @@ impl Row {
     /// Returns the bytes of its input.
     pub fn bytes(&self, options: &Options) -> u64 {
         let asked = options.size() * self.input.factor;
-        self.input.fixed.unwrap_or(asked)
+        self.input.fixed.map_or(asked, |bytes| bytes.get())
     }
 }
 
@@ -288,7 +289,7 @@ pub const ROWS: [Row; 15] = [
             files: 11,
             factor: 1,
             // The size of the shards of the letter recognition data set.
-            fixed: Some(11 * 1_500 * 37),
+            fixed: Some(Scaled::new(11 * 1_500 * 37, 11 * 20 * 37)),
             form: Form::Generated,
         },
         limit: limit::federated::run,

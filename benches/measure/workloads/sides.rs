@@ -149,6 +149,11 @@ pub fn of(row: &Row, peers: &[Peer]) -> Vec<Side> {
         };
         sides.push(side(name, kind));
     }
+    for side in &sides {
+        if let Some(reason) = side.absence() {
+            vivat_testkit::skip(format!("{} is {reason}", side.name));
+        }
+    }
     sides
 }
 

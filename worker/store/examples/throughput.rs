@@ -21,12 +21,13 @@ const ROUNDS: u64 = 5;
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     let folder = arguments.next().ok_or("usage: throughput FOLDER [MIB]")?;
-    let mib: u64 = arguments.next().unwrap_or("256".to_owned()).parse()?;
+    let mib: usize = arguments.next().unwrap_or("256".to_owned()).parse()?;
     let root = Path::new(&folder).join("throughput");
     fs::create_dir_all(&root)?;
-    let blocks = (mib << 20).div_ceil(BLOCK_BYTES as u64);
+    let block_bytes = (mib << 20).clamp(PIECE_BYTES, BLOCK_BYTES);
+    let blocks = (mib << 20).div_ceil(block_bytes) as u64;
     let store = Store::open(&root.join("store"), u64::MAX)?.store;
-    let data: Vec<u8> = (0..BLOCK_BYTES / 8)
+    let data: Vec<u8> = (0..block_bytes / 8)
         .flat_map(|word| {
             (word as u64)
                 .wrapping_mul(0x9e37_79b9_7f4a_7c15)
@@ -36,7 +37,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     for round in 0..ROUNDS {
         let rate = |start: Instant| {
             let seconds = start.elapsed().as_secs_f64();
-            (blocks * BLOCK_BYTES as u64) as f64 / seconds / 1e6
+            (blocks * block_bytes as u64) as f64 / seconds / 1e6
         };
         let start = Instant::now();
         for index in 0..blocks {

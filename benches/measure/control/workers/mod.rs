@@ -26,6 +26,7 @@ use self::masters::Masters;
 use self::simulated::{HeldReduce, Load, Shared, Worker};
 use super::{processor_time, verdict};
 use crate::options::Options;
+use crate::scale::Scaled;
 
 /// Numbers of workers, if the command line names none.
 const COUNTS: [usize; 3] = [100, 1_000, 10_000];
@@ -34,17 +35,21 @@ const GRANTS_GOAL_PER_S: f64 = 50_000.0;
 const SERVED_GOAL: Duration = Duration::from_secs(2);
 /// Clusters without jobs are measured for this long. It is a multiple of the time between two
 /// heartbeats of an idle worker.
-const WINDOW: Duration = Duration::from_secs(20);
+const WINDOW: Scaled<Duration> = Scaled::new(Duration::from_secs(20), Duration::from_millis(100));
 /// A worker is lost this often while tasks are granted.
 const LOSS_EVERY: Duration = Duration::from_secs(1);
-const LOAD: Load = Load {
-    maps: 1_000_000,
-    reducers: 1,
-};
-/// The measurement ends when so many tasks are granted, before the job runs out of them.
-const ENOUGH: u64 = LOAD.maps as u64 * 8 / 10;
+const LOAD: Scaled<Load> = Scaled::new(
+    Load {
+        maps: 1_000_000,
+        reducers: 1,
+    },
+    Load {
+        maps: 10_000,
+        reducers: 1,
+    },
+);
 /// The longest time for which a leader believes a silent worker.
-const SILENCE_MAX: Duration = Duration::from_secs(32);
+const SILENCE_MAX: Scaled<Duration> = Scaled::new(Duration::from_secs(32), Duration::from_secs(1));
 /// Registrations at once.
 const REGISTERING_MAX: usize = 512;
 const LOOK: Duration = Duration::from_millis(5);
@@ -66,13 +71,13 @@ pub fn run(options: &Options) {
 /// Measures one master: with heartbeats alone, with waiting pulls, and with a job.
 async fn load(count: usize) {
     let masters = Masters::start(1).await;
-    let alone = cores(WINDOW).await;
-    let mut fleet = Fleet::register(masters.services(), count, LOAD).await;
+    let alone = cores(WINDOW.get()).await;
+    let mut fleet = Fleet::register(masters.services(), count, LOAD.get()).await;
     fleet.beat();
-    let beating = cores(WINDOW).await - alone;
+    let beating = cores(WINDOW.get()).await - alone;
     fleet.work();
     fleet.until_served().await;
-    let waiting = cores(WINDOW).await - alone;
+    let waiting = cores(WINDOW.get()).await - alone;
     println!(
         "    heartbeats take {:.1} % of a core {}, with waiting pulls {:.1} %",
         beating * 100.0,
@@ -81,15 +86,17 @@ async fn load(count: usize) {
     );
     // The first one is declared lost when the job begins, or earlier.
     let mut stopped = 0;
-    for _ in 0..SILENCE_MAX.as_secs() {
+    for _ in 0..SILENCE_MAX.get().as_secs() {
         tokio::time::sleep(LOSS_EVERY).await;
         stopped += fleet.lose_one();
     }
-    masters.submit(LOAD.reducers).await;
+    masters.submit(LOAD.get().reducers).await;
     // The first task is the plan.
     until("the first map is granted", || fleet.granted() > 1).await;
     let (began, used, before) = (Instant::now(), processor_time(id()), fleet.granted());
-    while fleet.granted() < ENOUGH {
+    // The measurement ends before the job runs out of tasks.
+    let enough = u64::from(LOAD.get().maps) * 8 / 10;
+    while fleet.granted() < enough {
         assert!(began.elapsed() < DEADLINE, "{} granted", fleet.granted());
         tokio::time::sleep(LOSS_EVERY).await;
         stopped += fleet.lose_one();
@@ -109,7 +116,7 @@ async fn load(count: usize) {
 /// Kills the leader of three masters, and measures until the next one serves every worker.
 async fn change_leader(count: usize) {
     let mut masters = Masters::start(3).await;
-    let mut fleet = Fleet::register(masters.services(), count, LOAD).await;
+    let mut fleet = Fleet::register(masters.services(), count, LOAD.get()).await;
     fleet.beat();
     fleet.work();
     fleet.until_served().await;
@@ -120,7 +127,7 @@ async fn change_leader(count: usize) {
     fleet.until_served().await;
     let served = began.elapsed() - opened;
     // By then, whoever the new leader has not heard has lost its lease.
-    tokio::time::sleep(SILENCE_MAX).await;
+    tokio::time::sleep(SILENCE_MAX.get()).await;
     let lost = masters.lost().await;
     println!(
         "    a new leader opens after {:.2} s, and serves all {:.2} s later {}; {lost} declared \
