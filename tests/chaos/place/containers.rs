@@ -61,12 +61,14 @@ impl Containers {
         let prefix = format!("vivat-chaos-{}", std::process::id());
         let around = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/docker/around");
         let built = run(around, &[env!("CARGO_BIN_EXE_vivat"), &prefix]);
-        if !built.status.success() {
-            return Err(String::from_utf8_lossy(&built.stderr).trim().to_owned());
+        let message = String::from_utf8_lossy(&built.stderr).trim().to_owned();
+        if !built.status.success() && message.contains("BuildKit") {
+            return Err(message);
         }
-        let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
+        assert!(built.status.success(), "{message}");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let place = Self {
-            subnet: make_network(&prefix, seed)?,
+            subnet: make_network(&prefix, seed).expect("Docker has a free subnet"),
             prefix,
             lost: Vec::new(),
             slowed: Vec::new(),

@@ -24,6 +24,7 @@ pub mod evidence;
 pub mod failpoints;
 pub mod files;
 pub mod linearize;
+#[cfg(target_os = "linux")]
 pub mod lossy_fs;
 pub mod moto;
 pub mod ports;
@@ -31,6 +32,7 @@ pub mod proxy;
 pub mod python;
 pub mod seeds;
 mod skipping;
+#[cfg(target_os = "linux")]
 pub mod small_disk;
 
 pub use skipping::skip;

@@ -4,9 +4,11 @@
 //! Python or PyPI is not available, nothing is installed and the test prints that it is
 //! skipped.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Mutex;
 
 /// Installs a package, given as `name==version`, and returns the path of one of its
 /// programs. More packages may follow, after blanks. Returns `None`, and reports the test as
@@ -64,12 +66,25 @@ fn imports(python: &Path, modules: &str) -> bool {
 }
 
 fn install(venv: &Path, package: &str) -> bool {
+    // Without a network, pip takes long to give up. So a process tries each package only once.
+    static TRIED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if !TRIED
+        .lock()
+        .is_ok_and(|mut tried| tried.insert(package.to_owned()))
+    {
+        return false;
+    }
     let run = |command: &mut Command| {
-        let command = command.stdout(Stdio::null()).stderr(Stdio::null());
+        let command = command.stdout(Stdio::null());
         command.status().is_ok_and(|status| status.success())
     };
     run(Command::new("python3").args(["-m", "venv"]).arg(venv))
         && run(Command::new(venv.join("bin/pip"))
-            .args(["install", "-q", "--no-compile"])
+            .args([
+                "install",
+                "-q",
+                "--disable-pip-version-check",
+                "--no-compile",
+            ])
             .args(package.split(' ')))
 }
