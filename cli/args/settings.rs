@@ -28,7 +28,7 @@ pub(super) fn switch(text: &str) -> Result<bool, String> {
 #[command(next_help_heading = "Job options")]
 #[serde(default, rename_all = "kebab-case")]
 pub struct JobArgs {
-    /// Directory for the result, which must not exist yet
+    /// Directory for the result: new, empty, or one to replace
     #[arg(long, value_name = "DEST")]
     pub output: Option<String>,
     /// A parameter of the program (`vivat program show NAME`)
@@ -109,7 +109,7 @@ pub struct JobArgs {
         value_parser = switch
     )]
     pub speculation: bool,
-    /// Replace an output that exists
+    /// Replace the result at the output; other files there stay
     #[arg(long, switch())]
     pub overwrite: bool,
     /// Leave out inputs on which a command fails, and exit with 8

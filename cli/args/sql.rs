@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use vivat_table::PARTS_FORMATS;
+use vivat_shared::query::PARTS_FORMATS;
 
 use super::job::ResultFormat;
 use super::settings::{JobArgs, Param};

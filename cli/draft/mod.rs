@@ -146,10 +146,11 @@ impl Draft {
             reading.add_to(&mut step.parameters);
         }
         let is_typed = of_text.0 != of_types.0 && is_typed(&inputs, &steps, &settings, &reading);
-        let ((expanded, side_files), over_text) = match is_typed {
+        let ((mut expanded, side_files), over_text) = match is_typed {
             true => (of_types, Some(of_text)),
             false => (of_text, None),
         };
+        path_params::add_versions(&mut expanded, &side_files, inputs.iter().chain(&output));
         Ok(Self {
             inputs,
             output,

@@ -54,6 +54,20 @@ fn bring_scripts(
     Ok(())
 }
 
+/// Lets `--reuse` notice changes of the files that commands name, and that are not sent along.
+/// `places` are the job's inputs and its output.
+pub fn add_versions<'p>(
+    steps: &mut [StepSpec],
+    files: &[(String, Location)],
+    places: impl Iterator<Item = &'p Location>,
+) {
+    let files: Vec<&Path> = files.iter().map(|(_, place)| place.path.as_ref()).collect();
+    let places: Vec<&Path> = places.map(|place| place.path.as_ref()).collect();
+    for step in steps {
+        vivat_exec::add_file_versions(step, &files, &places);
+    }
+}
+
 /// Returns the step with the paths of its files instead of their names, for a run in this process.
 ///
 /// # Errors

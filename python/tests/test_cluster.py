@@ -57,6 +57,7 @@ def test_errors_have_the_codes_and_hints_of_the_command_line(tmp_path: Path) -> 
     with pytest.raises(vivat.UsageError):
         vivat.run("word-count", BOOKS, reducer=2)
     (tmp_path / "there").mkdir()
+    (tmp_path / "there/mine").touch()
     with pytest.raises(vivat.Conflict):
         vivat.run("word-count", BOOKS, output=tmp_path / "there")
 

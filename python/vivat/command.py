@@ -96,7 +96,7 @@ class Command:
             reader.join()
         if process.returncode:
             error = _error(process.returncode, said, b"".join(printed))
-            if process.returncode != _INPUTS_FAILED:
+            if process.returncode != _INPUTS_FAILED or error.code == "all-inputs-failed":
                 raise self._in_python(error, words) if isinstance(error, UsageError) else error
             warnings.warn(error.message, InputsFailed, stacklevel=_depth())
         return b"".join(printed)

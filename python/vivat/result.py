@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Callable
 
 from vivat import codec, frames
 from vivat.errors import UsageError
+from vivat.outputs import files_of, write_file
 from vivat.tables import rows_of
 
 if TYPE_CHECKING:
@@ -88,9 +89,9 @@ class Result:
             ) from error
 
     def save(self, path: str | Path) -> None:
-        """Writes the text to a file."""
-        with self._source() as lines, open(path, "wb") as file:
-            file.writelines(lines)
+        """Writes the text to a file, which appears whole or not at all."""
+        with self._source() as lines:
+            write_file(Path(path), lines)
 
     def pandas(self, columns: Sequence[str] | None = None) -> pandas.DataFrame:
         """Returns a pandas data frame. `columns` names the fields of lines without a header."""
@@ -117,7 +118,7 @@ def written_to(place: Path) -> Source:
 
 def _parts(place: Path) -> Iterator[bytes]:
     # With `output_format`, the result is one file.
-    for part in [place] if place.is_file() else sorted(place.glob("part-*")):
+    for part in [place] if place.is_file() else files_of(place, "part-*"):
         with open(part, "rb") as lines:
             yield from lines
 

@@ -13,6 +13,7 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
 from vivat.errors import usage
+from vivat.outputs import files_of
 from vivat.result import Result
 from vivat.tables import rows_of
 
@@ -58,9 +59,7 @@ class Saved(Result):
             if "://" in folder:
                 folder = f"{spare}/result"
                 self._cluster.fetch(self.place, folder)
-            for file in sorted(Path(folder).rglob(f"*{self._suffix}")):
-                if file.is_dir():
-                    continue
+            for file in files_of(Path(folder), f"**/*{self._suffix}"):
                 if file.suffix == ".zst":
                     import pyarrow
 

@@ -34,6 +34,10 @@ pub struct InputFile {
     /// header. The header is also set if the file belongs to a table with different columns. The
     /// table's columns then come first, in the engine's own form. Empty otherwise.
     pub header: Vec<u8>,
+    /// A checksum of both ends of a local file, which tells a log that has grown from a file that
+    /// was written anew. The log and the state have it in their lists of added fields.
+    #[serde(skip)]
+    pub sample: Option<u32>,
 }
 
 /// Where a file's bytes are, and how to tell that they haven't changed.
@@ -221,13 +225,33 @@ pub struct PartOutput {
     pub crc32c: u32,
 }
 
-/// Identifies an output directory, so that another one at the same path isn't mistaken for it.
+/// Identifies a result, so that another one at the same place isn't mistaken for it.
+///
+/// It is a hash of the result's cluster and job. Workers of release 0.3.0 and before send the
+/// numbers of the directory instead, which file systems use again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutputIdentity {
-    /// Device number.
+    /// `u64::MAX`, or a device number.
     pub device: u64,
-    /// Inode number.
+    /// The hash, or an inode number.
     pub inode: u64,
+}
+
+impl OutputIdentity {
+    /// Wraps the hash.
+    #[must_use]
+    pub fn from_hash(hash: u64) -> Self {
+        Self {
+            device: u64::MAX,
+            inode: hash,
+        }
+    }
+
+    /// Returns false if an older worker has sent it.
+    #[must_use]
+    pub fn is_hash(&self) -> bool {
+        self.device == u64::MAX
+    }
 }
 
 /// One bounded piece of a plan.

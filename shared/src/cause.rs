@@ -162,7 +162,31 @@ pub enum FailureCause {
     },
 }
 
+/// Stands between the output and the reason in [`FailureCause::OutputExists`]. Released clients and
+/// masters know no field for a reason, but they pass the text on.
+const REASON_SEPARATOR: &str = "; ";
+const ALL_FAILED: &str = "all inputs failed, so the earlier result stays";
+
 impl FailureCause {
+    /// Returns the cause for an output that `--overwrite` does not replace either.
+    #[must_use]
+    pub fn output_conflict(output: &str, reason: &str) -> Self {
+        let path = format!("{output}{REASON_SEPARATOR}{reason}");
+        Self::OutputExists { path }
+    }
+
+    /// Returns the cause for a result that is kept, because the new one would be empty.
+    #[must_use]
+    pub fn all_inputs_failed(output: &str) -> Self {
+        Self::output_conflict(output, ALL_FAILED)
+    }
+
+    /// Returns true for the cause of [`Self::all_inputs_failed`].
+    #[must_use]
+    pub fn is_all_inputs_failed(&self) -> bool {
+        matches!(self, Self::OutputExists { path } if path.ends_with(ALL_FAILED))
+    }
+
     /// Returns true if another attempt would fail the same way on any worker.
     #[must_use]
     pub fn is_final(&self) -> bool {
@@ -206,6 +230,12 @@ impl FailureCause {
             Self::PlanTooLarge { .. } => "use larger splits (--split-size) or fewer files",
             Self::ProgramNotFound { .. } => "`vivat program list` shows all programs",
             Self::InvalidParameter { .. } => "`vivat program show NAME` lists the parameters",
+            Self::OutputExists { .. } if self.is_all_inputs_failed() => {
+                "check the command, and run it again"
+            }
+            Self::OutputExists { path } if path.contains(REASON_SEPARATOR) => {
+                "move away what is in the way, or write to another place"
+            }
             Self::OutputExists { .. } => "choose another --output, or add --overwrite",
             Self::OutputUnwritable { .. } => "check the path, its permissions and free space",
             Self::Program { .. } | Self::Panicked { .. } => {
@@ -271,6 +301,32 @@ pub struct JobFailure {
 }
 
 impl JobFailure {
+    /// Like [`Self::describe`], for a job that has failed in a step of this program. The tasks of
+    /// `each` count as reduces and its failed commands as invalid inputs, but users know neither.
+    #[must_use]
+    pub fn describe_for(&self, job: JobId, program: Option<&str>) -> String {
+        if program != Some(crate::commands::EACH_PROGRAM) {
+            return self.describe(job);
+        }
+        let place = self
+            .worker
+            .map(|worker| format!(" on {worker}"))
+            .unwrap_or_default();
+        let what = if let FailureCause::InvalidInput { path, detail } = &self.cause {
+            format!("{}: {detail}", shown(path))
+        } else {
+            self.cause.to_string()
+        };
+        format!("{job} failed{place}: {what}{}", self.attempts())
+    }
+
+    fn attempts(&self) -> String {
+        match self.failures {
+            0 | 1 => String::new(),
+            failures => format!(" (after {failures} attempts)"),
+        }
+    }
+
     /// Returns one line that says what failed, on which attempt, worker and input range.
     #[must_use]
     pub fn describe(&self, job: JobId) -> String {
@@ -284,10 +340,6 @@ impl JobFailure {
         if let Some(input) = &self.input {
             text.push_str(&format!(" ({input})"));
         }
-        text.push_str(&format!(": {}", self.cause));
-        if self.failures > 1 {
-            text.push_str(&format!(" (after {} attempts)", self.failures));
-        }
-        text
+        format!("{text}: {}{}", self.cause, self.attempts())
     }
 }

@@ -26,14 +26,17 @@ pub enum Feature {
     KeptTasks,
     /// It hands over segments, and takes those of others.
     Handover,
+    /// It knows a result by its cluster and job, and keeps the user's files when it replaces one.
+    OutputHashes,
 }
 
 impl Feature {
-    const ALL: [Self; 4] = [
+    const ALL: [Self; 5] = [
         Self::CombinedFiles,
         Self::Tickets,
         Self::KeptTasks,
         Self::Handover,
+        Self::OutputHashes,
     ];
 
     fn word(self) -> &'static str {
@@ -42,6 +45,7 @@ impl Feature {
             Self::Tickets => "tickets",
             Self::KeptTasks => "kept-tasks",
             Self::Handover => "handover",
+            Self::OutputHashes => "output-hashes",
         }
     }
 }

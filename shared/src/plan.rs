@@ -1,10 +1,10 @@
-//! The checksum that seals a plan.
+//! The checksum that seals a plan, and the samples that travel beside it.
 //!
 //! The worker computes it over the chunks that it sends, and `apply` over those that it receives.
 //! `apply` accepts the plan only if both are equal. Both call [`checksum`], so there is one
 //! definition of the encoded bytes.
 
-use crate::attempt::PlanChunk;
+use crate::attempt::{InputFile, PlanChunk};
 
 /// Adds the next chunk to `running`, a CRC-32C that starts at 0. The chunk is summed in its
 /// canonical encoding (postcard). Returns the number of encoded bytes, which
@@ -16,10 +16,28 @@ pub fn checksum(running: &mut u32, chunk: &PlanChunk) -> usize {
     bytes.len()
 }
 
+/// Returns the [samples](InputFile::sample) of files, unless none has one.
+pub fn samples<'f>(files: impl IntoIterator<Item = &'f InputFile>) -> Option<Vec<Option<u32>>> {
+    let samples: Vec<_> = files.into_iter().map(|file| file.sample).collect();
+    samples.iter().any(Option::is_some).then_some(samples)
+}
+
+/// Gives decoded files their samples. Returns `None` if there are too few files.
+pub fn set_samples<'f>(
+    files: impl IntoIterator<Item = &'f mut InputFile>,
+    samples: &[Option<u32>],
+) -> Option<()> {
+    let mut files = files.into_iter();
+    for sample in samples {
+        files.next()?.sample = *sample;
+    }
+    Some(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::attempt::{InputFile, InputOrigin, SplitRange};
+    use crate::attempt::{InputOrigin, SplitRange};
 
     fn chunk(path: &str) -> PlanChunk {
         PlanChunk {
@@ -29,6 +47,7 @@ mod tests {
                 bytes: 10,
                 origin: InputOrigin::FileSystem { modified_ns: -1 },
                 header: Vec::new(),
+                sample: None,
             }],
             splits: vec![SplitRange {
                 file: 0,

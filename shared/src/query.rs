@@ -12,3 +12,14 @@ pub const PARTS_FORMAT: &str = "parts-format";
 pub const KEY_ORDER: &str = "key-order";
 /// The parameter with the number of partitions.
 pub const PARTITIONS: &str = "partitions";
+
+/// The formats of results.
+pub const PARTS_FORMATS: &[&str] = &[
+    "parquet",
+    "csv",
+    "csv.gz",
+    "csv.zst",
+    "jsonl",
+    "jsonl.gz",
+    "jsonl.zst",
+];

@@ -42,13 +42,13 @@ pub fn counts(output: &Output) -> [u64; 3] {
     ["succeeded", "reused", "failed"].map(count)
 }
 
-struct Folder {
-    dir: TempDir,
-    environment: Vec<(&'static str, String)>,
+pub struct Folder {
+    pub dir: TempDir,
+    pub environment: Vec<(&'static str, String)>,
 }
 
 impl Folder {
-    fn new(files: &[(&str, &str)]) -> Self {
+    pub fn new(files: &[(&str, &str)]) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         write(dir.path(), "shout.sh", SCRIPT);
         files
@@ -60,7 +60,7 @@ impl Folder {
         }
     }
 
-    fn run(&self, line: &str, exit: i32) -> Output {
+    pub fn run(&self, line: &str, exit: i32) -> Output {
         let mut command = command(self.dir.path());
         command
             .envs(self.environment.clone())
@@ -75,12 +75,12 @@ impl Folder {
         output
     }
 
-    fn refuses(&self, line: &str, exit: i32, words: &str) {
+    pub fn refuses(&self, line: &str, exit: i32, words: &str) {
         let said = describe(&self.run(line, exit));
         assert!(said.contains(words), "{line}: {said}");
     }
 
-    fn manifest(&self) -> Value {
+    pub fn manifest(&self) -> Value {
         let json = fs::read(self.dir.path().join("out/_manifest.json")).expect("it was written");
         serde_json::from_slice(&json).expect("it is JSON")
     }

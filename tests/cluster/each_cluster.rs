@@ -9,7 +9,7 @@ use crate::each::{SCRIPT, SHOUT, counts, results, write};
 use crate::faults::await_true;
 use crate::harness::{Cluster, Extras, Shape, Ui, describe, parse};
 
-fn start(masters: usize, workers: usize, flags: &[&str]) -> Cluster {
+pub fn start(masters: usize, workers: usize, flags: &[&str]) -> Cluster {
     let mut extras = Extras::short_lease();
     extras
         .worker_args
@@ -26,7 +26,7 @@ fn start(masters: usize, workers: usize, flags: &[&str]) -> Cluster {
     cluster
 }
 
-fn run(cluster: &Cluster, line: &str, exit: i32) -> Output {
+pub fn run(cluster: &Cluster, line: &str, exit: i32) -> Output {
     let words = shlex::split(line).expect("it is a line");
     let output = cluster.vivat(&words.iter().map(String::as_str).collect::<Vec<_>>());
     assert_eq!(
@@ -137,9 +137,9 @@ fn a_commit_that_fails_at_any_point_keeps_the_reused_files() {
     write(cluster.dir(), "in/first", "1");
     run(&cluster, line, 0);
     let points = [
-        "parts-renamed",
-        "manifest-rename",
-        "old-moved",
+        "files-linked",
+        "manifest-write",
+        "tree-exchange",
         "output-show",
         "old-delete",
     ];

@@ -103,8 +103,8 @@ fn random_keys_lose_and_double_nothing_when_workers_die_in_the_plan_and_in_the_c
     };
     give("plan-done wait");
     let id = submit(&cluster, "off");
-    kill_at(&mut cluster, "plan-done wait", "parts-renamed wait");
-    kill_at(&mut cluster, "parts-renamed wait", "");
+    kill_at(&mut cluster, "plan-done wait", "files-linked wait");
+    kill_at(&mut cluster, "files-linked wait", "");
 
     let view = assert_each_once(&cluster, &id, began_at);
     assert_eq!(view.attempts("lost"), 2, "{}", view.0);

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::statvfs;
+use vivat_testkit::failpoints::Orders;
 use vivat_testkit::small_disk::SmallDisk;
 
 use crate::faults::{assert_accounted, await_true};
@@ -78,10 +79,18 @@ fn a_worker_whose_disk_is_full_says_so_and_another_does_its_work() {
         return;
     };
     let cluster = Cluster::start(NO_WORKERS);
-    let mut full = Start::at("full", disk.path().join("worker")).spawn(&cluster);
-    await_workers(&cluster, 1);
-    assert!(disk.fill().expect("it is empty") > 0);
-    let mut roomy = Start::at("roomy", cluster.path("roomy")).spawn(&cluster);
+    // A worker that has announced a full disk gets no task. So the disk fills while both hold one.
+    let start = |name, dir| {
+        let orders = Orders::at(&cluster.path(&format!("{name}.orders")));
+        orders.give(&["segment-create wait"]);
+        let start = Start {
+            orders: Some(orders.clone()),
+            ..Start::at(name, dir)
+        };
+        (start.spawn(&cluster), orders)
+    };
+    let (mut full, full_orders) = start("full", disk.path().join("worker"));
+    let (mut roomy, roomy_orders) = start("roomy", cluster.path("roomy"));
     await_workers(&cluster, 2);
 
     cluster.write_words("words.txt", MIB, 61);
@@ -93,6 +102,12 @@ fn a_worker_whose_disk_is_full_says_so_and_another_does_its_work() {
         key: None,
     };
     let id = cluster.submit(&job);
+    await_true("a map on the small disk", || {
+        full_orders.is_struck("segment-create")
+    });
+    assert!(disk.fill().expect("it is empty") > 0);
+    full_orders.clear();
+    roomy_orders.clear();
     let view = cluster.await_success(&id);
     assert!(view.attempts("failed") > 0, "no attempt failed: {}", view.0);
     assert_accounted(&view);

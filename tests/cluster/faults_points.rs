@@ -37,18 +37,16 @@ const REDUCE_POINTS: [&str; 10] = [
     "part-done",
     "report-send",
 ];
-const COMMIT_POINTS: [&str; 13] = [
+const COMMIT_POINTS: [&str; 11] = [
     "report-answered",
     "commit-begin",
-    "part-rename",
-    "parts-renamed",
+    "file-link",
+    "files-linked",
     "manifest-write",
-    "manifest-rename",
     "success-write",
-    "success-sync",
-    "old-move",
-    "old-moved",
     "output-show",
+    "tree-move",
+    "tree-exchange",
     "output-sync",
     "old-delete",
 ];

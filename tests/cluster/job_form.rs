@@ -110,6 +110,8 @@ fn a_plan_says_what_would_be_overwritten() {
         assert!(files >= Some(4), "{files:?} files of {output}");
     }
     fs::create_dir(cluster.path("mine")).expect("the test owns it");
+    assert_eq!(fate("mine", &[]), word("created"));
+    fs::write(cluster.path("mine/notes"), "").expect("the test owns it");
     assert_eq!(fate("mine", &["--overwrite"]), word("refused"));
 }
 

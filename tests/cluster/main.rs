@@ -64,6 +64,7 @@ mod notices;
 mod one_table;
 mod operating;
 mod outages;
+mod outputs;
 mod own_workers;
 mod owners;
 mod pages;

@@ -76,7 +76,7 @@ fn clusters_of_older_releases_keep_their_jobs_and_data() {
         assert_eq!(job["comment"], "a remark", "{job}");
         assert_eq!(*at(&job, "/inputs/0"), "vivat://lines", "{job}");
         assert_eq!(job["submitted_by"], submitter, "{job}");
-        cluster.await_status("the newest level", |status| status.level() == 2);
+        cluster.await_status("the newest level", |status| status.level() == 3);
         let args = [
             "submit",
             "grep",

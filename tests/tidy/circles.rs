@@ -48,7 +48,7 @@ fn imports(tree: &Tree, folder: &str) -> Imports {
         let Some(path) = file.path.strip_prefix(folder) else {
             continue;
         };
-        if ROOTS.contains(&path) || path.ends_with("tests.rs") {
+        if ROOTS.contains(&path) || path.ends_with("tests.rs") || path.contains("/tests/") {
             continue;
         }
         let module = path.split('/').next().unwrap_or(path);

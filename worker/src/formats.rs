@@ -1,6 +1,6 @@
 //! Decoders of the files that a worker reads, as functions on bytes, for fuzzing and format tests.
 
-use vivat_files::sink::Manifest;
+use vivat_files::output::Manifest;
 use vivat_shared::ids::AttemptId;
 
 use crate::dir::{decode_cells, decode_note, encode_note};
@@ -9,7 +9,7 @@ use crate::dir::{decode_cells, decode_note, encode_note};
 /// format.
 #[must_use]
 pub fn manifest(json: &[u8]) -> Option<Vec<u8>> {
-    Manifest::decode(json).ok()?.to_json().ok()
+    Some(Manifest::decode(json).ok()?.to_json())
 }
 
 /// Returns the text of a small file of the worker's directory (`identity`, `cluster`, the files

@@ -51,6 +51,7 @@ pub struct WorkerHandle {
     registered: watch::Receiver<Option<WorkerEpoch>>,
     leader: LeaderClient,
     dir: Arc<WorkerDir>,
+    runner: Arc<Runner>,
     attempts: Arc<SharedAttempts>,
     shuffle: Arc<Shuffle>,
     blocks: Blocks,
@@ -152,7 +153,7 @@ impl Worker {
             attempts: attempts.clone(),
             dir: dir.clone(),
             leader: leader.clone(),
-            runner,
+            runner: runner.clone(),
             shuffle: shuffle.clone(),
             blocks: blocks.clone(),
             shut_out,
@@ -168,6 +169,7 @@ impl Worker {
             registered: watched,
             leader,
             dir,
+            runner,
             attempts,
             shuffle,
             blocks,
@@ -255,6 +257,10 @@ impl WorkerHandle {
         });
         if tokio::time::timeout(END_DEADLINE, joined).await.is_err() {
             tracing::warn!("an attempt does not stop; shutdown goes on without it");
+        }
+        let forgotten = self.runner.forget_objects(&self.dir.temporary_jobs());
+        if tokio::time::timeout(END_DEADLINE, forgotten).await.is_err() {
+            tracing::warn!("an object store does not answer; staged parts stay there");
         }
         self.dir.remove_temporary_jobs();
     }

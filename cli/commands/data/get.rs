@@ -4,12 +4,11 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use rustix::fs::{CWD, RenameFlags, renameat_with};
-use rustix::io::Errno;
 use tokio::runtime::Handle;
+use tokio::sync::Notify;
 use vivat_client::LeaderClient;
 use vivat_client::data::{DatasetReader, DatasetView, Workers};
 use vivat_shared::dataset::{DatasetFile, Shape, is_contained};
@@ -19,6 +18,7 @@ use vivat_view::quantity::{ByteSize, TimeSpan, counted};
 
 use crate::app::App;
 use crate::app::transfer::{Transfer, Transferred};
+use crate::commands::result::staged::StagedPath;
 use crate::process::signals::Interrupt;
 
 /// How often progress is updated.
@@ -86,51 +86,73 @@ pub async fn get(app: &App, name: &str, dest: &Path) -> Result<(), Failure> {
 
 /// Like [`get`], but does not print where the dataset is.
 pub(super) async fn fetch(app: &App, name: &str, dest: &Path) -> Result<DatasetView, Failure> {
-    let beside = StagedPath::new(dest)?;
+    let staged = StagedPath::new(dest)?;
+    let write = move |download: Download| {
+        staged.make_parent()?;
+        let view = download.fetched.view.clone();
+        let is_directory = view.shape == Shape::Directory || download.fetched.files.len() != 1;
+        let root = staged.temporary.clone();
+        if is_directory {
+            fs::create_dir(&root).map_err(|error| Failure::file("make", &root, &error))?;
+        }
+        let mut target = Target {
+            is_directory,
+            ..Target::in_directory(&root)
+        };
+        download.read(|file, part| target.write(file, part))?;
+        staged.commit()?;
+        Ok(view)
+    };
+    download(app, name, write).await
+}
+
+/// Lets `write` read a dataset on a thread of its own. Shows the progress, and obeys Ctrl-C.
+pub async fn download<T: Send + 'static>(
+    app: &App,
+    name: &str,
+    write: impl FnOnce(Download) -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Failure> {
     let client = app.client()?;
     let mut interrupt = Interrupt::new()?;
     let fetched = tokio::select! {
         fetched = open(&client, name) => fetched?,
         () = interrupt.wait() => return Err(given_up(name)),
     };
-    beside.make_parent()?;
-    let view = fetched.view.clone();
+    let bytes = fetched.view.bytes;
     let watch = Arc::new(Watch::default());
-    let writing = Writing {
+    let download = Download {
         runtime: Handle::current(),
         watch: Arc::clone(&watch),
-        temporary: beside.temporary.clone(),
+        fetched,
     };
-    let mut thread = tokio::task::spawn_blocking(move || writing.run(fetched));
+    let mut thread = tokio::task::spawn_blocking(move || write(download));
     let mut transfer = Transfer::new(app, name);
     let mut ticks = tokio::time::interval(TICK);
     let leadership = client.leadership();
-    let outcome = loop {
+    loop {
         tokio::select! {
             biased;
             outcome = &mut thread => {
                 break outcome.unwrap_or_else(|error| Err(Failure::failed(error.to_string())));
             }
             () = interrupt.wait() => {
-                watch.given_up.store(true, Ordering::Relaxed);
-                let _ended_later = tokio::time::timeout(END_TIMEOUT, &mut thread).await;
-                break Err(given_up(name));
+                watch.given_up.notify_one();
+                break match tokio::time::timeout(END_TIMEOUT, &mut thread).await {
+                    Ok(Ok(outcome)) => outcome,
+                    Ok(Err(_)) | Err(_) => Err(given_up(name)),
+                };
             }
             _ = ticks.tick() => {
                 let done = Transferred {
                     bytes: watch.written.load(Ordering::Relaxed),
-                    total: Some(view.bytes),
+                    total: Some(bytes),
                     blocks: 0,
                 };
                 let gap = leadership.borrow().gone_for();
                 transfer.tick(done, gap);
             }
         }
-    };
-    drop(transfer);
-    outcome?;
-    beside.commit()?;
-    Ok(view)
+    }
 }
 
 fn given_up(name: &str) -> Failure {
@@ -144,44 +166,41 @@ fn given_up(name: &str) -> Failure {
 #[derive(Debug, Default)]
 struct Watch {
     written: AtomicU64,
-    given_up: AtomicBool,
+    given_up: Notify,
 }
 
-/// The thread that writes.
-struct Writing {
+/// A dataset that is being fetched.
+pub struct Download {
     runtime: Handle,
     watch: Arc<Watch>,
-    temporary: PathBuf,
+    fetched: Fetched,
 }
 
-impl Writing {
-    fn run(self, fetched: Fetched) -> Result<(), Failure> {
+impl Download {
+    /// Passes the bytes of one file after another to `take`. An empty file has one call.
+    pub fn read(
+        self,
+        mut take: impl FnMut(&DatasetFile, &[u8]) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
         let Fetched {
             view,
             files,
             mut reader,
-        } = fetched;
-        let is_directory = view.shape == Shape::Directory || files.len() != 1;
-        if is_directory {
-            fs::create_dir(&self.temporary)
-                .map_err(|error| Failure::file("make", &self.temporary, &error))?;
-        }
-        let mut target = Target {
-            root: self.temporary,
-            is_directory,
-            made: PathBuf::new(),
-            open: None,
+        } = self.fetched;
+        let mut next = async || {
+            tokio::select! {
+                biased;
+                () = self.watch.given_up.notified() => Err(given_up(&view.name)),
+                bytes = reader.next() => Ok(bytes?),
+            }
         };
         let mut checked = Checked::new(&view.name, files);
-        while let Some(bytes) = self.runtime.block_on(reader.next())? {
-            if self.watch.given_up.load(Ordering::Relaxed) {
-                return Err(given_up(&view.name));
-            }
-            checked.take(&bytes, |file, part| target.write(file, part))?;
+        while let Some(bytes) = self.runtime.block_on(next())? {
+            checked.take(&bytes, &mut take)?;
             let length = bytes.len() as u64;
             self.watch.written.fetch_add(length, Ordering::Relaxed);
         }
-        checked.end(|file, part| target.write(file, part))
+        checked.end(take)
     }
 }
 
@@ -337,107 +356,6 @@ impl<'a> Checked<'a> {
         )
         .hint("ask an admin for `vivat data check`, which compares the directory with the disks")
     }
-}
-
-/// A temporary path beside the destination. It is renamed to the destination when it is complete,
-/// and removed if it never is.
-pub(super) struct StagedPath {
-    pub(super) temporary: PathBuf,
-    dest: PathBuf,
-    has_appeared: bool,
-}
-
-impl StagedPath {
-    pub(super) fn new(dest: &Path) -> Result<Self, Failure> {
-        let name = dest
-            .file_name()
-            .ok_or_else(|| Failure::usage("DEST must end with a name that does not exist yet"))?;
-        match fs::symlink_metadata(dest) {
-            Ok(_) => return Err(taken(dest)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(Failure::file("write", dest, &error)),
-        }
-        let temporary = dest.with_file_name(format!(
-            ".{}.vivat-{:08x}",
-            // Only a part of the name is used, because the whole name may already have the maximum
-            // length.
-            name.to_string_lossy().chars().take(40).collect::<String>(),
-            rand::random::<u32>()
-        ));
-        let parent = dest
-            .parent()
-            .filter(|parent| !parent.as_os_str().is_empty());
-        if let Some(parent) = parent {
-            match fs::metadata(parent) {
-                Ok(metadata) if metadata.is_dir() => {}
-                Ok(_) => {
-                    let text = shown(&parent.to_string_lossy()).into_owned();
-                    return Err(Failure::usage(format!("{text} is not a directory")));
-                }
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(Failure::file("write", parent, &error)),
-            }
-        }
-        Ok(Self {
-            temporary,
-            dest: dest.to_owned(),
-            has_appeared: false,
-        })
-    }
-
-    /// Makes the directory that the destination is in, as jobs do for their outputs. Call this only
-    /// when there is something to write.
-    pub(super) fn make_parent(&self) -> Result<(), Failure> {
-        match self.temporary.parent() {
-            Some(parent) if !parent.as_os_str().is_empty() => {
-                fs::create_dir_all(parent).map_err(|error| Failure::file("make", parent, &error))
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    pub(super) fn commit(mut self) -> Result<(), Failure> {
-        match renameat_with(
-            CWD,
-            &self.temporary,
-            CWD,
-            &self.dest,
-            RenameFlags::NOREPLACE,
-        ) {
-            Ok(()) => {}
-            Err(Errno::EXIST) => return Err(taken(&self.dest)),
-            // This file system cannot check and rename in one step, so check first.
-            Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => {
-                if fs::symlink_metadata(&self.dest).is_ok() {
-                    return Err(taken(&self.dest));
-                }
-                fs::rename(&self.temporary, &self.dest)
-                    .map_err(|error| Failure::file("write", &self.dest, &error))?;
-            }
-            Err(errno) => return Err(Failure::file("write", &self.dest, &errno.into())),
-        }
-        self.has_appeared = true;
-        Ok(())
-    }
-}
-
-impl Drop for StagedPath {
-    fn drop(&mut self) {
-        if self.has_appeared {
-            return;
-        }
-        // If it cannot be removed, it stays as a hidden file with `vivat` in its name.
-        let _left = match fs::symlink_metadata(&self.temporary) {
-            Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(&self.temporary),
-            Ok(_) => fs::remove_file(&self.temporary),
-            Err(_) => Ok(()),
-        };
-    }
-}
-
-fn taken(dest: &Path) -> Failure {
-    Failure::conflict(format!("{} exists", shown(&dest.to_string_lossy())))
-        .hint("name a path that does not exist yet, or move that one away")
 }
 
 #[cfg(test)]

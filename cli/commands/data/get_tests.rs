@@ -64,37 +64,3 @@ fn name_that_leads_elsewhere_is_an_error() {
     let failure = split(vec![file("../x", b"one")], b"one", 2).unwrap_err();
     assert_eq!(failure.code, "dataset-damaged");
 }
-
-#[test]
-fn what_is_not_whole_leaves_nothing_and_what_exists_stays() {
-    let directory = tempfile::tempdir().unwrap();
-    let dest = directory.path().join("out");
-    let beside = StagedPath::new(&dest).unwrap();
-    fs::create_dir(&beside.temporary).unwrap();
-    fs::write(beside.temporary.join("a"), "1").unwrap();
-    drop(beside);
-    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
-
-    let beside = StagedPath::new(&dest).unwrap();
-    fs::write(&beside.temporary, "new").unwrap();
-    fs::write(&dest, "old").unwrap();
-    assert_eq!(beside.commit().unwrap_err().exit, 4);
-    assert_eq!(fs::read_to_string(&dest).unwrap(), "old");
-    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
-    assert_eq!(
-        StagedPath::new(&dest).err().map(|failure| failure.exit),
-        Some(4)
-    );
-}
-
-#[test]
-fn directories_on_the_way_are_made_when_there_is_something_to_write() {
-    let directory = tempfile::tempdir().unwrap();
-    let dest = directory.path().join("here/and/there");
-    let beside = StagedPath::new(&dest).unwrap();
-    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
-    beside.make_parent().unwrap();
-    fs::write(&beside.temporary, "new").unwrap();
-    beside.commit().unwrap();
-    assert_eq!(fs::read_to_string(&dest).unwrap(), "new");
-}

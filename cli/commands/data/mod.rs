@@ -10,7 +10,7 @@ mod sources;
 mod table;
 
 pub use front::front;
-pub use get::{cat, get};
+pub use get::{Download, cat, download, get};
 pub use put::{put, put_sources};
 pub use sources::{Origin, Source, Sources};
 pub use table::{fetch_parts, get_table};

@@ -2,7 +2,6 @@
 //!
 //! The format of other datasets is not known, so they are refused.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use vivat_client::LeaderClient;
@@ -11,9 +10,10 @@ use vivat_proto::v1::error_detail::Kind;
 use vivat_shared::shown::shown;
 use vivat_view::failure::Failure;
 
-use super::get::{StagedPath, fetch};
+use super::get::fetch;
 use crate::app::App;
 use crate::args::job::ResultFormat;
+use crate::commands::result::staged::StagedPath;
 use crate::commands::result::{parts, table_file};
 
 /// Fetches the table to a file that does not exist yet.
@@ -27,12 +27,9 @@ pub async fn get_table(
     let (view, _) = client.get_dataset(name).await?;
     check_table(&client, &view).await?;
     let beside = StagedPath::new(dest)?;
-    beside.make_parent()?;
     let scratch = table_file::scratch()?;
     let parts = fetch_parts(app, name, scratch.path()).await?;
-    let file = File::create_new(&beside.temporary);
-    let file = file.map_err(|error| Failure::file("write", dest, &error))?;
-    table_file::write_to(app, parts, format, file, dest).await?;
+    table_file::write_to(app, parts, format, beside.create_file()?, dest).await?;
     beside.commit()?;
     let dest = dest.to_string_lossy();
     app.note(&format!("{name}: fetched to {}", shown(&dest)));

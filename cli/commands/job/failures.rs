@@ -33,7 +33,10 @@ pub async fn failures(app: &App, client: &LeaderClient, job: JobId) -> Result<()
     }
     let [.., failed] = failed_inputs::counts(&view);
     if failed == 0 {
-        let cause = view.failure.map(|it| format!("; {}", it.describe(job)));
+        let cause = view
+            .failure
+            .as_ref()
+            .map(|failure| format!("; {}", vivat_view::failure::describe(&view, failure)));
         app.note(&format!(
             "{job} has left out no input{}",
             cause.unwrap_or_default()

@@ -32,7 +32,7 @@ use crate::args::{FlagSources, Print};
 use crate::commands::share;
 
 pub use curve::table as rounds_table;
-pub use show::{find, summary};
+pub use show::{dropped_results, find, summary};
 pub use wait::{end_of, wait_for};
 
 /// Runs the command.

@@ -22,6 +22,13 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
     let job = args.job.job;
     let (view, spec) = client.get_submitted_job(job).await?;
     check_success(&view)?;
+    if vivat_view::result::is_replaced(client, &view).await? {
+        let message = format!(
+            "the result of {job} in {} was replaced",
+            shown(&view.output)
+        );
+        return Err(Failure::not_found(message).hint("to get it back, submit the job again"));
+    }
     check_parts(&view, spec.as_ref())?;
     let Some(format) = args.output_format else {
         return match view.output.strip_prefix(SCHEME) {

@@ -4,10 +4,9 @@ use std::path::Path;
 
 use vivat_client::data::DatasetView;
 use vivat_client::{ClientError, LeaderClient, host};
-use vivat_files::source::{
-    Cutting, ExistingOutput, InputPreview, Sharing, UrlFile, existing_output, preview,
-};
-use vivat_shared::cause::FailureCause;
+use vivat_files::output::{Contents, Layout, Output, Owner};
+use vivat_files::remote::{Stores, off_runtime};
+use vivat_files::source::{Cutting, InputPreview, Sharing, preview, waiting};
 use vivat_shared::ids::JobId;
 use vivat_shared::job::{JobSpec, OutputLocation, StepInput};
 use vivat_view::failure::{Failure, exit};
@@ -155,20 +154,26 @@ impl OutputAction {
 }
 
 async fn action(spec: &JobSpec, client: Option<&LeaderClient>) -> Result<OutputAction, Failure> {
-    let there = match (&spec.output, client) {
-        (OutputLocation::Directory { path, .. }, _) => match existing_output(Path::new(path)) {
-            ExistingOutput::Free => None,
-            ExistingOutput::Output => Some(size_of(Path::new(path))),
-            ExistingOutput::Other => {
-                let by_overwrite = spec.overwrite;
-                return Ok(OutputAction::Refused { by_overwrite });
+    let layout = Layout::from_spec(spec);
+    let output = Output::new(
+        &spec.output,
+        Owner::NOBODY,
+        layout,
+        &Stores::default(),
+        waiting(),
+    )?;
+    let there = match (output, &spec.output, client) {
+        (Some(output), ..) => {
+            let contents = contents(output.clone()).await?;
+            if output.check_contents(&contents, true).is_err() {
+                return Ok(OutputAction::Refused { by_overwrite: true });
             }
-        },
-        (OutputLocation::Dataset { name: Some(name) }, Some(client)) => dataset(client, name)
+            contents.result.is_some().then(|| contents.result_size())
+        }
+        (None, OutputLocation::Dataset { name: Some(name) }, Some(client)) => dataset(client, name)
             .await?
             .map(|view| (view.files, view.bytes)),
-        (OutputLocation::Dataset { .. }, _) => None,
-        (OutputLocation::Objects { url }, _) => objects(url).await?,
+        (None, ..) => None,
     };
     Ok(match there {
         None => OutputAction::Created,
@@ -186,34 +191,11 @@ async fn dataset(client: &LeaderClient, name: &str) -> Result<Option<DatasetView
         .find(|view| view.name == name && view.sealed))
 }
 
-async fn objects(url: &str) -> Result<Option<(u64, u64)>, Failure> {
-    let below = format!("{}/", url.trim_end_matches('/'));
-    let listed = tokio::task::spawn_blocking(move || UrlFile::list(&below)).await;
-    match listed.map_err(|_| Failure::failed("listing the output panicked"))? {
-        Ok(files) => {
-            let bytes = files.iter().map(UrlFile::bytes).sum();
-            Ok(Some((files.len() as u64, bytes)))
-        }
-        Err(FailureCause::InputNotFound { .. }) => Ok(None),
-        Err(cause) => Err(Failure::new(
-            "output-unreachable",
-            exit::TEMPORARY,
-            format!("cannot list the output: {cause}"),
-        )),
-    }
-}
-
-/// Returns how many files a directory has, and their bytes. Ignores what cannot be read.
-fn size_of(directory: &Path) -> (u64, u64) {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    entries
-        .filter_map(|entry| Some((entry.path(), entry.metadata().ok()?)))
-        .map(|(path, it)| {
-            if it.is_dir() {
-                size_of(&path)
-            } else {
-                (1, it.len())
-            }
+async fn contents(output: Output) -> Result<Contents, Failure> {
+    off_runtime(move || output.contents())
+        .await
+        .map_err(|cause| {
+            let message = format!("cannot list the output: {cause}");
+            Failure::new("output-unreachable", exit::TEMPORARY, message)
         })
-        .fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
 }

@@ -111,7 +111,7 @@ pub async fn show(app: &App, client: &LeaderClient, id: JobId) -> Result<(), Fai
     app.show(&job, id, &shown_lines(&text))
 }
 
-/// Summarises a job that succeeded, in one line.
+/// Summarises a job that succeeded, in one line. Further lines say what it has left out.
 pub fn summary(job: &JobView) -> String {
     let took = TimeSpan(format::took(job).unwrap_or_default());
     let input = ByteSize(job.input_bytes);
@@ -124,7 +124,7 @@ pub fn summary(job: &JobView) -> String {
             let more = [
                 (reused, "reused"),
                 (failed, "failed"),
-                (without, "left no result in {out} or --stdout"),
+                (without, "left no result"),
             ];
             let more = more
                 .iter()
@@ -148,5 +148,39 @@ pub fn summary(job: &JobView) -> String {
         }
         last => format!("{} steps over {input}", u32::from(last) + 1),
     };
-    format!("{} succeeded in {took}: {work}", job.job_id)
+    let mut lines = vec![format!("{} succeeded in {took}: {work}", job.job_id)];
+    lines.extend(warnings(job));
+    lines.join("\n")
+}
+
+/// Returns what users may not expect of a job that has succeeded.
+fn warnings(job: &JobView) -> Vec<String> {
+    let sum = |name| job.counters.get(name).copied().filter(|sum| *sum > 0);
+    let mut lines = Vec::new();
+    lines.extend(sum(counters::RESULTS_DROPPED).map(dropped_results));
+    let without = sum(counters::INPUTS_WITHOUT_RESULT);
+    if without.is_some() && without == sum(counters::INPUTS_SUCCEEDED) {
+        lines.push(
+            "the command left no result; {} is a copy, and changes to it are lost".to_owned(),
+        );
+    }
+    if let Some(hidden) = sum(counters::INPUTS_HIDDEN) {
+        let hidden = counted(hidden, "object");
+        lines.push(format!("skipped {hidden} for a `_` at the start of a name"));
+    }
+    if sum(counters::OUTPUT_UNGUARDED).is_some() {
+        let risk = "two jobs that commit there at once may mix their results";
+        lines.push(format!(
+            "the output's store has no conditional puts: {risk}"
+        ));
+    }
+    lines
+}
+
+/// Says how many files of the earlier result are gone.
+pub fn dropped_results(count: u64) -> String {
+    format!(
+        "dropped {} that no input of this run gave",
+        counted(count, "earlier result")
+    )
 }

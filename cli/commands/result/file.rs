@@ -3,18 +3,17 @@
 //! The job writes its parts into a temporary directory: a query in that format, and any other
 //! program as CSV. This process makes one file of them.
 
-use std::fs::File;
-use std::io;
 use std::path::Path;
 
 use clap::ValueEnum;
-use tempfile::{Builder, TempDir};
+use tempfile::TempDir;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputFormat;
 use vivat_shared::query::PARTS_FORMAT;
 use vivat_view::failure::Failure;
 use vivat_view::query::{NoTable, no_table};
 
+use super::staged::StagedPath;
 use super::{parts, table_file};
 use crate::app::App;
 use crate::args::job::ResultFormat;
@@ -80,6 +79,10 @@ impl ResultFile {
                     place.display
                 )));
             }
+            Some(place) if std::fs::metadata(&place.path).is_ok_and(|found| !found.is_file()) => {
+                let message = format!("{} is a pipe or a device, not a file", place.display);
+                return Err(Failure::usage(message).hint("leave out --output, and use > instead"));
+            }
             Some(place) if Path::new(&place.path).exists() && !draft.overwrites() => {
                 let path = place.display.clone();
                 return Err(Failure::from(&FailureCause::OutputExists { path }));
@@ -119,20 +122,13 @@ impl ResultFile {
             return table_file::print(app, parts, self.format).await;
         };
         let path = Path::new(&place.path);
-        let failed = |error: io::Error| Failure::file("write", path, &error);
-        let directory = path.parent().unwrap_or(Path::new("/"));
-        // The file appears when it is complete.
-        std::fs::create_dir_all(directory).map_err(failed)?;
-        // With `make_in`, the file gets the usual permissions of a new file.
-        let file = Builder::new().make_in(directory, |path| File::create_new(path));
-        let file = file.map_err(failed)?;
-        let handle = file.as_file().try_clone().map_err(failed)?;
-        table_file::write_to(app, parts, self.format, handle, path).await?;
-        let kept = match self.overwrites {
-            true => file.persist(path),
-            false => file.persist_noclobber(path),
+        let staged = if self.overwrites {
+            StagedPath::replacing(path)?
+        } else {
+            StagedPath::new(path)?
         };
-        kept.map_err(|error| failed(error.error))?;
+        table_file::write_to(app, parts, self.format, staged.create_file()?, path).await?;
+        staged.commit()?;
         app.note(&format!("its result is in {}", place.display));
         Ok(())
     }

@@ -3,4 +3,5 @@
 pub mod file;
 pub mod parts;
 pub mod spreadsheet;
+pub mod staged;
 pub mod table_file;

@@ -4,12 +4,12 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use vivat_files::sink::objects::{ObjectResult, ReadError};
+use vivat_files::output::Manifest;
+use vivat_files::output::objects::{ObjectResult, ReadError};
+use vivat_files::results::SUCCESS;
 use vivat_shared::stage::is_suffix;
 use vivat_view::failure::Failure;
 
-/// The file that marks a complete result.
-const SUCCESS: &str = "_SUCCESS";
 pub const BUFFER_BYTES: usize = 256 * 1024;
 
 /// Prints the parts of a finished job, in the order of their numbers.
@@ -73,7 +73,15 @@ pub fn parts(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
             directory.display()
         )));
     }
-    numbered(directory)
+    // The directory may also have files of the user.
+    match Manifest::read(directory).map_err(|error| missing(directory, &error))? {
+        Some(manifest) => Ok(manifest
+            .parts()
+            .iter()
+            .map(|part| directory.join(&part.name))
+            .collect()),
+        None => numbered(directory),
+    }
 }
 
 fn missing(directory: &Path, error: &io::Error) -> Failure {

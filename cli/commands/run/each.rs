@@ -1,8 +1,6 @@
 //! `vivat each`: runs a command for each file.
 
-use std::os::unix::fs::MetadataExt;
-
-use vivat_exec::{COMMAND, STDOUT, VERSION};
+use vivat_exec::{COMMAND, STDOUT};
 use vivat_shared::commands::EACH_PROGRAM;
 use vivat_view::failure::Failure;
 use vivat_view::hints::check_success;
@@ -64,19 +62,9 @@ pub fn take_command(args: &mut PlanArgs) -> Result<(), Failure> {
 }
 
 fn add_parameters(params: &mut Vec<Param>, command: &[String], stdout: Option<String>) {
-    // Files with absolute paths are not sent along, but `--reuse` must notice when they change.
-    let named = command.iter().filter(|word| word.starts_with('/'));
-    let files = named.filter_map(|word| std::fs::metadata(word).ok().filter(|it| it.is_file()));
-    let files = files.map(|it| format!("{}@{}.{}", it.len(), it.mtime(), it.mtime_nsec()));
-    let typed = params
-        .iter()
-        .filter(|it| it.key == VERSION)
-        .map(|it| it.value.clone());
-    let version = typed.chain(files).collect::<Vec<_>>().join(" ");
     let all = [
         (COMMAND, serde_json::json!(command).to_string()),
         (STDOUT, stdout.unwrap_or_default()),
-        (VERSION, version),
     ];
     let given = all.into_iter().filter(|(_, value)| !value.is_empty());
     params.extend(given.map(|(key, value)| Param {

@@ -1,8 +1,11 @@
 //! `vivat run`: runs a job to its end, and prints its result.
 
+mod directory;
 pub mod each;
 pub mod embedded;
+mod fetch;
 pub mod fit;
+mod hidden;
 pub mod input_names;
 pub mod sequential;
 pub mod submit;
@@ -45,7 +48,7 @@ pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<()
     let mut draft = Draft::new(args.what, &args.job, given, &paths::current_dir()?)?;
     if args.sequential {
         draft.use_text_programs();
-
+        hidden::note_hidden(app, &draft);
         return sequential::run(app, &draft);
     }
     fit_to_cluster(app, &mut draft).await?;
@@ -98,6 +101,7 @@ async fn run_watched(
             );
         }
     }
+    hidden::note_hidden(app, &draft);
     // From here on this process handles the signals, to clean up what it starts.
     let mut interrupt = Interrupt::new()?;
     if app.cluster.is_some() {
@@ -234,9 +238,9 @@ impl Run<'_> {
         leave_names(self.client, draft).await;
         self.app.note(&summary(&job));
         match (&draft.output, fetched) {
-            (_, Some(place)) => {
-                upload::fetch(self.app, self.client, &job.output, &place).await?;
-                self.tell_place(draft, &place.display);
+            (_, Some(fetch)) => {
+                fetch.run(self.app, self.client, &job).await?;
+                self.tell_place(draft, &fetch.place.display);
             }
             (Some(_), None) => self.tell_place(draft, &job.output),
             (None, None) => {

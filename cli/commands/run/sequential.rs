@@ -2,19 +2,21 @@
 //! versions.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use vivat_client::host;
+use vivat_files::output::{Layout, NewResult, Output, Owner, Part, PartWriter};
 use vivat_mapreduce::SideFiles;
 use vivat_programs::OracleInput;
 use vivat_shared::attempt::InputFile;
-use vivat_shared::cause::FailureCause;
+use vivat_shared::ids::{ClusterId, JobId};
 use vivat_shared::job::{StepInput, StepSpec};
 use vivat_shared::task_settings::is_map_only;
 use vivat_view::failure::Failure;
 
+use super::directory::{directory_output, first_attempt};
 use crate::app::App;
 use crate::draft::paths::{Location, LocationKind};
 use crate::draft::{self, Draft, path_params, programs};
@@ -61,21 +63,36 @@ pub fn run(app: &App, draft: &Draft) -> Result<(), Failure> {
         run(&mut out).map_err(|error| ended(&error))?;
         return out.flush().map_err(|error| Failure::output(&error));
     };
-    let directory = Path::new(&output.path);
-    let failed = |error: io::Error| Failure::file("write", directory, &error);
-    if directory.exists() {
-        let cause = FailureCause::OutputExists {
-            path: output.display.clone(),
-        };
-        return Err(Failure::from(&cause));
-    }
-    fs::create_dir_all(directory).map_err(failed)?;
-    let mut part = BufWriter::new(File::create(directory.join("part-00000")).map_err(failed)?);
-    run(&mut part).map_err(|error| ended(&error))?;
-    part.flush().map_err(failed)?;
-    File::create(directory.join("_SUCCESS")).map_err(failed)?;
+    let owner = Owner {
+        cluster: ClusterId(rand::random()),
+        job: JobId(1),
+    };
+    let directory = directory_output(output, owner, Layout::Parts(String::new()))?;
+    write_part(&directory, draft.overwrites(), run).inspect_err(|_| directory.abandon())?;
     app.note(&format!("the result is in {}", output.display));
     Ok(())
+}
+
+/// Commits what `run` writes as the only part of a result.
+fn write_part(
+    output: &Output,
+    overwrite: bool,
+    run: impl Fn(&mut dyn Write) -> io::Result<()>,
+) -> Result<(), Failure> {
+    let replaces = output.prepare(overwrite)?.replaces;
+    let mut file = output.create_part(Part::first_attempt(0))?;
+    let mut part = BufWriter::new(PartWriter::new(&mut file));
+    run(&mut part).map_err(|error| ended(&error))?;
+    let sums = part
+        .into_inner()
+        .map_err(|error| output.cause(error.error()))?
+        .sums;
+    file.finish().map_err(|error| output.cause(&error))?;
+    let new = NewResult {
+        parts: &[first_attempt(sums.bytes, sums.crc32c)],
+        ..NewResult::default()
+    };
+    Ok(output.commit(replaces.as_ref(), |_| Ok(new))?)
 }
 
 /// Returns the failure of an oracle. Its error says what it could not do. A closed pipe is not a
@@ -168,9 +185,9 @@ mod tests {
     fn matched_files_are_shown_in_the_form_that_was_typed() {
         let directory = tempfile::tempdir().unwrap();
         let books = directory.path().join("books[1]");
-        fs::create_dir(&books).unwrap();
+        std::fs::create_dir(&books).unwrap();
         for name in ["b.txt", "a.txt", ".hidden.txt", "a.csv"] {
-            fs::write(books.join(name), name).unwrap();
+            std::fs::write(books.join(name), name).unwrap();
         }
         for (typed, first) in [("*.txt", "a.txt"), ("./*.txt", "./a.txt")] {
             let place = Location::parse(typed, "input", &books).unwrap();

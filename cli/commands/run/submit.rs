@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use vivat_client::{LeaderClient, Submitted, host};
-use vivat_shared::cause::FailureCause;
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::input_list;
 use vivat_shared::job::{JobSpec, OutputLocation};
@@ -11,15 +10,17 @@ use vivat_shared::view::JobState;
 use vivat_view::failure::Failure;
 use vivat_view::quantity::TimeSpan;
 
+use super::fetch::Fetch;
 use super::fit::fit_to_cluster;
+use super::hidden::note_hidden;
 use super::input_names::{self, Names};
-use super::upload::{self, UploadScope, Uploads};
+use super::upload::{UploadScope, Uploads};
 use crate::app::App;
 use crate::app::progress::Progress;
 use crate::args::FlagSources;
 use crate::args::job::SubmitArgs;
 use crate::commands::job::{summary, wait_for};
-use crate::draft::paths::{self, Location};
+use crate::draft::paths;
 use crate::draft::{Draft, piped};
 
 /// Submits, and waits when asked to.
@@ -41,6 +42,7 @@ pub async fn submit_as(
     timeout: Option<TimeSpan>,
 ) -> Result<(), Failure> {
     let client = app.client()?;
+    note_hidden(app, &draft);
     let is_file = |path: &&Path| !piped::is_piped(path);
     let files: Vec<&Path> = draft.files_of_this_host().filter(is_file).collect();
     let needs_upload = needs_upload(&client, &files).await?;
@@ -66,8 +68,8 @@ pub async fn submit_as(
     }
     leave_names(&client, &draft).await;
     app.note(&summary(&job));
-    if let Some(place) = fetched {
-        upload::fetch(app, &client, &job.output, &place).await?;
+    if let Some(fetch) = fetched {
+        fetch.run(app, &client, &job).await?;
     }
     ended
 }
@@ -78,14 +80,14 @@ pub async fn submit_as(
 ///
 /// # Errors
 ///
-/// Those of [`check_fetched`], [`Uploads::upload`] and [`submit_draft`].
+/// Those of [`Fetch::new`], [`Uploads::upload`] and [`submit_draft`].
 pub async fn upload_and_submit(
     app: &App,
     client: &LeaderClient,
     draft: &mut Draft,
     needs_upload: bool,
     waits: bool,
-) -> Result<(Submitted, Option<Location>), Failure> {
+) -> Result<(Submitted, Option<Fetch>), Failure> {
     let host = host::identity();
     let output = draft.output.clone();
     let (output, fetched) = match output {
@@ -97,8 +99,8 @@ pub async fn upload_and_submit(
                 ))
                 .hint("use --output vivat://NAME, and fetch it with `vivat data get`"));
             }
-            check_fetched(&place, waits)?;
-            (OutputLocation::Dataset { name: None }, Some(place))
+            let fetch = Fetch::new(place, draft, waits)?;
+            (OutputLocation::Dataset { name: None }, Some(fetch))
         }
         Some(place) => (place.output(&host), None),
         None => (OutputLocation::Dataset { name: None }, None),
@@ -208,26 +210,4 @@ pub async fn needs_upload(client: &LeaderClient, files: &[&Path]) -> Result<bool
         is_here && files.iter().all(|path| open.have(path))
     });
     Ok(any_live && !any_here)
-}
-
-/// Checks that this command can fetch a result that no worker can write in place.
-///
-/// # Errors
-///
-/// Exit 2 if the command does not wait for the job, 4 if the output exists.
-fn check_fetched(place: &Location, waits: bool) -> Result<(), Failure> {
-    if !waits {
-        return Err(Failure::usage(format!(
-            "no worker can write to `{}`, and this command does not wait to fetch the result",
-            place.display
-        ))
-        .hint("add --wait, or leave --output out: then the result is a dataset"));
-    }
-    if Path::new(&place.path).exists() {
-        let path = place.display.clone();
-        let hint =
-            "remove it, or choose another --output: --overwrite needs a worker that writes it";
-        return Err(Failure::from(&FailureCause::OutputExists { path }).hint(hint));
-    }
-    Ok(())
 }

@@ -1,11 +1,9 @@
-//! Copies files of this machine to workers elsewhere, as datasets that exist as long as the job,
-//! and fetches results.
+//! Copies files of this machine to workers elsewhere, as datasets that exist as long as the job.
 //!
 //! Files are listed in the same way as when a worker plans a job. So a job reads the same files,
 //! and its programs print the same names, wherever the workers are.
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::mem;
 use std::path::{Path, PathBuf};
 
@@ -101,7 +99,11 @@ impl Uploads {
             let is_each = draft.steps.first().is_some_and(query::is_each);
             let is_typed = draft.steps.first().is_some_and(query::reads_batches);
             let are_tables = are_tables || is_typed || draft.format == InputFormat::Csv;
-            for load in loads(places, are_tables, is_each).await? {
+            let output = draft
+                .output
+                .as_ref()
+                .map(|place| PathBuf::from(&place.path));
+            for load in loads(places, are_tables, is_each, output).await? {
                 let place = self.put(app, key, load, format).await?;
                 draft.inputs.push(place);
             }
@@ -212,14 +214,22 @@ impl Load {
 
 /// Lists the files at the places, grouped into few datasets. For `each`, a file's name in its
 /// dataset is the one below which its results go.
-async fn loads(places: &[Location], are_tables: bool, is_each: bool) -> Result<Vec<Load>, Failure> {
+async fn loads(
+    places: &[Location],
+    are_tables: bool,
+    is_each: bool,
+    output: Option<PathBuf>,
+) -> Result<Vec<Load>, Failure> {
     let host = host::identity();
     let patterns = places.iter().map(|place| place.clone().input(&host));
     let patterns: Vec<_> = patterns.collect();
     let listing = tokio::task::spawn_blocking(move || {
         let mut named = Vec::new();
         for pattern in &patterns {
-            let files = vivat_files::source::list_inputs(std::slice::from_ref(pattern))?;
+            let mut files = vivat_files::source::list_inputs(std::slice::from_ref(pattern))?;
+            if let Some(output) = output.as_ref().filter(|_| is_each) {
+                files.retain(|file| !vivat_files::reuse::is_own_result(file, pattern, output));
+            }
             // The workers will not see the folders beside these files.
             if are_tables {
                 vivat_files::source::history::refuse(pattern, &files, &|it| {
@@ -291,29 +301,6 @@ fn in_dataset(typed: &str) -> (&str, &str) {
     typed.split_at(start.unwrap_or(0))
 }
 
-/// Fetches a job's result to a directory of this machine, with its marker last,
-/// and removes it from the cluster.
-///
-/// # Errors
-///
-/// Those of `data get`. The result then stays in the cluster.
-pub async fn fetch(
-    app: &App,
-    client: &LeaderClient,
-    result: &str,
-    place: &Location,
-) -> Result<(), Failure> {
-    let name = result.trim_start_matches(SCHEME);
-    let directory = Path::new(&place.path);
-    data::get(app, name, directory).await?;
-    let marker = directory.join("_SUCCESS");
-    File::create(&marker)
-        .and_then(|marker| marker.sync_all())
-        .map_err(|error| Failure::file("write", &marker, &error))?;
-    client.remove_dataset(name).await?;
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use vivat_shared::attempt::InputOrigin;
@@ -327,6 +314,7 @@ mod tests {
             display: display.to_owned(),
             bytes: 1,
             origin: InputOrigin::FileSystem { modified_ns: 0 },
+            sample: None,
         }
     }
 

@@ -39,7 +39,7 @@ pub fn counters(all: &Counters) -> Option<String> {
 /// Explains why a job failed. First comes the end of the task's output, which is a traceback if the
 /// task is Python, then the task's input, then the step and its error.
 pub fn failure(job: &JobView, failure: &JobFailure, steps: usize) -> Failure {
-    let plain = Failure::job(job.job_id, Some(failure), &job.reason);
+    let plain = Failure::job(job);
     let output = last_words(&failure.output_tail);
     let Some(attempt) = failure.attempt.filter(|_| !output.is_empty()) else {
         return plain;

@@ -5,17 +5,18 @@ use std::io::Read as _;
 use std::path::Path;
 
 use maud::{Markup, html};
-use serde::Deserialize;
 use vivat_client::LeaderClient;
 use vivat_client::data::{DatasetReader, Workers};
 use vivat_engine::typed::Preview;
+use vivat_files::output::{Manifest, Owner};
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::JobId;
-use vivat_shared::job::JobSpec;
+use vivat_shared::job::{JobSpec, is_url};
 use vivat_shared::shown::shown_lines;
 use vivat_shared::task_settings::writes_files;
 use vivat_shared::view::JobView;
 use vivat_view::query::no_table;
+use vivat_view::result::{is_replaced, owner};
 
 use super::frame::{lines, table, text};
 
@@ -27,10 +28,9 @@ const BYTES_MAX: usize = 16 * 1024;
 /// Parquet is read from its end, so a part in a dataset must be fetched whole.
 const PARQUET_BYTES_MAX: u64 = 8 << 20;
 const PARQUET_MAGIC: &[u8] = b"PAR1";
-/// The file that says which job wrote a directory.
-const MANIFEST: &str = "_manifest.json";
 
 /// What is known of a result.
+#[derive(Default)]
 pub struct ResultPreview {
     /// Its first bytes.
     bytes: Vec<u8>,
@@ -49,6 +49,16 @@ pub async fn preview(
     job: &JobView,
     spec: Option<&JobSpec>,
 ) -> Option<ResultPreview> {
+    // Pages read no object stores.
+    if is_url(&job.output) {
+        return None;
+    }
+    if is_replaced(client, job).await.ok()? {
+        return Some(ResultPreview {
+            unreadable: Some("gone: something else has replaced it"),
+            ..ResultPreview::default()
+        });
+    }
     let mut found = read(client, job).await?;
     if job
         .programs
@@ -140,8 +150,11 @@ async fn read(client: &LeaderClient, job: &JobView) -> Option<ResultPreview> {
     if let Some(name) = job.output.strip_prefix(SCHEME) {
         return of_dataset(client, name).await;
     }
-    let (path, id) = (job.output_path.clone(), job.job_id);
-    let reading = tokio::task::spawn_blocking(move || of_directory(Path::new(&path), id));
+    let (path, owner) = (
+        job.output_path.clone(),
+        owner(client, job.job_id).await.ok()?,
+    );
+    let reading = tokio::task::spawn_blocking(move || of_directory(Path::new(&path), owner));
     reading.await.ok()?
 }
 
@@ -180,52 +193,13 @@ async fn of_dataset(client: &LeaderClient, name: &str) -> Option<ResultPreview> 
     })
 }
 
-/// The part of a manifest that is needed here.
-#[derive(Deserialize)]
-struct Manifest {
-    job_id: String,
-    parts: Vec<ManifestPart>,
-}
-
-#[derive(Deserialize)]
-struct ManifestPart {
-    name: String,
-    bytes: u64,
-}
-
-/// Lists the parts of a table for other tools, which has only a marker with the job's id.
-fn listed(directory: &Path, job: JobId) -> Option<Manifest> {
-    let files = std::fs::read_dir(directory).ok()?.flatten();
-    let part = |it: std::fs::DirEntry| {
-        Some(ManifestPart {
-            name: it.file_name().into_string().ok()?,
-            bytes: it.metadata().ok()?.len(),
-        })
-    };
-    let (mut parts, others): (Vec<ManifestPart>, Vec<ManifestPart>) = files
-        .filter_map(part)
-        .partition(|it| it.name.starts_with("part-"));
-    parts.sort_by(|one, other| one.name.cmp(&other.name));
-    let is_marked = others
-        .iter()
-        .any(|it| it.name.ends_with(&format!(".{job}")));
-    is_marked.then(|| Manifest {
-        job_id: job.to_string(),
-        parts,
-    })
-}
-
 /// Reads a directory, if it is on this machine and this job wrote it.
-fn of_directory(directory: &Path, job: JobId) -> Option<ResultPreview> {
-    let manifest = match std::fs::read(directory.join(MANIFEST)) {
-        Ok(bytes) => serde_json::from_slice(&bytes).ok()?,
-        Err(_) => listed(directory, job)?,
-    };
-    if manifest.job_id != job.to_string() {
-        return None;
-    }
+fn of_directory(directory: &Path, owner: Owner) -> Option<ResultPreview> {
+    let manifest = Manifest::read(directory)
+        .ok()?
+        .filter(|manifest| manifest.is_of(owner))?;
     let (mut bytes, mut table) = (Vec::new(), None);
-    for part in &manifest.parts {
+    for part in manifest.parts() {
         // A manifest names files of its own directory only.
         let name = Path::new(&part.name).file_name()?;
         let left = BYTES_MAX.saturating_sub(bytes.len()) as u64;
@@ -237,12 +211,12 @@ fn of_directory(directory: &Path, job: JobId) -> Option<ResultPreview> {
                 .filter(|it| it.total > 0);
         }
     }
-    let parts = manifest.parts.into_iter();
+    let parts = manifest.parts().iter();
     Some(ResultPreview {
         bytes,
         table,
         unreadable: None,
-        parts: parts.map(|part| (part.name, part.bytes)).collect(),
+        parts: parts.map(|part| (part.name.clone(), part.bytes)).collect(),
     })
 }
 
@@ -267,18 +241,24 @@ mod tests {
     fn only_the_directory_that_the_job_wrote_is_read() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
-        assert!(of_directory(path, JobId(7)).is_none());
-        let manifest = r#"{"format_version": 1, "job_id": "job-7", "parts": [
-            {"name": "part-00000", "bytes": 4}, {"name": "part-00001", "bytes": 400}]}"#;
-        fs::write(path.join(MANIFEST), manifest).unwrap();
+        let owner = |job| Owner {
+            job: JobId(job),
+            ..Owner::NOBODY
+        };
+        assert!(of_directory(path, owner(7)).is_none());
+        let manifest = r#"{"format_version": 1, "job_id": "job-7",
+            "cluster_id": "00000000000000000000000000000000", "parts": [
+            {"name": "part-00000", "bytes": 4, "records": 1, "crc32c": "0"},
+            {"name": "part-00001", "bytes": 400, "records": 1, "crc32c": "0"}]}"#;
+        fs::write(path.join("_manifest.json"), manifest).unwrap();
         fs::write(path.join("part-00000"), "a\t1\n").unwrap();
         fs::write(path.join("part-00001"), "é".repeat(400)).unwrap();
-        let found = of_directory(path, JobId(7)).unwrap();
+        let found = of_directory(path, owner(7)).unwrap();
         assert_eq!(
             first_lines(&found.bytes),
             format!("a\t1\n{}…", "é".repeat(LINE_LETTERS_MAX))
         );
         assert_eq!(found.parts[1], ("part-00001".to_owned(), 400));
-        assert!(of_directory(path, JobId(8)).is_none());
+        assert!(of_directory(path, owner(8)).is_none());
     }
 }

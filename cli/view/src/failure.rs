@@ -15,6 +15,7 @@ use vivat_shared::ids::{DatasetId, JobId, WorkerId};
 use vivat_shared::job::SpecError;
 use vivat_shared::joining::JoinRefusal;
 use vivat_shared::shown::{shown, shown_lines, with_sources};
+use vivat_shared::view::JobView;
 
 use crate::suggest;
 use crate::worker_names::NamedWorker;
@@ -147,12 +148,12 @@ impl Failure {
     }
 
     /// A job that failed.
-    pub fn job(job: JobId, failure: Option<&JobFailure>, reason: &str) -> Self {
-        let Some(failure) = failure else {
+    pub fn job(job: &JobView) -> Self {
+        let Some(failure) = &job.failure else {
             return Self::new(
                 "job-failed",
                 exit::FAILED,
-                format!("{job} failed: {reason}"),
+                format!("{} failed: {}", job.job_id, job.reason),
             );
         };
         // Task and worker say nothing about a mistake in a query.
@@ -160,7 +161,7 @@ impl Failure {
             return Self::query(mistake);
         }
         let (code, exit) = cause_code(&failure.cause);
-        let mut message = failure.describe(job);
+        let mut message = describe(job, failure);
         let tail = failure.output_tail.trim_end();
         if !tail.is_empty() {
             let _infallible = write!(message, "\nthe end of the attempt's output:\n{tail}");
@@ -229,6 +230,9 @@ pub fn cause_code(cause: &FailureCause) -> (&'static str, u8) {
         FailureCause::CommandNotFound { .. } => ("command-not-found", exit::NOT_FOUND),
         FailureCause::Refused { .. } => ("refused", exit::NOT_ALLOWED),
         FailureCause::InvalidParameter { .. } => ("invalid-parameter", exit::USAGE),
+        FailureCause::OutputExists { .. } if cause.is_all_inputs_failed() => {
+            ("all-inputs-failed", exit::INPUTS_FAILED)
+        }
         FailureCause::OutputExists { .. } => ("output-exists", exit::CONFLICT),
         FailureCause::OutputUnwritable { .. } => ("output-unwritable", exit::FAILED),
         FailureCause::Program { .. } => ("program-failed", exit::FAILED),
@@ -241,6 +245,12 @@ pub fn cause_code(cause: &FailureCause) -> (&'static str, u8) {
         FailureCause::TooManySkipped { .. } => ("too-many-skipped", exit::FAILED),
         FailureCause::Internal { .. } => ("internal", exit::FAILED),
     }
+}
+
+/// Returns one line that says how a job has failed.
+pub fn describe(job: &JobView, failure: &JobFailure) -> String {
+    let program = job.programs.get(usize::from(job.step));
+    failure.describe_for(job.job_id, program.map(String::as_str))
 }
 
 /// Returns what to do about a cause. If a file does not exist, suggests one with a similar name.

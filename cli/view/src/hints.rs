@@ -16,6 +16,9 @@ const FRONT_BYTES: u64 = 16 * 1024;
 /// Returns a hint for a failed job, usually based on the cause. If the program recognised nothing
 /// in its input and the file is on this machine, the hint is based on the file's content.
 pub fn hint(job: &JobView, failure: &JobFailure) -> String {
+    if let Some(hint) = hint_of_each(job, &failure.cause) {
+        return hint.to_owned();
+    }
     let path = match (&failure.cause, &failure.attempt) {
         (FailureCause::InvalidInput { path, .. }, None) => path,
         (cause, _) => return hint_of(cause),
@@ -72,11 +75,8 @@ pub fn check_success(job: &JobView) -> Result<(), Failure> {
         JobState::Succeeded => Ok(()),
         JobState::Cancelled => Err(Failure::cancelled(job.job_id)),
         JobState::Failed => {
-            let failure = Failure::job(job.job_id, job.failure.as_ref(), &job.reason);
+            let failure = Failure::job(job);
             Err(match &job.failure {
-                Some(cause) if let Some(hint) = hint_of_each(job, &cause.cause) => {
-                    failure.hint(hint)
-                }
                 Some(cause) if query::mistake(&cause.cause).is_none() => {
                     failure.hint(hint(job, cause))
                 }
@@ -96,7 +96,7 @@ fn hint_of_each(job: &JobView, cause: &FailureCause) -> Option<&'static str> {
     let is_input =
         job.programs == [EACH_PROGRAM] && matches!(cause, FailureCause::InvalidInput { .. });
     is_input.then_some(match job.reduce.completed < job.reduce.total {
-        true => "--keep-going leaves failed inputs out, and --reuse keeps what is done",
+        true => "--keep-going leaves failed inputs out",
         false => "results need distinct names: use {name}, and name the folder above the inputs",
     })
 }

@@ -127,7 +127,7 @@ impl<'a> Job<'a> {
     pub fn new(view: &'a JobView, names: &'a WorkerNames) -> Self {
         let failure = view.failure.as_ref().map(|failure| {
             let (code, exit) = cause_code(&failure.cause);
-            let message = failure.describe(view.job_id);
+            let message = crate::failure::describe(view, failure);
             JobError {
                 code,
                 exit,

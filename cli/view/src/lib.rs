@@ -23,6 +23,7 @@ pub mod progress;
 pub mod quantity;
 pub mod query;
 pub mod remarks;
+pub mod result;
 pub mod stages;
 pub mod suggest;
 pub mod timeline;

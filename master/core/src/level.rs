@@ -27,6 +27,7 @@
 //! | 2 | 0.3.0 | the plan of a step may append stages |
 //! | 2 | 0.3.0 | steps without a shuffle, whose results may be files with names of their own |
 //! | 2 | 0.3.0 | the timeline has every attempt, with its input and measured times |
+//! | 3 | 0.4.0 | a plan has a sample of each local file |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!
@@ -49,9 +50,11 @@ impl Level {
     pub const V0_2: Self = Self(1);
     /// What release 0.3.0 added.
     pub const V0_3: Self = Self(2);
+    /// What release 0.4.0 adds.
+    pub const V0_4: Self = Self(3);
 
     /// The newest level that this program reads and writes.
-    pub const NEWEST: Self = Self::V0_3;
+    pub const NEWEST: Self = Self::V0_4;
 
     /// Returns the first version of vivat that reads this level, or this program's own version if
     /// it does not know the level.
@@ -61,6 +64,7 @@ impl Level {
             0 => "0.1.0",
             1 => "0.2.0",
             2 => "0.3.0",
+            3 => "0.4.0",
             _ => env!("CARGO_PKG_VERSION"),
         }
     }

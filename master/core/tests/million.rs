@@ -145,6 +145,7 @@ fn plan(state: &mut State, worker: WorkerEpoch) {
             display: "in".to_owned(),
             bytes: u64::from(TASKS),
             origin: InputOrigin::FileSystem { modified_ns: 0 },
+            sample: None,
         };
         let content = PlanChunk {
             files: (chunk == 0).then_some(file).into_iter().collect(),

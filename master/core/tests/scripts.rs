@@ -1,8 +1,8 @@
 //! Plain-text scenarios: commands in, replies and events out.
 //!
 //! A file is a list of blocks: command lines, `---`, and the output of the commands. Each command
-//! is one log entry, and the invariants are checked after each. `VIVAT_RECORD=1 cargo nextest run
-//! -p vivat-core` records the outputs again. Read the diff before you keep it.
+//! is one log entry, and the invariants are checked after each. `VIVAT_RECORD=1 cargo test-crate
+//! vivat-core` records the outputs again. Read the diff before you keep it.
 
 #![expect(
     clippy::unwrap_used,

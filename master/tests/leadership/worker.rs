@@ -215,6 +215,7 @@ impl Worker {
                 display: "input.txt".to_owned(),
                 bytes: u64::from(maps) * 10,
                 origin: InputOrigin::FileSystem { modified_ns: 0 },
+                sample: None,
             }],
             splits: (0..maps)
                 .map(|map| SplitRange {

@@ -26,6 +26,7 @@ impl From<InputFile> for v1::InputFile {
             bytes: file.bytes,
             origin: Some(file.origin.into()),
             header: file.header.into(),
+            sample: file.sample,
         }
     }
 }
@@ -40,6 +41,7 @@ impl TryFrom<v1::InputFile> for InputFile {
             bytes: file.bytes,
             origin: required(file.origin, "origin")?.into(),
             header: file.header.into(),
+            sample: file.sample,
         })
     }
 }

@@ -63,10 +63,16 @@ pub const REDUCE_OUTPUT_RECORDS: &str = "reduce.output.records";
 pub const REDUCE_OUTPUT_BYTES: &str = "reduce.output.bytes";
 /// Inputs over which a step without a shuffle has run its program with success.
 pub const INPUTS_SUCCEEDED: &str = "task.inputs.succeeded";
-/// Those of them that gave no file, in a step that writes files.
+/// Those of them that gave no file, or printed nothing if the job writes no files.
 pub const INPUTS_WITHOUT_RESULT: &str = "task.inputs.without-result";
 /// Inputs whose earlier results were kept.
 pub const INPUTS_REUSED: &str = "task.inputs.reused";
+/// Objects below an input's prefix that were left out, because a name begins with `_`.
+pub const INPUTS_HIDDEN: &str = "task.inputs.hidden";
+/// Files of the earlier result that the new one does not have.
+pub const RESULTS_DROPPED: &str = "task.results.dropped";
+/// It is 1 if the output's object store has no conditional puts.
+pub const OUTPUT_UNGUARDED: &str = "task.output.unguarded";
 /// Inputs that failed, and were left out.
 pub const INPUTS_FAILED: &str = "task.inputs.failed";
 /// Those of them among the [first](crate::failed_inputs::FIRST_INPUTS) that had not failed before.

@@ -166,6 +166,7 @@ fn chunk() -> PlanChunk {
             display: "in".to_owned(),
             bytes: 20,
             origin: InputOrigin::FileSystem { modified_ns: 5 },
+            sample: None,
         }],
         splits: vec![split(0), split(10)],
     }

@@ -61,6 +61,7 @@ fn packed(bytes: &[u8]) {
         bytes: bytes.len() as u64,
         origin: InputOrigin::FileSystem { modified_ns: 0 },
         header: Vec::new(),
+        sample: None,
     };
     let _lines = csv_line_of(
         &file,

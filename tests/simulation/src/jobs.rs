@@ -361,6 +361,7 @@ pub fn plan(spec: &JobSpec, dataset: Option<DatasetId>) -> Vec<PlanChunk> {
                 origin: dataset.map_or(InputOrigin::FileSystem { modified_ns: 1 }, |dataset| {
                     InputOrigin::Dataset { dataset, start }
                 }),
+                sample: None,
             }],
             splits: (0..count)
                 .map(|split| SplitRange {

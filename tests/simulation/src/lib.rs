@@ -56,7 +56,7 @@ pub fn run(seed: u64, traced: bool) -> Run {
 #[must_use]
 pub fn describe(seed: u64, violation: &Violation) -> String {
     format!(
-        "seed={seed} {}: {}\n  cargo run -p vivat-simulation -- replay {seed}",
+        "seed={seed} {}: {}\n  target/debug/vivat-simulation replay {seed}",
         violation.id, violation.detail
     )
 }

@@ -1,8 +1,8 @@
 //! Runs seeds by hand.
 //!
 //! ```text
-//! cargo run -p vivat-simulation -- replay SEED
-//! cargo run -p vivat-simulation -- run --seeds A..B [--first]
+//! target/debug/vivat-simulation replay SEED
+//! target/debug/vivat-simulation run --seeds A..B [--first]
 //! ```
 //!
 //! `replay` prints everything that happened in one run. `run` prints the seeds that

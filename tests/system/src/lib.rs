@@ -64,7 +64,7 @@ impl Run {
 #[must_use]
 pub fn describe(seed: u64, violation: &Violation) -> String {
     format!(
-        "seed={seed} {}: {}\n  cargo run -p vivat-system-simulation -- replay {seed}",
+        "seed={seed} {}: {}\n  target/debug/simulate replay {seed}",
         violation.id, violation.detail
     )
 }

@@ -1,8 +1,8 @@
 //! Runs seeds.
 //!
 //! ```text
-//! cargo run -p vivat-system-simulation -- replay SEED [lying-disks]
-//! cargo run -p vivat-system-simulation -- run --seeds A..B
+//! target/debug/simulate replay SEED [lying-disks]
+//! target/debug/simulate run --seeds A..B
 //! ```
 //!
 //! `replay` prints what happened in one run. If `RUST_LOG` is set, it also prints the

@@ -179,6 +179,25 @@ pub fn is_full(dir: &Path) -> bool {
     keep_reserve_in(dir, TASK_BYTES).is_err_and(|it| it.kind() == io::ErrorKind::StorageFull)
 }
 
+/// Returns true if an error is about the machine, so that the same call may succeed on another.
+#[must_use]
+pub fn is_of_the_machine(error: &io::Error) -> bool {
+    const ERRORS: [Errno; 11] = [
+        Errno::NOSPC,
+        Errno::DQUOT,
+        Errno::NOMEM,
+        Errno::MFILE,
+        Errno::NFILE,
+        Errno::AGAIN,
+        Errno::IO,
+        Errno::ROFS,
+        Errno::STALE,
+        Errno::TIMEDOUT,
+        Errno::NOTCONN,
+    ];
+    Errno::from_io_error(error).is_some_and(|errno| ERRORS.contains(&errno))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -142,6 +142,8 @@ pub enum StorageUse {
     Spill,
     /// A segment file.
     Segment,
+    /// The working directory of a command.
+    Command,
 }
 
 impl StorageUse {
@@ -151,6 +153,7 @@ impl StorageUse {
         match self {
             Self::Spill => "a spill",
             Self::Segment => "a segment",
+            Self::Command => "the files of a command",
         }
     }
 }
@@ -406,6 +409,10 @@ fn input_cause(display: &str, source: &io::Error) -> FailureCause {
     match source.kind() {
         io::ErrorKind::NotFound => FailureCause::InputNotFound { path },
         io::ErrorKind::IsADirectory => FailureCause::InputIsDirectory { path },
+        _ if disk::is_of_the_machine(source) => FailureCause::InputUnreachable {
+            path,
+            detail: source.to_string(),
+        },
         // All other errors, such as a denied permission, keep the operating system's message.
         _ => FailureCause::InputUnreadable {
             path,

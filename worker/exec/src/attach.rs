@@ -4,7 +4,8 @@
 //! `python3 py/count.py` works in the directory where the user types it. It works on a worker only
 //! if `py/count.py` is sent with the job, and the command uses the name that the file has there.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use vivat_shared::commands::runs_commands;
@@ -87,14 +88,8 @@ fn bring_modules(files: &mut Vec<(String, PathBuf)>) {
     let mut at = 0;
     while let Some((_, path)) = files.get(at) {
         at += 1;
-        let is_python = path.extension().is_some_and(|ending| ending == "py");
-        let is_small = fs::metadata(path).is_ok_and(|file| file.len() <= SCRIPT_BYTES_MAX);
-        let text = match is_python && is_small {
-            true => fs::read(path).unwrap_or_default(),
-            false => continue,
-        };
         let beside = path.parent().map(Path::to_owned).unwrap_or_default();
-        for module in imported(&String::from_utf8_lossy(&text)) {
+        for module in imports_of(path) {
             let name = format!("{module}.py");
             let path = beside.join(&name);
             let is_there = files.iter().any(|(other, _)| *other == name);
@@ -103,6 +98,30 @@ fn bring_modules(files: &mut Vec<(String, PathBuf)>) {
             }
         }
     }
+}
+
+fn is_python(path: &Path) -> bool {
+    const FIRST_LINE_BYTES: u64 = 128;
+    if let Some(ending) = path.extension() {
+        return ending == "py";
+    }
+    let mut line = String::new();
+    let read = File::open(path)
+        .and_then(|file| BufReader::new(file.take(FIRST_LINE_BYTES)).read_line(&mut line));
+    read.is_ok() && line.starts_with("#!") && line.contains("python")
+}
+
+/// Returns what a file imports, if it is a Python script.
+pub(crate) fn imports_of(path: &Path) -> Vec<String> {
+    let is_small = |file: fs::Metadata| file.is_file() && file.len() <= SCRIPT_BYTES_MAX;
+    if !fs::metadata(path).is_ok_and(is_small) || !is_python(path) {
+        return Vec::new();
+    }
+    let text = fs::read(path).unwrap_or_default();
+    imported(&String::from_utf8_lossy(&text))
+        .into_iter()
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns the modules that a Python script imports. For a module in a package, returns the

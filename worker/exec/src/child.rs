@@ -124,7 +124,7 @@ impl<'t> Child<'t> {
         let (settings, role) = (start.settings, start.role);
         let failed = |error: io::Error| {
             let shown = settings.shown(role);
-            ProgramError::new(format!("cannot run {role} `{shown}`: {error}"))
+            ProgramError::refused(format!("cannot run {role} `{shown}`: {error}"))
         };
         let program = settings.program(role);
         if settings.guest.is_some() && !start.directory.has(program.as_bytes()) {

@@ -23,6 +23,8 @@ pub(super) const DONE: u8 = b'K';
 pub(super) const FAILED: u8 = b'X';
 /// From the launcher: the input has failed, with this report of the command's end.
 pub(super) const REPORT: u8 = b'R';
+/// From the launcher: the machine has failed, with this error number (four bytes, little-endian).
+pub(super) const BROKEN: u8 = b'B';
 
 /// Longer data take several frames.
 pub(super) const FRAME_BYTES_MAX: usize = 4 << 20;

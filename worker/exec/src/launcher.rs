@@ -20,9 +20,9 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, ioctl_fionread, retry_on_intr};
 use rustix::process::{Pid, WaitOptions, wait};
 use serde::{Deserialize, Serialize};
-use vivat_engine::disk::remove_tree;
+use vivat_engine::disk::{is_of_the_machine, remove_tree};
 
-use super::frames::{self, DATA, DONE, FAILED, FILE, LAST, REPORT};
+use super::frames::{self, BROKEN, DATA, DONE, FAILED, FILE, LAST, REPORT};
 use super::system;
 use super::wire::{CommandSpec, DESCRIPTORS, Report, not_started};
 
@@ -73,8 +73,14 @@ pub(crate) fn become_launcher(
         piece: Vec::new(),
     };
     loop {
-        // An error of this machine must not look like a command that is missing.
-        launcher.serve(&side_files).map_err(io::Error::other)?;
+        if let Err(error) = launcher.serve(&side_files) {
+            if let Some(number) = error.raw_os_error().filter(|_| is_of_the_machine(&error)) {
+                frames::write(&mut launcher.out, BROKEN, &number.to_le_bytes())?;
+                launcher.out.flush()?;
+            }
+            // An error of the launcher must not look like a command that is missing.
+            return Err(io::Error::other(error));
+        }
     }
 }
 
@@ -83,9 +89,15 @@ impl Launcher {
         frames::read(&mut self.source, &mut self.piece)?;
         let launch: Launch = postcard::from_bytes(&self.piece).map_err(io::Error::other)?;
         self.receive(&launch)?;
-        let (kind, bytes) = match self.run(&launch)? {
+        let report = self.run(&launch)?;
+        // A command that found the disk full may have failed, or left a result that is cut short.
+        if rustix::fs::statvfs(".").is_ok_and(|disk| disk.f_blocks > 0 && disk.f_bavail == 0) {
+            return Err(Errno::NOSPC.into());
+        }
+        let (kind, bytes) = match report {
             Report::Ended { code: Some(0), .. } => match self.send_results(&launch) {
                 Ok(()) => (DONE, Vec::new()),
+                Err(error) if is_of_the_machine(&error) => return Err(error),
                 Err(error) => (
                     FAILED,
                     format!("left a result that is refused ({error})").into(),
@@ -145,6 +157,7 @@ impl Launcher {
         };
         let mut child = match command.spawn() {
             Ok(child) => child,
+            Err(error) if is_of_the_machine(&error) => return Err(error),
             Err(error) => return Ok(not_started(&error)),
         };
         self.send_output(&mut child)?;

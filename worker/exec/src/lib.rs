@@ -59,7 +59,10 @@ use key::Shape;
 use settings::{COMBINE_FILES, Files, Role, Settings};
 
 pub use self::attach::attach_scripts;
-pub use each::{BatchReader, COMMAND, ENTRY as EACH_ENTRY, ReadBatches, STDOUT, VERSION, uses_out};
+pub use each::{
+    BatchReader, COMMAND, ENTRY as EACH_ENTRY, ReadBatches, STDOUT, add_file_versions,
+    check_leaves_results, is_served, uses_out,
+};
 pub use notice::Notice;
 pub use oracle::run_alone;
 pub use sandbox::missing_parts;

@@ -79,7 +79,7 @@ pub(super) fn command_line(
             words.splice(0..0, interpreter);
         }
         Ok(Kind::Program) => let_run(directory, name).map_err(|error| {
-            ProgramError::new(format!("cannot let side file `{name}` run: {error}"))
+            ProgramError::refused(format!("cannot let side file `{name}` run: {error}"))
         })?,
         Err(fault) => return Err(refusal(settings, role, fault)),
     }

@@ -143,7 +143,7 @@ pub(super) fn let_run(directory: &Path, name: &str) -> io::Result<()> {
 }
 
 fn failed(what: &str, error: &io::Error) -> ProgramError {
-    ProgramError::new(format!("cannot {what} for commands: {error}"))
+    ProgramError::refused(format!("cannot {what} for commands: {error}"))
 }
 
 impl Drop for WorkDir {

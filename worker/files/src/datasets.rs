@@ -22,6 +22,8 @@ pub struct PlannedFile {
     pub is_whole: bool,
     /// The blocks of a dataset's file.
     pub blocks: FileBlocks,
+    /// The [stamp](crate::reuse::Input::stamp) of a local file, if the listing has kept it.
+    pub stamp: Option<String>,
 }
 
 impl PlannedFile {
@@ -32,6 +34,7 @@ impl PlannedFile {
             cuts: Vec::new(),
             is_whole: false,
             blocks: FileBlocks::default(),
+            stamp: None,
         }
     }
 }
@@ -86,6 +89,16 @@ pub async fn manifest(leader: &LeaderClient, dataset: DatasetId) -> Result<Vec<u
     };
     read.await
         .map_err(|error| of_data("the earlier result", &error))
+}
+
+/// Returns true if a dataset has this name, and has files or is closed to the caller.
+pub async fn has_files(leader: &LeaderClient, name: &str) -> Result<bool, FailureCause> {
+    match leader.get_dataset(name).await {
+        Ok((view, _)) => Ok(view.files > 0),
+        Err(error) if error.refusal() == Refusal::NotFound => Ok(false),
+        Err(error) if error.refusal() == Refusal::NotAllowed => Ok(true),
+        Err(error) => Err(of_data("the earlier result", &error.into())),
+    }
 }
 
 async fn read_list(
@@ -153,8 +166,10 @@ fn cut(
                     dataset: view.id,
                     start,
                 },
+                sample: None,
             },
             is_whole: false,
+            stamp: None,
             blocks: FileBlocks {
                 located: blocks[from..until].iter().map(located).collect(),
                 start: from.checked_sub(1).map_or(0, |before| ends[before]),

@@ -5,9 +5,9 @@
 //! crate knows neither the attempts that a worker holds nor its session with the leader.
 
 pub mod datasets;
+pub mod output;
 pub mod remote;
 pub mod results;
 pub mod reuse;
 pub mod rules;
-pub mod sink;
 pub mod source;

@@ -67,6 +67,7 @@ impl BlockList {
                 bytes,
                 origin: InputOrigin::Dataset { dataset, start },
                 header: Vec::new(),
+                sample: None,
             }
         };
         parts.map(file).collect()

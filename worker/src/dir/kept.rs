@@ -36,11 +36,19 @@ impl WorkerDir {
         remove_tree(&self.segments_of(job))
     }
 
-    /// Deletes the files of all jobs, if the cluster ends with this process. No retry can follow,
-    /// and no other worker will delete their staging directories.
+    /// Returns all jobs, if the cluster ends with this process. No retry can follow, and no other
+    /// worker will delete what they have staged.
+    pub(crate) fn temporary_jobs(&self) -> Vec<JobId> {
+        if self.is_temporary(&self.root) {
+            self.jobs()
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Deletes the files of those jobs.
     pub(crate) fn remove_temporary_jobs(&self) {
-        let jobs = self.jobs().into_iter();
-        for job in jobs.filter(|_| self.is_temporary(&self.root)) {
+        for job in self.temporary_jobs() {
             if let Err(error) = self.remove_job(job) {
                 tracing::warn!(job_id = %job, error = %error, "cannot delete files");
             }

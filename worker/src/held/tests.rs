@@ -30,6 +30,7 @@ fn grant(text: &str) -> Arc<Grant> {
         display: "a".to_owned(),
         bytes: 1,
         origin: InputOrigin::FileSystem { modified_ns: 0 },
+        sample: None,
     };
     let split = SplitRange {
         file: 0,

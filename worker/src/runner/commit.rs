@@ -1,22 +1,22 @@
-//! Commits the output of a job, which makes it visible.
+//! Collects what the accepted attempts of a job have staged, and commits it.
 //!
-//! Usually reduces write their parts to the staging directory, and the commit only renames them. A
-//! step with a close writes its parts to datasets instead. Then the commit first copies the last
-//! round's parts out of their blocks, under the names that the reduces would have used.
+//! A step with a close writes its parts to datasets. Then the commit first copies the last round's
+//! parts out of their blocks.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use vivat_files::sink::{CommitOrder, Origins, OutputPaths, commit};
+use vivat_files::output::{Contents, NewResult, Output, Part};
+use vivat_files::results::Journal;
 use vivat_shared::attempt::{CommittedPart, Outcome, OutputIdentity};
+use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind};
-use vivat_shared::job::OutputLocation;
-use vivat_shared::stage::part_suffix;
+use vivat_shared::task_settings::writes_files;
 
-use super::map_only::keeps_records;
-use super::part::PartFile;
-use super::{Fault, Runner, remote_files};
+use super::output::{owner, unless_stopped};
+use super::{Fault, Runner};
 use crate::held::Grant;
 
 /// The parts of a job's output, and the blocks of each. `blocks` is empty if the reduces wrote the
@@ -31,87 +31,98 @@ impl Runner {
     pub(super) fn commit(
         &self,
         grant: &Arc<Grant>,
-        output: OutputParts<'_>,
+        OutputParts { parts, blocks }: OutputParts<'_>,
         replaces: Option<&OutputIdentity>,
     ) -> Result<Outcome, Fault> {
-        match grant.spec.steps.iter().any(keeps_records) {
-            true => self.commit_with_records(grant, output, replaces),
-            false => self.commit_as(grant, output, replaces, &Origins::default()),
+        let output = self.required_output(grant)?;
+        let failed = |cause| unless_stopped(grant, cause);
+        let copied_by = (!blocks.is_empty()).then_some(grant.attempt.number);
+        if copied_by.is_some() && !output.is_committed().map_err(failed)? {
+            for ((partition, part), blocks) in (0..).zip(parts).zip(blocks) {
+                let attempt = part.attempt;
+                let mut copy = output.create_part(Part {
+                    partition,
+                    attempt,
+                    copied_by,
+                })?;
+                let unwritten = |error: &io::Error| output.cause(error);
+                self.copy_part(grant, part.output, blocks, &mut copy, &unwritten)?;
+                copy.finish().map_err(|error| failed(unwritten(&error)))?;
+            }
         }
-    }
-
-    pub(super) fn commit_as(
-        &self,
-        grant: &Arc<Grant>,
-        output: OutputParts<'_>,
-        replaces: Option<&OutputIdentity>,
-        origins: &Origins,
-    ) -> Result<Outcome, Fault> {
-        if let OutputLocation::Objects { url } = &grant.spec.output {
-            self.copy_to_objects(grant, url, output)?;
-            let committed = self
-                .objects(grant, url)?
-                .commit(output.parts, replaces, origins);
-            committed.map_err(|cause| remote_files::unless_stopped(grant, cause))?;
-            return Ok(Outcome::Committed);
-        }
-        let mut paths = self.output(grant)?;
-        if origins.spec.is_some() {
-            // Each attempt links the files anew, so none sees what another has left.
-            paths
-                .staging
-                .push(format!("commit-{}", grant.attempt.number));
-        }
-        let order = CommitOrder {
-            origins,
-            paths: &paths,
-            cluster: grant.cluster,
-            job: grant.attempt.job(),
-            parts: output.parts,
-            suffix: part_suffix(&grant.spec),
-            replaces,
+        let collect = |contents: &Contents| {
+            let has_files = writes_files(&grant.spec);
+            let mut journal = if has_files && grant.spec.steps.len() == 1 {
+                Journal::default()
+            } else {
+                failed_inputs(&output, contents, grant)?
+            };
+            let mut has_all_failed = journal.has_no_success && journal.has_only_failures();
+            if has_files {
+                add_accepted(&mut journal, &output, grant, parts)?;
+                has_all_failed |= journal.has_only_failures();
+            }
+            Ok(NewResult {
+                parts: if has_files { &[] } else { parts },
+                copied_by,
+                journal,
+                spec: Some(&grant.spec),
+                has_all_failed,
+            })
         };
-        // If the output is visible already, nothing needs to be copied.
-        if !output.blocks.is_empty() && !order.is_done() {
-            self.copy_to_staging(grant, &paths, output)?;
-        }
-        commit(&order)?;
+        output.commit(replaces, collect).map_err(failed)?;
         Ok(Outcome::Committed)
-    }
-
-    /// Copies the parts of the last round to the staging directory, under the names of the attempts
-    /// that wrote them. Another commit attempt may do the same at the same time: each writes files
-    /// of its own and renames them when they are complete.
-    fn copy_to_staging(
-        &self,
-        grant: &Arc<Grant>,
-        paths: &OutputPaths,
-        output: OutputParts<'_>,
-    ) -> Result<(), Fault> {
-        paths.create_staging()?;
-        for ((partition, part), blocks) in (0_u32..).zip(output.parts).zip(output.blocks) {
-            let named = paths.attempt_file(writer(grant, partition, part));
-            let copy = named.with_added_extension(format!("copy-{}", grant.attempt.number));
-            let file = PartFile::create(&copy, paths, self.dir.threads());
-            let mut file = file.map_err(|e| paths.cause(&e))?;
-            let failed = |error: &io::Error| paths.cause(error);
-            self.copy_part(grant, part.output, blocks, &mut file, &failed)?;
-            file.sync(paths)
-                .and_then(|()| std::fs::rename(&copy, &named))
-                .map_err(|error| paths.cause(&error))?;
-        }
-        Ok(paths.sync_staging().map_err(|error| paths.cause(&error))?)
     }
 }
 
-/// Returns the reduce attempt that wrote the part.
-pub(super) fn writer(grant: &Grant, partition: u32, part: &CommittedPart) -> AttemptId {
-    AttemptId {
-        task: TaskId {
+/// Adds the records in the journals of the accepted attempts.
+fn add_accepted(
+    all: &mut Journal,
+    output: &Output,
+    grant: &Grant,
+    parts: &[CommittedPart],
+) -> Result<(), FailureCause> {
+    for (index, part) in (0..).zip(parts) {
+        let task = TaskId {
             round: grant.attempt.task.round,
             kind: TaskKind::Reduce,
-            index: partition,
-        },
-        number: part.attempt,
+            index,
+        };
+        let key = owner(grant).journal_key(AttemptId {
+            task,
+            number: part.attempt,
+        });
+        let journal = output.read_journal(&key)?;
+        if journal.inputs.len() as u64 != part.output.records {
+            return Err(output.cause(&io::Error::other(format!("{key} is missing or damaged"))));
+        }
+        all.inputs.extend(journal.inputs);
     }
+    Ok(())
+}
+
+/// Returns the failed inputs of a first step that has written parts. The commit is not told which
+/// attempts of an earlier step were accepted, so it takes the last one of each task that ended.
+fn failed_inputs(
+    output: &Output,
+    contents: &Contents,
+    grant: &Grant,
+) -> Result<Journal, FailureCause> {
+    let first_step = owner(grant).pending_prefix() + "00.";
+    let last_of_each_task: BTreeMap<_, _> = contents
+        .journals()
+        .into_iter()
+        .filter(|key| key.starts_with(&first_step))
+        .map(|key| (key.rsplit_once('-').map(|(task, _attempt)| task), key))
+        .collect();
+    let mut all = Journal {
+        has_no_success: true,
+        ..Journal::default()
+    };
+    for key in last_of_each_task.into_values() {
+        let journal = output.read_journal(key)?;
+        all.has_no_success &= journal.has_no_success;
+        all.inputs.extend(journal.inputs);
+    }
+    Ok(all)
 }

@@ -1,18 +1,24 @@
 //! Lists the files that a step reads, as far as the worker's rules allow.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use vivat_files::datasets::PlannedFile;
-use vivat_files::source::{above_glob, leave_empty_tables, list, list_remote};
+use vivat_files::reuse::input_stamp;
+use vivat_files::source::{
+    FoundFile, above_glob, add_sample, for_each_file, leave_empty_tables, list_remote_and_hidden,
+};
+use vivat_shared::attempt::counters::{INPUTS_FAILED, INPUTS_HIDDEN};
+use vivat_shared::attempt::{Counters, InputFile};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::DatasetId;
 use vivat_shared::job::{InputFormat, InputPattern, StepInput, StepSpec, is_url};
 use vivat_shared::limits::INPUT_FILES_MAX;
-use vivat_shared::task_settings::{self, EARLIER, is_map_only};
+use vivat_shared::task_settings::{self, EARLIER, KEEP_GOING, REUSE, is_map_only};
 
 use super::work::step;
-use super::{Fault, Runner, remote_files};
+use super::{Fault, Runner, output};
 use crate::held::Grant;
 
 /// The files of one input.
@@ -22,6 +28,54 @@ pub(super) struct Listed {
     /// Its name in messages.
     pub(super) display: String,
     pub(super) files: Vec<PlannedFile>,
+    pub(super) left_out: LeftOut,
+}
+
+/// What the listing has left out.
+#[derive(Default)]
+pub(super) struct LeftOut {
+    /// The files that cannot be read, under `--keep-going`.
+    pub(super) failed: Vec<FailedInput>,
+    /// How many objects have a name that begins with `_`. The client names such local files itself.
+    hidden: u64,
+}
+
+impl LeftOut {
+    pub(super) fn sum(inputs: &[Listed]) -> Self {
+        let all = inputs.iter().map(|input| &input.left_out);
+        Self {
+            hidden: all.clone().map(|left_out| left_out.hidden).sum(),
+            failed: all.flat_map(|left_out| left_out.failed.clone()).collect(),
+        }
+    }
+
+    pub(super) fn counters(&self) -> Counters {
+        [
+            (INPUTS_FAILED, self.failed.len() as u64),
+            (INPUTS_HIDDEN, self.hidden),
+        ]
+        .into_iter()
+        .filter(|(_, count)| *count > 0)
+        .map(|(name, count)| (name.to_owned(), count))
+        .collect()
+    }
+}
+
+/// Returns true if a plan opens only the files that must run. Opening all would take most of the
+/// time of a job that has little to do. Python's steps may read their inputs as one table.
+fn opens_inputs_late(step: &StepSpec) -> bool {
+    task_settings::has(step, REUSE) && !vivat_exec::is_served(step)
+}
+
+/// Returns true if the input is to blame, and not the machine or the job.
+pub(super) fn is_of_the_input(cause: &FailureCause) -> bool {
+    matches!(
+        cause,
+        FailureCause::InvalidInput { .. }
+            | FailureCause::InputChanged { .. }
+            | FailureCause::InputNotFound { .. }
+            | FailureCause::InputUnreadable { .. }
+    )
 }
 
 impl Runner {
@@ -50,11 +104,15 @@ impl Runner {
             .len()
             .saturating_sub(task_settings::has(step, EARLIER).into());
         for input in &named[..own] {
+            let mut left_out = LeftOut::default();
             let files = if is_url(&input.path) {
-                let listed = list_remote(&self.stores, input, &self.waiting(grant));
-                listed.map_err(|cause| remote_files::unless_stopped(grant, cause))?
+                let (files, hidden) =
+                    list_remote_and_hidden(&self.stores, input, &self.waiting(grant))
+                        .map_err(|cause| output::unless_stopped(grant, cause))?;
+                left_out.hidden = hidden;
+                files
             } else if input.dataset().is_none() {
-                self.local_files(grant, input)?
+                self.local_files(grant, step, input, &mut left_out.failed)?
             } else {
                 let dataset = datasets.next().ok_or_else(|| FailureCause::Internal {
                     detail: format!("{} came without an id: upgrade the masters", input.display),
@@ -74,6 +132,7 @@ impl Runner {
                 pattern: Some(input.clone()),
                 display: input.display.clone(),
                 files,
+                left_out,
             });
         }
         Ok(inputs)
@@ -94,18 +153,61 @@ impl Runner {
             pattern: None,
             files: self.dataset_files(grant, written, &display)?,
             display,
+            left_out: LeftOut::default(),
         })
     }
 
-    fn local_files(&self, grant: &Grant, input: &InputPattern) -> Result<Vec<PlannedFile>, Fault> {
+    fn local_files(
+        &self,
+        grant: &Grant,
+        step: &StepSpec,
+        input: &InputPattern,
+        failed: &mut Vec<FailedInput>,
+    ) -> Result<Vec<PlannedFile>, Fault> {
         // Checked before listing, so that a job cannot learn the file names in a closed directory.
         let directory = Path::new(above_glob(&input.path));
         self.rules.file(directory, &input.display)?;
-        let listed = list(std::slice::from_ref(input), &|| grant.cancel.is_cancelled())?;
-        for file in &listed {
-            self.rules.file(Path::new(&file.path), &file.display)?;
-        }
-        Ok(listed.into_iter().map(PlannedFile::from_file).collect())
+        let (opens_late, mut open_folder) = (opens_inputs_late(step), PathBuf::new());
+        let mut check = |FoundFile {
+                             mut file,
+                             is_link,
+                             metadata,
+                         }| {
+            let folder = Path::new(&file.path).parent().unwrap_or(directory);
+            if folder != open_folder && opens_late && self.rules.file(folder, "").is_ok() {
+                open_folder = folder.to_owned();
+            }
+            if is_link || folder != open_folder {
+                self.sample(&mut file)?;
+            }
+            Ok(PlannedFile {
+                stamp: opens_late.then(|| input_stamp(&metadata)),
+                ..PlannedFile::from_file(file)
+            })
+        };
+        let (mut files, keeps_going) = (Vec::new(), task_settings::has(step, KEEP_GOING));
+        let stopped = || grant.cancel.is_cancelled();
+        for_each_file(std::slice::from_ref(input), &stopped, |name, found| {
+            match found.and_then(&mut check) {
+                Ok(file) => files.push(file),
+                Err(cause) if keeps_going && is_of_the_input(&cause) => failed.push(FailedInput {
+                    input: name.to_owned(),
+                    cause: cause.to_string(),
+                    log: String::new(),
+                }),
+                Err(cause) => return Err(cause),
+            }
+            Ok(())
+        })?;
+        Ok(files)
+    }
+
+    /// Checks that the job may read a local file, and takes its sample.
+    pub(super) fn sample(&self, file: &mut InputFile) -> Result<(), FailureCause> {
+        let open = self
+            .rules
+            .checked_file(Path::new(&file.path), &file.display)?;
+        add_sample(file, open)
     }
 
     fn dataset_files(

@@ -178,13 +178,16 @@ impl Host for KeptLog {
     fn log(&self, bytes: &[u8]) {
         self.end.push(bytes);
         let mut state = self.state.lock();
-        if state.broken {
-            state.bytes += bytes.len() as u64;
-        } else if let Err(error) = state.append(&self.directory, bytes) {
+        // Bytes that cannot be written count too: `end` has them.
+        let bytes_after = state.bytes + bytes.len() as u64;
+        if !state.broken
+            && let Err(error) = state.append(&self.directory, bytes)
+        {
             let attempt = self.attempt;
             tracing::warn!(%attempt, error = %error, "cannot write an attempt's log");
             state.broken = true;
         }
+        state.bytes = bytes_after;
     }
 
     fn status(&self, text: &str) {

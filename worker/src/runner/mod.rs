@@ -15,11 +15,10 @@ mod log;
 mod map_only;
 mod names;
 mod notify;
+mod output;
 mod panics;
-mod part;
 mod plan;
 mod programs;
-mod remote_files;
 mod rounds;
 mod side;
 mod stages;
@@ -36,12 +35,10 @@ use tokio::runtime::Handle;
 use vivat_client::LeaderClient;
 use vivat_engine::SegmentCompression;
 use vivat_files::remote::Stores;
-use vivat_files::sink::OutputPaths;
 use vivat_programs::ProgramEntry;
 use vivat_shared::attempt::{AttemptFailure, Outcome, PlanChunk, Work};
 use vivat_shared::cause::{FailureCause, InputRange};
 use vivat_shared::ids::{AttemptId, JobId, TaskKind};
-use vivat_shared::job::OutputLocation;
 use vivat_shared::limits::{OUTPUT_TAIL_BYTES_MAX, STATUS_BYTES_MAX};
 
 use crate::blocks::Blocks;
@@ -221,14 +218,8 @@ impl Runner {
         let deleted = match attempt.task.kind {
             TaskKind::Map => self.dir.remove_segment(attempt),
             TaskKind::Reduce => {
-                if let OutputLocation::Objects { url } = &grant.spec.output {
-                    self.discard_object(grant, url);
-                }
-                // Blocks of a dataset are deleted after the next report of all blocks.
-                match OutputPaths::new(&grant.spec.output, grant.cluster, attempt.job()) {
-                    Ok(paths) => paths.remove_attempt(attempt),
-                    Err(_) => Ok(()),
-                }
+                self.discard_part(grant);
+                Ok(())
             }
             TaskKind::Plan | TaskKind::Close | TaskKind::Commit | TaskKind::Notify => Ok(()),
         };

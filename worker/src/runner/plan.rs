@@ -8,21 +8,20 @@ use vivat_client::{ClientError, Refusal};
 use vivat_engine::InputOptions;
 use vivat_failpoint::point;
 use vivat_files::datasets::PlannedFile;
-use vivat_files::sink::check_output;
+use vivat_files::output::Prepared;
 use vivat_files::source::{Combining, CutOptions, Parts, PlanSums, PlanWriter, Sharing};
 use vivat_proto::convert::attempt::chunk_to_wire;
 use vivat_proto::convert::outcome::report_to_wire;
 use vivat_proto::v1;
 use vivat_proto::v1::error_detail::Kind;
-use vivat_shared::attempt::{Outcome, OutputIdentity, PlanChunk, PlanFindings};
+use vivat_shared::attempt::{Outcome, PlanChunk, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, DatasetId};
-use vivat_shared::job::OutputLocation;
-use vivat_shared::task_settings::{self, KEEP_GOING, writes_files};
+use vivat_shared::task_settings::{self, KEEP_GOING};
 
 use super::programs::reading_of;
 use super::work::step;
-use super::{Fault, Runner, SendChunk, remote_files};
+use super::{Fault, Runner, SendChunk};
 use crate::held::Grant;
 use crate::leader::is_stale;
 
@@ -60,7 +59,11 @@ impl Runner {
         };
         let listed = previous.is_none().then_some(files.as_slice());
         let fingerprint = self.fingerprint(grant, datasets, listed);
-        let (replaces, staging_is_new) = self.check_destination(grant)?;
+        let Prepared {
+            replaces,
+            staging_is_new,
+            ..
+        } = self.prepare_output(grant)?;
         let table = reading_of(step(grant)?)?.table;
         let split_bytes = table.split_bytes(spec.split_bytes);
         let combining = Combining::for_files(&files, split_bytes, sharing);
@@ -84,31 +87,6 @@ impl Runner {
             send(number, chunk, Some(&planned))?;
         }
         Ok(planned)
-    }
-
-    /// Checks that the job may write its output. Returns the output that it will replace, and
-    /// whether its staging directory is new.
-    pub(super) fn check_destination(
-        &self,
-        grant: &Grant,
-    ) -> Result<(Option<OutputIdentity>, bool), Fault> {
-        let overwrite = grant.spec.overwrite;
-        match &grant.spec.output {
-            OutputLocation::Directory { .. } => {
-                let paths = self.output(grant)?;
-                let staging_is_new = !paths.staging.is_dir();
-                Ok((check_output(&paths, overwrite)?, staging_is_new))
-            }
-            // The log decides whether the name is taken.
-            OutputLocation::Dataset { .. } => Ok((None, false)),
-            OutputLocation::Objects { url } => {
-                let checked = self
-                    .objects(grant, url)?
-                    .check(overwrite, writes_files(&grant.spec));
-                let checked = checked.map_err(|cause| remote_files::unless_stopped(grant, cause));
-                Ok((checked?, false))
-            }
-        }
     }
 
     /// Sends one chunk and blocks until a leader has accepted it.

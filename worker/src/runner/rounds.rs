@@ -209,6 +209,7 @@ impl Runner {
                 dataset: DatasetId(0),
                 start: 0,
             },
+            sample: None,
         })
     }
 
@@ -352,7 +353,7 @@ fn internal(detail: &str) -> Fault {
 /// Returns the fault for a block that could not be written.
 pub(super) fn unwritten(grant: &Grant, what: &str, error: &io::Error) -> Fault {
     let detail = format!("a block of {what}: {error}");
-    super::remote_files::unless_stopped(grant, FailureCause::Storage { detail })
+    super::output::unless_stopped(grant, FailureCause::Storage { detail })
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::job::{SideFile, is_url};
 use vivat_shared::limits::STREAM_CHUNK_BYTES;
 
-use super::{Fault, Runner, remote_files};
+use super::{Fault, Runner, output};
 use crate::held::Grant;
 
 /// The side files of one job, or `None` until an attempt has fetched them. That attempt holds the
@@ -133,7 +133,7 @@ impl Runner {
 
     pub(super) fn describe_url(&self, grant: &Grant, file: &SideFile) -> Result<InputFile, Fault> {
         let listed = list_remote(&self.stores, &file.location, &self.waiting(grant));
-        let listed = listed.map_err(|cause| remote_files::unless_stopped(grant, cause))?;
+        let listed = listed.map_err(|cause| output::unless_stopped(grant, cause))?;
         Ok(only(listed, &file.location.display)?.file)
     }
 

@@ -9,12 +9,13 @@ use vivat_engine::{
     EngineError, PlanTask, ReduceReport, StageEnd, StageSetting, StageTask, StagedProgram,
 };
 use vivat_failpoint::point;
+use vivat_files::output::Prepared;
 use vivat_shared::attempt::{Outcome, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::stage::{PlanWork, StageWork, StagedPlan};
 use vivat_shared::task_settings::is_map_only;
 
-use super::inputs::all_files;
+use super::inputs::{LeftOut, all_files};
 use super::programs::BuiltProgram;
 use super::work::{fault_of, step};
 use super::{Fault, Runner, SlotContext};
@@ -38,7 +39,12 @@ impl Runner {
         let files = all_files(grant, listed.iter().flat_map(|it| it.files.iter().cloned()));
         let of_job = work.previous.is_none().then_some(files.as_slice());
         let fingerprint = self.fingerprint(grant, &work.datasets, of_job);
-        let (replaces, staging_is_new) = self.check_destination(grant)?;
+        let Prepared {
+            replaces,
+            staging_is_new,
+            ..
+        } = self.prepare_output(grant)?;
+        let mut counters = LeftOut::sum(&listed).counters();
         let inputs = listed.into_iter().map(|it| self.whole_input(grant, it));
         let scratch = self.dir.slot_scratch(slot.cell);
         let scratch = scratch.map_err(self.storage("a plan"))?;
@@ -52,11 +58,12 @@ impl Runner {
         });
         let report = report.map_err(|error| self.stage_fault(grant, error))?;
         point("plan-done").map_err(self.storage("a plan"))?;
+        counters.extend(report.counters);
         Ok(Outcome::Staged(Box::new(StagedPlan {
             stages: report.stages,
             plan: self.store_broadcast(grant, (work.output, 0), report.plan)?,
             input_bytes: files.iter().map(|it| it.file.bytes).sum(),
-            counters: report.counters,
+            counters,
             replaces,
             findings: PlanFindings {
                 fingerprint,

@@ -20,7 +20,7 @@ use vivat_shared::reading::Reading;
 
 use super::programs::reading_of;
 use super::work::Slice;
-use super::{Fault, Runner, remote_files};
+use super::{Fault, Runner, output};
 use crate::datasets::{DatasetOpener, Served};
 use crate::held::Grant;
 
@@ -129,7 +129,7 @@ impl Runner {
             let deadline = Instant::now() + HOLDER_WAIT;
             let may_wait = || Instant::now() < deadline && self.pause(grant);
             let done = patiently(|| read(opener), may_wait);
-            done.map_err(|cause| remote_files::unless_stopped(grant, cause))
+            done.map_err(|cause| output::unless_stopped(grant, cause))
         })
     }
 
@@ -185,7 +185,7 @@ impl Runner {
             let stopped = || grant.cancel.is_cancelled();
             let input = options.input;
             let cut = divided(planned, options, parts, opener, &stopped);
-            let mut cut = cut.map_err(|cause| remote_files::unless_stopped(grant, cause))?;
+            let mut cut = cut.map_err(|cause| output::unless_stopped(grant, cause))?;
             if let Some(header) = tables.header_of(number, &cut.file.header) {
                 cut.file.header = header;
             }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use vivat_engine::{EngineError, InputOpener, MapTask, ReduceReport, ReduceTask};
 use vivat_failpoint::point;
-use vivat_files::sink::OutputPaths;
 use vivat_files::source::RemoteOpener;
 use vivat_shared::attempt::{
     Broadcast, CombinedFiles, Counters, InputFile, InputOrigin, Outcome, PartOutput, SplitRange,
@@ -14,11 +13,9 @@ use vivat_shared::attempt::{
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{LocatedBlock, ReplicatedBlock};
 use vivat_shared::ids::DatasetId;
-use vivat_shared::job::{OutputLocation, StepSpec};
+use vivat_shared::job::StepSpec;
 use vivat_shared::size_code::SizeCode;
-use vivat_shared::task_settings::names_results;
 
-use super::part::PartFile;
 use super::rounds::{RoundInputs, unwritten};
 use super::times::Times;
 use super::{Fault, Runner, SlotContext};
@@ -121,20 +118,9 @@ impl Runner {
         slot: &SlotContext,
     ) -> Result<Outcome, Fault> {
         let times = Times::start(self.dir.threads());
-        let (output, blocks, mut sums) = match (output, &grant.spec.output) {
-            (Some(output), _) => self.reduce_to_dataset(grant, fetched, output, slot)?,
-            // Its files and its journal are all that such a task writes.
-            (None, _) if names_results(step(grant)?) => {
-                let report = self.reduce_into(&mut io::sink(), grant, fetched, slot)?;
-                let report = report.map_err(|error| fault_of(grant, error))?;
-                (report.output, Vec::new(), report.counters)
-            }
-            (None, OutputLocation::Objects { url }) => {
-                self.reduce_to_objects(grant, fetched, url, slot)?
-            }
-            (None, OutputLocation::Directory { .. } | OutputLocation::Dataset { .. }) => {
-                self.reduce_to_file(grant, fetched, slot)?
-            }
+        let (output, blocks, mut sums) = match output {
+            Some(dataset) => self.reduce_to_dataset(grant, fetched, dataset, slot)?,
+            None => self.reduce_to_output(grant, fetched, slot)?,
         };
         let attempt = grant.attempt;
         if let Err(error) = self.dir.remove_scratch(attempt) {
@@ -153,28 +139,6 @@ impl Runner {
             counters: sums,
             skipped: Vec::new(),
         })
-    }
-
-    fn reduce_to_file(
-        &self,
-        grant: &Arc<Grant>,
-        fetched: Option<&Fetched>,
-        slot: &SlotContext,
-    ) -> Result<Reduced, Fault> {
-        let paths = self.output(grant)?;
-        paths.create_staging()?;
-        let file = paths.attempt_file(grant.attempt);
-        let part = PartFile::create(&file, &paths, self.dir.threads());
-        let mut part = part.map_err(|e| paths.cause(&e))?;
-        let report = match self.reduce_into(&mut part, grant, fetched, slot)? {
-            Err(EngineError::Output { source }) => return Err(paths.cause(&source).into()),
-            report => report.map_err(|error| fault_of(grant, error))?,
-        };
-        part.sync(&paths)
-            .and_then(|()| paths.sync_staging())
-            .and_then(|()| point("part-done"))
-            .map_err(|error| paths.cause(&error))?;
-        Ok((report.output, Vec::new(), report.counters))
     }
 
     fn reduce_to_dataset(
@@ -235,18 +199,6 @@ impl Runner {
             cancel: &grant.cancel,
         };
         Ok(program.executable.reduce(&mut task))
-    }
-
-    /// Returns the paths of the output, after recording that this worker writes there.
-    pub(super) fn output(&self, grant: &Grant) -> Result<OutputPaths, Fault> {
-        let job = grant.attempt.job();
-        let mut paths = OutputPaths::new(&grant.spec.output, grant.cluster, job)?;
-        paths.is_temporary = self.dir.is_temporary(&paths.target);
-        self.rules.output(&paths.target, &paths.display)?;
-        self.dir
-            .remember_staging(job, &paths.staging)
-            .map_err(self.storage("a note of the output"))?;
-        Ok(paths)
     }
 
     /// Converts an error of the worker's own disk to the failure of the attempt.

@@ -45,7 +45,7 @@ impl Session {
         ended.retain(|job| !busy.contains(job));
         kept.retain(|job| !busy.contains(job));
         self.runner.forget_jobs(&[&ended[..], &kept[..]].concat());
-        self.runner.forget_objects(&ended);
+        tokio::spawn(self.runner.forget_objects(&ended));
         let (dir, known) = (self.dir.clone(), state.kept.clone());
         let deletion = dir.threads().run(move || {
             delete(&dir, &ended);

@@ -83,7 +83,7 @@ fn plan(task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError
         }
     };
     let planned = thread::scope(|scope| joined(Waiting::start(scope, (task.setting, ""), work)?))?;
-    let plan = postcard::to_stdvec(&planned).map_err(internal)?;
+    let plan = postcard::to_stdvec(&(&planned, planned.samples())).map_err(internal)?;
     let table = table(&plan, task.setting)?;
     let columns = table
         .columns()
@@ -96,7 +96,9 @@ fn plan(task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError
 }
 
 fn table(plan: &[u8], setting: StageSetting<'_>) -> Result<Table, EngineError> {
-    let planned: PlannedTable = postcard::from_bytes(plan).map_err(internal)?;
+    let (mut planned, rest) = postcard::take_from_bytes::<PlannedTable>(plan).map_err(internal)?;
+    // A plan of release 0.3.0 has no samples.
+    planned.set_samples(postcard::from_bytes(rest).unwrap_or_default());
     let tuning = Tuning::new(PlanContext {
         input_bytes: planned.bytes(),
         split_bytes: planned.bytes().max(1),

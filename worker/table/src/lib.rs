@@ -41,5 +41,4 @@ mod waiting;
 
 pub use convert::convert;
 pub use program::{ENTRY, install};
-pub use sink::PARTS_FORMATS;
 pub use sql::{Action, Catalog, Mistake, Query, Statement, in_folder, is_complete, statements};

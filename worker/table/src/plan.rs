@@ -31,7 +31,13 @@ pub(crate) struct Stored {
 
 impl Stored {
     fn encode(&self) -> Result<Vec<u8>, EngineError> {
-        let bytes = postcard::to_stdvec(&(PLANNER, self)).map_err(std::io::Error::other);
+        let samples: Vec<_> = self
+            .facts
+            .tables
+            .iter()
+            .map(|table| table.samples())
+            .collect();
+        let bytes = postcard::to_stdvec(&(PLANNER, self, samples)).map_err(std::io::Error::other);
         let packed = bytes.and_then(|bytes| zstd::encode_all(bytes.as_slice(), 1));
         packed.map_err(|error| failed(format!("the plan cannot be stored: {error}")))
     }
@@ -40,7 +46,14 @@ impl Stored {
     pub(crate) fn decode(packed: &[u8]) -> Option<Self> {
         let bytes = zstd::decode_all(packed).ok()?;
         let (planner, rest) = postcard::take_from_bytes::<[&str; 2]>(&bytes).ok()?;
-        (planner == PLANNER).then(|| postcard::from_bytes(rest).ok())?
+        if planner != PLANNER {
+            return None;
+        }
+        let (mut stored, samples): (Self, Vec<_>) = postcard::from_bytes(rest).ok()?;
+        for (table, samples) in stored.facts.tables.iter_mut().zip(samples) {
+            table.set_samples(samples);
+        }
+        Some(stored)
     }
 }
 

@@ -18,14 +18,16 @@ use vivat_programs::{
 };
 use vivat_shared::attempt::{PartOutput, counters};
 use vivat_shared::job::{InputFormat, StepSpec};
-use vivat_shared::query::{KEY_ORDER, PARTITIONS, PARTS_FORMAT, PROGRAM, QUERY, TABLES};
+use vivat_shared::query::{
+    KEY_ORDER, PARTITIONS, PARTS_FORMAT, PARTS_FORMATS, PROGRAM, QUERY, TABLES,
+};
 use vivat_shared::stage::{PART_SUFFIX, is_suffix};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::plan::{self, Stored, Wanted};
 use crate::query::{Request, Script};
 use crate::question::ProgramQuery;
-use crate::sink::{PARTS_FORMATS, Pieces};
+use crate::sink::Pieces;
 use crate::sql::{self, Mistake};
 use crate::stages::{Parts, Stages};
 use crate::task::{Ended, Task};

@@ -17,17 +17,6 @@ use parquet::file::properties::WriterProperties;
 
 use crate::texts::{JsonOfTexts, NUMBERS, TRIMMED, texts, write_rows};
 
-/// The formats of results.
-pub const PARTS_FORMATS: &[&str] = &[
-    "parquet",
-    "csv",
-    "csv.gz",
-    "csv.zst",
-    "jsonl",
-    "jsonl.gz",
-    "jsonl.zst",
-];
-
 /// A row group is in memory until it is complete.
 const ROW_GROUP_BYTES_MAX: usize = 32 << 20;
 /// The slot's thread gets the bytes in pieces of about this size.
@@ -139,7 +128,7 @@ pub(crate) struct Sink {
 }
 
 impl Sink {
-    /// Begins a part. `format` is one of [`PARTS_FORMATS`]. `has_header` is for CSV.
+    /// Begins a part. `format` is a `parts-format`. `has_header` is for CSV.
     pub(crate) fn new(
         format: &str,
         planned: &Schema,

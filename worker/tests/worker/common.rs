@@ -52,6 +52,7 @@ pub fn map_of(attempt: &str, path: &Path) -> Assignment {
         origin: InputOrigin::FileSystem {
             modified_ns: found.mtime() * 1_000_000_000 + found.mtime_nsec(),
         },
+        sample: None,
     };
     let split = SplitRange {
         file: 0,

@@ -265,6 +265,7 @@ impl<S: WorkerService> Worker<S> {
                 display: "nothing".to_owned(),
                 bytes: u64::from(maps),
                 origin: InputOrigin::FileSystem { modified_ns: 0 },
+                sample: None,
             };
             let split = |offset: u32| SplitRange {
                 file: 0,

@@ -7,9 +7,11 @@
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{MapDigest, Outcome, PlanFindings};
 use vivat_shared::passed_over::PassedOver;
+use vivat_shared::plan::{samples, set_samples};
 use vivat_shared::run_time::RunReport;
 
 use super::Command;
+use crate::level::Level;
 
 /// The most bytes that the position of a command takes in the list.
 const POSITION_BYTES: usize = 5;
@@ -22,12 +24,29 @@ pub(super) enum Added {
     /// Of the skipped record at this position.
     PassedOver(usize, PassedOver),
     Run(RunReport),
+    /// Of the files in a chunk of a plan.
+    Samples(Vec<Option<u32>>),
+}
+
+impl Added {
+    /// Returns the first level whose masters all read it.
+    pub(super) fn level(&self) -> Level {
+        match self {
+            Self::MapDigest(_) | Self::PlanFindings(_) | Self::PassedOver(..) | Self::Run(_) => {
+                Level::V0_3
+            }
+            Self::Samples(_) => Level::V0_4,
+        }
+    }
 }
 
 impl Command {
     /// Returns the added fields that do not have their default.
     pub(super) fn added(&self) -> impl Iterator<Item = Added> {
         let mut added = Vec::new();
+        if let Self::AppendPlan { content, .. } = self {
+            added.extend(samples(&content.files).map(Added::Samples));
+        }
         let Self::FinishAttempt { outcome, run, .. } = self else {
             return added.into_iter();
         };
@@ -50,6 +69,9 @@ impl Command {
 
     /// Sets an added field. Returns `None` if this command has no such field.
     pub(super) fn set(&mut self, added: Added) -> Option<()> {
+        if let (Self::AppendPlan { content, .. }, Added::Samples(samples)) = (&mut *self, &added) {
+            return set_samples(&mut content.files, samples);
+        }
         let Self::FinishAttempt { outcome, run, .. } = self else {
             return None;
         };
@@ -60,7 +82,13 @@ impl Command {
             (Added::PassedOver(at, reason), Outcome::Mapped { skipped, .. }) => {
                 skipped.get_mut(at)?.passed_over = Some(reason);
             }
-            (Added::MapDigest(_) | Added::PlanFindings(_) | Added::PassedOver(..), _) => {
+            (
+                Added::MapDigest(_)
+                | Added::PlanFindings(_)
+                | Added::PassedOver(..)
+                | Added::Samples(_),
+                _,
+            ) => {
                 return None;
             }
         }

@@ -44,6 +44,7 @@ pub fn encode(proposal: &Proposal, level: Level) -> Vec<u8> {
     let encoded = if level >= Level::V0_3 {
         let commands = proposal.commands.iter().enumerate();
         let added = commands.flat_map(|(at, command)| command.added().map(move |it| (at, it)));
+        let added = added.filter(|(_, added)| added.level() <= level);
         postcard::to_extend(&(proposal, Vec::from_iter(added)), bytes)
     } else {
         postcard::to_extend(proposal, bytes)
@@ -103,7 +104,7 @@ pub fn split(bytes: &[u8]) -> (Level, &[u8]) {
 mod tests {
     use std::collections::BTreeMap;
 
-    use vivat_shared::attempt::{MapDigest, Outcome};
+    use vivat_shared::attempt::{InputFile, InputOrigin, MapDigest, Outcome, PlanChunk};
     use vivat_shared::ids::{Epoch, WorkerEpoch, WorkerId};
 
     use super::*;
@@ -126,6 +127,38 @@ mod tests {
             assert_eq!(split(&bytes).0, level);
             assert_eq!(decode(&bytes).unwrap(), proposal);
         }
+    }
+
+    #[test]
+    fn samples_are_written_only_when_all_masters_can_read_them() {
+        let with = |sample| {
+            let file = InputFile {
+                path: "/in".to_owned(),
+                display: "in".to_owned(),
+                bytes: 1,
+                origin: InputOrigin::FileSystem { modified_ns: 5 },
+                header: Vec::new(),
+                sample,
+            };
+            proposal(vec![Command::AppendPlan {
+                attempt: "job-1.0.0.plan-0.1".parse().unwrap(),
+                worker: WorkerEpoch {
+                    worker: WorkerId(1),
+                    epoch: Epoch(1),
+                },
+                chunk: 0,
+                content: PlanChunk {
+                    files: vec![file],
+                    splits: Vec::new(),
+                },
+            }])
+        };
+        let sampled = with(Some(7));
+        assert_eq!(decode(&encode(&sampled, Level::V0_4)).unwrap(), sampled);
+        assert_eq!(
+            encode(&sampled, Level::V0_3),
+            encode(&with(None), Level::V0_3)
+        );
     }
 
     #[test]

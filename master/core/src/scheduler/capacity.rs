@@ -12,7 +12,7 @@ use vivat_shared::job::Policy;
 use vivat_shared::resources::Resources;
 
 use super::LivenessView;
-use super::permission::{Settings, permits, settings};
+use super::permission::{Settings, permits_for_job, settings};
 use crate::limits::EARLY_REDUCES_PER_SLOT;
 use crate::state::{Job, Lane, State, Worker};
 
@@ -161,7 +161,7 @@ impl<'a> Capacities<'a> {
         let mut known = BTreeMap::new();
         move |at| {
             let like = self.workers[at].like;
-            let judge = || permits(self.workers[like].worker, &job.spec, task);
+            let judge = || permits_for_job(self.workers[like].worker, job, task);
             *known.entry(like).or_insert_with(judge)
         }
     }

@@ -7,9 +7,9 @@
 use vivat_shared::commands::{
     ENVIRONMENTS_LABEL, PROGRAMS_LABEL, SANDBOX_LABEL, SANDBOX_MISSING_LABEL,
 };
-use vivat_shared::features::FEATURES_LABEL;
+use vivat_shared::features::{FEATURES_LABEL, Feature};
 use vivat_shared::files::OPEN_FILES_LABEL;
-use vivat_shared::ids::TaskId;
+use vivat_shared::ids::{TaskId, TaskKind};
 use vivat_shared::job::JobSpec;
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::permission::refusal;
@@ -45,7 +45,7 @@ pub(super) fn settings(worker: &Worker) -> Settings<'_> {
 #[must_use]
 pub fn suits(worker: &Worker, job: &Job, task: TaskId) -> bool {
     worker.can_read_for(job)
-        && permits(worker, &job.spec, task)
+        && permits_for_job(worker, job, task)
         && has_resources(worker, &Resources::for_task(&job.spec, task))
 }
 
@@ -62,4 +62,12 @@ pub(crate) fn has_resources(worker: &Worker, needs: &Resources) -> bool {
 #[must_use]
 pub fn permits(worker: &Worker, spec: &JobSpec, task: TaskId) -> bool {
     refusal(&worker.info.labels, spec, task).is_none()
+}
+
+/// Like [`permits`], but also leaves out workers that would not recognise the result that a commit
+/// replaces.
+pub(crate) fn permits_for_job(worker: &Worker, job: &Job, task: TaskId) -> bool {
+    let replaces = job.active().and_then(|active| active.replaces.as_ref());
+    let needs_hashes = task.kind == TaskKind::Commit && replaces.is_some_and(|old| old.is_hash());
+    permits(worker, &job.spec, task) && (!needs_hashes || worker.has(Feature::OutputHashes))
 }

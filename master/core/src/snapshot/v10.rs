@@ -12,15 +12,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use vivat_shared::attempt::InputFile;
 use vivat_shared::ids::{JobId, TaskId, WorkerId};
 use vivat_shared::passed_over::PassedOver;
+use vivat_shared::plan::{samples, set_samples};
 use vivat_shared::run_time::RunTime;
 
 use super::v9;
 use crate::state::clock::ClockMarks;
 use crate::state::timeline::Span;
 use crate::state::times::RunTimes;
-use crate::state::{Job, Repeats, Reuse, Stages, State};
+use crate::state::{Job, Repeats, Reuse, Round, Stages, State};
 
 pub(super) const VERSION: u32 = 10;
 
@@ -42,6 +44,10 @@ enum Added<'s> {
     RowTimes(Vec<RunTime>),
     TaskInputs(Cow<'s, VecDeque<(TaskId, String)>>),
     Clock(Cow<'s, ClockMarks>),
+    /// Of the files of the job's current round. Only entries of level 3 bring them.
+    Samples(JobId, Vec<Option<u32>>),
+    /// The same for the round that is kept for a retry.
+    KeptSamples(JobId, Vec<Option<u32>>),
 }
 
 /// Appends version and body to `bytes`.
@@ -73,12 +79,28 @@ fn set_times<'s>(mut rows: impl Iterator<Item = &'s mut Span>, times: Vec<RunTim
     Some(())
 }
 
+fn files(round: &Round) -> impl Iterator<Item = &InputFile> {
+    let drafted = round.drafts.values().flat_map(|draft| &draft.files);
+    drafted.chain(round.plan.iter().flat_map(|plan| &plan.files))
+}
+
+fn files_mut(round: &mut Round) -> impl Iterator<Item = &mut InputFile> {
+    let drafted = round.drafts.values_mut().flat_map(|draft| &mut draft.files);
+    drafted.chain(
+        round
+            .plan
+            .iter_mut()
+            .flat_map(|plan| &mut Arc::make_mut(plan).files),
+    )
+}
+
 fn of_job(job: &Job) -> Vec<Added<'_>> {
     let (id, mut added) = (job.id, Vec::new());
     if let Some(round) = job.active().map(|active| active.round()) {
         if round.repeats != Repeats::default() {
             added.push(Added::Repeats(id, Cow::Borrowed(&round.repeats)));
         }
+        added.extend(samples(files(round)).map(|samples| Added::Samples(id, samples)));
         if !round.ran_on.is_empty() {
             added.push(Added::RanOn(id, Cow::Borrowed(&round.ran_on)));
         }
@@ -98,6 +120,9 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
     }
     if job.reuse != Reuse::default() {
         added.push(Added::Reuse(id, Cow::Borrowed(&job.reuse)));
+    }
+    if let Some(kept) = &job.reuse.kept {
+        added.extend(samples(files(&kept.round)).map(|samples| Added::KeptSamples(id, samples)));
     }
     let reasons = job.skipped.iter().map(|record| record.passed_over);
     let reasons = reasons.enumerate();
@@ -124,6 +149,18 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
         }
         Added::RowTimes(times) => set_times(state.timeline.all_rows_mut(), times)?,
         Added::TaskInputs(inputs) => state.timeline.inputs = inputs.into_owned(),
+        Added::Samples(id, samples) => {
+            set_samples(
+                files_mut(job(state, id)?.active_mut()?.round_mut()),
+                &samples,
+            )?;
+        }
+        Added::KeptSamples(id, samples) => {
+            set_samples(
+                files_mut(&mut job(state, id)?.reuse.kept.as_mut()?.round),
+                &samples,
+            )?;
+        }
         Added::Clock(clock) => state.timeline.clock = clock.into_owned(),
         Added::Repeats(id, repeats) => {
             job(state, id)?.active_mut()?.round_mut().repeats = repeats.into_owned();

@@ -56,9 +56,12 @@ fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
         },
     };
     let unsettled = unsettled(job);
+    let step = failure.as_ref().and_then(|failure| failure.attempt);
+    let step = step.and_then(|attempt| job.spec.steps.get(usize::from(attempt.task.round.step)));
+    let program = step.map(|step| step.program.as_str());
     let reason = match (&failure, job.state()) {
-        (Some(failure), _) if unsettled.is_empty() => failure.describe(job.id),
-        (Some(failure), _) => format!("{}; {unsettled}", failure.describe(job.id)),
+        (Some(failure), _) if unsettled.is_empty() => failure.describe_for(job.id, program),
+        (Some(failure), _) => format!("{}; {unsettled}", failure.describe_for(job.id, program)),
         (None, JobState::Queued | JobState::Running) => wait_reason(state, job.id, liveness)
             .map_or_else(String::new, |reason| reason.word().to_owned()),
         (None, JobState::Succeeded | JobState::Failed | JobState::Cancelled) => unsettled,

@@ -202,6 +202,7 @@ pub fn info(uid: &str, options: &Options<'_>) -> WorkerInfo {
         labels: [
             ("programs", PROGRAMS_LABEL),
             ("files", OPEN_FILES_LABEL),
+            ("features", FEATURES_LABEL),
             ("hours", HOURS_LABEL),
             ("urls", NETWORKS_LABEL),
             ("network", COMMAND_NETWORK_LABEL),
@@ -238,6 +239,7 @@ pub fn chunk(splits: u32, file: u32) -> PlanChunk {
             display: name,
             bytes: u64::from(splits) * 10,
             origin: InputOrigin::FileSystem { modified_ns: 5 },
+            sample: None,
         }],
         splits: (0..u64::from(splits))
             .map(|split| SplitRange {

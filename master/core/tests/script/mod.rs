@@ -20,7 +20,9 @@ use std::fmt::Write as _;
 
 use vivat_core::command::{Command, Grant, HeldSegments, LeaderRecord, Proposal, encoding};
 use vivat_core::{AttemptLiveness, LastTurns, Level, LivenessView, State, WorkerLiveness};
-use vivat_shared::attempt::{ClosedBroadcast, FetchFailure, Outcome, PlanChunk, PlanFindings};
+use vivat_shared::attempt::{
+    ClosedBroadcast, FetchFailure, Outcome, OutputIdentity, PlanChunk, PlanFindings,
+};
 use vivat_shared::ids::{
     AttemptId, ClusterId, Epoch, JobId, NodeId, Seat, SegmentId, TaskId, WorkerEpoch, WorkerId,
 };
@@ -289,7 +291,7 @@ impl Runner {
                 attempt,
                 worker,
                 chunk: words.parse(3),
-                content: self.chunk(words),
+                content: with_sample(self.chunk(words), words),
             },
             "planned" => finish(self.seal(attempt, words)),
             "staged" => {
@@ -357,7 +359,7 @@ impl Runner {
             files: count(|chunk| chunk.files.len()),
             splits: count(|chunk| chunk.splits.len()),
             crc32c: crc32c ^ u32::from(words.has("wrong")),
-            replaces: None,
+            replaces: words.has("replacing").then(|| OutputIdentity::from_hash(7)),
             findings: PlanFindings {
                 fingerprint: words.options.get("fingerprint").map(|it| words.value(it)),
                 staging_is_new: words.has("new-staging"),
@@ -543,4 +545,14 @@ impl Runner {
                 .collect(),
         }
     }
+}
+
+fn with_sample(mut chunk: PlanChunk, words: &Words<'_>) -> PlanChunk {
+    for file in &mut chunk.files {
+        file.sample = words
+            .options
+            .get("sample")
+            .map(|sample| words.value(sample));
+    }
+    chunk
 }

@@ -40,7 +40,28 @@ impl LocalFiles {
         Ok(Self::planned(&path, &metadata, display.to_owned()))
     }
 
-    /// Returns a file as a plan records it.
+    /// Returns the checksum of both ends of a file's first `bytes`, for [`InputFile::sample`].
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read.
+    pub fn sample(file: &File, bytes: u64) -> io::Result<u32> {
+        let front = bytes.min(SAMPLE_BYTES);
+        let back = (bytes - front).min(SAMPLE_BYTES);
+        let mut sum = 0;
+        for (offset, length) in [(0, front), (bytes - back, back)] {
+            let mut piece = vec![0; usize::try_from(length).unwrap_or(0)];
+            match file.read_exact_at(&mut piece, offset) {
+                // The file is shorter now, which its size tells.
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
+                read => read?,
+            }
+            sum = crc32c::crc32c_append(sum, &piece);
+        }
+        Ok(sum)
+    }
+
+    /// Returns a file as a plan records it, without a sample.
     #[must_use]
     pub fn planned(path: &str, metadata: &Metadata, display: String) -> InputFile {
         InputFile {
@@ -51,6 +72,7 @@ impl LocalFiles {
             origin: InputOrigin::FileSystem {
                 modified_ns: modified_ns(metadata),
             },
+            sample: None,
         }
     }
 }
@@ -73,12 +95,11 @@ fn modified_ns(metadata: &Metadata) -> i64 {
 
 /// A file that is the same as when the job was planned, or has grown since.
 ///
-/// The plan records the size and the modification time. When a file grows, it gets longer, its time
-/// never goes back, and its old content stays. To check that, a task compares both ends of the old
-/// content when it is done. The creation time, if the file system records it, reveals that a longer
-/// file has replaced the planned one. Two changes between plan and task go unnoticed: truncating
-/// the file and rewriting it beyond its old size, and replacing it with a longer file that is older
-/// than the plan.
+/// The plan records the size, the modification time and a sample. When a file grows, it gets
+/// longer, its time never goes back, and its old content stays. To check that, a task compares both
+/// ends of the old content with the sample. The creation time, if the file system records it,
+/// reveals that a longer file has replaced the planned one. A longer file that differs only between
+/// the ends goes unnoticed.
 ///
 /// The planned size may end within the last line. The line is then read to its end, or as far as it
 /// has been written by now, because half a line is not a record.
@@ -90,8 +111,8 @@ pub(super) struct LocalFile {
     modified_ns: i64,
     /// How much is read: `bytes`, and the rest of the last line.
     length: u64,
-    /// Both ends of the planned content, as they were when the task began.
-    sample: Arc<[u8]>,
+    /// The plan's sample. If older releases took part in the plan, it is from the task's start.
+    sample: u32,
     /// The metadata at the time of opening, for the first check. The first check or read clears it.
     found: Option<Metadata>,
 }
@@ -114,7 +135,7 @@ impl LocalFile {
             bytes: planned.bytes,
             modified_ns,
             length: planned.bytes,
-            sample: Arc::default(),
+            sample: 0,
             found: None,
         };
         // Opening a directory succeeds, only reading it fails: `check` reports that.
@@ -122,7 +143,10 @@ impl LocalFile {
             opened.length = opened
                 .end_of_last_line(found.len())
                 .map_err(InputError::Io)?;
-            opened.sample = opened.both_ends().map_err(InputError::Io)?.into();
+            opened.sample = match planned.sample {
+                Some(sample) => sample,
+                None => LocalFiles::sample(&opened.file, planned.bytes).map_err(InputError::Io)?,
+            };
         }
         opened.found = Some(found);
         Ok(opened)
@@ -132,20 +156,6 @@ impl LocalFile {
     pub(super) fn is_of(&self, planned: &InputFile) -> bool {
         let modified_ns = self.modified_ns;
         self.bytes == planned.bytes && planned.origin == InputOrigin::FileSystem { modified_ns }
-    }
-
-    fn both_ends(&self) -> io::Result<Vec<u8>> {
-        let front = self.bytes.min(SAMPLE_BYTES);
-        let back = (self.bytes - front).min(SAMPLE_BYTES);
-        let mut sample = Vec::new();
-        let ends = [(0, front), (self.bytes - back, back)];
-        for (offset, bytes) in ends.into_iter().filter(|(_, bytes)| *bytes > 0) {
-            let mut piece = vec![0; usize::try_from(bytes).unwrap_or(0)];
-            // If the file is shorter now, `check` notices its size.
-            let got = self.read_some(&mut piece, offset)?;
-            sample.extend_from_slice(&piece[..got]);
-        }
-        Ok(sample)
     }
 
     fn read_some(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -183,7 +193,7 @@ impl LocalFile {
         let born = born.and_then(|born| born.duration_since(UNIX_EPOCH).ok());
         let planned = u128::try_from(self.modified_ns).unwrap_or(0);
         let is_younger = born.is_some_and(|born| born.as_nanos() > planned);
-        Ok(is_younger || *self.both_ends()? != *self.sample)
+        Ok(is_younger || LocalFiles::sample(&self.file, self.bytes)? != self.sample)
     }
 }
 

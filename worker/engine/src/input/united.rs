@@ -305,6 +305,7 @@ mod tests {
             bytes: 1,
             origin: InputOrigin::FileSystem { modified_ns: 0 },
             header: Vec::new(),
+            sample: None,
         }
     }
 

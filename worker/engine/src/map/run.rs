@@ -59,7 +59,7 @@ impl<'t> RunFile<'t> {
         digest: MapDigest,
     ) -> Result<Self, EngineError> {
         let created = match usage {
-            StorageUse::Spill => point("spill-create"),
+            StorageUse::Spill | StorageUse::Command => point("spill-create"),
             StorageUse::Segment => point("segment-create"),
         };
         let writer = created
@@ -86,7 +86,7 @@ impl<'t> RunFile<'t> {
         let finish = || {
             let finished = self.writer.finish_measured()?;
             match usage {
-                StorageUse::Spill => point("spill-written"),
+                StorageUse::Spill | StorageUse::Command => point("spill-written"),
                 StorageUse::Segment => point("segment-renamed"),
             }
             .map_err(SegmentError::from_io)?;

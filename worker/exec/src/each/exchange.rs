@@ -1,12 +1,14 @@
 //! Sends one input to a process, and takes its results.
 
+use std::io;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use vivat_engine::{EngineError, Results};
+use vivat_engine::{EngineError, Results, StorageUse};
 use vivat_mapreduce::ProgramError;
 
 use crate::child::{Child, Process};
-use crate::frames::{self, DATA, DONE, Decoder, END, FAILED, FILE, LAST, REPORT, no_frame};
+use crate::frames::{self, BROKEN, DATA, DONE, Decoder, END, FAILED, FILE, LAST, REPORT, no_frame};
 use crate::mapper::PIECE_BYTES;
 use crate::settings::span;
 
@@ -22,7 +24,9 @@ pub(super) struct Exchange<'t, 'r> {
 struct Answer<'r> {
     decoder: Decoder,
     results: &'r mut dyn Results,
-    /// Why a result was not taken.
+    /// Where the working directory of the process is.
+    directory: PathBuf,
+    /// Why a result was not taken, or how the machine has failed.
     error: Option<EngineError>,
     is_last: bool,
     /// The frame that ends the answer.
@@ -33,10 +37,11 @@ struct Answer<'r> {
 pub(super) type Exchanged = (Result<(), ProgramError>, Option<Process>);
 
 impl<'t, 'r> Exchange<'t, 'r> {
-    pub fn new(child: Child<'t>, results: &'r mut dyn Results) -> Self {
+    pub fn new(child: Child<'t>, directory: PathBuf, results: &'r mut dyn Results) -> Self {
         let answer = Answer {
             decoder: Decoder::default(),
             results,
+            directory,
             error: None,
             is_last: false,
             end: None,
@@ -101,6 +106,14 @@ impl Answer<'_> {
                 DATA => {
                     let written = self.results.write_all(bytes);
                     self.error = written.err().map(|source| EngineError::Output { source });
+                }
+                BROKEN => {
+                    let number = i32::from_le_bytes(bytes.try_into().map_err(|_| no_frame())?);
+                    self.error = Some(EngineError::Storage {
+                        usage: StorageUse::Command,
+                        path: self.directory.clone(),
+                        source: io::Error::from_raw_os_error(number),
+                    });
                 }
                 LAST => self.is_last = true,
                 DONE | FAILED | REPORT => self.end = Some((kind, bytes.to_vec())),

@@ -8,6 +8,7 @@ mod server;
 mod source;
 mod suffix;
 mod template;
+mod version;
 
 use std::time::Duration;
 
@@ -19,9 +20,11 @@ use vivat_engine::{
 };
 use vivat_mapreduce::{Attempt, ProgramError};
 use vivat_shared::attempt::InputOrigin;
+use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::EACH_PROGRAM;
 use vivat_shared::dataset::is_contained;
-use vivat_shared::job::InputFormat;
+use vivat_shared::job::{InputFormat, StepSpec};
+use vivat_shared::task_settings::names_results;
 
 use self::exchange::Exchange;
 use self::server::{Lifetime, Server, Servers};
@@ -33,6 +36,7 @@ use super::settings::{Role, Settings};
 use super::{CPU_TIME, FILE_SIZE, MEMORY, NETWORK, OPEN_FILES, SETUP, TIMEOUT, VARIABLES, frames};
 
 pub use self::source::{BatchReader, ReadBatches};
+pub use self::version::add_file_versions;
 
 /// The parameter with the command.
 pub const COMMAND: &str = Role::Each.word();
@@ -101,6 +105,35 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
 #[must_use]
 pub fn uses_out(command: &str) -> bool {
     template::has(command, OUT)
+}
+
+/// Refuses a command that can leave no result. Call it before a result with files is replaced.
+///
+/// # Errors
+///
+/// The step is one of `each` with neither `{out}` nor a name for standard output.
+pub fn check_leaves_results(step: &StepSpec, output: &str) -> Result<(), FailureCause> {
+    let given = |name| step.parameters.get(name).map_or("", String::as_str);
+    let has_results = uses_out(given(COMMAND)) || !given(STDOUT).is_empty() || is_served(step);
+    if step.program != EACH_PROGRAM || !names_results(step) || has_results {
+        return Ok(());
+    }
+    Err(FailureCause::InvalidParameter {
+        program: EACH_PROGRAM.to_owned(),
+        parameter: COMMAND.to_owned(),
+        detail: format!(
+            "it can leave no result, so the one in {output} stays: \
+             let it write into {{out}}, or add --stdout NAME"
+        ),
+    })
+}
+
+/// Returns true if a step's command is the Python module's.
+#[must_use]
+pub fn is_served(step: &StepSpec) -> bool {
+    step.parameters
+        .get("serves")
+        .is_some_and(|form| !form.is_empty())
 }
 
 fn build(parameters: &Parameters) -> Built {
@@ -277,7 +310,7 @@ impl FileProgram for Each {
                 )
             }
         };
-        let mut exchange = Exchange::new(child, &mut results);
+        let mut exchange = Exchange::new(child, task.job_scratch.to_owned(), &mut results);
         exchange.send(frames::INPUT, &head)?;
         let source = self.serves.as_ref().unwrap_or(&Source::Bytes);
         source.read(task, &mut |bytes| exchange.send(frames::DATA, bytes))?;

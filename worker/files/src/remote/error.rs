@@ -237,6 +237,12 @@ impl RemoteError {
     }
 }
 
+impl From<RemoteError> for io::Error {
+    fn from(error: RemoteError) -> Self {
+        Self::other(error)
+    }
+}
+
 impl From<RemoteError> for InputError {
     fn from(error: RemoteError) -> Self {
         match error {

@@ -20,7 +20,7 @@ pub use location::{Location, Scheme, shown};
 pub use object::{ObjectStat, RemoteObject, soon};
 pub use reader::RemoteFile;
 pub use stores::Stores;
-pub use waiting::Waiting;
+pub use waiting::{Waiting, off_runtime};
 pub use web::{check_url, posting_client};
 
 /// Checks a URL that a user typed, and returns it in a form that may be shown and stored.

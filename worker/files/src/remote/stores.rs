@@ -84,6 +84,15 @@ impl Stores {
         }
     }
 
+    /// Returns stores in which this bucket of S3 is in memory.
+    #[cfg(test)]
+    pub(crate) fn in_memory(bucket: &str) -> Self {
+        let (stores, store) = (Self::default(), object_store::memory::InMemory::new());
+        let name = (Scheme::S3, bucket.to_owned());
+        stores.made.lock().insert(name, Store::wrap(store));
+        stores
+    }
+
     /// Returns the networks that the stores may reach.
     pub fn networks(&self) -> &Networks {
         &self.networks

@@ -2,6 +2,7 @@
 
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
+use vivat_shared::cause::FailureCause;
 
 use super::error::{RemoteError, stopped};
 
@@ -32,4 +33,21 @@ impl Waiting {
             }
         })
     }
+}
+
+/// Runs work that calls [`Waiting::wait`], which needs a thread that is not the runtime's.
+///
+/// # Errors
+///
+/// Those of the work, or that it has panicked.
+pub async fn off_runtime<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, FailureCause> + Send + 'static,
+) -> Result<T, FailureCause> {
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || {
+        let _unread = sender.send(work());
+    });
+    receiver.await.map_err(|_| FailureCause::Internal {
+        detail: "listing files panicked".to_owned(),
+    })?
 }

@@ -9,13 +9,10 @@
 mod names;
 mod recipe;
 
-use std::collections::HashMap;
-use std::io::Write;
-
 use serde::{Deserialize, Serialize};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::failed_inputs::FailedInput;
-use vivat_shared::ids::{AttemptId, ClusterId, DatasetId, JobId};
+use vivat_shared::ids::DatasetId;
 
 pub use self::names::is_marker;
 pub use self::names::{JOB_MARKER, MANIFEST, SUCCESS, check_distinct, is_allowed};
@@ -23,8 +20,6 @@ pub use self::recipe::Recipe;
 
 /// What the keys of files and journals begin with until they are committed.
 pub const PENDING: &str = "_pending/";
-
-const JOURNAL_SUFFIX: &str = ".json";
 
 /// What became of one input.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -54,6 +49,18 @@ pub struct Record {
     pub failure: Option<FailedInput>,
 }
 
+impl Record {
+    /// Returns the record of an input of which only its failure is known.
+    pub fn from_failure(number: u32, failure: FailedInput) -> Self {
+        Self {
+            number,
+            input: failure.input.clone(),
+            failure: Some(failure),
+            ..Self::default()
+        }
+    }
+}
+
 /// One result of an input.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ResultFile {
@@ -63,6 +70,9 @@ pub struct ResultFile {
     pub bytes: u64,
     /// The checksum.
     pub crc32c: u32,
+    /// The inode and time of the file that had this checksum, or the entity tag of the object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stamp: Option<String>,
     /// Where it is, unless it is in the result under its name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Source>,
@@ -81,11 +91,28 @@ pub enum Source {
 }
 
 impl ResultFile {
-    /// Returns its key in a store.
-    pub fn key(&self) -> &str {
+    /// Returns the record of an empty file.
+    pub fn new(name: String, at: Source) -> Self {
+        Self {
+            name,
+            bytes: 0,
+            crc32c: 0,
+            stamp: None,
+            at: Some(at),
+        }
+    }
+
+    /// Counts bytes that were appended to it.
+    pub fn add(&mut self, bytes: &[u8]) {
+        self.bytes += bytes.len() as u64;
+        self.crc32c = crc32c::crc32c_append(self.crc32c, bytes);
+    }
+
+    /// Returns its key, if it is pending.
+    pub fn staged_at(&self) -> Option<&str> {
         match &self.at {
-            Some(Source::Pending(key)) => key,
-            Some(Source::Part(_) | Source::Dataset(..)) | None => &self.name,
+            Some(Source::Pending(key)) => Some(key),
+            Some(Source::Part(_) | Source::Dataset(..)) | None => None,
         }
     }
 }
@@ -96,6 +123,9 @@ pub struct Journal {
     /// One record for each input.
     #[serde(default)]
     pub inputs: Vec<Record>,
+    /// No input of the attempt has succeeded. An attempt that writes a part records only failures.
+    #[serde(default)]
+    pub has_no_success: bool,
 }
 
 impl Journal {
@@ -114,6 +144,16 @@ impl Journal {
         self.inputs.iter().flat_map(|record| &record.files)
     }
 
+    /// Like [`Self::files`], to change them.
+    pub fn files_mut(&mut self) -> impl Iterator<Item = &mut ResultFile> {
+        self.inputs.iter_mut().flat_map(|record| &mut record.files)
+    }
+
+    /// Returns true if it has records, and all are of failed inputs.
+    pub fn has_only_failures(&self) -> bool {
+        !self.inputs.is_empty() && self.inputs.iter().all(|record| record.failure.is_some())
+    }
+
     /// Puts the records of several attempts in order, and checks the names of their files.
     pub fn settle(&mut self) -> Result<(), FailureCause> {
         self.inputs.sort_by_key(|record| record.number);
@@ -124,64 +164,4 @@ impl Journal {
                 .map(|file| (file.name.as_str(), record.input.as_str()))
         }))
     }
-}
-
-/// Returns what the keys of a job's pending files begin with.
-pub fn job_key(cluster: ClusterId, job: JobId) -> String {
-    format!("{PENDING}{}-{job}.", &cluster.to_string()[..8])
-}
-
-/// Returns the folder of an attempt's files. Such keys sort by step, task and attempt.
-pub fn attempt_key(cluster: ClusterId, AttemptId { task, number }: AttemptId) -> String {
-    let job = job_key(cluster, task.round.job);
-    format!("{job}{:02}.{:05}-{number:05}", task.round.step, task.index)
-}
-
-/// Returns the key of an attempt's journal.
-pub fn journal_key(cluster: ClusterId, attempt: AttemptId) -> String {
-    attempt_key(cluster, attempt) + JOURNAL_SUFFIX
-}
-
-/// Returns true for the key of a journal.
-pub fn is_journal(key: &str) -> bool {
-    key.starts_with(PENDING) && key.ends_with(JOURNAL_SUFFIX)
-}
-
-/// The size and time of a stored file.
-#[derive(Debug, Clone, Copy)]
-pub struct Stat {
-    /// The size.
-    pub bytes: u64,
-    /// When it was last written.
-    pub modified_ns: i128,
-}
-
-/// Files by their keys.
-pub type Listing = HashMap<String, Stat>;
-
-/// A directory or a prefix of an object store, with its pending files. Keys are relative to it.
-pub trait ResultStore {
-    /// Lists the pending files, and with `with_result` those of the result, too.
-    fn list(&self, with_result: bool) -> Result<Listing, FailureCause>;
-
-    /// Returns the bytes of a file, or none if it does not exist.
-    fn read(&self, key: &str) -> Result<Vec<u8>, FailureCause>;
-
-    /// Begins a pending file.
-    fn create(&self, key: &str) -> Result<Box<dyn PendingFile>, FailureCause>;
-
-    /// Makes `files` durable, and then writes or replaces a journal.
-    fn write_journal(&self, key: &str, json: &[u8], files: &[String]) -> Result<(), FailureCause>;
-
-    /// Deletes all pending files.
-    fn clear_pending(&self) -> Result<(), FailureCause>;
-
-    /// Converts the error of a pending file.
-    fn write_cause(&self, error: &std::io::Error) -> FailureCause;
-}
-
-/// A file that is being written.
-pub trait PendingFile: Write {
-    /// Ends the file after its last byte.
-    fn complete(self: Box<Self>) -> std::io::Result<()>;
 }

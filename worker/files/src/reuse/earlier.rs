@@ -1,13 +1,13 @@
 //! Decides which inputs must run. When in doubt, an input runs again.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::DatasetId;
 
 use super::Input;
-use crate::results::{Journal, Recipe, Record, ResultFile, ResultStore, Source, is_journal};
-use crate::sink::objects::MARKERS;
+use crate::output::{Contents, Output};
+use crate::results::{Journal, MANIFEST, Recipe, Record, Source};
 
 /// Why an input runs, or does not. Of several earlier records, the first reason here counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,100 +30,148 @@ pub enum Reason {
     Gone,
 }
 
-/// The records of earlier runs by input, each with whether all of its files are still there.
+/// The records of earlier runs.
 #[derive(Debug, Default)]
-pub struct Earlier(HashMap<String, Vec<(Record, bool)>>);
+pub struct Earlier {
+    /// The records of each input, each with whether its files may be kept.
+    records: HashMap<String, Vec<(Record, bool)>>,
+    /// Where their files are. Those of a dataset cannot change.
+    output: Option<(Output, Contents)>,
+    /// The names of the result's files, by the names of their inputs.
+    results: HashMap<String, Vec<String>>,
+    /// The names of the result's files that no input of this job has taken over yet.
+    unclaimed: HashSet<String>,
+}
 
 impl Earlier {
-    /// Reads the manifest and all journals. `may_keep` says by their keys whose files may be kept.
-    pub fn from_store(
-        store: &dyn ResultStore,
+    /// Takes the manifest's records, and reads all journals. `may_keep` says by their keys whose
+    /// files may be kept.
+    pub fn from_output(
+        output: &Output,
+        mut contents: Contents,
         may_keep: impl Fn(&str) -> bool,
     ) -> Result<Self, FailureCause> {
-        let [manifest, success] = MARKERS;
-        let (listing, mut earlier) = (store.list(may_keep(manifest))?, Self::default());
-        let journals = listing
-            .keys()
-            .map(String::as_str)
-            .filter(|key| is_journal(key));
-        for key in [manifest].into_iter().chain(journals) {
-            // A file that is newer than what vouches for it was edited.
-            let sealed = listing.get(if key == manifest { success } else { key });
-            let sealed = sealed.filter(|_| may_keep(key));
-            let is_whole = |file: &ResultFile| {
-                let both = listing.get(file.key()).zip(sealed);
-                both.is_some_and(|(it, sealed)| {
-                    it.bytes == file.bytes && it.modified_ns <= sealed.modified_ns
-                })
-            };
-            for record in Journal::decode(&store.read(key)?).inputs {
-                let is_whole = sealed.is_some() && record.files.iter().all(is_whole);
-                earlier.add(record, is_whole);
+        let mut earlier = Self::default();
+        if let Some(result) = contents.result.take() {
+            earlier.add_result(result.inputs, may_keep(MANIFEST));
+        }
+        for key in contents.journals() {
+            for record in output.read_journal(key)?.inputs {
+                // Only the manifest can say that a file in the output is not the user's.
+                if record.files.iter().all(|file| file.at.is_some()) {
+                    earlier.add(record, may_keep(key));
+                }
             }
         }
+        earlier.output = Some((output.clone(), contents));
         Ok(earlier)
     }
 
     /// Reads the manifest of a dataset, whose files follow one another in its order.
     pub fn from_dataset(dataset: DatasetId, manifest: &[u8]) -> Self {
-        let (mut earlier, mut start) = (Self::default(), 0_u64);
-        for mut record in Journal::decode(manifest).inputs {
-            for file in &mut record.files {
-                file.at = Some(Source::Dataset(dataset, start));
-                start = start.saturating_add(file.bytes);
-            }
-            earlier.add(record, true);
+        let (mut journal, mut start) = (Journal::decode(manifest), 0_u64);
+        for file in journal.files_mut() {
+            file.at = Some(Source::Dataset(dataset, start));
+            start = start.saturating_add(file.bytes);
         }
+        let mut earlier = Self::default();
+        earlier.add_result(journal.inputs, true);
         earlier
     }
 
-    fn add(&mut self, record: Record, is_whole: bool) {
-        let records = self.0.entry(record.input.clone());
-        records
+    fn add_result(&mut self, records: Vec<Record>, may_keep: bool) {
+        self.records.reserve(records.len());
+        self.results.reserve(records.len());
+        self.unclaimed.reserve(records.len());
+        for record in records {
+            let names = record.files.iter().map(|file| file.name.clone());
+            self.unclaimed.extend(names.clone());
+            self.results
+                .entry(record.name.clone())
+                .or_default()
+                .extend(names);
+            self.add(record, may_keep);
+        }
+    }
+
+    fn add(&mut self, record: Record, may_keep: bool) {
+        self.records
+            .entry(record.input.clone())
             .or_insert_with(|| Vec::with_capacity(1))
-            .push((record, is_whole));
+            .push((record, may_keep));
     }
 
     /// Takes the record of an input whose results are up to date, or says why it must run.
     pub fn take(&mut self, input: &Input, recipe: &Recipe) -> Result<Record, Reason> {
-        let records = self.0.remove(&input.file.display).into_iter().flatten();
-        let judged = records.map(|(it, is_whole)| (judge(&it, is_whole, input, recipe), it));
-        match judged.min_by_key(|(reason, _)| *reason) {
-            Some((Reason::UpToDate, record)) => Ok(Record {
-                stamp: input.stamp.clone(),
-                ..record
-            }),
-            Some((reason, _)) => Err(reason),
-            None => Err(Reason::New),
+        let mut reason = Reason::New;
+        for (mut record, may_keep) in self.records.remove(&input.file.display).unwrap_or_default() {
+            reason = reason.min(self.judge(&mut record, may_keep, input, recipe));
+            if reason == Reason::UpToDate {
+                for file in &record.files {
+                    self.unclaimed.remove(&file.name);
+                }
+                record.stamp.clone_from(&input.stamp);
+                return Ok(record);
+            }
         }
+        Err(reason)
+    }
+
+    /// Returns the earlier results that are dropped unless this input makes them again. `expected`
+    /// is the name of a result that it will make.
+    pub fn claim(&mut self, input: &Input, expected: Option<String>) -> Vec<String> {
+        let names = self
+            .results
+            .remove(&input.name)
+            .into_iter()
+            .flatten()
+            .chain(expected);
+        names.filter(|name| self.unclaimed.remove(name)).collect()
+    }
+
+    /// Returns how many earlier results were neither kept nor claimed.
+    pub fn dropped(&self) -> u64 {
+        self.unclaimed.len() as u64
     }
 
     /// Returns how many inputs were not taken.
     pub fn left(&self) -> u64 {
-        self.0.len() as u64
+        self.records.len() as u64
+    }
+
+    fn judge(&self, record: &mut Record, may_keep: bool, input: &Input, recipe: &Recipe) -> Reason {
+        let was = (&record.name, record.bytes, &record.version);
+        let is_same = was == (&input.name, input.file.bytes, &input.version);
+        if record.failure.is_some() {
+            Reason::Failed
+        } else if input.version.is_empty() || !is_same {
+            Reason::Changed
+        } else if record.made_with.command != recipe.command {
+            Reason::CommandChanged
+        } else if record.made_with.side_files != recipe.side_files {
+            Reason::SideFilesChanged
+        } else if !may_keep || !self.has_results(record) {
+            Reason::ResultChanged
+        } else if has_same_bytes(record, input) {
+            Reason::UpToDate
+        } else {
+            Reason::Changed
+        }
+    }
+
+    fn has_results(&self, record: &mut Record) -> bool {
+        let Some((output, contents)) = &self.output else {
+            return true;
+        };
+        record
+            .files
+            .iter_mut()
+            .all(|file| output.is_intact(contents, file))
     }
 }
 
-fn judge(record: &Record, is_whole: bool, input: &Input, recipe: &Recipe) -> Reason {
-    let was = (&record.name, record.bytes, &record.version);
-    // A new link or mode changes the stamp, too, so the bytes decide then.
-    let has_same_bytes = || {
-        record.stamp == input.stamp
-            || record.xxh3.is_some() && record.xxh3 == Recipe::hash_of(&input.file.path)
-    };
-    if record.failure.is_some() {
-        Reason::Failed
-    } else if input.version.is_empty() || was != (&input.name, input.file.bytes, &input.version) {
-        Reason::Changed
-    } else if record.made_with.command != recipe.command {
-        Reason::CommandChanged
-    } else if record.made_with.side_files != recipe.side_files {
-        Reason::SideFilesChanged
-    } else if !is_whole {
-        Reason::ResultChanged
-    } else if has_same_bytes() {
-        Reason::UpToDate
-    } else {
-        Reason::Changed
-    }
+/// A new link or mode changes the stamp, too, so the bytes decide then.
+fn has_same_bytes(record: &Record, input: &Input) -> bool {
+    record.stamp == input.stamp
+        || record.xxh3.is_some() && record.xxh3 == Recipe::hash_of(&input.file.path)
 }

@@ -1,6 +1,7 @@
 //! The names and versions of the inputs of a program that takes whole files.
 
 use std::collections::HashSet;
+use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -10,6 +11,7 @@ use vivat_shared::dataset::is_contained;
 use vivat_shared::job::{InputPattern, OutputLocation};
 
 use crate::datasets::PlannedFile;
+use crate::results::{Recipe, Record};
 use crate::source::above_glob;
 
 /// An input, as the plan has found it.
@@ -34,6 +36,27 @@ impl Input {
             version: String::new(),
             stamp: None,
         }
+    }
+
+    /// Returns a record of this input, without results.
+    pub fn record(&self, number: u32, recipe: &Recipe) -> Record {
+        Record {
+            number,
+            input: self.file.display.clone(),
+            name: self.name.clone(),
+            bytes: self.file.bytes,
+            version: self.version.clone(),
+            stamp: self.stamp.clone(),
+            made_with: recipe.clone(),
+            ..Record::default()
+        }
+    }
+
+    /// Returns the hash of the bytes that a task has just read. Returns `None` if the file was
+    /// touched since the plan, because the task may have read other bytes then.
+    pub fn hash_as_read(&self) -> Option<String> {
+        let planned = self.stamp.as_ref()?;
+        Recipe::hash_of(&self.file.path).filter(|_| stamp_at(&self.file.path) == *planned)
     }
 
     /// Returns its folder with the slash, and the last part of its name.
@@ -62,6 +85,13 @@ pub fn relative_name<'f>(typed: &str, file: &'f str) -> &'f str {
     below.filter(|name| is_contained(name)).unwrap_or_else(last)
 }
 
+/// Returns true if a pattern has matched a file in the job's own output unasked. Whoever names
+/// the output itself as an input means it.
+#[must_use]
+pub fn is_own_result(file: &InputFile, pattern: &InputPattern, output: &Path) -> bool {
+    Path::new(&file.path).starts_with(output) && !Path::new(&pattern.path).starts_with(output)
+}
+
 /// Names the files of each pattern. Leaves out repeated files, and those of the output itself.
 pub fn named_inputs(
     listed: impl IntoIterator<Item = (InputPattern, Vec<PlannedFile>)>,
@@ -75,20 +105,26 @@ pub fn named_inputs(
     };
     let (mut inputs, mut seen) = (Vec::new(), HashSet::new());
     for (pattern, files) in listed {
-        // Whoever names the result itself as an input means it.
-        let output = output
-            .as_ref()
-            .filter(|it| !Path::new(&pattern.path).starts_with(it));
-        for PlannedFile { file, blocks, .. } in files {
-            let is_result = output.is_some_and(|it| Path::new(&file.path).starts_with(it));
+        for PlannedFile {
+            file,
+            blocks,
+            stamp,
+            ..
+        } in files
+        {
+            let is_result = output
+                .as_ref()
+                .is_some_and(|output| is_own_result(&file, &pattern, output));
             if is_result || !seen.insert(file.path.clone()) {
                 continue;
             }
             let name = relative_name(&pattern.display, &file.display).to_owned();
             let (name, version, stamp) = match &file.origin {
-                InputOrigin::FileSystem { modified_ns } => {
-                    (name, modified_ns.to_string(), Some(stamp(&file.path)))
-                }
+                InputOrigin::FileSystem { modified_ns } => (
+                    name,
+                    modified_ns.to_string(),
+                    stamp.or_else(|| Some(stamp_at(&file.path))),
+                ),
                 InputOrigin::Remote { version } => (name, version.clone(), None),
                 InputOrigin::Dataset { .. } => {
                     (blocks.name, format!("{:08x}", blocks.crc32c), None)
@@ -105,11 +141,17 @@ pub fn named_inputs(
     inputs
 }
 
-fn stamp(path: &str) -> String {
-    let found = std::fs::metadata(path);
-    found.map_or(String::new(), |it| {
-        format!("{}:{}.{}", it.ino(), it.ctime(), it.ctime_nsec())
-    })
+/// Returns the [stamp](Input::stamp) of a local input.
+#[must_use]
+pub fn input_stamp(file: &Metadata) -> String {
+    format!("{}:{}.{}", file.ino(), file.ctime(), file.ctime_nsec())
+}
+
+fn stamp_at(path: &str) -> String {
+    fs::metadata(path)
+        .as_ref()
+        .map(input_stamp)
+        .unwrap_or_default()
 }
 
 #[cfg(test)]

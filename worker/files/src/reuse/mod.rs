@@ -7,5 +7,5 @@ mod preview;
 pub use earlier::Earlier;
 pub use earlier::Reason;
 pub use inputs::relative_name;
-pub use inputs::{Input, named_inputs};
+pub use inputs::{Input, input_stamp, is_own_result, named_inputs};
 pub use preview::preview_reuse;

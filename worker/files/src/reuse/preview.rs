@@ -1,19 +1,17 @@
 //! Says what `--reuse` would run, without a job.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use tokio::task::spawn_blocking;
 use vivat_client::LeaderClient;
 use vivat_engine::Executable;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::ids::{ClusterId, DatasetId, JobId};
-use vivat_shared::job::{JobSpec, OutputLocation};
+use vivat_shared::ids::DatasetId;
+use vivat_shared::job::JobSpec;
 
 use super::{Earlier, Reason, named_inputs};
+use crate::output::{Layout, Output, Owner};
+use crate::remote::{Stores, off_runtime};
 use crate::results::Recipe;
-use crate::sink::OutputPaths;
-use crate::sink::objects::{ObjectOutput, Owner};
 use crate::source::{files_of, waiting};
 
 /// Counts the inputs of a job by the reason why they would run, or would not. `program` is that of
@@ -37,23 +35,21 @@ pub async fn preview_reuse(
         earlier =
             Earlier::from_dataset(dataset, &crate::datasets::manifest(leader, dataset).await?);
     }
-    let (waiting, cluster, job) = (waiting(), ClusterId(0), JobId(0));
+    let output = Output::new(
+        &spec.output,
+        Owner::NOBODY,
+        Layout::Files,
+        &Stores::default(),
+        waiting(),
+    )?;
     let count = move || {
         let mut counts = BTreeMap::new();
         let (Some(step), Some(program)) = (spec.steps.first(), program.as_per_file()) else {
             return Ok(counts);
         };
-        let mut earlier = match &spec.output {
-            OutputLocation::Directory { .. } => {
-                Earlier::from_store(&OutputPaths::new(&spec.output, cluster, job)?, |_| true)?
-            }
-            OutputLocation::Objects { url } => {
-                let output =
-                    ObjectOutput::new(&Arc::default(), url, Owner { cluster, job }, waiting);
-                Earlier::from_store(&output?, |_| true)?
-            }
-            OutputLocation::Dataset { .. } => earlier,
-        };
+        if let Some(output) = output {
+            earlier = Earlier::from_output(&output, output.contents()?, |_| true)?;
+        }
         let side_files = spec.side_files.iter();
         let side_files = side_files.map(|it| (it.name.clone(), it.location.path.clone().into()));
         let recipe = Recipe::new(step, program, &side_files.collect())?;
@@ -66,11 +62,5 @@ pub async fn preview_reuse(
         counts.insert(Reason::Gone, earlier.left());
         Ok(counts)
     };
-    // Stores can be waited for only on a thread that is not the runtime's.
-    let counted = spawn_blocking(|| std::thread::spawn(count).join().ok()).await;
-    let detail = "reading the earlier result panicked".to_owned();
-    counted
-        .ok()
-        .flatten()
-        .ok_or(FailureCause::Internal { detail })?
+    off_runtime(count).await
 }

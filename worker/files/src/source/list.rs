@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use vivat_engine::LocalFiles;
+use vivat_engine::disk::is_of_the_machine;
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::files::GLOB_CHARACTERS;
@@ -43,20 +44,73 @@ pub fn list(
     stopped: &dyn Fn() -> bool,
 ) -> Result<Vec<InputFile>, FailureCause> {
     let mut files = Vec::new();
+    for_each_file(patterns, stopped, |_, found| {
+        let mut file = found?.file;
+        add_sample(&mut file, None)?;
+        files.push(file);
+        Ok(())
+    })?;
+    Ok(files)
+}
+
+/// A file that a pattern has matched. It has not been opened, so it has no sample.
+#[derive(Debug)]
+pub struct FoundFile {
+    /// Its name, size and time.
+    pub file: InputFile,
+    /// The last part of its path is a link.
+    pub is_link: bool,
+    /// What the file system has said of it.
+    pub metadata: fs::Metadata,
+}
+
+/// Passes each name that [`list`] would return to `take`, with the file or the reason why it is no
+/// input.
+///
+/// # Errors
+///
+/// Those of `take`, and the cause for a pattern that matches nothing.
+pub fn for_each_file(
+    patterns: &[InputPattern],
+    stopped: &dyn Fn() -> bool,
+    mut take: impl FnMut(&str, Result<FoundFile, FailureCause>) -> Result<(), FailureCause>,
+) -> Result<(), FailureCause> {
+    let mut count = 0;
     for pattern in patterns {
         for found in expand(pattern, stopped)? {
             if stopped() {
-                return Ok(files);
+                return Ok(());
             }
-            files.push(look_at(found)?);
-            if files.len() > INPUT_FILES_MAX as usize {
+            take(&found.display, look_at(&found))?;
+            count += 1;
+            if count > INPUT_FILES_MAX {
                 return Err(FailureCause::PlanTooLarge {
                     detail: format!("more than {INPUT_FILES_MAX} input files"),
                 });
             }
         }
     }
-    Ok(files)
+    Ok(())
+}
+
+/// Reads the sample of a local file, from `open` if the caller has opened it. It renews size and
+/// time, so that all three describe the same content.
+///
+/// # Errors
+///
+/// The file cannot be read.
+pub fn add_sample(file: &mut InputFile, open: Option<File>) -> Result<(), FailureCause> {
+    let sampled = open
+        .map_or_else(|| File::open(&file.path), Ok)
+        .and_then(|open| {
+            let metadata = open.metadata()?;
+            Ok(InputFile {
+                sample: Some(LocalFiles::sample(&open, metadata.len())?),
+                ..LocalFiles::planned(&file.path, &metadata, file.display.clone())
+            })
+        });
+    *file = sampled.map_err(|error| unreadable(file.display.clone(), &error))?;
+    Ok(())
 }
 
 /// Removes empty files from a list of CSV files, because they have no records and no header. If all
@@ -84,11 +138,8 @@ fn expand(
     match fs::metadata(&path) {
         Ok(metadata) if metadata.is_dir() => return below(pattern, stopped),
         Ok(_) => return Ok(vec![MatchedPath { path, display }]),
-        Err(error) if is_absent(&error) && fs::symlink_metadata(&path).is_err() => {}
-        Err(error) if is_absent(&error) => {
-            let path = format!("{display}: a link to a file that does not exist");
-            return Err(FailureCause::InputNotFound { path });
-        }
+        Err(_) if path.is_symlink() => return Ok(vec![MatchedPath { path, display }]),
+        Err(error) if is_absent(&error) => {}
         Err(error) => return Err(unreadable(display, &error)),
     }
     let glob = Glob::from_pattern(pattern).ok_or_else(|| FailureCause::InputNotFound {
@@ -237,20 +288,28 @@ fn split_at_glob(path: &str) -> Option<(&str, &str)> {
     Some(path.split_at(start))
 }
 
-fn look_at(found: MatchedPath) -> Result<InputFile, FailureCause> {
-    let MatchedPath { path, display } = found;
+fn look_at(found: &MatchedPath) -> Result<FoundFile, FailureCause> {
+    let (path, display) = (&found.path, found.display.clone());
     let invalid = |display: String, detail: &str| FailureCause::InvalidInput {
         path: display,
         detail: detail.to_owned(),
     };
-    let metadata = match fs::metadata(&path) {
+    let own = fs::symlink_metadata(path);
+    let is_link = own.as_ref().is_ok_and(fs::Metadata::is_symlink);
+    let followed = if is_link { fs::metadata(path) } else { own };
+    let metadata = match followed {
         Ok(metadata) => metadata,
+        Err(error) if is_absent(&error) && is_link => {
+            let path = format!("{display}: a link to a file that does not exist");
+            return Err(FailureCause::InputNotFound { path });
+        }
         Err(error) if is_absent(&error) => {
             return Err(FailureCause::InputNotFound { path: display });
         }
         Err(error) => return Err(unreadable(display, &error)),
     };
     if metadata.is_dir() {
+        fs::read_dir(path).map_err(|error| unreadable(display.clone(), &error))?;
         return Err(FailureCause::InputIsDirectory { path: display });
     }
     // Checked before the file is opened, because opening a pipe waits for its writer.
@@ -264,10 +323,12 @@ fn look_at(found: MatchedPath) -> Result<InputFile, FailureCause> {
         let detail = format!("the path is longer than {PATH_BYTES_MAX} bytes");
         return Err(invalid(display, &detail));
     }
-    if let Err(error) = File::open(&path) {
-        return Err(unreadable(display, &error));
-    }
-    Ok(LocalFiles::planned(text, &metadata, display))
+    let file = LocalFiles::planned(text, &metadata, display);
+    Ok(FoundFile {
+        file,
+        is_link,
+        metadata,
+    })
 }
 
 pub(super) fn is_absent(error: &io::Error) -> bool {
@@ -277,9 +338,11 @@ pub(super) fn is_absent(error: &io::Error) -> bool {
     )
 }
 
-fn unreadable(display: String, error: &io::Error) -> FailureCause {
-    FailureCause::InputUnreadable {
-        path: display,
-        detail: error.to_string(),
+fn unreadable(path: String, error: &io::Error) -> FailureCause {
+    let detail = error.to_string();
+    if is_of_the_machine(error) {
+        FailureCause::InputUnreachable { path, detail }
+    } else {
+        FailureCause::InputUnreadable { path, detail }
     }
 }

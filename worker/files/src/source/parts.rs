@@ -9,8 +9,8 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::limits::CSV_HEADER_BYTES_MAX;
 use vivat_shared::reading::{Reading, TableFormat};
 
+use crate::output::objects;
 use crate::rules::Rules;
-use crate::sink::objects;
 
 const FIRST: &str = "part-00000";
 

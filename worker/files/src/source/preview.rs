@@ -3,7 +3,6 @@
 //! It lists and splits files with the code of a plan attempt, but on the client's machine and with
 //! the credentials of its environment. Nothing is stored.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use tokio::task::spawn_blocking;
@@ -20,7 +19,7 @@ use super::splits::{CutOptions, PlanWriter, csv_file, divided};
 use super::{list, urls};
 use crate::datasets::PlannedFile;
 use crate::remote::Stores;
-use crate::sink::is_whole_output;
+use crate::remote::off_runtime;
 use serde::Serialize;
 use vivat_shared::reading::{Reading, TableFormat};
 
@@ -113,14 +112,8 @@ async fn files_outside_the_cluster(
         let planned = listed.into_iter().map(PlannedFile::from_file);
         return Ok(planned.collect());
     }
-    let (told, listed) = tokio::sync::oneshot::channel();
     let waiting = urls::waiting();
-    // Waiting for a URL needs a thread outside the runtime.
-    std::thread::spawn(move || {
-        let stores = Arc::new(Stores::default());
-        let _unread = told.send(list_remote(&stores, &pattern, &waiting));
-    });
-    listed.await.unwrap_or_else(|_| Err(panicked()))
+    off_runtime(move || list_remote(&Arc::new(Stores::default()), &pattern, &waiting)).await
 }
 
 /// Divides all files together, because a split may cover files of several patterns: a shell makes
@@ -199,26 +192,5 @@ fn added_up(files: impl Iterator<Item = (u64, u32)>) -> Preview {
 fn panicked() -> FailureCause {
     FailureCause::Internal {
         detail: "listing the input panicked".to_owned(),
-    }
-}
-
-/// What is at the path of a job's output.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ExistingOutput {
-    /// Nothing.
-    Free,
-    /// The whole output of a job: `--overwrite` replaces it.
-    Output,
-    /// Something that no job replaces.
-    Other,
-}
-
-/// Returns what is at a path of this machine.
-#[must_use]
-pub fn existing_output(path: &Path) -> ExistingOutput {
-    match std::fs::symlink_metadata(path) {
-        Err(_) => ExistingOutput::Free,
-        Ok(_) if is_whole_output(path) => ExistingOutput::Output,
-        Ok(_) => ExistingOutput::Other,
     }
 }

@@ -5,6 +5,7 @@
 //! an output without its `_SUCCESS` marker is refused. Otherwise objects whose names begin with `_`
 //! are skipped unless the pattern asks for them, because programs use such names for markers.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -17,13 +18,15 @@ use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::job::InputPattern;
 use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
 
+use super::hidden::is_hidden;
 use super::pattern::Pattern;
 use crate::datasets::PlannedFile;
+use crate::output::objects;
 use crate::remote::{
     Location, ObjectStat, RemoteError, RemoteFile, RemoteObject, Scheme, Stores, Waiting,
     retry_for, shown,
 };
-use crate::sink::objects;
+use crate::results::{MANIFEST, SUCCESS};
 
 /// Opens the files that [`list_remote`] found.
 #[derive(Debug)]
@@ -62,6 +65,16 @@ pub fn list_remote(
     pattern: &InputPattern,
     waiting: &Waiting,
 ) -> Result<Vec<PlannedFile>, FailureCause> {
+    Ok(list_remote_and_hidden(stores, pattern, waiting)?.0)
+}
+
+/// Like [`list_remote`], but also returns how many objects were left out for a `_`.
+pub fn list_remote_and_hidden(
+    stores: &Arc<Stores>,
+    pattern: &InputPattern,
+    waiting: &Waiting,
+) -> Result<(Vec<PlannedFile>, u64), FailureCause> {
+    let hidden = Cell::new(0);
     let display = shown(&pattern.display);
     let listed = Location::parse(&pattern.path)
         .map_err(|reason| FailureCause::InputUnreadable {
@@ -74,6 +87,7 @@ pub fn list_remote(
                 location,
                 url: &pattern.path,
                 display: &display,
+                hidden: &hidden,
             };
             let listed = waiting.wait(listing.run());
             listed.unwrap_or_else(|error| Err(error.of_input(&display)))
@@ -86,7 +100,7 @@ pub fn list_remote(
             });
         }
     }
-    Ok(listed)
+    Ok((listed, hidden.get()))
 }
 
 /// A URL whose files are being listed.
@@ -96,6 +110,8 @@ struct Listing<'l> {
     url: &'l str,
     /// The URL as the user typed it, without credentials and queries.
     display: &'l str,
+    /// Counts the objects that are left out for a `_`.
+    hidden: &'l Cell<u64>,
 }
 
 impl Listing<'_> {
@@ -128,6 +144,11 @@ impl Listing<'_> {
         }
     }
 
+    fn count_hidden(&self, name: &str) {
+        self.hidden
+            .update(|count| count + u64::from(is_hidden(name)));
+    }
+
     async fn one(&self) -> Result<PlannedFile, RemoteError> {
         let object = self.stores.object(&self.location)?;
         let (found, ranges) = retry_for(|| object.look()).await?;
@@ -141,6 +162,7 @@ impl Listing<'_> {
                 origin: InputOrigin::Remote {
                     version: found.version,
                 },
+                sample: None,
             })
         })
     }
@@ -158,13 +180,16 @@ impl Listing<'_> {
         let listed = self.list(directory, is_deep).await;
         let (found, all) = listed.map_err(|error| error.of_input(self.display))?;
         let matching = found.into_iter().filter(|object| {
-            let is_marker = object
-                .location
-                .filename()
-                .unwrap_or_default()
-                .starts_with('_');
-            let mut patterns = patterns.iter().filter(|it| it.has_markers || !is_marker);
-            patterns.any(|pattern| pattern.matches(object.location.as_ref()))
+            let name = object.location.filename().unwrap_or_default();
+            let matches = |pattern: &&Pattern| pattern.matches(object.location.as_ref());
+            let matching: Vec<&Pattern> = patterns.iter().filter(matches).collect();
+            let is_taken = matching
+                .iter()
+                .any(|pattern| pattern.has_markers || !name.starts_with('_'));
+            if !is_taken && !matching.is_empty() {
+                self.count_hidden(name);
+            }
+            is_taken
         });
         self.parts_only(matching.collect(), &all).await
     }
@@ -176,7 +201,10 @@ impl Listing<'_> {
         let depth = Path::from(directory).parts().count();
         let is_data = |object: &ObjectMeta| {
             let mut parts = object.location.parts().skip(depth);
-            !parts.any(|part| part.as_ref().starts_with(['_', '.']))
+            let left_out = parts.find(|part| part.as_ref().starts_with(['_', '.']));
+            left_out
+                .inspect(|name| self.count_hidden(name.as_ref()))
+                .is_none()
         };
         let matching = found.into_iter().filter(is_data);
         self.parts_only(matching.collect(), &all).await
@@ -247,7 +275,7 @@ impl Listing<'_> {
 
     /// Returns the names that the manifest of a directory lists.
     async fn named(&self, directory: &str, all: &Keys) -> Result<Vec<String>, FailureCause> {
-        let [manifest, success] = objects::MARKERS.map(|name| format!("{directory}{name}"));
+        let [manifest, success] = [MANIFEST, SUCCESS].map(|name| format!("{directory}{name}"));
         let invalid = |detail: &str| FailureCause::InvalidInput {
             path: self.display.to_owned(),
             detail: format!("{directory}: {detail}"),
@@ -279,6 +307,7 @@ impl Listing<'_> {
             origin: InputOrigin::Remote {
                 version: found.version,
             },
+            sample: None,
         })
     }
 }

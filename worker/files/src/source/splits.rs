@@ -247,6 +247,7 @@ impl PlanWriter {
             cuts,
             is_whole,
             blocks: _,
+            stamp: _,
         } = planned;
         let step = match is_whole {
             true => file.bytes.max(1),

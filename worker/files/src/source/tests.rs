@@ -143,7 +143,7 @@ fn links_are_followed_and_those_that_lead_back_are_not() {
     symlink(at("nowhere"), at("data/dead")).unwrap();
     assert!(matches!(
         displays(&[typed(temp.path(), "data")]),
-        Err(FailureCause::InputNotFound { path }) if path == "data/dead"
+        Err(FailureCause::InputNotFound { path }) if path.starts_with("data/dead: a link")
     ));
 }
 
@@ -191,6 +191,7 @@ fn file(name: &str, bytes: u64) -> InputFile {
         origin: InputOrigin::FileSystem {
             modified_ns: i64::MIN,
         },
+        sample: None,
     }
 }
 

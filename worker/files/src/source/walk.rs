@@ -24,7 +24,7 @@ pub(super) struct Walk<'w> {
     pub(super) leaves_markers: bool,
     /// Device and inode of the directories above the current one.
     above: Vec<(u64, u64)>,
-    /// The matches that are not directories.
+    /// The matches that are not directories, and the directories that cannot be listed.
     pub(super) found: Vec<PathBuf>,
     /// The pattern has matched directories.
     pub(super) has_directories: bool,
@@ -55,7 +55,7 @@ impl<'w> Walk<'w> {
             for name in names {
                 let path = directory.join(name);
                 if fs::symlink_metadata(&path).is_ok() {
-                    self.visit(path, name, reached)?;
+                    self.visit(path, name, false, reached)?;
                 }
             }
             return Ok(());
@@ -64,6 +64,13 @@ impl<'w> Walk<'w> {
         let entries = match fs::read_dir(directory) {
             Ok(entries) => entries,
             Err(error) if is_absent(&error) => return Ok(()),
+            // It is reported like a file that cannot be read, so that a job can go on without it.
+            Err(error)
+                if error.kind() == io::ErrorKind::PermissionDenied && self.above.len() > 1 =>
+            {
+                self.found.push(directory.to_owned());
+                return Ok(());
+            }
             Err(error) => return Err(fail(error)),
         };
         for entry in entries {
@@ -71,12 +78,20 @@ impl<'w> Walk<'w> {
             // Invalid UTF-8 bytes match like ordinary characters, so such a name causes an error
             // later instead of being skipped silently.
             let name = entry.file_name();
-            self.visit(entry.path(), &name.to_string_lossy(), reached)?;
+            let is_file = entry.file_type().is_ok_and(|kind| kind.is_file());
+            self.visit(entry.path(), &name.to_string_lossy(), is_file, reached)?;
         }
         Ok(())
     }
 
-    fn visit(&mut self, path: PathBuf, name: &str, reached: &Reached) -> Result<(), Unreadable> {
+    /// `is_file` saves a system call if the directory has told that it is a regular file.
+    fn visit(
+        &mut self,
+        path: PathBuf,
+        name: &str,
+        is_file: bool,
+        reached: &Reached,
+    ) -> Result<(), Unreadable> {
         let next = self.pattern.step(reached, name);
         // Stop just above the file limit, because the caller will refuse the input anyway.
         let is_enough = self.found.len() > INPUT_FILES_MAX as usize || (self.stopped)();
@@ -84,7 +99,11 @@ impl<'w> Walk<'w> {
             return Ok(());
         }
         let may_end = self.pattern.may_end(&next);
-        let metadata = fs::metadata(&path).ok();
+        let metadata = if is_file {
+            None
+        } else {
+            fs::metadata(&path).ok()
+        };
         if let Some(directory) = metadata.as_ref().filter(|it| it.is_dir()) {
             self.has_directories |= may_end;
             return self.enter(&path, directory, &next);

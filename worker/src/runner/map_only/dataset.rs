@@ -8,16 +8,18 @@ use std::sync::Arc;
 
 use vivat_client::data::encode_result;
 use vivat_engine::{EngineError, InputOpener, ReduceReport, TakeBytes, read_stored};
+use vivat_files::output::{Layout, Manifest, PartWriter};
 use vivat_files::results::{Journal, Source};
-use vivat_files::sink::{Manifest, Origins};
 use vivat_shared::attempt::{Counters, InputFile, InputOrigin};
+use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::DatasetFile;
 use vivat_shared::ids::DatasetId;
+use vivat_shared::job::OutputLocation;
 use vivat_shared::stage::{StageInput, StageSpec};
 
 use super::unreadable;
-use super::writer::PartWriter;
 use crate::held::Grant;
+use crate::runner::output::owner;
 use crate::runner::{Fault, Runner};
 
 /// Each task reads all journals, so more would not be faster.
@@ -51,6 +53,10 @@ impl Runner {
         tasks: u32,
     ) -> Result<Result<ReduceReport, EngineError>, Fault> {
         let journal = self.read_journals(grant, parts)?;
+        if journal.has_only_failures() && self.replaces_dataset_files(grant)? {
+            let place = grant.spec.output.display(grant.attempt.job());
+            return Err(FailureCause::all_inputs_failed(&place).into());
+        }
         let (task, copiers) = (grant.attempt.task.index, tasks - 1);
         let written = match task < copiers {
             true => copy_share(
@@ -70,6 +76,18 @@ impl Runner {
             Err(error @ EngineError::Output { .. }) => Ok(Err(error)),
             Err(error) => Err(self.stage_fault(grant, error)),
         }
+    }
+
+    /// Returns true if the job's result would replace a dataset that has files.
+    pub(super) fn replaces_dataset_files(&self, grant: &Grant) -> Result<bool, Fault> {
+        let OutputLocation::Dataset { name: Some(name) } = &grant.spec.output else {
+            return Ok(false);
+        };
+        let asking = vivat_files::datasets::has_files(&self.leader, name);
+        Ok(self
+            .blocks
+            .wait(asking, &grant.stopped)
+            .ok_or(Fault::Stopped)??)
     }
 
     fn read_journals(&self, grant: &Arc<Grant>, dataset: DatasetId) -> Result<Journal, Fault> {
@@ -131,6 +149,7 @@ impl Run {
             bytes,
             origin,
             header: Vec::new(),
+            sample: None,
         };
         read_stored(&file, opener, take)
     }
@@ -169,18 +188,15 @@ fn copy_share(
     runs.iter().try_for_each(|run| run.read(opener, &mut write))
 }
 
-fn write_list(part: &mut PartWriter<'_>, journal: Journal, grant: &Grant) -> io::Result<()> {
+fn write_list(part: &mut PartWriter<'_>, mut journal: Journal, grant: &Grant) -> io::Result<()> {
     let files = journal.files().map(|it| DatasetFile {
         name: it.name.clone(),
         bytes: it.bytes,
         crc32c: it.crc32c,
     });
     let files: Vec<_> = files.collect();
-    let origins = Origins {
-        spec: Some(grant.spec.clone()),
-        journal,
-    };
-    let manifest = Manifest::new(grant.cluster, grant.attempt.job(), &[], "");
+    journal.files_mut().for_each(|file| file.at = None);
+    let manifest = Manifest::new(owner(grant), &Layout::Files, journal, Some(&grant.spec));
     part.sums.records = files.len() as u64;
-    part.write_all(&encode_result(&files, manifest.to_json_with(&origins)?))
+    part.write_all(&encode_result(&files, manifest.to_json()))
 }

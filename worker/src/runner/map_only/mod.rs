@@ -1,26 +1,28 @@
 //! Steps without a shuffle. Such a step is one stage, whose tasks run the program over one input
 //! after another. Masters know the tasks, and nothing of the inputs.
 //!
-//! `plan` divides the inputs that must run. `task` runs them and decides what a failure means;
-//! `writer` takes their results. `commit` and `dataset` make one result of those.
+//! `reuse` finds the inputs that must run, and `plan` divides them. `task` runs them and decides
+//! what a failure means; `writer` takes their results. The job's commit, or `dataset`, makes one
+//! result of those.
 
-mod commit;
 mod dataset;
 mod plan;
 mod records;
+mod reuse;
 mod task;
 mod writer;
 
+use std::collections::HashSet;
+
 use serde::{Deserialize, Serialize};
-use vivat_files::results::{Recipe, ResultStore};
+use vivat_files::results::{Recipe, ResultFile};
 use vivat_files::reuse::Input;
 use vivat_shared::attempt::SplitRange;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::job::{OutputLocation, StepSpec};
+use vivat_shared::job::StepSpec;
 use vivat_shared::task_settings::{self, KEEP_GOING, names_results};
 
-use super::{Fault, Runner};
-use crate::held::Grant;
+use super::Fault;
 
 /// What the plan hands to every task. Each list is compressed apart, so a task unpacks only its
 /// own.
@@ -31,7 +33,7 @@ struct Plan<'t> {
     table: &'t [u8],
     /// How many splits all items have.
     splits: u32,
-    /// The journal of the inputs that need not run. The first task continues it.
+    /// The journal of the inputs that need not run, or cannot. The first task continues it.
     reused: &'t [u8],
     /// The items of each task.
     #[serde(borrow)]
@@ -47,9 +49,50 @@ struct Item {
     splits: Vec<(u32, SplitRange)>,
     /// It is among the first inputs that have not failed before.
     is_among_first: bool,
+    /// The files of the earlier result that are dropped, unless it makes them again.
+    #[serde(skip)]
+    earlier_results: Vec<String>,
 }
 
 impl Item {
+    fn new(number: u32, input: Input, splits: Vec<(u32, SplitRange)>) -> Self {
+        Self {
+            number,
+            input,
+            splits,
+            is_among_first: false,
+            earlier_results: Vec::new(),
+        }
+    }
+
+    /// Encodes a task's items. What they gained after release 0.3.0 follows them, where older
+    /// workers ignore it.
+    fn encode_all(items: &[Self]) -> postcard::Result<Vec<u8>> {
+        let added = items
+            .iter()
+            .map(|item| (item.input.file.sample, &item.earlier_results));
+        postcard::to_stdvec(&(items, Vec::from_iter(added)))
+    }
+
+    fn decode_all(bytes: &[u8]) -> postcard::Result<Vec<Self>> {
+        let (mut items, rest) = postcard::take_from_bytes::<Vec<Self>>(bytes)?;
+        if !rest.is_empty() {
+            for (item, added) in items.iter_mut().zip(postcard::from_bytes::<Vec<_>>(rest)?) {
+                (item.input.file.sample, item.earlier_results) = added;
+            }
+        }
+        Ok(items)
+    }
+
+    /// Returns how many of its earlier results are not among these.
+    fn dropped(&self, made: &[ResultFile]) -> u64 {
+        let made: HashSet<&String> = made.iter().map(|file| &file.name).collect();
+        self.earlier_results
+            .iter()
+            .filter(|name| !made.contains(name))
+            .count() as u64
+    }
+
     fn bytes(&self) -> u64 {
         match self.splits.as_slice() {
             [(_, only)] => only.bytes,
@@ -59,7 +102,7 @@ impl Item {
 }
 
 /// Returns true if the manifest says what became of a step's inputs.
-pub(super) fn keeps_records(step: &StepSpec) -> bool {
+fn keeps_records(step: &StepSpec) -> bool {
     names_results(step) || task_settings::has(step, KEEP_GOING)
 }
 
@@ -75,15 +118,4 @@ fn describe(items: &[Item]) -> String {
 fn unreadable(error: impl std::fmt::Display) -> Fault {
     let detail = format!("the list of a task's inputs: {error}");
     FailureCause::Internal { detail }.into()
-}
-
-impl Runner {
-    /// Returns where the job's pending files are, unless its result is a dataset.
-    fn result_store(&self, grant: &Grant) -> Result<Option<Box<dyn ResultStore>>, Fault> {
-        Ok(match &grant.spec.output {
-            OutputLocation::Directory { .. } => Some(Box::new(self.output(grant)?)),
-            OutputLocation::Objects { url } => Some(Box::new(self.objects(grant, url)?)),
-            OutputLocation::Dataset { .. } => None,
-        })
-    }
 }

@@ -4,23 +4,23 @@ use std::sync::Arc;
 
 use lz4_flex::compress_prepend_size;
 use vivat_engine::{FileProgram, PlanTask, StageSetting, TableFacts};
+use vivat_failpoint::point;
 use vivat_files::datasets::PlannedFile;
-use vivat_files::results::{Journal, Recipe, Record, check_distinct, job_key};
-use vivat_files::reuse::{Earlier, Input, Reason, named_inputs};
+use vivat_files::results::{Recipe, check_distinct};
+use vivat_files::reuse::{Input, named_inputs};
 use vivat_files::source::{Combining, Sharing};
-use vivat_shared::attempt::counters::INPUTS_REUSED;
 use vivat_shared::attempt::{Outcome, PlanChunk, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::part_name;
-use vivat_shared::failed_inputs::FIRST_INPUTS;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::limits::{BROADCAST_BYTES_MAX, REDUCERS_MAX};
 use vivat_shared::stage::{PlanWork, StageSpec, StagedPlan};
-use vivat_shared::task_settings::{self, EARLIER, KEEP_GOING, REUSE, names_results};
+use vivat_shared::task_settings::{self, KEEP_GOING, names_results};
 
-use super::{Item, Plan, dataset, keeps_records, unreadable};
+use super::reuse::{choose, result_name};
+use super::{Item, Plan, dataset, unreadable};
 use crate::held::Grant;
-use crate::runner::inputs::Listed;
+use crate::runner::inputs::{LeftOut, Listed, all_files, is_of_the_input};
 use crate::runner::log::SlotContext;
 use crate::runner::plan::write_plan;
 use crate::runner::programs::reading_of;
@@ -39,9 +39,18 @@ impl Runner {
     ) -> Result<Outcome, Fault> {
         let (program, step) = (self.program(grant)?, step(grant)?);
         let per_file = program.executable.as_per_file();
-        let (items, table) = match per_file {
-            Some(_) => self.file_items(grant, work, slot)?,
-            None => (self.split_items(grant, work)?, TableFacts::default()),
+        let (listed, prepared) = self.list_beside_output(grant, || match work.previous {
+            None => self.each_input(grant, step, &work.datasets),
+            Some(_) => Ok(Vec::new()),
+        });
+        let listed = listed?;
+        let left_out = LeftOut::sum(&listed);
+        let (mut items, table) = match per_file {
+            Some(_) => self.file_items(grant, work, listed, slot)?,
+            None => (
+                self.split_items(grant, work, listed)?,
+                TableFacts::default(),
+            ),
         };
         let mut recipe = Recipe::default();
         if let Some(program) = per_file.filter(|_| names_results(step)) {
@@ -55,13 +64,15 @@ impl Runner {
             .flat_map(|it| &it.splits)
             .next_back()
             .map_or(0, |it| it.0 + 1);
-        let (replaces, staging_is_new) = self.check_destination(grant)?;
-        let (items, reused) = choose(items, self.earlier(grant, work)?, &recipe);
+        let prepared = prepared.unwrap_or_else(|| self.prepare_output(grant))?;
+        let earlier = self.earlier(grant, work, prepared.contents)?;
+        let (reused, counters) = choose(&mut items, left_out, earlier, &recipe, per_file);
+        self.add_samples(&mut items, task_settings::has(step, KEEP_GOING))?;
         let wanted = per_file.map_or(REDUCERS_MAX, |it| {
             it.tasks_per_slot().saturating_mul(work.slots.max(1))
         });
         let tasks = divide(&items, wanted as usize, grant.spec.split_bytes).into_iter();
-        let tasks = tasks.map(|items| Ok(compress_prepend_size(&postcard::to_stdvec(items)?)));
+        let tasks = tasks.map(|items| Ok(compress_prepend_size(&Item::encode_all(items)?)));
         let tasks = tasks
             .collect::<postcard::Result<Vec<_>>>()
             .map_err(unreadable)?;
@@ -72,12 +83,6 @@ impl Runner {
             reused: &compress_prepend_size(&reused.encode()),
             tasks: tasks.iter().map(Vec::as_slice).collect(),
         };
-        let plan = postcard::to_stdvec(&plan).map_err(unreadable)?;
-        if plan.len() as u64 > BROADCAST_BYTES_MAX {
-            let detail =
-                format!("the list of its inputs has more than {BROADCAST_BYTES_MAX} bytes");
-            return Err(FailureCause::PlanTooLarge { detail }.into());
-        }
         let tasks_max = u32::try_from(tasks.len()).map_err(unreadable)?;
         let mut stages = vec![StageSpec {
             tasks_max,
@@ -92,23 +97,39 @@ impl Runner {
         let fingerprint = has_steps
             .then(|| self.fingerprint(grant, &work.datasets, None))
             .flatten();
+        point("plan-done").map_err(self.storage("a plan"))?;
         Ok(Outcome::Staged(Box::new(StagedPlan {
             stages,
-            plan: self.store_broadcast(grant, (work.output, 0), plan)?,
+            plan: self.store_broadcast(grant, (work.output, 0), encode(&plan)?)?,
             input_bytes,
-            counters: [(INPUTS_REUSED.to_owned(), reused.inputs.len() as u64)].into(),
-            replaces,
+            counters,
+            replaces: prepared.replaces,
             findings: PlanFindings {
                 fingerprint,
-                staging_is_new,
+                staging_is_new: prepared.staging_is_new,
             },
         })))
+    }
+
+    /// Samples the local files that the listing has not opened.
+    fn add_samples(&self, items: &mut [Item], keeps_going: bool) -> Result<(), FailureCause> {
+        for Item { input, .. } in items {
+            if input.stamp.is_some() && input.file.sample.is_none() {
+                match self.sample(&mut input.file) {
+                    // Its task will find the same, and leave it out.
+                    Err(cause) if keeps_going && is_of_the_input(&cause) => {}
+                    sampled => sampled?,
+                }
+            }
+        }
+        Ok(())
     }
 
     fn file_items(
         &self,
         grant: &Arc<Grant>,
         work: &PlanWork,
+        listed: Vec<Listed>,
         slot: &SlotContext,
     ) -> Result<(Vec<Item>, TableFacts), Fault> {
         let program = self.program(grant)?;
@@ -123,10 +144,8 @@ impl Runner {
             .filter(|it| it.reads_table(setting));
         let mut inputs = match work.previous {
             None => {
-                let listed = self
-                    .each_input(grant, step(grant)?, &work.datasets)?
-                    .into_iter();
                 let listed: Vec<_> = listed
+                    .into_iter()
                     .filter_map(|it| Some((it.pattern?, it.files)))
                     .collect();
                 for (pattern, files) in listed.iter().filter(|_| reader.is_some()) {
@@ -146,12 +165,7 @@ impl Runner {
             }
         };
         let table = reader.map(|it| self.plan_table(grant, (it, setting), &mut inputs));
-        let item = |(number, input)| Item {
-            number,
-            input,
-            splits: Vec::new(),
-            is_among_first: false,
-        };
+        let item = |(number, input)| Item::new(number, input, Vec::new());
         Ok((
             (0..).zip(inputs).map(item).collect(),
             table.transpose()?.unwrap_or_default(),
@@ -180,6 +194,7 @@ impl Runner {
                 pattern,
                 display,
                 files,
+                left_out: LeftOut::default(),
             },
         )?;
         for (input, whole) in inputs.iter_mut().zip(&table.files) {
@@ -198,10 +213,15 @@ impl Runner {
     }
 
     /// Splits the input as the plan of maps does.
-    fn split_items(&self, grant: &Arc<Grant>, work: &PlanWork) -> Result<Vec<Item>, Fault> {
+    fn split_items(
+        &self,
+        grant: &Arc<Grant>,
+        work: &PlanWork,
+        listed: Vec<Listed>,
+    ) -> Result<Vec<Item>, Fault> {
         let step = step(grant)?;
         let files = match work.previous {
-            None => self.inputs(grant, step, &work.datasets)?,
+            None => all_files(grant, listed.into_iter().flat_map(|input| input.files)),
             Some(written) => self.earlier_output(grant, written)?.files,
         };
         let split_bytes = reading_of(step)?.table.split_bytes(grant.spec.split_bytes);
@@ -226,73 +246,35 @@ impl Runner {
         // A file that fails is left out whole, so one task must have all of it.
         let is_whole = task_settings::has(step, KEEP_GOING);
         let groups = splits.chunk_by(|one, next| is_whole && one.1.file == next.1.file);
-        let items = groups.map(|splits| Item {
-            number: splits[0].0,
-            input: Input::new(files[splits[0].1.file as usize].clone(), String::new()),
-            splits: splits.to_vec(),
-            is_among_first: false,
+        let items = groups.map(|splits| {
+            let (number, first) = splits[0];
+            let input = Input::new(files[first.file as usize].clone(), String::new());
+            Item::new(number, input, splits.to_vec())
         });
         Ok(items.collect())
     }
+}
 
-    fn earlier(&self, grant: &Arc<Grant>, work: &PlanWork) -> Result<Earlier, Fault> {
-        let step = step(grant)?;
-        if let Some(&dataset) = work
-            .datasets
-            .last()
-            .filter(|_| task_settings::has(step, EARLIER))
-        {
-            let reading = vivat_files::datasets::manifest(&self.leader, dataset);
-            let manifest = self
-                .blocks
-                .wait(reading, &grant.stopped)
-                .ok_or(Fault::Stopped)??;
-            return Ok(Earlier::from_dataset(dataset, &manifest));
-        }
-        let Some(store) = self.result_store(grant)?.filter(|_| keeps_records(step)) else {
-            return Ok(Earlier::default());
-        };
-        // A retry keeps what its own job has finished.
-        let own = job_key(grant.cluster, grant.attempt.job());
-        let may_keep = |key: &str| task_settings::has(step, REUSE) || key.starts_with(&own);
-        Ok(Earlier::from_store(store.as_ref(), may_keep)?)
+fn encode(plan: &Plan<'_>) -> Result<Vec<u8>, Fault> {
+    let bytes = postcard::to_stdvec(plan).map_err(unreadable)?;
+    if bytes.len() as u64 > BROADCAST_BYTES_MAX {
+        let detail = format!("the list of its inputs has more than {BROADCAST_BYTES_MAX} bytes");
+        return Err(FailureCause::PlanTooLarge { detail }.into());
     }
+    Ok(bytes)
 }
 
 /// Refuses results that would have the same name, if that is known before they are made.
 fn check_names(program: &dyn FileProgram, items: &[Item]) -> Result<(), FailureCause> {
-    let named = items.iter().filter_map(|Item { input, .. }| {
-        let (folder, name) = input.folder_and_name();
-        Some((
-            folder.to_owned() + &program.result_name(name)?,
-            &input.file.display,
-        ))
-    });
+    let named = items
+        .iter()
+        .filter_map(|Item { input, .. }| Some((result_name(program, input)?, &input.file.display)));
     let named: Vec<_> = named.collect();
     check_distinct(
         named
             .iter()
             .map(|(name, input)| (name.as_str(), input.as_str())),
     )
-}
-
-/// Returns the items that must run, and the records of the others.
-fn choose(mut items: Vec<Item>, mut earlier: Earlier, recipe: &Recipe) -> (Vec<Item>, Journal) {
-    let (mut reused, mut first) = (Journal::default(), 0..FIRST_INPUTS);
-    items.retain_mut(|item| match earlier.take(&item.input, recipe) {
-        Ok(record) => {
-            reused.inputs.push(Record {
-                number: item.number,
-                ..record
-            });
-            false
-        }
-        Err(reason) => {
-            item.is_among_first = reason != Reason::Failed && first.next().is_some();
-            true
-        }
-    });
-    (items, reused)
 }
 
 /// Divides the items into 1 to [`REDUCERS_MAX`] tasks, and into about `wanted` if they are small.

@@ -6,24 +6,26 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use lz4_flex::decompress_size_prepended;
-use vivat_engine::{EngineError, FileTask, ReduceReport, StageSetting, WholeFile};
+use vivat_engine::{EngineError, FileTask, ReduceReport, StageSetting, WholeFile, disk};
 use vivat_failpoint::point;
-use vivat_files::results::{Journal, Recipe, Record};
+use vivat_files::output::{PartWriter, PendingFiles};
+use vivat_files::results::Journal;
 use vivat_mapreduce::{Attempt, CounterSet, Host, SideFiles};
+use vivat_shared::attempt::Counters;
 use vivat_shared::attempt::counters::{
     FIRST_INPUTS_FAILED, INPUTS_FAILED, INPUTS_SUCCEEDED, INPUTS_WITHOUT_RESULT, MAP_INPUT_BYTES,
-    REDUCE_OUTPUT_RECORDS,
+    REDUCE_OUTPUT_RECORDS, RESULTS_DROPPED,
 };
-use vivat_shared::attempt::{Counters, PartOutput};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::failed_inputs::{FailedInput, FailedInputs, LOG_PREFIX};
 use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
 use vivat_shared::stage::StageWork;
 use vivat_shared::task_settings::{self, KEEP_GOING, names_results};
 
-use super::writer::{PartWriter, Writer};
+use super::writer::Writer;
 use super::{Item, Plan, dataset, keeps_records, unreadable};
 use crate::held::Grant;
+use crate::runner::inputs::is_of_the_input;
 use crate::runner::log::{KeptLog, SlotContext};
 use crate::runner::programs::BuiltProgram;
 use crate::runner::whole::Opener;
@@ -58,10 +60,7 @@ impl Runner {
         work: &StageWork,
         slot: &SlotContext,
     ) -> Result<Result<ReduceReport, EngineError>, Fault> {
-        let part = PartWriter {
-            out,
-            sums: PartOutput::default(),
-        };
+        let part = PartWriter::new(out);
         if let Some(parts) = work.written.get(&0) {
             return self.assemble_dataset(part, grant, *parts, work.tasks);
         }
@@ -84,8 +83,9 @@ impl Runner {
                 .map_err(&unusable)?,
             keeps_going: task_settings::has(step, KEEP_GOING),
         };
-        let store = self.result_store(grant)?.filter(|_| keeps_records(step));
-        let mut writer = Writer::new(grant, part, store, names_results(step));
+        let output = self.output(grant)?.filter(|_| keeps_records(step));
+        let pending = output.map(|output| PendingFiles::new(output, grant.attempt));
+        let mut writer = Writer::new(part, pending, names_results(step));
         if !writer.has_names && task.judges_inputs() {
             writer.spool_in(&scratch).map_err(&unusable)?;
         }
@@ -96,16 +96,13 @@ impl Runner {
                 serde_json::from_slice(&unpack(task.plan.reused)?).map_err(unreadable)?;
         }
         let items = unpack(task.plan.tasks.get(number).copied().unwrap_or_default())?;
-        let items: Vec<Item> = postcard::from_bytes(&items).map_err(unreadable)?;
+        let items = Item::decode_all(&items).map_err(unreadable)?;
         grant.input.set(&super::describe(&items));
         match task.run(&items, &mut writer) {
             Ok(report) => point("stage-done").map(|()| Ok(report)).map_err(unusable),
             Err(_) if grant.cancel.is_cancelled() => Err(Fault::Stopped),
             Err(Stop::Cause(cause)) => Err(cause.into()),
-            Err(Stop::Engine(EngineError::Output { source })) => match &writer.store {
-                Some(store) if writer.has_names => Err(store.write_cause(&source).into()),
-                Some(_) | None => Ok(Err(EngineError::Output { source })),
-            },
+            Err(Stop::Engine(error @ EngineError::Output { .. })) => Ok(Err(error)),
             Err(Stop::Engine(error)) => Err(self.stage_fault(grant, error)),
         }
     }
@@ -127,25 +124,37 @@ impl Task<'_> {
 
     fn run(&self, items: &[Item], writer: &mut Writer<'_>) -> Result<ReduceReport, Stop> {
         let mut counters = Counters::new();
+        if writer
+            .journal
+            .inputs
+            .iter()
+            .any(|record| record.failure.is_some())
+        {
+            // The plan has counted them. With this counter, masters keep the log that lists them.
+            counters.insert(INPUTS_FAILED.to_owned(), 0);
+        }
         let ran = items.iter().try_for_each(|item| {
             if writer.is_journal_due() {
-                writer.write_journal().map_err(Stop::Cause)?;
+                writer.write_journal().map_err(unwritten)?;
             }
             self.run_item(item, writer, &mut counters)
         });
         if let Some(program) = self.program.executable.as_per_file() {
             program.end_attempt(self.attempt());
         }
+        // On a full disk, this makes room for the journal.
+        writer.discard_files();
+        writer.journal.has_no_success = !counters.contains_key(INPUTS_SUCCEEDED);
         // A later run can use the files of an attempt that did not end.
         let has_files = writer.has_names && !writer.journal.inputs.is_empty();
         let written = (ran.is_ok() || has_files).then(|| writer.write_journal());
         ran?;
-        written.transpose().map_err(Stop::Cause)?;
+        written.transpose().map_err(unwritten)?;
         writer.part.sums.records = match writer.has_names {
             true => writer.journal.inputs.len() as u64,
             false => counters.get(REDUCE_OUTPUT_RECORDS).copied().unwrap_or(0),
         };
-        if writer.has_names && writer.store.is_none() {
+        if writer.has_names && writer.pending.is_none() {
             dataset::append_journal(&mut writer.part, &writer.journal).map_err(unwritten)?;
         }
         self.list_failures(&writer.journal);
@@ -162,25 +171,19 @@ impl Task<'_> {
         sums: &mut Counters,
     ) -> Result<(), Stop> {
         let input = &item.input;
-        let mut record = Record {
-            number: item.number,
-            input: input.file.display.clone(),
-            name: input.name.clone(),
-            bytes: input.file.bytes,
-            version: input.version.clone(),
-            stamp: input.stamp.clone(),
-            made_with: self.plan.recipe.clone(),
-            ..Record::default()
-        };
+        let mut record = input.record(item.number, &self.plan.recipe);
+        let printed_before = writer.part.sums.bytes;
         self.log.status(&input.file.display);
         let counted = match self.try_item(item, writer)? {
             Ok(counters) => {
                 add(sums, counters);
                 record.files = writer.end_input().map_err(unwritten)?;
-                if writer.has_names && input.stamp.is_some() {
-                    record.xxh3 = Recipe::hash_of(&input.file.path);
-                }
-                let has_none = writer.has_names && record.files.is_empty();
+                let has_none = if writer.has_names {
+                    record.xxh3 = input.hash_as_read();
+                    record.files.is_empty()
+                } else {
+                    item.splits.is_empty() && writer.part.sums.bytes == printed_before
+                };
                 // The parts of an earlier step are not inputs to the user.
                 [
                     (INPUTS_SUCCEEDED, self.grant.attempt.task.round.step == 0),
@@ -201,6 +204,11 @@ impl Task<'_> {
                 .iter()
                 .filter(|it| it.1)
                 .map(|it| (it.0.to_owned(), 1)),
+        );
+        let dropped = Some(item.dropped(&record.files)).filter(|count| *count > 0);
+        add(
+            sums,
+            dropped.map(|count| (RESULTS_DROPPED.to_owned(), count)),
         );
         if writer.has_names || record.failure.is_some() {
             writer.journal.inputs.push(record);
@@ -226,31 +234,31 @@ impl Task<'_> {
                 Err(error) => error,
             };
             let is_judged = self.judges_inputs() && !self.grant.cancel.is_cancelled();
-            let mut cause = match error.cause() {
-                FailureCause::Program { .. }
-                    if is_judged && tries < self.grant.spec.attempts_max =>
-                {
-                    continue;
-                }
-                FailureCause::Program { detail } if is_judged => detail,
-                cause @ (FailureCause::InvalidInput { .. }
-                | FailureCause::InputChanged { .. }
-                | FailureCause::InputNotFound { .. }
-                | FailureCause::InputUnreadable { .. })
-                    if is_judged && self.keeps_going =>
-                {
-                    cause.to_string()
-                }
-                // Any other cause is not the input's.
-                _ => return Err(Stop::Engine(error)),
-            };
-            clip(&mut cause, DETAIL_BYTES_MAX);
             let logged = usize::try_from(self.log.bytes() - logged).unwrap_or(usize::MAX);
             // With the line end before it, the first line counts as whole.
             let log = self
                 .grant
                 .log_end
                 .get(logged.min(OUTPUT_TAIL_BYTES_MAX) + 1);
+            let mut cause = match error.cause() {
+                FailureCause::Program { .. } if is_judged && tells_of_a_full_disk(&log) => {
+                    let place = disk::describe(self.setting.scratch);
+                    let what = format!("the files of a command in {place}");
+                    return Err(Stop::Cause(FailureCause::DiskFull { what }));
+                }
+                FailureCause::Program { .. }
+                    if is_judged && tries < self.grant.spec.attempts_max =>
+                {
+                    continue;
+                }
+                FailureCause::Program { detail } if is_judged => detail,
+                cause if is_judged && self.keeps_going && is_of_the_input(&cause) => {
+                    cause.to_string()
+                }
+                // Any other cause is not the input's.
+                _ => return Err(Stop::Engine(error)),
+            };
+            clip(&mut cause, DETAIL_BYTES_MAX);
             let input = item.input.file.display.clone();
             if !self.keeps_going {
                 // The job's error should show this try alone.
@@ -303,6 +311,17 @@ impl Task<'_> {
                 .log(format!("\n{LOG_PREFIX}{}\n", serde_json::json!(failed)).as_bytes());
         }
     }
+}
+
+/// Returns true if a command's log ends with the system's words for a full disk. Many commands
+/// delete their unfinished file, so that the disk itself no longer tells.
+fn tells_of_a_full_disk(log: &[u8]) -> bool {
+    const LAST_LINES: usize = 5;
+    let log = String::from_utf8_lossy(log).to_lowercase();
+    let mut last_lines = log.trim_end().lines().rev().take(LAST_LINES);
+    last_lines.any(|line| {
+        line.contains("no space left on device") || line.contains("disk quota exceeded")
+    })
 }
 
 fn unwritten(source: std::io::Error) -> Stop {

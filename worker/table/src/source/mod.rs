@@ -66,6 +66,20 @@ pub(crate) struct PlannedTable {
 }
 
 impl PlannedTable {
+    /// Returns the samples of its files, which its own encoding lacks.
+    pub(crate) fn samples(&self) -> Vec<Option<u32>> {
+        self.files
+            .iter()
+            .map(|planned| planned.file.sample)
+            .collect()
+    }
+
+    pub(crate) fn set_samples(&mut self, samples: Vec<Option<u32>>) {
+        for (planned, sample) in self.files.iter_mut().zip(samples) {
+            planned.file.sample = sample;
+        }
+    }
+
     /// Returns the size of its files.
     pub(crate) fn bytes(&self) -> u64 {
         self.files.iter().map(|it| it.file.bytes).sum()

@@ -1,4 +1,4 @@
-//! The file that a reduce attempt writes.
+//! The file of one attempt's part.
 //!
 //! A part must be on the disk before it is reported. If syncing began only then, the slot would
 //! wait for the whole part. So another thread syncs the file while the attempt still writes, and
@@ -6,14 +6,14 @@
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
-use vivat_failpoint::point;
-use vivat_files::sink::OutputPaths;
-use vivat_ground::Threads;
+use super::Durability;
+use crate::output::StagedFile;
+use crate::output::faults::point;
 
 /// The file is synced early when this many bytes were written since the last early sync began. A
 /// smaller part is not worth a thread.
@@ -22,6 +22,8 @@ const SYNC_BYTES: u64 = 8 * 1024 * 1024;
 /// The file of one reduce attempt.
 pub(super) struct PartFile {
     file: Arc<File>,
+    folder: PathBuf,
+    durability: Durability,
     /// How many bytes to write before an early sync. `u64::MAX` if there is none.
     sync_bytes: u64,
     /// Bytes written since the last early sync began.
@@ -30,15 +32,15 @@ pub(super) struct PartFile {
 }
 
 impl PartFile {
-    /// Creates the file. Nothing is synced early if the output is temporary, or if attempts have no
-    /// threads of their own.
-    pub(super) fn create(path: &Path, paths: &OutputPaths, threads: Threads) -> io::Result<Self> {
+    pub(super) fn create(path: &Path, durability: Durability) -> io::Result<Self> {
         point("part-create")?;
         Ok(Self {
             file: Arc::new(File::create(path)?),
-            sync_bytes: match (threads, paths.is_temporary) {
-                (Threads::Own, false) => SYNC_BYTES,
-                (Threads::Own, true) | (Threads::Callers, _) => u64::MAX,
+            folder: path.parent().unwrap_or(path).to_owned(),
+            durability,
+            sync_bytes: match durability {
+                Durability::SyncedEarly => SYNC_BYTES,
+                Durability::Synced | Durability::Temporary => u64::MAX,
             },
             unsynced_bytes: 0,
             early: None,
@@ -46,9 +48,9 @@ impl PartFile {
     }
 
     /// Makes all written bytes durable.
-    pub(super) fn sync(&mut self, paths: &OutputPaths) -> io::Result<()> {
+    fn sync(&mut self) -> io::Result<()> {
         point("part-sync")?;
-        let last = paths.sync_file(&self.file);
+        let last = self.durability.sync_file(&self.file);
         // The kernel reports a write error only once, so an early sync may have received it.
         let early = self.early.take().map_or(Ok(()), EarlySyncs::end);
         last.and(early)
@@ -66,6 +68,16 @@ impl PartFile {
             // No thread could be started, so the final sync does all the work.
             None => self.sync_bytes = u64::MAX,
         }
+    }
+}
+
+impl StagedFile for PartFile {
+    fn finish(mut self: Box<Self>) -> io::Result<Option<String>> {
+        self.sync()?;
+        // Its name must survive a power loss, too.
+        point("staging-sync")?;
+        self.durability.sync(&self.folder)?;
+        Ok(None)
     }
 }
 
@@ -130,18 +142,6 @@ mod tests {
 
     const PIECE: &[u8] = b"a line of the part\n";
 
-    fn paths(directory: &Path, is_temporary: bool) -> OutputPaths {
-        OutputPaths {
-            target: directory.join("out"),
-            display: "out".to_owned(),
-            staging: directory.join("staging"),
-            pending: Default::default(),
-            moved_away: directory.join("old"),
-            parent: directory.to_owned(),
-            is_temporary,
-        }
-    }
-
     /// Writes until an early sync has begun. Returns how many pieces that took.
     fn write_until_synced(part: &mut PartFile) -> usize {
         let deadline = Instant::now() + Duration::from_secs(30);
@@ -160,47 +160,43 @@ mod tests {
     fn part_that_is_synced_while_it_is_written_has_every_byte_in_order() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("part");
-        let paths = paths(directory.path(), false);
-        let mut part = PartFile::create(&path, &paths, Threads::Own).unwrap();
+        let mut part = PartFile::create(&path, Durability::SyncedEarly).unwrap();
         let mut pieces = 0;
         for _ in 0..3 {
             pieces += write_until_synced(&mut part);
         }
         part.write_all(b"the end").unwrap();
-        part.sync(&paths).unwrap();
+        part.sync().unwrap();
         let expected = [PIECE.repeat(pieces).as_slice(), b"the end"].concat();
         assert!(std::fs::read(&path).unwrap() == expected);
     }
 
     #[test]
     fn early_sync_that_fails_fails_the_part() {
-        let directory = tempfile::tempdir().unwrap();
         // The output is temporary, so that the last sync does nothing and cannot fail.
-        let paths = paths(directory.path(), true);
         // This device takes every byte but cannot be synced.
-        let mut part = PartFile::create(Path::new("/dev/null"), &paths, Threads::Own).unwrap();
+        let mut part = PartFile::create(Path::new("/dev/null"), Durability::Temporary).unwrap();
         write_until_synced(&mut part);
         part.write_all(PIECE).unwrap();
-        assert!(part.sync(&paths).is_err());
+        assert!(part.sync().is_err());
     }
 
     #[test]
     fn only_a_large_part_that_must_last_gets_a_thread() {
         let directory = tempfile::tempdir().unwrap();
         let large = usize::try_from(SYNC_BYTES).unwrap();
-        for (bytes, is_temporary, threads, expected) in [
-            (large, false, Threads::Own, true),
-            (large - 1, false, Threads::Own, false),
-            (large, true, Threads::Own, false),
-            (large, false, Threads::Callers, false),
+        for (bytes, durability, expected) in [
+            (large, Durability::SyncedEarly, true),
+            (large - 1, Durability::SyncedEarly, false),
+            (large, Durability::Temporary, false),
+            (large, Durability::Synced, false),
         ] {
-            let paths = paths(directory.path(), is_temporary);
             let path = directory.path().join("part");
-            let mut part = PartFile::create(&path, &paths, threads).unwrap();
+            let mut part = PartFile::create(&path, durability).unwrap();
             part.write_all(&vec![b'x'; bytes]).unwrap();
-            let case = (bytes, is_temporary, threads);
+            let case = (bytes, durability);
             assert_eq!(part.early.is_some(), expected, "{case:?}");
-            part.sync(&paths).unwrap();
+            part.sync().unwrap();
             assert_eq!(std::fs::metadata(&path).unwrap().len(), bytes as u64);
         }
     }

@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 
 use futures_util::StreamExt;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::dataset::part_name;
 
-use super::{MANIFEST, MANIFEST_BYTES_MAX, Manifest, SUCCESS};
+use super::MANIFEST_BYTES_MAX;
+use crate::output::manifest::{Manifest, ManifestPart};
 use crate::remote::{Location, RemoteError, RemoteObject, Stores, retry_for, shown};
-use crate::sink::manifest::ManifestPart;
-use crate::sink::part_name;
+use crate::results::{MANIFEST, SUCCESS};
 
 /// How many tries at one part may make no progress, in total.
 const TRIES_MAX: u32 = 5;
@@ -70,6 +71,11 @@ impl ObjectResult {
         })
     }
 
+    /// Returns the manifest.
+    pub fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
     /// Passes the bytes of all parts to `write`, in order.
     ///
     /// # Errors
@@ -93,7 +99,7 @@ impl ObjectResult {
     /// Returns a [`ReadError`]. Files that were already written are kept.
     pub async fn save(&self, directory: &Path) -> Result<Vec<PathBuf>, ReadError> {
         let mut files = Vec::new();
-        for (partition, part) in self.manifest.parts().iter().enumerate() {
+        for (partition, part) in (0..).zip(self.manifest.parts()) {
             let path = directory.join(part_name(partition));
             let mut file = File::create_new(&path).map_err(ReadError::Write)?;
             let mut write = |bytes: &[u8]| file.write_all(bytes);
@@ -113,7 +119,7 @@ impl ObjectResult {
         };
         let mut copy = Copy {
             object: self.prefix.below(key),
-            bytes: part.bytes(),
+            bytes: part.bytes,
             position: 0,
             crc32c: 0,
         };

@@ -1,4 +1,4 @@
-//! Writes the object of one reduce attempt. It appears as a whole when it is finished.
+//! Writes one staged object. It appears as a whole when it is finished.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -7,6 +7,9 @@ use object_store::multipart::PartId;
 use object_store::{MultipartId, ObjectStoreExt, PutPayload};
 use tokio::task::JoinHandle;
 
+use super::stamp;
+use crate::output::StagedFile;
+use crate::output::faults::step;
 use crate::remote::{RemoteError, RemoteObject, Waiting, retry_for, soon};
 
 /// Size of the first pieces: above the 5 MiB that stores require.
@@ -23,7 +26,7 @@ type Sent = Result<PartId, RemoteError>;
 /// An object that is being written. A small one is sent at once, a larger one in pieces. If it is
 /// dropped before it is finished, its pieces are deleted.
 #[derive(Debug)]
-pub struct ObjectPart {
+pub(super) struct ObjectPart {
     object: RemoteObject,
     waiting: Waiting,
     buffer: Vec<u8>,
@@ -51,14 +54,14 @@ impl ObjectPart {
         }
     }
 
-    /// Completes the object, which makes it visible and durable.
-    pub fn finish(&mut self) -> Result<(), RemoteError> {
+    /// Completes the object, which makes it visible and durable. Returns its entity tag.
+    fn complete(&mut self) -> Result<Option<String>, RemoteError> {
         let Some(mut upload) = self.upload.take() else {
             let payload = PutPayload::from(std::mem::take(&mut self.buffer));
             let object = &self.object;
             let put = || async {
                 let put = object.store.objects.put(&object.path, payload.clone());
-                soon(put).await.map(|_| ())
+                soon(put).await.map(|put| put.e_tag)
             };
             return self.waiting.wait(retry_for(put))?;
         };
@@ -69,7 +72,7 @@ impl ObjectPart {
         ended
     }
 
-    fn end(&mut self, upload: &mut Upload) -> Result<(), RemoteError> {
+    fn end(&mut self, upload: &mut Upload) -> Result<Option<String>, RemoteError> {
         if !self.buffer.is_empty() {
             let piece = std::mem::take(&mut self.buffer);
             self.send(upload, piece)?;
@@ -85,10 +88,10 @@ impl ObjectPart {
             };
             let done = multipart.complete_multipart(&object.path, id, parts.clone());
             match soon(done).await {
-                Ok(_) => Ok(()),
+                Ok(put) => Ok(put.e_tag),
                 // An earlier try may have succeeded although its answer was lost.
                 Err(RemoteError::NotFound) => match object.look().await {
-                    Ok((found, _)) if found.bytes == bytes => Ok(()),
+                    Ok((found, _)) if found.bytes == bytes => Ok(None),
                     Ok(_) | Err(_) => Err(RemoteError::NotFound),
                 },
                 Err(error) => Err(error),
@@ -165,6 +168,13 @@ impl ObjectPart {
         let sent = self.send(&mut upload, piece);
         self.upload = Some(upload);
         sent
+    }
+}
+
+impl StagedFile for ObjectPart {
+    fn finish(mut self: Box<Self>) -> io::Result<Option<String>> {
+        step("object-put")?;
+        Ok(stamp(self.complete()?))
     }
 }
 

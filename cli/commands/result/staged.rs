@@ -1,0 +1,171 @@
+//! Writes a single file or a fetched dataset under another name, so that it appears whole.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use vivat_files::output::{copy_rights, rename_no_replace};
+use vivat_shared::shown::shown;
+use vivat_view::failure::Failure;
+
+/// A temporary path beside the destination. It is renamed to the destination when it is complete,
+/// and removed if it never is.
+pub struct StagedPath {
+    pub temporary: PathBuf,
+    dest: PathBuf,
+    replaces: bool,
+    has_appeared: bool,
+}
+
+impl StagedPath {
+    /// Takes a destination that must not exist.
+    pub fn new(dest: &Path) -> Result<Self, Failure> {
+        let staged = Self::beside(dest)?;
+        match fs::symlink_metadata(dest) {
+            Ok(_) => return Err(taken(dest)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(Failure::file("write", dest, &error)),
+        }
+        Ok(staged)
+    }
+
+    /// Takes a destination that may be a regular file already, or a link to one.
+    pub fn replacing(dest: &Path) -> Result<Self, Failure> {
+        let real = fs::canonicalize(dest).ok().filter(|_| dest.is_symlink());
+        let mut staged = Self::beside(real.as_deref().unwrap_or(dest))?;
+        staged.replaces = true;
+        Ok(staged)
+    }
+
+    fn beside(dest: &Path) -> Result<Self, Failure> {
+        let name = dest
+            .file_name()
+            .ok_or_else(|| Failure::usage("DEST must end with a name that does not exist yet"))?;
+        let temporary = dest.with_file_name(format!(
+            ".{}.vivat-{:08x}",
+            // Only a part of the name is used, because the whole name may already have the maximum
+            // length.
+            name.to_string_lossy().chars().take(40).collect::<String>(),
+            rand::random::<u32>()
+        ));
+        let parent = dest
+            .parent()
+            .filter(|parent| !parent.as_os_str().is_empty());
+        if let Some(parent) = parent {
+            match fs::metadata(parent) {
+                Ok(metadata) if metadata.is_dir() => {}
+                Ok(_) => {
+                    let text = shown(&parent.to_string_lossy()).into_owned();
+                    return Err(Failure::usage(format!("{text} is not a directory")));
+                }
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(Failure::file("write", parent, &error)),
+            }
+        }
+        Ok(Self {
+            temporary,
+            dest: dest.to_owned(),
+            replaces: false,
+            has_appeared: false,
+        })
+    }
+
+    /// Makes the directory that the destination is in, as jobs do for their outputs. Call this only
+    /// when there is something to write.
+    pub fn make_parent(&self) -> Result<(), Failure> {
+        match self.temporary.parent() {
+            Some(parent) if !parent.as_os_str().is_empty() => {
+                fs::create_dir_all(parent).map_err(|error| Failure::file("make", parent, &error))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Creates the temporary path as a file, with the rights of the one that it replaces.
+    pub fn create_file(&self) -> Result<File, Failure> {
+        self.make_parent()?;
+        let file = File::create_new(&self.temporary)
+            .map_err(|error| Failure::file("write", &self.dest, &error))?;
+        if let Ok(old) = fs::metadata(&self.dest) {
+            copy_rights(&old, &self.temporary);
+        }
+        Ok(file)
+    }
+
+    /// Syncs the temporary path, and gives it the destination's name.
+    pub fn commit(mut self) -> Result<(), Failure> {
+        self.rename().map_err(|error| match error.kind() {
+            io::ErrorKind::AlreadyExists => taken(&self.dest),
+            _ => Failure::file("write", &self.dest, &error),
+        })
+    }
+
+    fn rename(&mut self) -> io::Result<()> {
+        File::open(&self.temporary)?.sync_all()?;
+        if self.replaces {
+            fs::rename(&self.temporary, &self.dest)?;
+        } else {
+            rename_no_replace(&self.temporary, &self.dest)?;
+        }
+        self.has_appeared = true;
+        vivat_disk::sync_parent(&self.dest)
+    }
+}
+
+impl Drop for StagedPath {
+    fn drop(&mut self) {
+        if self.has_appeared {
+            return;
+        }
+        // If it cannot be removed, it stays as a hidden file with `vivat` in its name.
+        let _left = match fs::symlink_metadata(&self.temporary) {
+            Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(&self.temporary),
+            Ok(_) => fs::remove_file(&self.temporary),
+            Err(_) => Ok(()),
+        };
+    }
+}
+
+fn taken(dest: &Path) -> Failure {
+    Failure::conflict(format!("{} exists", shown(&dest.to_string_lossy())))
+        .hint("name a path that does not exist yet, or move that one away")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_not_whole_leaves_nothing_and_what_exists_stays() {
+        let directory = tempfile::tempdir().unwrap();
+        let dest = directory.path().join("out");
+        let beside = StagedPath::new(&dest).unwrap();
+        fs::create_dir(&beside.temporary).unwrap();
+        fs::write(beside.temporary.join("a"), "1").unwrap();
+        drop(beside);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+
+        let beside = StagedPath::new(&dest).unwrap();
+        fs::write(&beside.temporary, "new").unwrap();
+        fs::write(&dest, "old").unwrap();
+        assert_eq!(beside.commit().unwrap_err().exit, 4);
+        assert_eq!(fs::read_to_string(&dest).unwrap(), "old");
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+        assert_eq!(
+            StagedPath::new(&dest).err().map(|failure| failure.exit),
+            Some(4)
+        );
+    }
+
+    #[test]
+    fn directories_on_the_way_are_made_when_there_is_something_to_write() {
+        let directory = tempfile::tempdir().unwrap();
+        let dest = directory.path().join("here/and/there");
+        let beside = StagedPath::new(&dest).unwrap();
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+        beside.make_parent().unwrap();
+        fs::write(&beside.temporary, "new").unwrap();
+        beside.commit().unwrap();
+        assert_eq!(fs::read_to_string(&dest).unwrap(), "new");
+    }
+}

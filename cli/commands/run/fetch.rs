@@ -1,0 +1,221 @@
+//! Fetches a result that no worker can write in place. The job writes a dataset, and this process
+//! stages and commits its files as a worker would.
+
+use std::collections::HashSet;
+use std::io::{self, Write};
+
+use vivat_client::LeaderClient;
+use vivat_files::output::{Layout, NewResult, Output, Owner, Part, PendingFiles, StagedFile};
+use vivat_files::results::{Journal, Record};
+use vivat_shared::attempt::{CommittedPart, OutputIdentity};
+use vivat_shared::dataset::SCHEME;
+use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind};
+use vivat_shared::view::JobView;
+use vivat_view::failed_inputs;
+use vivat_view::failure::Failure;
+
+use super::directory::{directory_output, first_attempt};
+use crate::app::App;
+use crate::commands::data::{Download, download};
+use crate::commands::job::dropped_results;
+use crate::draft::Draft;
+use crate::draft::paths::Location;
+
+/// A directory of this machine that will get a job's result.
+pub struct Fetch {
+    pub place: Location,
+    /// The result that was there before the job was submitted.
+    replaces: Option<OutputIdentity>,
+    /// The files that `each` has made of that result's inputs.
+    earlier_results: Vec<String>,
+}
+
+impl Fetch {
+    /// Checks that this command can write the result there.
+    ///
+    /// # Errors
+    ///
+    /// Exit 2 if the command does not wait for the job, 4 if the output exists.
+    pub fn new(place: Location, draft: &Draft, waits: bool) -> Result<Self, Failure> {
+        if !waits {
+            return Err(Failure::usage(format!(
+                "no worker can write to `{}`, and this command does not wait to fetch the result",
+                place.display
+            ))
+            .hint("add --wait, or leave --output out: then the result is a dataset"));
+        }
+        let found =
+            directory_output(&place, Owner::NOBODY, Layout::Files)?.check(draft.overwrites())?;
+        if let Some(step) = draft
+            .steps
+            .last()
+            .filter(|_| found.contents.has_result_files())
+        {
+            vivat_exec::check_leaves_results(step, &place.display)?;
+        }
+        let records = found
+            .contents
+            .result
+            .into_iter()
+            .flat_map(|result| result.inputs);
+        Ok(Self {
+            earlier_results: records
+                .flat_map(|record| record.files)
+                .map(|file| file.name)
+                .collect(),
+            place,
+            replaces: found.replaces,
+        })
+    }
+
+    /// Fetches the result of a job that has succeeded, and removes it from the cluster.
+    ///
+    /// # Errors
+    ///
+    /// Those of `data get` and of a commit. The result then stays in the cluster.
+    pub async fn run(
+        &self,
+        app: &App,
+        client: &LeaderClient,
+        job: &JobView,
+    ) -> Result<(), Failure> {
+        let name = job.output.trim_start_matches(SCHEME);
+        let (_, spec) = client.get_submitted_job(job.job_id).await?;
+        let layout = spec
+            .as_ref()
+            .map_or(Layout::Parts(String::new()), Layout::from_spec);
+        let mut journal = records(client, job, &layout).await?;
+        let kept: HashSet<&String> = journal.files().map(|file| &file.name).collect();
+        let dropped = self
+            .earlier_results
+            .iter()
+            .filter(|name| !kept.contains(name))
+            .count();
+        let owner = vivat_view::result::owner(client, job.job_id).await?;
+        let output = directory_output(&self.place, owner, layout.clone())?;
+        let has_all_failed = matches!(failed_inputs::counts(job), [0, 0, 1..=u64::MAX]);
+
+        let (writer, replaces) = (output.clone(), self.replaces.clone());
+        let write = move |download| {
+            let mut parts = Vec::new();
+            match layout {
+                Layout::Parts(_) => parts = stage_parts(&writer, download)?,
+                Layout::Files => stage_files(&writer, owner.job, download, &mut journal)?,
+            }
+            let new = NewResult {
+                parts: &parts,
+                copied_by: None,
+                journal,
+                spec: spec.as_ref(),
+                has_all_failed,
+            };
+            Ok(writer.commit(replaces.as_ref(), |_| Ok(new))?)
+        };
+        if let Err(failure) = download(app, name, write).await {
+            output.abandon();
+            if has_all_failed {
+                client.remove_dataset(name).await?;
+                return Err(failure.hint(format!("`vivat job failures {}` says why", job.job_id)));
+            }
+            app.note(&format!(
+                "the result of {} stays in {}",
+                job.job_id, job.output
+            ));
+            return Err(failure);
+        }
+        if dropped > 0 {
+            app.note(&dropped_results(dropped as u64));
+        }
+        client.remove_dataset(name).await?;
+        Ok(())
+    }
+}
+
+/// Returns what the manifest will say of the job's inputs.
+async fn records(
+    client: &LeaderClient,
+    job: &JobView,
+    layout: &Layout,
+) -> Result<Journal, Failure> {
+    if *layout == Layout::Files {
+        let (dataset, _) = client
+            .get_dataset(job.output.trim_start_matches(SCHEME))
+            .await?;
+        let manifest = vivat_files::datasets::manifest(client, dataset.id).await?;
+        return Ok(Journal::decode(&manifest));
+    }
+    let failed = (0..).zip(failed_inputs::list(client, job).await?);
+    Ok(Journal {
+        inputs: failed
+            .map(|(number, failure)| Record::from_failure(number, failure))
+            .collect(),
+        ..Journal::default()
+    })
+}
+
+fn stage_parts(output: &Output, download: Download) -> Result<Vec<CommittedPart>, Failure> {
+    let failed = |error: io::Error| output.cause(&error);
+    let (mut parts, mut partition) = (Vec::new(), 0);
+    let mut open: Option<(Box<dyn StagedFile>, u64)> = None;
+    download.read(|file, bytes| {
+        let (mut part, left) = match open.take() {
+            Some(open) => open,
+            None => (
+                output.create_part(Part::first_attempt(partition))?,
+                file.bytes,
+            ),
+        };
+        part.write_all(bytes).map_err(failed)?;
+        if left > bytes.len() as u64 {
+            open = Some((part, left - bytes.len() as u64));
+            return Ok(());
+        }
+        part.finish().map_err(failed)?;
+        parts.push(first_attempt(file.bytes, file.crc32c));
+        partition += 1;
+        Ok(())
+    })?;
+    Ok(parts)
+}
+
+/// Stages the files of a dataset, which has them in the order of its records.
+fn stage_files(
+    output: &Output,
+    job: JobId,
+    download: Download,
+    journal: &mut Journal,
+) -> Result<(), Failure> {
+    let failed = |error: io::Error| Failure::from(output.cause(&error));
+    let task = TaskId {
+        round: RoundId {
+            job,
+            step: 0,
+            round: 0,
+        },
+        kind: TaskKind::Commit,
+        index: 0,
+    };
+    let mut pending = PendingFiles::new(output.clone(), AttemptId { task, number: 1 });
+    let mut current = String::new();
+    download.read(|file, bytes| {
+        if file.name != current {
+            current.clone_from(&file.name);
+            pending.begin(current.clone()).map_err(failed)?;
+        }
+        pending.write_all(bytes).map_err(failed)
+    })?;
+    let staged = pending.keep().map_err(failed)?;
+    if !staged
+        .iter()
+        .map(|file| &file.name)
+        .eq(journal.files().map(|file| &file.name))
+    {
+        return Err(Failure::failed(format!(
+            "the result of {job} differs from its manifest"
+        )));
+    }
+    for (file, staged) in journal.files_mut().zip(staged) {
+        *file = staged;
+    }
+    pending.write_journal(journal).map_err(failed)
+}

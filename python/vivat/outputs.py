@@ -1,0 +1,55 @@
+"""Finds the files of a result in a folder, and writes a single file so that it appears whole."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import secrets
+import shutil
+from collections.abc import Iterable
+from pathlib import Path
+
+# The empty file that tells which parts a query's folder has.
+_COUNT_MARKER = re.compile(r"_job(\..+)\.(\d+)-parts")
+
+
+def files_of(folder: Path, pattern: str) -> list[Path]:
+    """Returns the files that a result lists, without those that the user has put beside them.
+
+    A fetched dataset has no list. Its files are those that match `pattern`.
+    """
+    if (folder / "_manifest.json").is_file():
+        manifest = json.loads((folder / "_manifest.json").read_bytes())
+        named = [file for record in manifest.get("inputs", []) for file in record["files"]]
+        return sorted(folder / file["name"] for file in manifest["parts"] + named)
+    for marker in folder.glob("_job.*"):
+        if found := _COUNT_MARKER.fullmatch(marker.name):
+            return [folder / f"part-{number:05}{found[1]}" for number in range(int(found[2]))]
+    return sorted(file for file in folder.glob(pattern) if not file.is_dir())
+
+
+def write_file(path: Path, pieces: Iterable[bytes]) -> None:
+    """Writes under another name, syncs and renames. After an error, the old file is as it was."""
+    if (path.exists() and not path.is_file()) or str(path).startswith(("/dev/std", "/dev/fd/")):
+        # A pipe or a device cannot be replaced.
+        with open(path, "wb") as stream:
+            stream.writelines(pieces)
+        return
+    path = path.resolve()
+    temporary = path.with_name(f".{path.name[:40]}.vivat-{secrets.token_hex(4)}")
+    try:
+        with open(temporary, "xb") as file:
+            if path.exists():
+                shutil.copymode(path, temporary)
+            file.writelines(pieces)
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.replace(path)
+    finally:
+        temporary.unlink(missing_ok=True)
+    folder = os.open(path.parent, os.O_RDONLY)
+    try:
+        os.fsync(folder)
+    finally:
+        os.close(folder)

@@ -1,0 +1,204 @@
+//! Publishes a result in a directory, by exchanging it for a new tree.
+//!
+//! The tree has links to the result's files and to the user's. So the sources stay as they are if
+//! the attempt dies, and readers miss no file at any time.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::listing::tree_contents;
+use super::tree::{empty_by_list, exchange, link_others, rename_no_replace};
+use super::{Directory, at, if_present};
+use crate::output::Manifest;
+use crate::output::faults::{point, step};
+use crate::output::store::{Change, Store, Swap, folders_of};
+use crate::output::tag::split_tag;
+use crate::results::{MANIFEST, SUCCESS};
+
+/// The file in the winner's staging directory with the tags of the jobs that have lost.
+const LEFTOVERS: &str = "leftovers";
+
+impl Directory {
+    pub(super) fn swap_and_sweep(&self, mut change: Change<'_>) -> io::Result<Swap> {
+        let tree = self.create_tree()?;
+        let keeps_all_files = keeps_all_files(&change);
+        if !keeps_all_files {
+            self.link_result(&mut change.manifest, &tree)?;
+        }
+        point("manifest-write")?;
+        change.manifest.write(&tree, self.durability)?;
+        point("success-write")?;
+        File::create_new(tree.join(SUCCESS))?;
+        point("output-show")?;
+
+        let _lock = self.lock()?;
+        self.settle_swaps()?;
+        if !Manifest::is_current(change.before.result.as_ref(), &self.target)? {
+            return Ok(Swap::Lost);
+        }
+        step("leftovers-write")?;
+        let leftovers: String = change
+            .leftovers
+            .iter()
+            .map(|tag| format!("{tag}.\n"))
+            .collect();
+        fs::write(self.staging().join(LEFTOVERS), leftovers)?;
+        if keeps_all_files {
+            step("manifest-rename")?;
+            fs::rename(tree.join(MANIFEST), self.target.join(MANIFEST))?;
+            self.durability.sync(&self.target)?;
+        } else if if_present(fs::symlink_metadata(&self.target))?.is_none() {
+            self.durability.sync(&tree)?;
+            step("tree-rename")?;
+            rename_no_replace(&tree, &self.target)?;
+        } else {
+            link_others(&self.target, &tree, change.before, self.durability)?;
+            self.replace_target(&tree)?;
+        }
+        point("output-sync")?;
+        self.sweep(&self.owner.tag())?;
+        Ok(Swap::Won)
+    }
+
+    /// Creates an empty tree. An exchange cannot be repeated, so each attempt has its own.
+    fn create_tree(&self) -> io::Result<PathBuf> {
+        self.begin()?;
+        step("tree-create")?;
+        // A counter would begin again after a sweep, while an earlier attempt still writes.
+        let tree = self
+            .staging()
+            .join(format!("tree-{:016x}", rand::random::<u64>()));
+        fs::create_dir(&tree)?;
+        Ok(tree)
+    }
+
+    /// Gives the parts and files their names in the tree, and notes that in the manifest.
+    fn link_result(&self, manifest: &mut Manifest, tree: &Path) -> io::Result<()> {
+        let folders: BTreeSet<&str> = manifest.names().flat_map(folders_of).collect();
+        let folders: Vec<PathBuf> = folders.iter().map(|folder| tree.join(folder)).collect();
+        folders.iter().try_for_each(fs::create_dir)?;
+        for part in &mut manifest.parts {
+            let staged = self.staged_path(&part.key.take().unwrap_or_default())?;
+            self.link(&staged, tree, &part.name)?;
+        }
+        for file in manifest.named_files_mut() {
+            self.link(&self.path_of(file)?, tree, &file.name)?;
+            file.at = None;
+        }
+        point("files-linked")?;
+        self.durability.sync_all(&folders)
+    }
+
+    fn link(&self, source: &Path, tree: &Path, name: &str) -> io::Result<()> {
+        point("file-link")?;
+        let named = tree.join(name);
+        let copy = |_has_no_links| {
+            // This also fails if the file system takes two names for the same.
+            let mut copy = File::create_new(&named)?;
+            io::copy(&mut File::open(source)?, &mut copy)?;
+            self.durability.sync_file(&copy)
+        };
+        fs::hard_link(source, &named)
+            .or_else(copy)
+            .map_err(at(name.as_ref()))
+    }
+
+    /// Puts the tree in the target's place, and the target in that of the job's swap tree.
+    fn replace_target(&self, tree: &Path) -> io::Result<()> {
+        // The old tree must not get into the staging directory, which workers delete as a whole.
+        let swap = self.beside(&format!("{}.swap", self.owner.tag()));
+        point("tree-move")?;
+        rename_no_replace(tree, &swap)?;
+        point("tree-exchange")?;
+        if exchange(&swap, &self.target)? {
+            return Ok(());
+        }
+        let aside = swap.with_extension("aside");
+        // There is no output between the first two renames. The next inspection puts it back.
+        for (from, to) in [
+            (&self.target, &aside),
+            (&swap, &self.target),
+            (&aside, &swap),
+        ] {
+            step("tree-rename")?;
+            rename_no_replace(from, to)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the tag of the job whose result is at the target.
+    pub(super) fn current_tag(&self) -> io::Result<Option<String>> {
+        Ok(Manifest::read(&self.target)?.as_ref().map(Manifest::tag))
+    }
+
+    /// Puts back or empties all swap trees. The caller holds the lock, so no commit uses them.
+    pub(super) fn settle_swaps(&self) -> io::Result<()> {
+        let mut swaps = self.siblings()?.swaps;
+        // The old tree comes before the new one, which has links to its files.
+        swaps.sort();
+        for swap in swaps {
+            let contents = tree_contents(&swap)?;
+            // After an exchange, only the user can have removed the output.
+            let is_aside = swap.extension().is_some_and(|ending| ending != "swap");
+            if is_aside && swap.join(SUCCESS).exists() && self.current_tag()?.is_none() {
+                step("tree-rename")?;
+                // This replaces an empty folder. If that has files, the job is refused for them.
+                match fs::rename(&swap, &self.target) {
+                    Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => return Ok(()),
+                    renamed => renamed.map_err(at(&swap))?,
+                }
+                continue;
+            }
+            // In this order, a power loss leaves one of the two results.
+            self.durability.sync(&self.parent)?;
+            point("old-delete")?;
+            empty_by_list(&swap, &self.target, &contents)?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the replaced result, and the staged files of the winner and of the losers.
+    pub(super) fn sweep(&self, winner: &str) -> io::Result<()> {
+        self.durability.sync(&self.parent)?;
+        self.settle_swaps()?;
+        let staging = self.staging_of(winner);
+        let listed = fs::read_to_string(staging.join(LEFTOVERS)).unwrap_or_default();
+        // A line that was cut short lacks its dot.
+        let losers = listed.lines().filter_map(split_tag).map(|(tag, _)| tag);
+        let losers: BTreeSet<&str> = losers.filter(|tag| *tag != winner).collect();
+        for (tag, path) in self.pending_entries()? {
+            if tag == winner || losers.contains(tag.as_str()) {
+                remove_staged(&path)?;
+            }
+        }
+        for tag in losers {
+            remove_staged(&self.staging_of(tag))?;
+        }
+        let _has_other_work = fs::remove_dir(self.pending());
+        // It goes last, because it tells that the sweep is not done.
+        remove_staged(&staging)
+    }
+}
+
+/// Returns true if only the manifest changes.
+fn keeps_all_files(change: &Change<'_>) -> bool {
+    let has_names = |result: &Manifest| result.files.is_some();
+    has_names(&change.manifest)
+        && change.before.result.as_ref().is_some_and(has_names)
+        && change.before.files.contains_key(SUCCESS)
+        && change.dropped.is_empty()
+        && change.manifest.named_files().all(|file| file.at.is_none())
+}
+
+/// Deletes staged work. What another user owns or a running job still writes must not fail a job
+/// that has published.
+fn remove_staged(path: &Path) -> io::Result<()> {
+    step("leftover-delete")?;
+    let removed = vivat_disk::remove_file(path).or_else(|_is_folder| vivat_disk::remove_tree(path));
+    if let Err(error) = removed {
+        tracing::warn!(path = %path.display(), error = %error, "cannot delete staged files");
+    }
+    Ok(())
+}

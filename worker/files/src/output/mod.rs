@@ -1,0 +1,227 @@
+//! Writes the result of a job to a directory, or below a prefix of an object store.
+//!
+//! A result is a set of named files, and a manifest that lists them. Every writer takes the same
+//! steps:
+//!
+//! 1. **Inspect** ([`Output::prepare`]): finish an interrupted commit, and note which result is
+//!    there.
+//! 2. **Stage** ([`Output::create_part`], [`PendingFiles`]): write files under keys that have the
+//!    job's tag.
+//! 3. **Verify, publish, sweep** ([`Output::commit`]): check the files, swap the result for the one
+//!    that was noted, and only then delete what that one listed and what other jobs have left.
+//!
+//! A file that no manifest lists and no job has tagged is the user's, and is never deleted (S17 to
+//! S20). This module knows neither grants nor programs.
+
+mod commit;
+mod directory;
+mod faults;
+mod manifest;
+pub mod objects;
+mod part;
+mod pending;
+mod store;
+mod tag;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::sync::Arc;
+
+use vivat_shared::attempt::OutputIdentity;
+use vivat_shared::cause::FailureCause;
+use vivat_shared::job::OutputLocation;
+use vivat_shared::shown::shown;
+
+pub use self::commit::NewResult;
+pub use self::directory::{Directory, Durability, copy_rights, rename_no_replace};
+pub use self::manifest::{Manifest, ManifestError};
+use self::objects::Objects;
+pub use self::part::{Part, PartWriter};
+pub use self::pending::PendingFiles;
+use self::store::Store;
+pub use self::store::{Contents, Layout, StagedFile};
+pub use self::tag::Owner;
+use crate::remote::{Stores, Waiting};
+use crate::results::{Journal, ResultFile};
+
+/// The output of one job.
+#[derive(Debug, Clone)]
+pub struct Output {
+    store: Arc<dyn Store>,
+    owner: Owner,
+    layout: Layout,
+    /// The place as the user wrote it.
+    display: String,
+}
+
+/// What a plan has found at the output.
+#[derive(Debug, Default)]
+pub struct Prepared {
+    /// What the commit may replace.
+    pub replaces: Option<OutputIdentity>,
+    /// True if no part of an earlier run of this job is left.
+    pub staging_is_new: bool,
+    /// The earlier result, and the work of all jobs.
+    pub contents: Contents,
+}
+
+impl Output {
+    /// Returns the output in a directory.
+    pub fn from_directory(directory: Directory, layout: Layout) -> Self {
+        Self {
+            owner: directory.owner,
+            display: directory.display.clone(),
+            store: Arc::new(directory),
+            layout,
+        }
+    }
+
+    /// Returns the output below a prefix.
+    pub fn from_objects(objects: Objects, layout: Layout) -> Self {
+        Self {
+            owner: objects.owner,
+            display: objects.display.clone(),
+            store: Arc::new(objects),
+            layout,
+        }
+    }
+
+    /// Returns the output at a location, or `None` for a dataset, which commits through the log.
+    ///
+    /// # Errors
+    ///
+    /// The path or URL cannot be an output.
+    pub fn new(
+        location: &OutputLocation,
+        owner: Owner,
+        layout: Layout,
+        stores: &Stores,
+        waiting: Waiting,
+    ) -> Result<Option<Self>, FailureCause> {
+        Ok(match location {
+            OutputLocation::Directory { path, display, .. } => {
+                let directory = Directory::new(path.as_ref(), display, owner)?;
+                Some(Self::from_directory(directory, layout))
+            }
+            OutputLocation::Objects { url } => {
+                let objects = Objects::new(stores, url, owner, waiting)?;
+                Some(Self::from_objects(objects, layout))
+            }
+            OutputLocation::Dataset { .. } => None,
+        })
+    }
+
+    /// Returns what is there, and changes nothing.
+    pub fn contents(&self) -> Result<Contents, FailureCause> {
+        let listed = self.store.list(&self.layout);
+        listed.map_err(|error| self.cause(&error))
+    }
+
+    /// Finishes an interrupted commit of any job, and returns what is there afterwards.
+    fn inspect(&self) -> Result<Contents, FailureCause> {
+        let contents = self.contents()?;
+        if !contents.is_interrupted {
+            return Ok(contents);
+        }
+        self.store.finish().map_err(|error| self.cause(&error))?;
+        self.contents()
+    }
+
+    /// Checks that the job may write the output. It stages nothing yet.
+    pub fn check(&self, overwrite: bool) -> Result<Prepared, FailureCause> {
+        let contents = self.inspect()?;
+        self.check_contents(&contents, overwrite)?;
+        Ok(Prepared {
+            replaces: contents.identity(),
+            staging_is_new: !contents.has_staging,
+            contents,
+        })
+    }
+
+    /// Like [`Self::check`], but also begins to stage, which shows that this process can write
+    /// there. That comes second, so that whoever finds a job's work knows that it has inspected.
+    pub fn prepare(&self, overwrite: bool) -> Result<Prepared, FailureCause> {
+        let prepared = self.check(overwrite)?;
+        self.store.begin().map_err(|error| self.cause(&error))?;
+        Ok(prepared)
+    }
+
+    /// Returns why a job may not write where it has found these contents.
+    pub fn check_contents(&self, contents: &Contents, overwrite: bool) -> Result<(), FailureCause> {
+        if let Some(obstacle) = &contents.obstacle {
+            return Err(self.conflict(obstacle));
+        }
+        match &contents.result {
+            Some(result) if overwrite || result.is_of(self.owner) => Ok(()),
+            Some(_) => Err(FailureCause::OutputExists {
+                path: self.display.clone(),
+            }),
+            None => match contents.names().min() {
+                None => Ok(()),
+                Some(name) => Err(self.conflict(&format!(
+                    "it has files (`{}`), but no manifest of a job",
+                    shown(name)
+                ))),
+            },
+        }
+    }
+
+    /// Returns false if the store has no conditional puts, so that two jobs that publish at the
+    /// same moment may both succeed.
+    pub fn detects_rivals(&self) -> bool {
+        self.store.detects_rivals()
+    }
+
+    /// Begins a part. It is durable when it is finished.
+    pub fn create_part(&self, part: Part) -> Result<Box<dyn StagedFile>, FailureCause> {
+        let created = self.store.create(&self.part_key(part));
+        created.map_err(|error| self.cause(&error))
+    }
+
+    /// Deletes a part that no commit will name. It does not wait for an object store.
+    pub fn discard_part(&self, part: Part) {
+        self.store.discard(&self.part_key(part));
+    }
+
+    /// Deletes the staged parts of a job that will not commit.
+    pub fn abandon(&self) {
+        if let Err(error) = self.store.abandon() {
+            tracing::warn!(output = self.display, error = %error, "cannot delete staged parts");
+        }
+    }
+
+    fn part_key(&self, part: Part) -> String {
+        self.store.part_key(part, self.layout.suffix())
+    }
+
+    /// Reads a journal. One that is missing or damaged has no records.
+    pub fn read_journal(&self, key: &str) -> Result<Journal, FailureCause> {
+        let json = self.store.read(key).map_err(|error| self.cause(&error))?;
+        Ok(Journal::decode(&json.unwrap_or_default()))
+    }
+
+    /// Returns true if a file still has the bytes that its record describes, and then renews the
+    /// record's stamp. It reads the file only if the stamp differs.
+    pub fn is_intact(&self, contents: &Contents, file: &mut ResultFile) -> bool {
+        let Some(stat) = contents.stat(file).filter(|stat| stat.bytes == file.bytes) else {
+            return false;
+        };
+        if stat.stamp.is_some() && file.stamp == stat.stamp {
+            return true;
+        }
+        file.stamp.clone_from(&stat.stamp);
+        self.store
+            .checksum(file)
+            .is_ok_and(|found| found == file.crc32c)
+    }
+
+    /// Converts an error of the output or of a staged file to the failure of the job.
+    pub fn cause(&self, error: &io::Error) -> FailureCause {
+        self.store.cause(error)
+    }
+
+    fn conflict(&self, reason: &str) -> FailureCause {
+        FailureCause::output_conflict(&self.display, reason)
+    }
+}

@@ -1,0 +1,177 @@
+//! The inputs and the output of a test, as their user sees and changes them.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, UNIX_EPOCH};
+
+use futures_util::TryStreamExt;
+use object_store::{ObjectStore, ObjectStoreExt};
+use tempfile::TempDir;
+use tokio::runtime::{Builder, Runtime};
+use vivat_shared::ids::{ClusterId, JobId};
+
+use crate::output::objects::Objects;
+use crate::output::{Directory, Durability, Layout, Manifest, Output, Owner};
+use crate::remote::{Location, Stores, Waiting};
+
+const URL: &str = "s3://lake/out";
+
+static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+    Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_time()
+        .build()
+        .unwrap()
+});
+
+/// Texts by their paths.
+pub type Files = BTreeMap<String, String>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Backend {
+    Directory,
+    /// A directory on a file system that cannot exchange two names.
+    TwoRenames,
+    Objects,
+}
+
+pub struct Place {
+    pub backend: Backend,
+    root: TempDir,
+    stores: Stores,
+    counter: AtomicU64,
+}
+
+impl Place {
+    pub fn new(backend: Backend) -> Arc<Self> {
+        let place = Self {
+            backend,
+            root: tempfile::tempdir().unwrap(),
+            stores: Stores::in_memory("lake"),
+            counter: AtomicU64::new(1),
+        };
+        fs::create_dir(place.path("top")).unwrap();
+        place.write_input("first", "1");
+        Arc::new(place)
+    }
+
+    /// The inputs are in `in`, and a directory's result is in `top/out`.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    /// Returns a number that no earlier call has returned.
+    pub fn next(&self) -> u64 {
+        self.counter.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Returns the output of a new job. Like runs without a cluster, all have the same number.
+    pub fn output(&self, layout: Layout) -> Output {
+        let owner = Owner {
+            cluster: ClusterId(u128::from(self.next()) << 96),
+            job: JobId(1),
+        };
+        if self.backend == Backend::Objects {
+            let waiting = Waiting {
+                runtime: RUNTIME.handle().clone(),
+                stopped: Default::default(),
+            };
+            let objects = Objects::new(&self.stores, URL, owner, waiting).unwrap();
+            return Output::from_objects(objects, layout);
+        }
+        let mut directory = Directory::new(&self.path("top/out"), "out", owner).unwrap();
+        directory.durability = Durability::Temporary;
+        Output::from_directory(directory, layout)
+    }
+
+    pub fn manifest(&self) -> Option<Manifest> {
+        self.output(Layout::Files).contents().unwrap().result
+    }
+
+    fn bucket(&self) -> Arc<dyn ObjectStore> {
+        self.stores
+            .store(&Location::parse(URL).unwrap())
+            .unwrap()
+            .objects
+    }
+
+    /// Writes a file with a time of its own in the past, as `cp -p` does.
+    fn write_file(&self, path: &Path, text: &str) {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+        let time = UNIX_EPOCH + Duration::from_secs(self.next());
+        File::open(path).unwrap().set_modified(time).unwrap();
+    }
+
+    pub fn write_input(&self, name: &str, text: &str) {
+        self.write_file(&self.path("in").join(name), text);
+    }
+
+    pub fn inputs(&self) -> Files {
+        read_tree(&self.path("in"))
+    }
+
+    /// Writes a file into the output.
+    pub fn write(&self, name: &str, text: &str) {
+        if self.backend == Backend::Objects {
+            let path = format!("out/{name}").into();
+            RUNTIME
+                .block_on(self.bucket().put(&path, text.to_owned().into()))
+                .unwrap();
+        } else {
+            self.write_file(&self.path("top/out").join(name), text);
+        }
+    }
+
+    pub fn remove(&self, name: &str) {
+        if self.backend == Backend::Objects {
+            RUNTIME
+                .block_on(self.bucket().delete(&format!("out/{name}").into()))
+                .unwrap();
+        } else {
+            fs::remove_file(self.path("top/out").join(name)).unwrap();
+        }
+    }
+
+    /// Returns all files in the output.
+    pub fn files(&self) -> Files {
+        if self.backend != Backend::Objects {
+            return read_tree(&self.path("top/out"));
+        }
+        RUNTIME.block_on(async {
+            let (bucket, mut files) = (self.bucket(), Files::new());
+            for object in bucket.list(None).try_collect::<Vec<_>>().await.unwrap() {
+                // A staged object may be discarded in the background.
+                if let Ok(found) = bucket.get(&object.location).await {
+                    let name = object.location.as_ref().strip_prefix("out/").unwrap();
+                    let text = String::from_utf8(found.bytes().await.unwrap().into()).unwrap();
+                    files.insert(name.to_owned(), text);
+                }
+            }
+            files
+        })
+    }
+
+    /// Returns the names beside the output.
+    pub fn siblings(&self) -> Vec<String> {
+        fs::read_dir(self.path("top"))
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+            .filter(|name| name != "out")
+            .collect()
+    }
+}
+
+pub fn read_tree(root: &Path) -> Files {
+    let read = |path: PathBuf| {
+        let name = path.strip_prefix(root).unwrap().display().to_string();
+        (name, fs::read_to_string(path).unwrap())
+    };
+    vivat_testkit::files::below(root)
+        .into_iter()
+        .map(read)
+        .collect()
+}

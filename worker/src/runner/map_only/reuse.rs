@@ -1,0 +1,120 @@
+//! Compares the inputs of a plan with what earlier runs have left.
+
+use std::sync::Arc;
+use std::thread;
+
+use vivat_engine::FileProgram;
+use vivat_files::output::{Contents, Prepared};
+use vivat_files::results::{Journal, Recipe, Record};
+use vivat_files::reuse::{Earlier, Input, Reason};
+use vivat_shared::attempt::Counters;
+use vivat_shared::attempt::counters::{INPUTS_REUSED, RESULTS_DROPPED};
+use vivat_shared::failed_inputs::FIRST_INPUTS;
+use vivat_shared::stage::PlanWork;
+use vivat_shared::task_settings::{self, EARLIER, REUSE};
+
+use super::{Item, keeps_records};
+use crate::held::Grant;
+use crate::runner::inputs::LeftOut;
+use crate::runner::output::owner;
+use crate::runner::work::step;
+use crate::runner::{Fault, Runner};
+
+impl Runner {
+    /// Lists the inputs. With `--reuse`, the output has as many files, so another thread prepares
+    /// it meanwhile.
+    pub(super) fn list_beside_output<T>(
+        &self,
+        grant: &Grant,
+        list: impl FnOnce() -> T,
+    ) -> (T, Option<Result<Prepared, Fault>>) {
+        let reuses = step(grant).is_ok_and(|step| task_settings::has(step, REUSE));
+        if !reuses || self.threads_of_plan().get() == 1 {
+            return (list(), None);
+        }
+        thread::scope(|scope| {
+            let other = thread::Builder::new().spawn_scoped(scope, || self.prepare_output(grant));
+            (list(), other.ok().and_then(|other| other.join().ok()))
+        })
+    }
+
+    /// Returns what earlier runs have left, unless the job could only destroy it.
+    pub(super) fn earlier(
+        &self,
+        grant: &Arc<Grant>,
+        work: &PlanWork,
+        contents: Contents,
+    ) -> Result<Earlier, Fault> {
+        let step = step(grant)?;
+        let place = grant.spec.output.display(grant.attempt.job());
+        if let Err(cause) = vivat_exec::check_leaves_results(step, &place)
+            && (contents.has_result_files() || self.replaces_dataset_files(grant)?)
+        {
+            return Err(cause.into());
+        }
+        if let Some(&dataset) = work
+            .datasets
+            .last()
+            .filter(|_| task_settings::has(step, EARLIER))
+        {
+            let reading = vivat_files::datasets::manifest(&self.leader, dataset);
+            let manifest = self
+                .blocks
+                .wait(reading, &grant.stopped)
+                .ok_or(Fault::Stopped)??;
+            return Ok(Earlier::from_dataset(dataset, &manifest));
+        }
+        let Some(output) = self.output(grant)?.filter(|_| keeps_records(step)) else {
+            return Ok(Earlier::default());
+        };
+        // A retry keeps what its own job has finished.
+        let own = owner(grant).pending_prefix();
+        let may_keep = |key: &str| task_settings::has(step, REUSE) || key.starts_with(&own);
+        Ok(Earlier::from_output(&output, contents, may_keep)?)
+    }
+}
+
+/// Returns the name of a result of an input, if that is known before it runs.
+pub(super) fn result_name(program: &dyn FileProgram, input: &Input) -> Option<String> {
+    let (folder, name) = input.folder_and_name();
+    Some(folder.to_owned() + &program.result_name(name)?)
+}
+
+/// Keeps the items that must run. Returns the records of all other inputs, and the plan's counters.
+pub(super) fn choose(
+    items: &mut Vec<Item>,
+    left_out: LeftOut,
+    mut earlier: Earlier,
+    recipe: &Recipe,
+    program: Option<&dyn FileProgram>,
+) -> (Journal, Counters) {
+    let numbers_after = items.last().map_or(0, |last| last.number + 1)..;
+    let (mut reused, mut first) = (Journal::default(), 0..FIRST_INPUTS);
+    items.retain_mut(|item| match earlier.take(&item.input, recipe) {
+        Ok(record) => {
+            reused.inputs.push(Record {
+                number: item.number,
+                ..record
+            });
+            false
+        }
+        Err(reason) => {
+            item.is_among_first = reason != Reason::Failed && first.next().is_some();
+            true
+        }
+    });
+    for item in items {
+        let expected = program.and_then(|program| result_name(program, &item.input));
+        item.earlier_results = earlier.claim(&item.input, expected);
+    }
+
+    let mut counters = left_out.counters();
+    counters.insert(INPUTS_REUSED.to_owned(), reused.inputs.len() as u64);
+    if earlier.dropped() > 0 {
+        counters.insert(RESULTS_DROPPED.to_owned(), earlier.dropped());
+    }
+    for (number, failure) in numbers_after.zip(left_out.failed) {
+        reused.inputs.push(Record::from_failure(number, failure));
+    }
+    (reused, counters)
+}
