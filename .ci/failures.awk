@@ -15,7 +15,6 @@ title != "" { said[title] = said[title] "    " $0 "\n"; next }
     sub(/^ +/, "")
     # `cargo test -p` has other features, and would build the dependencies again.
     sub(/^-p /, "")
-    sub(/ --lib$/, "")
     targets[++listed] = $0
 }
 
