@@ -59,11 +59,8 @@ impl Runner {
             recipe.add_columns(&table.columns);
         }
         let input_bytes = items.iter().map(Item::bytes).sum();
-        let splits = items
-            .iter()
-            .flat_map(|it| &it.splits)
-            .next_back()
-            .map_or(0, |it| it.0 + 1);
+        let last_split = items.iter().flat_map(|it| &it.splits).next_back();
+        let splits = last_split.map_or(0, |it| it.0 + 1);
         let prepared = prepared.unwrap_or_else(|| self.prepare_output(grant))?;
         let earlier = self.earlier(grant, work, prepared.contents)?;
         let (reused, counters) = choose(&mut items, left_out, earlier, &recipe, per_file);
