@@ -160,8 +160,8 @@ fn measure_job(ui: &Ui, job: &str) {
     let began = Instant::now();
     let page = ui.page(&format!("/jobs/{job}"));
     let took = began.elapsed();
-    let total = format!("of {}", TASKS.get());
-    assert!(page.replace(',', "").contains(&total), "{page}");
+    let total = Scaled::new("of 1,000,000", "of 30,000").get();
+    assert!(page.contains(total), "{page}");
     println!(
         "  the job's page: {} ms {}, {} KB {}",
         ms(took),

@@ -95,9 +95,10 @@ pub fn check_success(job: &JobView) -> Result<(), Failure> {
 fn hint_of_each(job: &JobView, cause: &FailureCause) -> Option<&'static str> {
     let is_input =
         job.programs == [EACH_PROGRAM] && matches!(cause, FailureCause::InvalidInput { .. });
-    is_input.then_some(match job.reduce.completed < job.reduce.total {
-        true => "--keep-going leaves failed inputs out",
-        false => "results need distinct names: use {name}, and name the folder above the inputs",
+    is_input.then_some(if job.reduce.completed < job.reduce.total {
+        "--keep-going leaves failed inputs out"
+    } else {
+        "results need distinct names: use {name}, and name the folder above the inputs"
     })
 }
 

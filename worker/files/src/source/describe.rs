@@ -9,9 +9,10 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{InputFormat, InputPattern};
 use vivat_shared::reading::{Reading, TableFormat};
 
+use super::list::{leave_empty_tables, list};
 use super::parts::{Parts, part_of};
 use super::remote::{RemoteOpener, list_remote};
-use super::{leave_empty_tables, list, urls};
+use super::urls;
 use crate::datasets::PlannedFile;
 use crate::remote::Stores;
 
@@ -54,7 +55,7 @@ pub fn describe_files(
     pattern: &InputPattern,
     reading: &Reading,
 ) -> Result<Vec<DescribedFiles>, FailureCause> {
-    let files = list(std::slice::from_ref(pattern), &|| false)?;
+    let files = list(std::slice::from_ref(pattern))?;
     let mut planned: Vec<_> = files.into_iter().map(PlannedFile::from_file).collect();
     leave_empty_tables(&mut planned);
     let files = planned.into_iter().map(|planned| planned.file);
@@ -65,7 +66,7 @@ pub fn describe_files(
 /// for CSV and for files that are not tables.
 #[must_use]
 pub fn other_table_format(pattern: &InputPattern) -> Option<TableFormat> {
-    let files = list(std::slice::from_ref(pattern), &|| false).ok()?;
+    let files = list(std::slice::from_ref(pattern)).ok()?;
     let mut files = files
         .into_iter()
         .map(|file| PlannedFile::from_file(file).file);

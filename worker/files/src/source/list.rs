@@ -29,22 +29,14 @@ pub fn list_inputs(patterns: &[InputPattern]) -> Result<Vec<InputFile>, FailureC
             detail: "only the workers of a cluster can read URLs".to_owned(),
         });
     }
-    list(patterns, &|| false)
+    list(patterns)
 }
 
 /// Lists the files of the patterns, in the order of the patterns. The files of one pattern are
 /// sorted by path.
-///
-/// # Errors
-///
-/// Returns the cause for the first pattern or file that cannot be read. `stopped` is called between
-/// files. When it returns true, the list ends early; the caller must not use it then.
-pub fn list(
-    patterns: &[InputPattern],
-    stopped: &dyn Fn() -> bool,
-) -> Result<Vec<InputFile>, FailureCause> {
+pub(super) fn list(patterns: &[InputPattern]) -> Result<Vec<InputFile>, FailureCause> {
     let mut files = Vec::new();
-    for_each_file(patterns, stopped, |_, found| {
+    for_each_file(patterns, &|| false, |_, found| {
         let mut file = found?.file;
         add_sample(&mut file, None)?;
         files.push(file);
@@ -64,8 +56,8 @@ pub struct FoundFile {
     pub metadata: fs::Metadata,
 }
 
-/// Passes each name that [`list`] would return to `take`, with the file or the reason why it is no
-/// input.
+/// Passes each name that [`list_inputs`] would return to `take`, with the file or the reason why
+/// it is no input. When `stopped` returns true the list ends early, and must not be used.
 ///
 /// # Errors
 ///

@@ -13,10 +13,11 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{InputFormat, InputPattern, is_url};
 
 use super::combining::{Combining, Sharing};
+use super::list::list;
 use super::parts::Parts;
 use super::remote::list_remote;
 use super::splits::{CutOptions, PlanWriter, csv_file, divided};
-use super::{list, urls};
+use super::urls;
 use crate::datasets::PlannedFile;
 use crate::remote::Stores;
 use crate::remote::off_runtime;
@@ -107,7 +108,7 @@ async fn files_outside_the_cluster(
     pattern: InputPattern,
 ) -> Result<Vec<PlannedFile>, FailureCause> {
     if !is_url(&pattern.path) {
-        let listed = spawn_blocking(move || list(std::slice::from_ref(&pattern), &|| false)).await;
+        let listed = spawn_blocking(move || list(std::slice::from_ref(&pattern))).await;
         let listed = listed.unwrap_or_else(|_| Err(panicked()))?;
         let planned = listed.into_iter().map(PlannedFile::from_file);
         return Ok(planned.collect());

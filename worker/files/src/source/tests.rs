@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use super::list::leave_empty_tables;
+use super::list::{leave_empty_tables, list};
 use super::*;
 use crate::datasets::PlannedFile;
 use tempfile::TempDir;
@@ -27,7 +27,7 @@ fn typed(directory: &Path, display: &str) -> InputPattern {
 }
 
 fn displays(patterns: &[InputPattern]) -> Result<Vec<String>, FailureCause> {
-    let files = list(patterns, &|| false)?;
+    let files = list(patterns)?;
     Ok(files.into_iter().map(|file| file.display).collect())
 }
 
@@ -64,7 +64,7 @@ fn existing_file_is_itself_even_if_its_name_is_a_glob() {
 fn brackets_in_the_directory_where_the_user_stands_are_no_glob() {
     let temp = with_files(&["run[1]/a.txt", "run1/a.txt"]);
     let stands = temp.path().join("run[1]");
-    let found = list(&[typed(&stands, "*.txt")], &|| false).unwrap();
+    let found = list(&[typed(&stands, "*.txt")]).unwrap();
     assert_eq!(found[0].path, stands.join("a.txt").to_str().unwrap());
     assert_eq!(found.len(), 1);
     assert!(matches!(
