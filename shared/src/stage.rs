@@ -20,8 +20,39 @@ pub const PROGRAMS: [&str; 4] = [crate::query::PROGRAM, "group-by", "join", "sor
 /// The parameter of a job's last step that makes each part a file of its own, with this suffix.
 pub const PART_SUFFIX: &str = "part-suffix";
 
-/// The reason for a new plan that masters give themselves.
+/// The reason for a new plan that masters give themselves, as the log has it.
 pub const LOST: &str = "lost: every copy of an earlier stage's output is gone";
+
+/// Why a plan was discarded. The log and the wire have its text, which must keep its first word.
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+pub enum ReplanReason {
+    /// A task has run out of memory.
+    #[display("memory: a task needed more than a slot has")]
+    OutOfMemory,
+    /// The types came from a sample, and a task has failed with this error.
+    #[display("types: {_0}")]
+    WrongTypes(String),
+    /// A worker would make another plan than the stored one.
+    #[display("version: two workers plan the query differently")]
+    OtherVersion,
+    /// No worker has an earlier stage's output.
+    #[display("{LOST}")]
+    LostStage,
+}
+
+impl ReplanReason {
+    /// Decodes the text of a reason. Returns `None` for one that only a later release knows.
+    #[must_use]
+    pub fn from_stored(text: &str) -> Option<Self> {
+        match text.split_once(": ")? {
+            ("memory", _) => Some(Self::OutOfMemory),
+            ("types", error) => Some(Self::WrongTypes(error.to_owned())),
+            ("version", _) => Some(Self::OtherVersion),
+            ("lost", _) => Some(Self::LostStage),
+            _ => None,
+        }
+    }
+}
 
 const SUFFIX_BYTES_MAX: usize = 16;
 

@@ -8,7 +8,7 @@ use std::io::{self, IsTerminal};
 
 use vivat_shared::query::{PARTITIONS, PARTS_FORMAT, QUERY, TABLES};
 use vivat_shared::stage::PART_SUFFIX;
-use vivat_table::{Action, Catalog, ENTRY, Mistake, Query};
+use vivat_table::{Action, Catalog, ENTRY, Query, SqlError};
 use vivat_view::failure::Failure;
 use vivat_view::hints::check_success;
 
@@ -77,7 +77,7 @@ impl Session<'_> {
     /// Runs the statements of a text, and returns how many had a result. None runs if one of them
     /// has a mistake that shows without the tables.
     async fn run(&mut self, text: &str) -> Result<usize, Failure> {
-        let refused = |mistake: Mistake| Failure::query(mistake.to_string());
+        let refused = |mistake: SqlError| Failure::query(mistake.to_string());
         let statements = vivat_table::statements(text).map_err(refused)?;
         let results = statements.iter().filter(|it| it.has_result()).count();
         if results > 1 && (self.has_one_place() || self.args.output_format.is_some()) {

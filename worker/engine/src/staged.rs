@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use vivat_shared::attempt::{Counters, InputFile};
 use vivat_shared::job::InputFormat;
-use vivat_shared::stage::StageSpec;
+use vivat_shared::stage::{ReplanReason, StageSpec};
 
 use crate::control::CancelFlag;
 use crate::error::EngineError;
@@ -62,7 +62,7 @@ pub struct PlanTask<'t> {
     /// How many threads may read inputs.
     pub threads: NonZeroUsize,
     /// Why earlier plans were discarded, in order.
-    pub reasons: &'t [String],
+    pub reasons: &'t [ReplanReason],
 }
 
 /// What a plan attempt has decided.
@@ -104,5 +104,5 @@ pub enum StageEnd {
     /// Its output is complete.
     Done(ReduceReport),
     /// It needs another plan, for this reason.
-    Outdated(String),
+    Outdated(ReplanReason),
 }

@@ -12,7 +12,7 @@ use vivat_failpoint::point;
 use vivat_files::output::Prepared;
 use vivat_shared::attempt::{Outcome, PlanFindings};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::stage::{PlanWork, StageWork, StagedPlan};
+use vivat_shared::stage::{PlanWork, ReplanReason, StageWork, StagedPlan};
 use vivat_shared::task_settings::is_map_only;
 
 use super::inputs::{LeftOut, all_files};
@@ -48,13 +48,18 @@ impl Runner {
         let inputs = listed.into_iter().map(|it| self.whole_input(grant, it));
         let scratch = self.dir.slot_scratch(slot.cell);
         let scratch = scratch.map_err(self.storage("a plan"))?;
+        let reasons: Vec<_> = work
+            .reasons
+            .iter()
+            .filter_map(|text| ReplanReason::from_stored(text))
+            .collect();
         let report = staged(&program)?.plan(PlanTask {
             setting: self.setting(grant, &program, &scratch)?,
             inputs: inputs.collect::<Result<_, _>>()?,
             split_bytes: grant.spec.split_bytes,
             slots: work.slots,
             threads: self.threads_of_plan(),
-            reasons: &work.reasons,
+            reasons: &reasons,
         });
         let report = report.map_err(|error| self.stage_fault(grant, error))?;
         point("plan-done").map_err(self.storage("a plan"))?;
@@ -107,7 +112,7 @@ impl Runner {
                 point("stage-done").map_err(self.storage("a stage"))?;
                 Ok(Ok(report))
             }
-            Ok(StageEnd::Outdated(reason)) => Err(Fault::Outdated(reason)),
+            Ok(StageEnd::Outdated(reason)) => Err(Fault::Outdated(reason.to_string())),
             Err(error @ EngineError::Output { .. }) => Ok(Err(error)),
             Err(error) => Err(self.stage_fault(grant, error)),
         }

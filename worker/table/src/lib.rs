@@ -6,28 +6,15 @@
 //! also run. All bytes come through the worker's own sources, so a query reaches only what any
 //! other job of its owner can.
 //!
-//! - `sql/` reads the text: statements, and the tables that they name. `names` spells names.
+//! - `sql/` reads the text: statements, the tables that they name, and errors with their place.
 //! - `source/` turns files into tables, with one module for each format.
-//! - `question/` makes a query of `group-by`, `join` and `sort`. Other programs get rows of text,
-//!   which `texts` makes of batches. `convert` gives types to the CSV that they have written.
-//! - `batches` sends the files of a table to Python.
-//! - `plan` is the plan attempt, and `tuning` its choices. `query` has DataFusion plan the text.
-//! - `stages/` cuts that plan, and `exchange/` carries batches from one stage to the next.
-//! - `task` runs a part of a stage; `sink` encodes the result; `program` makes a step of it all.
+//! - `plan/` has DataFusion plan a query, or what `group-by`, `join` and `sort` ask.
+//! - `stages/` cuts that plan, and carries batches from one stage to the next.
+//! - `task/` runs a part of a stage, and `sink/` encodes the result.
+//! - `program` makes a step of it all.
 
-mod batches;
-mod convert;
-mod exchange;
-mod floats;
-mod integers;
-mod ipc;
-mod joins;
-mod names;
 mod plan;
-mod preview;
 mod program;
-mod query;
-mod question;
 mod sink;
 mod source;
 mod sql;
@@ -35,10 +22,7 @@ mod stages;
 mod task;
 #[cfg(test)]
 mod tests;
-mod texts;
-mod tuning;
-mod waiting;
 
-pub use convert::convert;
 pub use program::{ENTRY, install};
-pub use sql::{Action, Catalog, Mistake, Query, Statement, in_folder, is_complete, statements};
+pub use sink::convert::convert;
+pub use sql::{Action, Catalog, Query, SqlError, Statement, in_folder, is_complete, statements};

@@ -21,18 +21,18 @@ use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::query::{
     KEY_ORDER, PARTITIONS, PARTS_FORMAT, PARTS_FORMATS, PROGRAM, QUERY, TABLES,
 };
-use vivat_shared::stage::{PART_SUFFIX, is_suffix};
+use vivat_shared::stage::{PART_SUFFIX, ReplanReason, is_suffix};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::plan::{self, Stored, Wanted};
-use crate::query::{Request, Script};
-use crate::question::ProgramQuery;
+use crate::plan::attempt::{self, PlanRequest, StoredPlan};
+use crate::plan::question::ProgramQuery;
+use crate::plan::script::{Request, Script};
+use crate::plan::tuning::TASKS_MAX;
 use crate::sink::Pieces;
-use crate::sql::{self, Mistake};
+use crate::sql::{self, SqlError};
 use crate::stages::{Parts, Stages};
+use crate::task::runtime::{TaskRuntime, failed, joined};
 use crate::task::{Ended, Task};
-use crate::tuning::TASKS_MAX;
-use crate::waiting::{Waiting, failed, joined};
 
 /// The name of the table of all inputs, if they have no names of their own.
 const INPUT: &str = "input";
@@ -79,10 +79,10 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
 pub fn install() {
     vivat_engine::typed::install(vivat_engine::typed::Decoder {
         open: crate::source::open_typed,
-        preview: crate::preview::first_rows,
+        preview: crate::sink::preview::first_rows,
     });
     vivat_programs::tables::question::install(build_question);
-    crate::batches::READER.install();
+    crate::source::batches::READER.install();
 }
 
 /// Makes a query of a step that names a program over tables.
@@ -91,8 +91,8 @@ fn build_question(entry: &ProgramEntry, given: &BTreeMap<String, String>) -> Bui
     let (format, key_order) = (given.remove(PARTS_FORMAT), given.remove(KEY_ORDER));
     let parameters = validate_parameters(entry, &given)?;
     let refused = |name, detail: &str| parameters.error(name, detail.to_owned());
-    let question = Question::from_parameters(&parameters)?;
-    let question = question.ok_or_else(|| refused("reducers", "it needs at least 1"))?;
+    let question = Question::from_parameters(&parameters)?
+        .ok_or_else(|| refused("reducers", "it needs at least 1"))?;
     let parts_format = format.unwrap_or_else(|| "csv".to_owned());
     if !["csv", "jsonl", "parquet"].contains(&parts_format.as_str()) {
         return Err(refused(PARTS_FORMAT, "it takes csv, jsonl or parquet"));
@@ -129,9 +129,11 @@ fn build(parameters: &Parameters) -> Built {
         detail,
     };
     let query = parameters.text(QUERY);
-    sql::check(query).map_err(|mistake| refused(QUERY, mistake.to_string()))?;
-    let tables = Some(parameters.text(TABLES)).filter(|list| !list.is_empty());
-    let tables = tables.map(serde_json::from_str).transpose();
+    sql::check(query).map_err(|error| refused(QUERY, error.to_string()))?;
+    let tables = Some(parameters.text(TABLES))
+        .filter(|list| !list.is_empty())
+        .map(serde_json::from_str)
+        .transpose();
     let expected = |error| format!("it takes a list like [\"orders\", \"parts\"]: {error}");
     let parts = match parameters.text(PART_SUFFIX) {
         "" => Parts::One,
@@ -175,8 +177,9 @@ impl Sql {
                 (name.to_owned(), WholeInput { display, files })
             });
             for file in inputs.into_iter().flat_map(|input| input.files) {
-                let is_left = join.is_left(&file.file.display);
-                let is_left = is_left.map_err(|source| EngineError::Program { source })?;
+                let is_left = join
+                    .is_left(&file.file.display)
+                    .map_err(|source| EngineError::Program { source })?;
                 sides[usize::from(!is_left)].1.files.push(file);
             }
             return Ok(sides.into());
@@ -200,19 +203,23 @@ impl Sql {
     fn stages(
         &self,
         plan: &[u8],
-        waiting: &Waiting<'_>,
+        runtime: &TaskRuntime<'_>,
     ) -> Result<Option<Arc<Stages>>, EngineError> {
         // Other tasks wait here, so that only one of them plans.
         let (mut planned, hash) = (self.planned.lock(), xxh3_64(plan));
         let stages = match planned.take().filter(|(known, _)| *known == hash) {
             Some((_, stages)) => stages,
             None => {
-                let Some(Stored { facts, digest }) = Stored::decode(plan) else {
+                let Some(StoredPlan {
+                    plan_inputs,
+                    digest,
+                }) = StoredPlan::decode(plan)
+                else {
                     return Ok(None);
                 };
-                let script = Script::new(&self.request, waiting.setting)?;
-                let stages = waiting.wait(Stages::plan(&script, &facts, self.parts))?;
-                match stages.map_err(|error| waiting.error(&error))? {
+                let script = Script::new(&self.request, runtime.setting)?;
+                let stages = runtime.wait(Stages::plan(&script, &plan_inputs, self.parts))?;
+                match stages.map_err(|error| runtime.error(&error))? {
                     stages if stages.digest() == digest => Arc::new(stages),
                     _ => return Ok(None),
                 }
@@ -234,19 +241,19 @@ impl Drop for Sql {
 
 impl StagedProgram for Sql {
     fn plan(&self, mut task: PlanTask<'_>) -> Result<PlanReport, EngineError> {
-        let wanted = Wanted {
+        let wanted = PlanRequest {
             tables: self.named(std::mem::take(&mut task.inputs))?,
             partitions: self.partitions,
             parts: self.parts,
         };
-        let work = |waiting: &Waiting<'_>| {
+        let work = |runtime: &TaskRuntime<'_>| {
             let script = Script::new(&self.request, task.setting)?;
-            let (report, stages) = plan::plan(&script, wanted, &task, waiting)?;
+            let (report, stages) = attempt::plan(&script, wanted, &task, runtime)?;
             *self.planned.lock() = Some((xxh3_64(&report.plan), Arc::new(stages)));
             Ok(report)
         };
         thread::scope(|scope| {
-            joined(Waiting::start(
+            joined(TaskRuntime::start(
                 scope,
                 (task.setting, self.request.text()),
                 work,
@@ -256,10 +263,9 @@ impl StagedProgram for Sql {
 
     fn run(&self, given: StageTask<'_>, output: &mut dyn Write) -> Result<StageEnd, EngineError> {
         let (sender, pieces) = mpsc::sync_channel::<Vec<u8>>(PIECES_AHEAD);
-        let work = |waiting: &Waiting<'_>| {
-            let Some(stages) = self.stages(given.plan, waiting)? else {
-                let reason = "version: two workers plan the query differently".to_owned();
-                return Ok(Ended::Outdated(reason));
+        let work = |runtime: &TaskRuntime<'_>| {
+            let Some(stages) = self.stages(given.plan, runtime)? else {
+                return Ok(Ended::Outdated(ReplanReason::OtherVersion));
             };
             let task = Task {
                 given: &given,
@@ -267,11 +273,11 @@ impl StagedProgram for Sql {
                 parts_format: &self.parts_format,
                 out: Pieces(sender),
             };
-            task.run(waiting)
+            task.run(runtime)
         };
         let mut part = PartOutput::default();
         let ended = thread::scope(|scope| {
-            let running = Waiting::start(scope, (given.setting, self.request.text()), work)?;
+            let running = TaskRuntime::start(scope, (given.setting, self.request.text()), work)?;
             let written = pieces.into_iter().try_for_each(|piece| {
                 part.bytes += piece.len() as u64;
                 part.crc32c = crc32c::crc32c_append(part.crc32c, &piece);
@@ -326,9 +332,9 @@ impl Executable for Sql {
     }
 }
 
-impl From<Mistake> for EngineError {
-    fn from(mistake: Mistake) -> Self {
-        wrong(QUERY, mistake.to_string())
+impl From<SqlError> for EngineError {
+    fn from(error: SqlError) -> Self {
+        wrong(QUERY, error.to_string())
     }
 }
 

@@ -10,36 +10,38 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use serde::{Deserialize, Serialize};
 use vivat_engine::{EngineError, PlanReport, PlanTask, WholeInput};
 use vivat_shared::attempt::Counters;
+use vivat_shared::stage::ReplanReason;
 
-use crate::query::{Facts, Script};
+use crate::plan::script::{PlanInputs, Script};
+use crate::plan::tuning::{PlanContext, Tuning};
 use crate::source::{InspectedInput, Inspection, Scan, add_counters};
-use crate::sql::Mistake;
+use crate::sql::SqlError;
 use crate::stages::{Parts, Stages};
-use crate::tuning::{PlanContext, TYPES, Tuning};
-use crate::waiting::{Waiting, failed};
+use crate::task::runtime::{TaskRuntime, failed};
 
 /// A stored plan begins with this. Other versions may plan otherwise, or encode batches otherwise.
 const PLANNER: [&str; 2] = [env!("CARGO_PKG_VERSION"), datafusion::DATAFUSION_VERSION];
 
 /// What every task gets.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Stored {
-    pub(crate) facts: Facts,
+pub(crate) struct StoredPlan {
+    pub(crate) plan_inputs: PlanInputs,
     /// See [`Stages::digest`].
     pub(crate) digest: u64,
 }
 
-impl Stored {
+impl StoredPlan {
     fn encode(&self) -> Result<Vec<u8>, EngineError> {
         let samples: Vec<_> = self
-            .facts
+            .plan_inputs
             .tables
             .iter()
             .map(|table| table.samples())
             .collect();
         let bytes = postcard::to_stdvec(&(PLANNER, self, samples)).map_err(std::io::Error::other);
-        let packed = bytes.and_then(|bytes| zstd::encode_all(bytes.as_slice(), 1));
-        packed.map_err(|error| failed(format!("the plan cannot be stored: {error}")))
+        bytes
+            .and_then(|bytes| zstd::encode_all(bytes.as_slice(), 1))
+            .map_err(|error| failed(format!("the plan cannot be stored: {error}")))
     }
 
     /// Returns `None` if another version has stored it.
@@ -50,7 +52,7 @@ impl Stored {
             return None;
         }
         let (mut stored, samples): (Self, Vec<_>) = postcard::from_bytes(rest).ok()?;
-        for (table, samples) in stored.facts.tables.iter_mut().zip(samples) {
+        for (table, samples) in stored.plan_inputs.tables.iter_mut().zip(samples) {
             table.set_samples(samples);
         }
         Some(stored)
@@ -58,7 +60,7 @@ impl Stored {
 }
 
 /// What the step's parameters ask of a plan.
-pub(crate) struct Wanted {
+pub(crate) struct PlanRequest {
     /// The inputs, with their names as tables.
     pub(crate) tables: Vec<(String, WholeInput)>,
     pub(crate) partitions: Option<u32>,
@@ -68,21 +70,26 @@ pub(crate) struct Wanted {
 /// Plans a query. Also returns the stages, which the tasks of this worker need not plan again.
 pub(crate) fn plan(
     script: &Script,
-    wanted: Wanted,
+    wanted: PlanRequest,
     task: &PlanTask<'_>,
-    waiting: &Waiting<'_>,
+    runtime: &TaskRuntime<'_>,
 ) -> Result<(PlanReport, Stages), EngineError> {
-    let looking = Inspection {
-        runtime: &waiting.runtime,
+    let inspection = Inspection {
+        runtime: &runtime.tokio,
         threads: task.threads,
         cancel: task.setting.cancel,
     };
     let sample = |table: (String, WholeInput)| {
-        let settings = script.settings(&table.0).map_err(|it| Mistake::new(&it))?;
-        InspectedInput::sample(table, settings, looking)
+        let settings = script
+            .settings(&table.0)
+            .map_err(|problem| SqlError::new(&problem))?;
+        InspectedInput::sample(table, settings, inspection)
     };
-    let tables = wanted.tables.into_iter().map(sample);
-    let mut tables = tables.collect::<Result<Vec<_>, _>>()?;
+    let mut tables = wanted
+        .tables
+        .into_iter()
+        .map(sample)
+        .collect::<Result<Vec<_>, _>>()?;
     let tuning = Tuning::new(PlanContext {
         input_bytes: tables.iter().map(InspectedInput::bytes).sum(),
         split_bytes: task.split_bytes,
@@ -91,33 +98,36 @@ pub(crate) fn plan(
         partitions: wanted.partitions,
         reasons: task.reasons,
     });
-    let is_doubted = task.reasons.iter().any(|it| it.starts_with(TYPES));
-    let mut needs_all = !may_trust_samples(script, &tables, tuning, waiting)? || is_doubted;
+    let is_doubted = task
+        .reasons
+        .iter()
+        .any(|reason| matches!(reason, ReplanReason::WrongTypes(_)));
+    let mut needs_all = !may_trust_samples(script, &tables, tuning, runtime)? || is_doubted;
     for table in &mut tables {
-        table.cut(tuning.split_bytes(table.bytes()), looking)?;
+        table.cut(tuning.split_bytes(table.bytes()), inspection)?;
     }
     loop {
         for table in &mut tables {
             if needs_all || table.is_undecided() || tuning.is_small(table.bytes()) {
-                table.complete(looking)?;
+                table.complete(inspection)?;
             }
         }
-        let facts = facts(&tables, tuning)?;
-        let planned = waiting.wait(Stages::plan(script, &facts, wanted.parts))?;
+        let plan_inputs = plan_inputs(&tables, tuning)?;
+        let planned = runtime.wait(Stages::plan(script, &plan_inputs, wanted.parts))?;
         let is_certain = tables.iter().all(InspectedInput::is_complete);
         match planned {
             Ok(stages) if is_certain || !stops_early(stages.whole(), false) => {
-                return Ok((report(&tables, facts, &stages)?, stages));
+                return Ok((report(&tables, plan_inputs, &stages)?, stages));
             }
-            Err(error) if is_certain => return Err(waiting.error(&error)),
+            Err(error) if is_certain => return Err(runtime.error(&error)),
             Ok(_) | Err(_) => needs_all = true,
         }
     }
 }
 
-fn facts(tables: &[InspectedInput], tuning: Tuning) -> Result<Facts, EngineError> {
+fn plan_inputs(tables: &[InspectedInput], tuning: Tuning) -> Result<PlanInputs, EngineError> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    Ok(Facts {
+    Ok(PlanInputs {
         now_ns: now.map_or(0, |now| now.as_nanos().try_into().unwrap_or(i64::MAX)),
         tuning,
         tables: tables
@@ -129,7 +139,7 @@ fn facts(tables: &[InspectedInput], tuning: Tuning) -> Result<Facts, EngineError
 
 fn report(
     tables: &[InspectedInput],
-    facts: Facts,
+    plan_inputs: PlanInputs,
     stages: &Stages,
 ) -> Result<PlanReport, EngineError> {
     let mut counters = Counters::new();
@@ -139,7 +149,11 @@ fn report(
     let digest = stages.digest();
     Ok(PlanReport {
         stages: stages.specs(),
-        plan: Stored { facts, digest }.encode()?,
+        plan: StoredPlan {
+            plan_inputs,
+            digest,
+        }
+        .encode()?,
         counters,
     })
 }
@@ -150,15 +164,15 @@ fn may_trust_samples(
     script: &Script,
     tables: &[InspectedInput],
     tuning: Tuning,
-    waiting: &Waiting<'_>,
+    runtime: &TaskRuntime<'_>,
 ) -> Result<bool, EngineError> {
     if tables.iter().all(InspectedInput::is_complete) {
         return Ok(true);
     }
-    match waiting.wait(script.logical(&facts(tables, tuning)?))? {
+    match runtime.wait(script.logical(&plan_inputs(tables, tuning)?))? {
         Ok(_) => Ok(!script.describes()),
         Err(error) if is_wrong_name(&error, tables.iter().all(InspectedInput::has_all_columns)) => {
-            Err(waiting.error(&error))
+            Err(runtime.error(&error))
         }
         Err(_) => Ok(false),
     }
@@ -181,6 +195,9 @@ fn stops_early(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) -> bool {
     let is_limited = !reads_all && (is_limited || plan.fetch().is_some());
     match Scan::from_plan(plan).and_then(Scan::table) {
         Some(table) => is_limited && !table.is_complete,
-        None => plan.children().iter().any(|it| stops_early(it, is_limited)),
+        None => plan
+            .children()
+            .iter()
+            .any(|child| stops_early(child, is_limited)),
     }
 }

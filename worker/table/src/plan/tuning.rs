@@ -2,11 +2,7 @@
 //! input and of the cluster, and from what went wrong with earlier plans.
 
 use serde::{Deserialize, Serialize};
-use vivat_shared::stage::Merging;
-
-/// How the reasons for a new plan begin.
-pub(crate) const MEMORY: &str = "memory";
-pub(crate) const TYPES: &str = "types";
+use vivat_shared::stage::{Merging, ReplanReason};
 
 /// The most tasks of one scan, and the most partitions. A task of the next stage reads from each.
 pub(crate) const TASKS_MAX: u32 = 1_024;
@@ -23,9 +19,9 @@ const SHRINKING: u64 = 8;
 
 /// How sparing a plan is with memory. Each failure for lack of memory leads to the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Thrift {
+pub(crate) enum MemoryStrategy {
     /// Small sides of joins are broadcast.
-    None,
+    Broadcast,
     /// Nothing is broadcast, because the estimates were wrong, and partitions are smaller.
     SmallPartitions,
     /// Joins merge sorted tables. Sorts can spill, and hash tables cannot.
@@ -41,7 +37,7 @@ pub(crate) struct Tuning {
     pub(crate) merging: Option<Merging>,
     /// The side of a join that is estimated to be smaller than this is broadcast.
     pub(crate) broadcast_bytes: u64,
-    pub(crate) thrift: Thrift,
+    pub(crate) strategy: MemoryStrategy,
 }
 
 /// What a plan knows of its surroundings.
@@ -53,18 +49,21 @@ pub(crate) struct PlanContext<'t> {
     pub(crate) slots: u32,
     /// The number of partitions, if the user has named one.
     pub(crate) partitions: Option<u32>,
-    pub(crate) reasons: &'t [String],
+    pub(crate) reasons: &'t [ReplanReason],
 }
 
 impl Tuning {
     pub(crate) fn new(given: PlanContext<'_>) -> Self {
         let reasons = given.reasons.iter();
-        let thrift = match reasons.filter(|it| it.starts_with(MEMORY)).count() {
-            0 => Thrift::None,
-            1 => Thrift::SmallPartitions,
-            _ => Thrift::MergedJoins,
+        let strategy = match reasons
+            .filter(|reason| **reason == ReplanReason::OutOfMemory)
+            .count()
+        {
+            0 => MemoryStrategy::Broadcast,
+            1 => MemoryStrategy::SmallPartitions,
+            _ => MemoryStrategy::MergedJoins,
         };
-        let is_short = thrift > Thrift::None;
+        let is_short = strategy > MemoryStrategy::Broadcast;
         let shrinking = if is_short { SHRINKING } else { 1 };
         let slots = given.slots.clamp(1, TASKS_MAX);
         let merging = Merging {
@@ -72,8 +71,9 @@ impl Tuning {
             bytes_min: given.split_bytes / EXCHANGE_PART,
             bytes_max: (given.memory_bytes / PARTITIONS_PART / shrinking).max(1),
         };
-        let waves = given.input_bytes.div_ceil(merging.bytes_max);
-        let waves = waves
+        let waves = given
+            .input_bytes
+            .div_ceil(merging.bytes_max)
             .div_ceil(slots.into())
             .clamp(shrinking, TASKS_MAX.into());
         let enough = u32::try_from(u64::from(slots) * waves.next_power_of_two());
@@ -94,7 +94,7 @@ impl Tuning {
             } else {
                 given.memory_bytes / BROADCAST_PART
             },
-            thrift,
+            strategy,
         }
     }
 
@@ -115,9 +115,10 @@ impl Tuning {
 
     /// Returns how many tasks scan this many bytes: one for each slot, or several for each.
     pub(crate) fn scan_tasks(&self, bytes: u64) -> u64 {
-        match self.is_one_task() {
-            true => 1,
-            false => self.splits(bytes),
+        if self.is_one_task() {
+            1
+        } else {
+            self.splits(bytes)
         }
     }
 
@@ -125,7 +126,7 @@ impl Tuning {
     /// table anew, so fewer tasks are faster.
     pub(crate) fn probing_tasks(&self, parts: u32) -> u32 {
         let tasks = u64::from(parts).div_ceil(SPLIT_FACTOR);
-        u32::try_from(tasks.next_multiple_of(self.slots)).map_or(parts, |it| it.min(parts))
+        u32::try_from(tasks.next_multiple_of(self.slots)).map_or(parts, |tasks| tasks.min(parts))
     }
 
     /// Returns the size of the splits of a text.
@@ -136,7 +137,10 @@ impl Tuning {
     fn splits(&self, bytes: u64) -> u64 {
         let useful = bytes.div_ceil((self.split_bytes / SPLIT_FACTOR).max(1));
         let needed = bytes.div_ceil(self.split_bytes.saturating_mul(SPLIT_FACTOR).max(1));
-        let tasks = needed.min(TASKS_MAX.into()).next_multiple_of(self.slots);
-        tasks.min(useful).clamp(1, TASKS_MAX.into())
+        needed
+            .min(TASKS_MAX.into())
+            .next_multiple_of(self.slots)
+            .min(useful)
+            .clamp(1, TASKS_MAX.into())
     }
 }

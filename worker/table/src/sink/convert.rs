@@ -15,7 +15,7 @@ use vivat_shared::reading::Reading;
 
 use crate::sink::{Layout, Sink};
 use crate::source::OwnTable;
-use crate::waiting::failed;
+use crate::task::runtime::failed;
 
 /// Converts the parts of a table to `jsonl` or `parquet`. The first part has the header. Returns
 /// the counters of what was corrected.
@@ -33,9 +33,10 @@ pub fn convert(
     let table = OwnTable::new(splits, format == "jsonl")?;
     let trimmed = Some(vec![false; names.len()]);
     let layout = Layout { names, trimmed };
-    let sink = Sink::new(format, table.schema(), &layout, true, Box::new(out));
-    let mut sink = sink.map_err(|error| unwritten(&error))?;
-    let counters = table.read(&mut |batch| sink.write(&batch).map_err(|it| unwritten(&it)))?;
+    let mut sink = Sink::new(format, table.schema(), &layout, true, Box::new(out))
+        .map_err(|error| unwritten(&error))?;
+    let counters =
+        table.read(&mut |batch| sink.write(&batch).map_err(|error| unwritten(&error)))?;
     sink.finish().map_err(|error| unwritten(&error))?;
     Ok(counters)
 }
@@ -79,7 +80,9 @@ fn splits(parts: &[PathBuf]) -> Result<(Vec<FileSplit>, Vec<String>), EngineErro
 }
 
 fn unwritten(error: &DataFusionError) -> EngineError {
-    let mut causes = std::iter::successors(Some(error as &dyn std::error::Error), |it| it.source());
+    let mut causes = std::iter::successors(Some(error as &dyn std::error::Error), |cause| {
+        cause.source()
+    });
     match causes.find_map(|cause| cause.downcast_ref::<io::Error>()) {
         Some(cause) => EngineError::Output {
             source: io::Error::new(cause.kind(), cause.to_string()),

@@ -1,5 +1,9 @@
 //! Encodes the batches of a result as Parquet, CSV or JSON lines.
 
+pub(crate) mod convert;
+pub(crate) mod preview;
+pub(crate) mod texts;
+
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
@@ -15,7 +19,7 @@ use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::properties::WriterProperties;
 
-use crate::texts::{JsonOfTexts, NUMBERS, TRIMMED, texts, write_rows};
+use crate::sink::texts::{JsonOfTexts, NUMBERS, TRIMMED, texts, write_rows};
 
 /// A row group is in memory until it is complete.
 const ROW_GROUP_BYTES_MAX: usize = 32 << 20;
@@ -137,8 +141,11 @@ impl Sink {
         out: Buffered,
     ) -> Result<Self> {
         let (format, packing) = format.split_once('.').unwrap_or((format, ""));
-        let fields = planned.fields().iter().enumerate();
-        let fields = fields.map(|(number, it)| layout.field(number, it, format));
+        let fields = planned
+            .fields()
+            .iter()
+            .enumerate()
+            .map(|(number, field)| layout.field(number, field, format));
         let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
         let text = |out| {
             Ok::<_, io::Error>(match packing {
@@ -228,10 +235,12 @@ fn as_csv(batch: &RecordBatch) -> Result<Vec<u8>> {
 }
 
 fn as_texts(batch: &RecordBatch) -> Result<Vec<u8>> {
-    let columns = batch.columns().iter().zip(batch.schema_ref().fields());
-    let columns = columns.map(|(it, field)| texts(it, field.metadata().contains_key(TRIMMED)));
-    let columns = columns
-        .map(|it| it.map(Some))
+    let columns = batch
+        .columns()
+        .iter()
+        .zip(batch.schema_ref().fields())
+        .map(|(column, field)| texts(column, field.metadata().contains_key(TRIMMED)))
+        .map(|column| column.map(Some))
         .collect::<Result<Vec<_>, _>>()?;
     let mut lines = Vec::new();
     write_rows(&columns, batch.num_rows(), &mut lines);

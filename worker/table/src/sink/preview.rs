@@ -16,8 +16,11 @@ pub fn first_rows(file: File, rows_max: usize) -> io::Result<Preview> {
 
 fn read(file: File, rows_max: usize) -> Result<Preview> {
     let reader = ParquetRecordBatchReaderBuilder::try_new(file)?;
-    let columns = reader.schema().fields().iter();
-    let columns = columns.map(|field| (field.name().clone(), field.data_type().is_numeric()));
+    let columns = reader
+        .schema()
+        .fields()
+        .iter()
+        .map(|field| (field.name().clone(), field.data_type().is_numeric()));
     let mut preview = Preview {
         columns: columns.collect(),
         rows: Vec::new(),

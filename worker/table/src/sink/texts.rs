@@ -45,7 +45,8 @@ pub(crate) fn texts(column: &dyn Array, is_trimmed: bool) -> Result<LargeStringA
             Ok(())
         })
     };
-    let written = |done: std::fmt::Result| done.map_err(|it| ArrowError::ExternalError(it.into()));
+    let written =
+        |done: std::fmt::Result| done.map_err(|error| ArrowError::ExternalError(error.into()));
     match column.data_type() {
         DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View | DataType::Null => {
             Ok(cast(column, &DataType::LargeUtf8)?.as_string().clone())
@@ -88,7 +89,7 @@ fn each(
     let mut texts = LargeStringBuilder::with_capacity(column.len(), column.len() * 8);
     let (nulls, mut text) = (column.logical_nulls(), String::new());
     for row in 0..column.len() {
-        if nulls.as_ref().is_some_and(|it| it.is_null(row)) {
+        if nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) {
             texts.append_null();
             continue;
         }
@@ -129,8 +130,9 @@ fn of_bytes(column: &dyn Array) -> Result<LargeStringArray> {
 /// Fails for maps whose keys are not texts.
 fn as_json(column: &dyn Array) -> Result<LargeStringArray> {
     let field = Arc::new(Field::new("", column.data_type().clone(), true));
-    let options = EncoderOptions::default().with_explicit_nulls(true);
-    let options = options.with_encoder_factory(Arc::new(JsonOfTexts));
+    let options = EncoderOptions::default()
+        .with_explicit_nulls(true)
+        .with_encoder_factory(Arc::new(JsonOfTexts));
     let (mut encoder, mut json) = (make_encoder(&field, column, &options)?, Vec::new());
     each(column, |row, text| {
         json.clear();
@@ -215,20 +217,25 @@ pub(crate) fn flattened<T>(
     let DataType::Struct(fields) = data_type else {
         return vec![(name, data_type.clone(), value)];
     };
-    let each = fields.iter().enumerate().flat_map(|(number, field)| {
-        let name = format!("{name}.{}", field.name());
-        flattened(
-            (name, field.data_type(), inner(&value, number, field)),
-            inner,
-        )
-    });
-    each.collect()
+    fields
+        .iter()
+        .enumerate()
+        .flat_map(|(number, field)| {
+            let name = format!("{name}.{}", field.name());
+            flattened(
+                (name, field.data_type(), inner(&value, number, field)),
+                inner,
+            )
+        })
+        .collect()
 }
 
 /// Returns the same of a column with values.
 pub(crate) fn flat_columns(column: &ArrayRef) -> Vec<ArrayRef> {
     let inner =
         |outer: &ArrayRef, number: usize, _: &Field| outer.as_struct().flatten().1[number].clone();
-    let all = flattened((String::new(), column.data_type(), column.clone()), &inner);
-    all.into_iter().map(|(_, _, column)| column).collect()
+    flattened((String::new(), column.data_type(), column.clone()), &inner)
+        .into_iter()
+        .map(|(_, _, column)| column)
+        .collect()
 }

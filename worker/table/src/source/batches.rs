@@ -20,11 +20,11 @@ use vivat_engine::{
 use vivat_exec::{BatchReader, ReadBatches};
 use vivat_shared::reading::Reading;
 
+use crate::plan::tuning::{PlanContext, Tuning};
 use crate::source::{
     Access, Extra, InspectedInput, Inspection, PlannedTable, Settings, Table, no_table,
 };
-use crate::tuning::{PlanContext, Tuning};
-use crate::waiting::{Waiting, failed, joined};
+use crate::task::runtime::{TaskRuntime, failed, joined};
 
 pub(crate) const READER: BatchReader = BatchReader { plan, open };
 
@@ -41,54 +41,60 @@ fn internal(error: impl std::fmt::Display) -> EngineError {
 }
 
 /// Reads all of a table of text, because no sample may decide on a type.
-fn look(
+fn inspect(
     files: Vec<WholeFile>,
     threads: NonZeroUsize,
-    waiting: &Waiting<'_>,
+    runtime: &TaskRuntime<'_>,
 ) -> Result<PlannedTable, EngineError> {
-    let looking = Inspection {
-        runtime: &waiting.runtime,
+    let inspection = Inspection {
+        runtime: &runtime.tokio,
         threads,
-        cancel: waiting.setting.cancel,
+        cancel: runtime.setting.cancel,
     };
     let display = "the input".to_owned();
-    let mut looked = InspectedInput::sample(
+    let mut inspected = InspectedInput::sample(
         (display.clone(), WholeInput { display, files }),
-        settings(waiting.setting)?,
-        looking,
+        settings(runtime.setting)?,
+        inspection,
     )?;
-    looked.complete(looking)?;
-    looked.planned()
+    inspected.complete(inspection)?;
+    inspected.planned()
 }
 
 fn plan(task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError> {
-    let mut files: Vec<WholeFile> = task.inputs.into_iter().flat_map(|it| it.files).collect();
-    let work = |waiting: &Waiting<'_>| {
+    let mut files: Vec<WholeFile> = task
+        .inputs
+        .into_iter()
+        .flat_map(|input| input.files)
+        .collect();
+    let work = |runtime: &TaskRuntime<'_>| {
         let mut has_sifted = false;
         // Each turn but the first leaves a file out, or is the last.
         loop {
-            let looked = look(files.clone(), task.threads, waiting);
-            let (Err(EngineError::BadInput { display, .. }), true) = (&looked, keeps_going) else {
-                return looked;
+            let inspected = inspect(files.clone(), task.threads, runtime);
+            let (Err(EngineError::BadInput { display, .. }), true) = (&inspected, keeps_going)
+            else {
+                return inspected;
             };
             if !std::mem::replace(&mut has_sifted, true) {
-                files.retain(|file| look(vec![file.clone()], task.threads, waiting).is_ok());
+                files.retain(|file| inspect(vec![file.clone()], task.threads, runtime).is_ok());
             } else if files
-                .extract_if(.., |it| it.file.display == *display)
+                .extract_if(.., |whole| whole.file.display == *display)
                 .count()
                 == 0
             {
-                return looked;
+                return inspected;
             }
         }
     };
-    let planned = thread::scope(|scope| joined(Waiting::start(scope, (task.setting, ""), work)?))?;
+    let planned =
+        thread::scope(|scope| joined(TaskRuntime::start(scope, (task.setting, ""), work)?))?;
     let plan = postcard::to_stdvec(&(&planned, planned.samples())).map_err(internal)?;
     let table = table(&plan, task.setting)?;
     let columns = table
         .columns()
         .iter()
-        .map(|it| format!("{} {};", it.name(), it.data_type()));
+        .map(|field| format!("{} {};", field.name(), field.data_type()));
     Ok(TableFacts {
         columns: columns.collect(),
         plan,
@@ -130,10 +136,10 @@ fn read(
     take: &mut TakeBytes<'_>,
 ) -> Result<(), EngineError> {
     let ((sender, pieces), file) = (mpsc::sync_channel(1), task.file);
-    let work = move |waiting: &Waiting<'_>| {
+    let work = move |runtime: &TaskRuntime<'_>| {
         if number.is_none() && file.file.bytes > 0 {
             // The plan has left it out. This finds the reason again.
-            look(vec![file.clone()], NonZeroUsize::MIN, waiting)?;
+            inspect(vec![file.clone()], NonZeroUsize::MIN, runtime)?;
             return Err(no_table(
                 &file.file.display,
                 "it does not fit the other files of the table".to_owned(),
@@ -143,18 +149,21 @@ fn read(
             opener: file.opener.clone(),
             notes: Arc::default(),
         };
-        let sent = waiting.wait(send(table, number, &access, &sender))?;
-        sent.map_err(|error| {
-            access
-                .notes
-                .behind(&error)
-                .unwrap_or_else(|| no_table(&file.file.display, error.to_string()))
-        })
+        runtime
+            .wait(send(table, number, &access, &sender))?
+            .map_err(|error| {
+                access
+                    .notes
+                    .behind(&error)
+                    .unwrap_or_else(|| no_table(&file.file.display, error.to_string()))
+            })
     };
     thread::scope(|scope| {
-        let running = Waiting::start(scope, (task.setting, ""), work)?;
-        let taken = pieces.into_iter().try_for_each(|piece| take(&piece));
-        taken.and(joined(running))
+        let running = TaskRuntime::start(scope, (task.setting, ""), work)?;
+        pieces
+            .into_iter()
+            .try_for_each(|piece| take(&piece))
+            .and(joined(running))
     })
 }
 
@@ -182,8 +191,11 @@ async fn send(
         let context = Arc::new(TaskContext::default().with_session_config(config));
         let mut batches = table.scan_file(number, access)?.execute(0, context)?;
         while let Some(batch) = batches.try_next().await? {
-            let columns = batch.columns().iter().zip(schema.fields());
-            let columns = columns.map(|(column, field)| cast(column, field.data_type()));
+            let columns = batch
+                .columns()
+                .iter()
+                .zip(schema.fields())
+                .map(|(column, field)| cast(column, field.data_type()));
             writer.write(&RecordBatch::try_new(
                 schema.clone(),
                 columns.collect::<Result<_, _>>()?,

@@ -72,8 +72,10 @@ impl Column {
             Builder::Integers(builder) if let Some(number) = short_number(field, 0) => {
                 builder.append_value(number);
             }
-            Builder::Decimals(builder, places) if let Some(it) = short_number(field, *places) => {
-                builder.append_value(it.into());
+            Builder::Decimals(builder, places)
+                if let Some(units) = short_number(field, *places) =>
+            {
+                builder.append_value(units.into());
             }
             Builder::Dates(builder) if let Some(day) = plain_date(field) => {
                 builder.append_value(day);
@@ -92,7 +94,7 @@ impl Column {
     /// Adds a value that is stored as a text, or a missing one. In a column of texts, an empty one
     /// stays empty.
     pub(super) fn add_text(&mut self, text: Option<&str>) {
-        text.into_iter().for_each(|it| self.values.add_text(it));
+        text.into_iter().for_each(|text| self.values.add_text(text));
         self.append(text);
     }
 
@@ -101,13 +103,13 @@ impl Column {
         let value = || text.map(str::trim_ascii).filter(|text| !is_missing(text));
         match &mut self.builder {
             Builder::Integers(builder) => {
-                builder.append_option(value().and_then(|it| it.parse().ok()));
+                builder.append_option(value().and_then(|text| text.parse().ok()));
             }
             Builder::Decimals(builder, places) => {
-                builder.append_option(value().and_then(|it| decimal(it, *places)));
+                builder.append_option(value().and_then(|text| decimal(text, *places)));
             }
             Builder::Dates(builder) => {
-                builder.append_option(value().and_then(|it| plain_date(it.as_bytes())));
+                builder.append_option(value().and_then(|text| plain_date(text.as_bytes())));
             }
             Builder::Times(builder, unit_ns) => builder.append_option(value().and_then(|text| {
                 let moment = Moment::iso(text.as_bytes()).map(Moment::elapsed);
@@ -164,7 +166,7 @@ fn decimal(text: &str, places: usize) -> Option<i128> {
 
 /// Reads a date without a time of day, as days since 1970.
 fn plain_date(field: &[u8]) -> Option<i32> {
-    let date = Moment::iso(field).filter(|it| !it.has_clock())?;
+    let date = Moment::iso(field).filter(|moment| !moment.has_clock())?;
     (date.elapsed().as_hours() / 24).try_into().ok()
 }
 
@@ -233,8 +235,10 @@ mod tests {
             " ",
             "999999999999999",
         ];
-        let pairs = marks.iter().flat_map(|a| marks.map(|b| format!("{a}{b}")));
-        let pairs: Vec<String> = pairs.collect();
+        let pairs: Vec<String> = marks
+            .iter()
+            .flat_map(|a| marks.map(|b| format!("{a}{b}")))
+            .collect();
         let texts = pairs
             .iter()
             .flat_map(|a| pairs.iter().map(move |b| format!("{a}{b}")));

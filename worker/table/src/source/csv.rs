@@ -10,10 +10,10 @@ use vivat_shared::attempt::Counters;
 use vivat_shared::passed_over::PassedOver;
 
 use super::column::Column;
-use super::look::{Columns, RecordCounter};
+use super::inspect::{Columns, RecordCounter};
 use super::text::{Batches, NO_UTF_8};
 use super::values::Values;
-use crate::names::distinct;
+use crate::sql::names::distinct;
 
 fn names_of(header: &[Vec<u8>]) -> Vec<String> {
     let names = header.iter().map(|name| name.trim_ascii());
@@ -62,8 +62,9 @@ impl Columns for Header {
 
     fn fields(&self) -> Vec<Field> {
         let columns = self.columns.iter();
-        let fields = columns.map(|(name, values)| Field::new(name, values.data_type(), true));
-        fields.collect()
+        columns
+            .map(|(name, values)| Field::new(name, values.data_type(), true))
+            .collect()
     }
 
     fn is_undecided(&self) -> bool {
@@ -106,7 +107,7 @@ pub(super) fn read_as(
     is_lossy: bool,
 ) -> Result<Counters, EngineError> {
     let fields = batches.schema.fields().iter();
-    let columns = fields.map(|it| (Column::new(it.data_type().clone()), None));
+    let columns = fields.map(|field| (Column::new(field.data_type().clone()), None));
     let mut reader = Reader {
         columns: columns.collect(),
         split,
@@ -137,8 +138,11 @@ impl Reader<'_, '_> {
 
 impl Rows for Reader<'_, '_> {
     fn header(&mut self, header: &[Vec<u8>]) -> Result<(), EngineError> {
-        let names = names_of(header).into_iter().map(|name| name.to_lowercase());
-        let names: HashMap<String, usize> = names.zip(0..).collect();
+        let names: HashMap<String, usize> = names_of(header)
+            .into_iter()
+            .map(|name| name.to_lowercase())
+            .zip(0..)
+            .collect();
         for ((_, position), field) in self.columns.iter_mut().zip(self.batches.schema.fields()) {
             *position = names.get(&field.name().to_lowercase()).copied();
         }
@@ -160,9 +164,10 @@ impl Rows for Reader<'_, '_> {
             }
             bytes += field.len();
         }
-        match self.batches.count(offset, bytes) {
-            true => self.send(),
-            false => Ok(()),
+        if self.batches.count(offset, bytes) {
+            self.send()
+        } else {
+            Ok(())
         }
     }
 }

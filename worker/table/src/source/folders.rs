@@ -12,7 +12,7 @@ use percent_encoding::percent_decode_str;
 use super::column::Column;
 use super::values::Values;
 use super::{FILE, PlannedFile};
-use crate::names::FILENAME;
+use crate::sql::names::FILENAME;
 
 /// What Hive and Spark write for a missing value.
 const MISSING: &str = "__HIVE_DEFAULT_PARTITION__";
@@ -33,7 +33,7 @@ pub(super) fn columns(
     own: &Schema,
     extra: Extra,
 ) -> Result<RecordBatch, ArrowError> {
-    let paths = || files.iter().map(|it| it.file.display.as_str());
+    let paths = || files.iter().map(|planned| planned.file.display.as_str());
     let mut columns: Vec<(&str, ArrayRef)> = Vec::new();
     let is_new = |name: &str, columns: &[(&str, ArrayRef)]| {
         let own = own.fields().iter().map(|field| field.name().as_str());
@@ -52,8 +52,9 @@ pub(super) fn columns(
         let numbers = (0..).take(files.len());
         columns.push((FILE, Arc::new(UInt32Array::from_iter_values(numbers))));
     }
-    let fields = columns.iter();
-    let fields = fields.map(|(name, array)| Field::new(*name, array.data_type().clone(), true));
+    let fields = columns
+        .iter()
+        .map(|(name, array)| Field::new(*name, array.data_type().clone(), true));
     let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
     let arrays = columns.into_iter().map(|(_, array)| array).collect();
     let rows = RecordBatchOptions::new().with_row_count(Some(files.len()));
@@ -61,12 +62,15 @@ pub(super) fn columns(
 }
 
 fn column<'p>(name: &str, paths: impl Iterator<Item = &'p str>) -> Result<ArrayRef, ArrowError> {
-    let texts = paths.map(|path| {
-        let found = folders(path).filter(|(key, _)| *key == name).last();
-        let value = found.map(|(_, value)| value).filter(|it| *it != MISSING);
-        percent_decode_str(value.unwrap_or_default()).decode_utf8_lossy()
-    });
-    let texts: Vec<_> = texts.collect();
+    let texts: Vec<_> = paths
+        .map(|path| {
+            let found = folders(path).filter(|(key, _)| *key == name).last();
+            let value = found
+                .map(|(_, value)| value)
+                .filter(|value| *value != MISSING);
+            percent_decode_str(value.unwrap_or_default()).decode_utf8_lossy()
+        })
+        .collect();
     let mut values = Values::default();
     texts.iter().for_each(|text| values.add(text));
     let mut column = Column::new(values.data_type());
@@ -80,6 +84,6 @@ fn column<'p>(name: &str, paths: impl Iterator<Item = &'p str>) -> Result<ArrayR
 fn folders(path: &str) -> impl Iterator<Item = (&str, &str)> {
     let (above, _) = path.rsplit_once('/').unwrap_or_default();
     let pairs = above.split('/').filter_map(|folder| folder.split_once('='));
-    let is_letter = |it: char| it.is_alphanumeric() || it == '_';
+    let is_letter = |sign: char| sign.is_alphanumeric() || sign == '_';
     pairs.filter(move |(name, _)| !name.is_empty() && name.chars().all(is_letter))
 }

@@ -38,7 +38,7 @@ pub(super) fn is_written_by_spark(footer: &ParquetMetaData) -> bool {
         .key_value_metadata()
         .into_iter()
         .flatten();
-    keys.any(|it| it.key.starts_with("org.apache.spark."))
+    keys.any(|entry| entry.key.starts_with("org.apache.spark."))
 }
 
 /// Returns the columns of a file.

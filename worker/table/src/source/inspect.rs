@@ -50,7 +50,7 @@ impl Inferred {
         let about = |count: u64| Precision::Inexact(count.try_into().unwrap_or(usize::MAX));
         let statistics = Statistics::new_unknown(&schema)
             .with_num_rows(about(rows))
-            .with_total_byte_size(about(files.iter().map(|it| it.file.bytes).sum()));
+            .with_total_byte_size(about(files.iter().map(|whole| whole.file.bytes).sum()));
         Self {
             schema,
             statistics,
@@ -99,9 +99,10 @@ impl<'t> RecordCounter<'t> {
     /// Counts a record. Fails if the sample is complete, or the task must stop.
     pub(super) fn record(&mut self, offset: u64) -> Result<(), EngineError> {
         (self.records, self.offset) = (self.records + 1, offset);
-        match self.records > self.records_max || self.cancel.is_cancelled() {
-            true => Err(EngineError::Cancelled),
-            false => Ok(()),
+        if self.records > self.records_max || self.cancel.is_cancelled() {
+            Err(EngineError::Cancelled)
+        } else {
+            Ok(())
         }
     }
 }
@@ -122,31 +123,33 @@ impl InspectedInput {
     pub(crate) fn sample(
         (name, input): (String, WholeInput),
         settings: Settings,
-        looking: Inspection<'_>,
+        inspection: Inspection<'_>,
     ) -> Result<Self, EngineError> {
         // An empty file has no format, and no rows.
         let mut files = input.files;
-        files.retain(|it| it.file.bytes > 0);
-        let mut looked = Self {
+        files.retain(|whole| whole.file.bytes > 0);
+        let mut inspected = Self {
             name,
-            format: settings.format_of(&files, looking.cancel)?,
+            format: settings.format_of(&files, inspection.cancel)?,
             settings,
             cuts: vec![Vec::new(); files.len()],
             found: lines::found(&files),
             files,
         };
-        match super::decoder(looked.format) {
-            Some(it) => (looked.found, looked.cuts) = (it.inspect)(&looked.files, looking)?,
-            None => looked.read(SAMPLE_RECORDS, looking)?,
+        match super::decoder(inspected.format) {
+            Some(decoder) => {
+                (inspected.found, inspected.cuts) = (decoder.inspect)(&inspected.files, inspection)?
+            }
+            None => inspected.read(SAMPLE_RECORDS, inspection)?,
         }
-        Ok(looked)
+        Ok(inspected)
     }
 
     /// Finds where the files of a text can be split.
     pub(crate) fn cut(
         &mut self,
         split_bytes: u64,
-        looking: Inspection<'_>,
+        inspection: Inspection<'_>,
     ) -> Result<(), EngineError> {
         if self.format.is_some_and(TableFormat::is_typed) {
             return Ok(());
@@ -154,21 +157,22 @@ impl InspectedInput {
         for (file, cuts) in self.files.iter_mut().zip(&mut self.cuts) {
             let reading = self.settings.reading(file.result, self.format);
             let how = (self.format, &reading);
-            *cuts = file.cuts(how, split_bytes, looking.threads, looking.cancel)?;
+            *cuts = file.cuts(how, split_bytes, inspection.threads, inspection.cancel)?;
         }
         Ok(())
     }
 
     /// Finds the types from all values, unless they are certain already.
-    pub(crate) fn complete(&mut self, looking: Inspection<'_>) -> Result<(), EngineError> {
-        match self.found.is_complete {
-            true => Ok(()),
-            false => self.read(u64::MAX, looking),
+    pub(crate) fn complete(&mut self, inspection: Inspection<'_>) -> Result<(), EngineError> {
+        if self.found.is_complete {
+            Ok(())
+        } else {
+            self.read(u64::MAX, inspection)
         }
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.files.iter().map(|it| it.file.bytes).sum()
+        self.files.iter().map(|whole| whole.file.bytes).sum()
     }
 
     pub(crate) fn is_complete(&self) -> bool {
@@ -205,18 +209,22 @@ impl InspectedInput {
     }
 
     fn planned_files(&self) -> impl Iterator<Item = PlannedFile> {
-        let files = self.files.iter().zip(&self.cuts);
-        files.map(|(whole, cuts)| PlannedFile {
-            file: whole.file.clone(),
-            is_part: whole.result == Some(ResultKind::Table),
-            cuts: cuts.clone(),
-        })
+        self.files
+            .iter()
+            .zip(&self.cuts)
+            .map(|(whole, cuts)| PlannedFile {
+                file: whole.file.clone(),
+                is_part: whole.result == Some(ResultKind::Table),
+                cuts: cuts.clone(),
+            })
     }
 
-    fn read(&mut self, records_max: u64, looking: Inspection<'_>) -> Result<(), EngineError> {
+    fn read(&mut self, records_max: u64, inspection: Inspection<'_>) -> Result<(), EngineError> {
         self.found = match self.format {
-            Some(TableFormat::JsonLines) => self.columns::<json::Object>(records_max, looking)?,
-            Some(_) => self.columns::<csv::Header>(records_max, looking)?,
+            Some(TableFormat::JsonLines) => {
+                self.columns::<json::Object>(records_max, inspection)?
+            }
+            Some(_) => self.columns::<csv::Header>(records_max, inspection)?,
             None => return Ok(()),
         };
         Ok(())
@@ -225,7 +233,7 @@ impl InspectedInput {
     fn columns<C: Columns>(
         &self,
         records_max: u64,
-        looking: Inspection<'_>,
+        inspection: Inspection<'_>,
     ) -> Result<Inferred, EngineError> {
         let files = self.files.iter().zip(self.planned_files());
         let mut splits = files.flat_map(|(whole, planned)| {
@@ -238,9 +246,9 @@ impl InspectedInput {
         });
         let read = |split: &FileSplit| {
             let mut columns = C::default();
-            let mut seen = RecordCounter::new(looking.cancel, records_max);
+            let mut seen = RecordCounter::new(inspection.cancel, records_max);
             match columns.read(split, &mut seen) {
-                Err(EngineError::Cancelled) if !looking.cancel.is_cancelled() => {
+                Err(EngineError::Cancelled) if !inspection.cancel.is_cancelled() => {
                     let record_bytes = (seen.offset / seen.records).max(1);
                     let rows = seen.records.max(split.whole.file.bytes / record_bytes);
                     Ok((columns, rows, None))
@@ -250,12 +258,14 @@ impl InspectedInput {
         };
         let (mut all, mut rows, mut sums) = (C::default(), 0, Some(Counters::new()));
         loop {
-            let some = splits.by_ref().take(SPLITS_AT_ONCE * looking.threads.get());
-            let some: Vec<FileSplit> = some.collect();
+            let some: Vec<FileSplit> = splits
+                .by_ref()
+                .take(SPLITS_AT_ONCE * inspection.threads.get())
+                .collect();
             if some.is_empty() {
                 break;
             }
-            for (columns, records, passed_over) in in_parallel(&some, looking.threads, &read)? {
+            for (columns, records, passed_over) in in_parallel(&some, inspection.threads, &read)? {
                 all.merge(columns);
                 rows += records;
                 sums = sums.zip(passed_over).map(|(mut sums, more)| {
@@ -265,7 +275,13 @@ impl InspectedInput {
             }
         }
         let (fields, keeps_texts) = (all.fields().into_iter(), self.settings.is_of_program);
-        let fields = fields.map(|it| if keeps_texts { without_times(it) } else { it });
+        let fields = fields.map(|field| {
+            if keeps_texts {
+                without_times(field)
+            } else {
+                field
+            }
+        });
         let mut found = Inferred::new(fields.collect(), rows, &self.files);
         (found.is_complete, found.is_undecided) = (sums.is_some(), all.is_undecided());
         found.counters = sums.unwrap_or_default();
@@ -280,7 +296,9 @@ impl InspectedInput {
 pub(super) fn without_times(field: Field) -> Field {
     let inner = |field: &Field| without_times(field.clone());
     let data_type = match field.data_type() {
-        DataType::Struct(fields) => DataType::Struct(fields.iter().map(|it| inner(it)).collect()),
+        DataType::Struct(fields) => {
+            DataType::Struct(fields.iter().map(|field| inner(field)).collect())
+        }
         DataType::List(item) => DataType::List(inner(item).into()),
         time if time.is_temporal() => DataType::Utf8,
         other => other.clone(),
@@ -312,8 +330,9 @@ fn in_parallel<T: Send>(
     let mut done = thread::scope(|scope| {
         // This thread does the work of one that cannot start.
         let start = |_| thread::Builder::new().spawn_scoped(scope, work).ok();
-        let others = (1..threads.get().min(splits.len())).filter_map(start);
-        let others: Vec<_> = others.collect();
+        let others: Vec<_> = (1..threads.get().min(splits.len()))
+            .filter_map(start)
+            .collect();
         let mut done = work();
         for other in others {
             done.extend(other.join().unwrap_or_else(|panic| resume_unwind(panic)));

@@ -17,7 +17,7 @@ use vivat_shared::shown::shown;
 
 use super::HAS_JSON;
 use super::column::{Column, misfit};
-use super::look::{Columns, RecordCounter};
+use super::inspect::{Columns, RecordCounter};
 use super::text::Batches;
 use super::values::Values;
 
@@ -82,15 +82,16 @@ impl Columns for Object {
     }
 
     fn fields(&self) -> Vec<Field> {
-        let fields = self.fields.iter();
-        let fields = fields.map(|(name, shape)| {
-            let field = Field::new(name, shape.data_type(), true);
-            match shape {
-                Shape::Mixed => field.with_metadata([(HAS_JSON.to_owned(), String::new())]),
-                Shape::Null | Shape::Plain(_) | Shape::Object(_) | Shape::List(_) => field,
-            }
-        });
-        fields.collect()
+        self.fields
+            .iter()
+            .map(|(name, shape)| {
+                let field = Field::new(name, shape.data_type(), true);
+                match shape {
+                    Shape::Mixed => field.with_metadata([(HAS_JSON.to_owned(), String::new())]),
+                    Shape::Null | Shape::Plain(_) | Shape::Object(_) | Shape::List(_) => field,
+                }
+            })
+            .collect()
     }
 
     fn is_undecided(&self) -> bool {
@@ -117,7 +118,9 @@ impl Shape {
                     *self = Self::Mixed;
                 }
             }
-            (Self::List(item), Some(b'[')) => elements(json).for_each(|it| item.add(it, depth + 1)),
+            (Self::List(item), Some(b'[')) => {
+                elements(json).for_each(|element| item.add(element, depth + 1))
+            }
             (Self::Plain(values), Some(b'"')) => values.add_text(&text_of(json)),
             (Self::Plain(values), Some(b'-' | b'0'..=b'9' | b't' | b'f')) => values.add(json),
             (Self::Plain(_) | Self::Object(_) | Self::List(_), Some(_)) => *self = Self::Mixed,
@@ -168,9 +171,10 @@ pub(super) fn read(split: &FileSplit, batches: &mut Batches<'_>) -> Result<Count
     let mut objects = Objects::new(batches.schema.fields(), batches.known.fields());
     let passed_over = each_object(split, |json, offset| {
         objects.add(Some(json))?;
-        Ok(match batches.count(offset, json.len()) {
-            true => batches.send(objects.finish()),
-            false => Ok(()),
+        Ok(if batches.count(offset, json.len()) {
+            batches.send(objects.finish())
+        } else {
+            Ok(())
         })
     })?;
     batches.send(objects.finish()).map(|()| passed_over)
@@ -188,15 +192,16 @@ fn each_object(
             return Err(split.bad_line(offset, number, detail));
         }
         let offset = record.offset;
-        let read = json_object::of_line(record.bytes)
-            .and_then(|json| json.map_or(Ok(Ok(())), |json| each(&json, offset)));
-        read.unwrap_or_else(|NoObject { detail, is_cut }| match is_cut {
-            true => {
-                cut = Some((offset, offset + record.bytes.len() as u64, number, detail));
-                Ok(())
-            }
-            false => Err(split.bad_line(offset, number, detail)),
-        })
+        json_object::of_line(record.bytes)
+            .and_then(|json| json.map_or(Ok(Ok(())), |json| each(&json, offset)))
+            .unwrap_or_else(|NoObject { detail, is_cut }| {
+                if is_cut {
+                    cut = Some((offset, offset + record.bytes.len() as u64, number, detail));
+                    Ok(())
+                } else {
+                    Err(split.bad_line(offset, number, detail))
+                }
+            })
     })?;
     let bytes = split.whole.file.bytes;
     match cut {
@@ -224,15 +229,15 @@ struct Objects {
 impl Objects {
     fn new(needed: &Fields, known: &Fields) -> Self {
         let builders: HashMap<&String, usize> =
-            needed.iter().map(|it| it.name()).zip(0..).collect();
+            needed.iter().map(|field| field.name()).zip(0..).collect();
         let names = known.iter().map(|field| field.name());
         let keys = names
             .clone()
-            .map(|it| (it.clone(), builders.get(it).copied()));
+            .map(|name| (name.clone(), builders.get(name).copied()));
         Self {
             builders: needed
                 .iter()
-                .map(|it| Builder::new(it.data_type()))
+                .map(|field| Builder::new(field.data_type()))
                 .collect(),
             keys: keys.collect(),
             positions: names.cloned().zip(0..).collect(),
@@ -309,7 +314,9 @@ impl Builder {
                 Ok(()) => nulls.append(json.is_some()),
                 Err(_) => *self = Self::Mixed,
             },
-            (Self::List(_, items, lengths), json) if json.is_none_or(|it| it.starts_with('[')) => {
+            (Self::List(_, items, lengths), json)
+                if json.is_none_or(|json| json.starts_with('[')) =>
+            {
                 let add = |json| elements(json).map(|item| items.add(Some(item))).count();
                 lengths.push(json.map(add));
             }
@@ -327,7 +334,7 @@ impl Builder {
             Self::List(item, items, lengths) => {
                 let nulls = Some(lengths.iter().map(Option::is_some).collect());
                 let offsets =
-                    OffsetBuffer::from_lengths(lengths.drain(..).map(|it| it.unwrap_or(0)));
+                    OffsetBuffer::from_lengths(lengths.drain(..).map(|length| length.unwrap_or(0)));
                 let built = ListArray::try_new(item.clone(), offsets, items.finish()?, nulls);
                 Ok(Arc::new(built?))
             }

@@ -5,14 +5,17 @@ use vivat_engine::{EngineError, FileSplit, WholeFile};
 use vivat_shared::attempt::Counters;
 
 use super::column::Column;
-use super::look::Inferred;
+use super::inspect::Inferred;
 use super::text::{Batches, NO_UTF_8};
 
 /// A guess, from which the number of lines is estimated.
 const LINE_BYTES: u64 = 80;
 
 pub(super) fn found(files: &[WholeFile]) -> Inferred {
-    let lines = files.iter().map(|it| it.file.bytes / LINE_BYTES + 1).sum();
+    let lines = files
+        .iter()
+        .map(|whole| whole.file.bytes / LINE_BYTES + 1)
+        .sum();
     Inferred::new(vec![Field::new("line", DataType::Utf8, true)], lines, files)
 }
 
@@ -24,9 +27,10 @@ pub(super) fn read(split: &FileSplit, batches: &mut Batches<'_>) -> Result<Count
             let foreign = |_| split.bad_line(record.offset, number, format!("it {NO_UTF_8}"));
             column.add_text(Some(str::from_utf8(record.bytes).map_err(foreign)?));
         }
-        match batches.count(record.offset, record.bytes.len()) {
-            true => batches.send(column.iter_mut().map(Column::finish).collect()),
-            false => Ok(()),
+        if batches.count(record.offset, record.bytes.len()) {
+            batches.send(column.iter_mut().map(Column::finish).collect())
+        } else {
+            Ok(())
         }
     })?;
     batches.send(column.iter_mut().map(Column::finish).collect())?;

@@ -1,13 +1,14 @@
 //! Turns the files of an input into a table. Each format has a module that finds the columns and
-//! reads batches. A plan finds out what a table is (`look`), and every task scans it (`scan`).
+//! reads batches. A plan finds out what a table is (`inspect`), and every task scans it (`scan`).
 
+pub(crate) mod batches;
 mod column;
 mod csv;
 mod folders;
 mod footer;
+mod inspect;
 mod json;
 mod lines;
-mod look;
 mod notes;
 mod own;
 mod parquet;
@@ -34,7 +35,7 @@ use vivat_shared::reading::TableFormat;
 use self::sizes::Sizes;
 
 pub(crate) use self::folders::Extra;
-pub(crate) use self::look::{InspectedInput, Inspection};
+pub(crate) use self::inspect::{InspectedInput, Inspection};
 pub(crate) use self::notes::Notes;
 pub(crate) use self::own::OwnTable;
 pub(crate) use self::scan::{Access, Scan, Table};
@@ -82,7 +83,7 @@ impl PlannedTable {
 
     /// Returns the size of its files.
     pub(crate) fn bytes(&self) -> u64 {
-        self.files.iter().map(|it| it.file.bytes).sum()
+        self.files.iter().map(|planned| planned.file.bytes).sum()
     }
 }
 
@@ -131,7 +132,7 @@ pub(crate) fn no_table(display: &str, detail: String) -> EngineError {
 }
 
 /// The columns of some files, and where each of them can be cut.
-type Inspected = Result<(look::Inferred, Vec<Vec<u64>>), EngineError>;
+type Inspected = Result<(inspect::Inferred, Vec<Vec<u64>>), EngineError>;
 
 /// The readers of a binary format.
 struct Decoder {
@@ -145,7 +146,7 @@ struct Decoder {
 fn decoder(format: Option<TableFormat>) -> Option<Decoder> {
     match format? {
         TableFormat::Parquet => Some(Decoder {
-            inspect: parquet::look,
+            inspect: parquet::inspect,
             source: parquet::source,
             open: parquet_rows::open,
         }),

@@ -7,10 +7,10 @@ use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use vivat_engine::{CancelFlag, EngineError, FileSplit};
 use vivat_shared::attempt::Counters;
 
-use super::look::{Columns, RecordCounter, without_times};
+use super::inspect::{Columns, RecordCounter, without_times};
 use super::text::Batches;
 use super::{add_counters, csv};
-use crate::texts::NUMBERS;
+use crate::sink::texts::NUMBERS;
 
 /// The parts of a result, and the types of their columns.
 pub(crate) struct OwnTable {
@@ -25,14 +25,16 @@ impl OwnTable {
         for split in &splits {
             header.read(split, &mut RecordCounter::new(&cancel, u64::MAX))?;
         }
-        let fields = header.fields().into_iter();
-        let fields = fields.map(|it| match it.data_type() {
-            _ if !keeps_texts => it,
-            number if number.is_decimal() || number.is_floating() => it
-                .with_data_type(DataType::Utf8)
-                .with_metadata([(NUMBERS.to_owned(), String::new())]),
-            _ => without_times(it),
-        });
+        let fields = header
+            .fields()
+            .into_iter()
+            .map(|field| match field.data_type() {
+                _ if !keeps_texts => field,
+                number if number.is_decimal() || number.is_floating() => field
+                    .with_data_type(DataType::Utf8)
+                    .with_metadata([(NUMBERS.to_owned(), String::new())]),
+                _ => without_times(field),
+            });
         let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
         Ok(Self { splits, schema })
     }

@@ -25,7 +25,7 @@ use vivat_engine::{EngineError, WholeFile};
 use vivat_shared::attempt::counters;
 
 use super::footer::{is_written_by_spark, schema_of, with_all_rows};
-use super::look::{Inferred, Inspection};
+use super::inspect::{Inferred, Inspection};
 use super::scan::Opened;
 use super::{Notes, SAME_AS, no_table, on_thread};
 
@@ -35,23 +35,24 @@ const FOOTER_BYTES: usize = 64 << 10;
 const FOOTERS_MAX: usize = 64;
 
 /// Returns the columns, and for each file where its row groups begin.
-pub(super) fn look(
+pub(super) fn inspect(
     files: &[WholeFile],
-    looking: Inspection<'_>,
+    inspection: Inspection<'_>,
 ) -> Result<(Inferred, Vec<Vec<u64>>), EngineError> {
     // Each column has the first file in which it occurs.
     let mut columns: Vec<(Field, &str)> = Vec::new();
     let (mut footers, mut cuts, mut rows) = (Vec::new(), Vec::new(), 0_u64);
     let (notes, mut has_spark) = (Arc::<Notes>::default(), false);
     for file in files {
-        if looking.cancel.is_cancelled() {
+        if inspection.cancel.is_cancelled() {
             return Err(EngineError::Cancelled);
         }
         let display = file.file.display.as_str();
-        let (footer, schema) = footer(file, &notes, looking).map_err(|error| {
+        let (footer, schema) = footer(file, &notes, inspection).map_err(|error| {
             let error = DataFusionError::from(error);
-            let known = notes.behind(&error);
-            known.unwrap_or_else(|| no_table(display, error.to_string()))
+            notes
+                .behind(&error)
+                .unwrap_or_else(|| no_table(display, error.to_string()))
         })?;
         for field in schema.fields() {
             unite(&mut columns, field, (display, &schema))?;
@@ -63,11 +64,14 @@ pub(super) fn look(
     }
     let columns: Vec<Field> = columns.into_iter().map(|(field, _)| field).collect();
     let schema = Arc::new(transform_schema_to_view(&Schema::new(columns)));
-    let each = footers.iter();
-    let each = each.map(|it| DFParquetMetadata::statistics_from_parquet_metadata(it, &schema));
-    let each = each.collect::<Result<Vec<_>>>().ok();
-    let merged = each.filter(|each| !each.is_empty());
-    let merged = merged.and_then(|each| Statistics::try_merge_iter(&each, &schema).ok());
+    let each = footers
+        .iter()
+        .map(|footer| DFParquetMetadata::statistics_from_parquet_metadata(footer, &schema))
+        .collect::<Result<Vec<_>>>()
+        .ok();
+    let merged = each
+        .filter(|each| !each.is_empty())
+        .and_then(|each| Statistics::try_merge_iter(&each, &schema).ok());
     let columns = schema.fields().iter().map(|field| Field::clone(field));
     let mut found = Inferred::new(columns.collect(), rows, files);
     found.statistics = merged.unwrap_or(found.statistics);
@@ -81,23 +85,29 @@ fn cuts_of(footer: &ParquetMetaData, bytes: u64) -> Vec<u64> {
     let firsts = footer
         .row_groups()
         .iter()
-        .filter_map(|it| it.columns().first());
-    let starts = firsts.map(|it| it.dictionary_page_offset().unwrap_or(it.data_page_offset()));
-    let starts = starts.filter_map(|start| u64::try_from(start).ok());
-    let starts: BTreeSet<u64> = starts.filter(|start| (1..bytes).contains(start)).collect();
+        .filter_map(|group| group.columns().first());
+    let starts: BTreeSet<u64> = firsts
+        .map(|chunk| {
+            chunk
+                .dictionary_page_offset()
+                .unwrap_or(chunk.data_page_offset())
+        })
+        .filter_map(|start| u64::try_from(start).ok())
+        .filter(|start| (1..bytes).contains(start))
+        .collect();
     starts.into_iter().skip(1).collect()
 }
 
 fn footer(
     file: &WholeFile,
     notes: &Arc<Notes>,
-    looking: Inspection<'_>,
+    inspection: Inspection<'_>,
 ) -> Result<(Arc<ParquetMetaData>, Schema), ParquetError> {
     let mut reader = Reader {
         file: file.clone(),
         notes: notes.clone(),
     };
-    let footer = looking.runtime.block_on(reader.get_metadata(None))?;
+    let footer = inspection.runtime.block_on(reader.get_metadata(None))?;
     let schema = schema_of(&footer)?;
     Ok((footer, schema))
 }
@@ -109,9 +119,11 @@ fn unite<'f>(
     (display, of_file): (&'f str, &Schema),
 ) -> Result<(), EngineError> {
     let (name, found) = (field.name(), field.data_type());
-    let Some((known, first)) = columns.iter_mut().find(|it| it.0.name() == name) else {
-        let others = columns.iter().map(|it| it.0.name());
-        let mut others = others.filter(|other| of_file.index_of(other).is_err());
+    let Some((known, first)) = columns.iter_mut().find(|column| column.0.name() == name) else {
+        let mut others = columns
+            .iter()
+            .map(|column| column.0.name())
+            .filter(|other| of_file.index_of(other).is_err());
         let same = others.find(|other| other.to_lowercase() == name.to_lowercase());
         let mut metadata = field.metadata().clone();
         metadata.extend(same.map(|other| (SAME_AS.to_owned(), other.clone())));
@@ -168,8 +180,9 @@ struct Reader {
 
 impl AsyncFileReader for Reader {
     fn get_bytes(&mut self, range: Range<u64>) -> BoxFuture<'_, Result<Bytes, ParquetError>> {
-        let read = self.get_byte_ranges(vec![range]);
-        read.map_ok(|mut one| one.pop().unwrap_or_default()).boxed()
+        self.get_byte_ranges(vec![range])
+            .map_ok(|mut one| one.pop().unwrap_or_default())
+            .boxed()
     }
 
     fn get_byte_ranges(
@@ -180,11 +193,11 @@ impl AsyncFileReader for Reader {
             let file = self.file.clone();
             let each = ranges
                 .into_iter()
-                .map(move |it| file.bytes(it).map(Bytes::from));
+                .map(move |range| file.bytes(range).map(Bytes::from));
             let read = on_thread(|| each.collect::<Result<_, _>>()).await;
             self.notes.decoding(&self.file.file.display);
-            let read = read.map_err(|error| ParquetError::General(error.to_string()))?;
-            read.map_err(|error| ParquetError::General(self.notes.keep(error)))
+            read.map_err(|error| ParquetError::General(error.to_string()))?
+                .map_err(|error| ParquetError::General(self.notes.keep(error)))
         };
         read.boxed()
     }
@@ -195,8 +208,9 @@ impl AsyncFileReader for Reader {
     ) -> BoxFuture<'a, Result<Arc<ParquetMetaData>, ParquetError>> {
         let read = async move {
             self.notes.decoding(&self.file.file.display);
-            let reader = ParquetMetaDataReader::new().with_arrow_reader_options(options);
-            let reader = reader.with_prefetch_hint(Some(FOOTER_BYTES));
+            let reader = ParquetMetaDataReader::new()
+                .with_arrow_reader_options(options)
+                .with_prefetch_hint(Some(FOOTER_BYTES));
             let bytes = self.file.file.bytes;
             Ok(with_all_rows(reader.load_and_finish(self, bytes).await?))
         };

@@ -18,7 +18,7 @@ use vivat_engine::typed::{StoredBytes, TextRows, TypedFile};
 use vivat_engine::{RowGroup, ValueKind};
 
 use super::footer::{schema_of, with_all_rows};
-use crate::texts::{flat_columns, flattened, texts, write_rows};
+use crate::sink::texts::{flat_columns, flattened, texts, write_rows};
 
 /// The library reads the headers of pages in order, and they are short.
 const BUFFER_BYTES: usize = 1024;
@@ -43,8 +43,10 @@ fn try_open(source: Source) -> Result<TypedFile> {
     let flat =
         |field: &Field| flattened((field.name().clone(), field.data_type(), ()), &|_, _, _| ());
     let flat: Vec<_> = schema.fields().iter().map(|field| flat(field)).collect();
-    let columns = flat.iter().flatten();
-    let columns = columns.map(|(name, data_type, ())| (name.clone(), kind_of(data_type)));
+    let columns = flat
+        .iter()
+        .flatten()
+        .map(|(name, data_type, ())| (name.clone(), kind_of(data_type)));
     let widths: Vec<usize> = flat.iter().map(Vec::len).collect();
     let options = ArrowReaderOptions::new().with_schema(schema);
     let footer = ArrowReaderMetadata::try_new(footer.clone(), options)?;
@@ -66,29 +68,40 @@ fn read(
     mut needed: &[bool],
 ) -> Result<TextRows> {
     let count = |rows: u64| usize::try_from(rows).unwrap_or(usize::MAX);
-    let groups: Vec<usize> = (0..rows.len()).filter(|it| !rows[*it].is_empty()).collect();
-    let selection = groups.iter().flat_map(|group| {
-        let all = reader
-            .metadata()
-            .row_group(*group)
-            .num_rows()
-            .unsigned_abs();
-        let Range { start, end } = rows[*group];
-        [
-            RowSelector::skip(count(start)),
-            RowSelector::select(count(end - start)),
-            RowSelector::skip(count(all - end)),
-        ]
-    });
-    let selection: Vec<RowSelector> = selection.collect();
-    let roots = widths.iter().map(|width| needed.split_off(..*width));
-    let roots: Vec<Vec<bool>> = roots.map(|it| it.unwrap_or_default().to_vec()).collect();
+    let groups: Vec<usize> = (0..rows.len())
+        .filter(|group| !rows[*group].is_empty())
+        .collect();
+    let selection: Vec<RowSelector> = groups
+        .iter()
+        .flat_map(|group| {
+            let all = reader
+                .metadata()
+                .row_group(*group)
+                .num_rows()
+                .unsigned_abs();
+            let Range { start, end } = rows[*group];
+            [
+                RowSelector::skip(count(start)),
+                RowSelector::select(count(end - start)),
+                RowSelector::skip(count(all - end)),
+            ]
+        })
+        .collect();
+    let roots: Vec<Vec<bool>> = widths
+        .iter()
+        .map(|width| needed.split_off(..*width))
+        .map(|root| root.unwrap_or_default().to_vec())
+        .collect();
     let read = (0..roots.len()).filter(|root| roots[*root].contains(&true));
     let mask = ProjectionMask::roots(reader.parquet_schema(), read);
     let reader = reader.with_projection(mask).with_row_groups(groups);
     let mut batches = reader.with_row_selection(selection.into()).build()?;
     Ok(Box::new(move |out| {
-        let Some(batch) = batches.next().transpose().map_err(|it| damaged(&it))? else {
+        let Some(batch) = batches
+            .next()
+            .transpose()
+            .map_err(|error| damaged(&error))?
+        else {
             return Ok(false);
         };
         let mut read = batch.columns().iter().flat_map(flat_columns);
@@ -96,8 +109,10 @@ fn read(
         for root in &roots {
             for is_needed in root {
                 let column = root.contains(&true).then(|| read.next()).flatten();
-                let column = column.filter(|_| *is_needed).map(|it| texts(&it, false));
-                columns.push(column.transpose().map_err(|it| damaged(&it))?);
+                let column = column
+                    .filter(|_| *is_needed)
+                    .map(|column| texts(&column, false));
+                columns.push(column.transpose().map_err(|error| damaged(&error))?);
             }
         }
         write_rows(&columns, batch.num_rows(), out);

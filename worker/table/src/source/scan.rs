@@ -31,8 +31,8 @@ use vivat_shared::reading::{Layout, TableFormat};
 use super::{
     Extra, Notes, PlannedTable, ROW, Settings, csv, folders, json, lines, no_table, text, whole,
 };
-use crate::names::Spellings;
-use crate::tuning::Tuning;
+use crate::plan::tuning::Tuning;
+use crate::sql::names::Spellings;
 
 /// The files of one input as a table.
 #[derive(Debug, Clone)]
@@ -104,7 +104,10 @@ impl Table {
 
     /// Returns the names of its files.
     pub(crate) fn files(&self) -> impl Iterator<Item = &str> {
-        self.planned.files.iter().map(|it| it.file.display.as_str())
+        self.planned
+            .files
+            .iter()
+            .map(|planned| planned.file.display.as_str())
     }
 
     /// Returns true if its files state their types.
@@ -128,9 +131,12 @@ impl Table {
             range: 0..planned.file.bytes,
             reading: self.settings.reading(planned.result(), self.planned.format),
         };
-        let found = split.lines(&mut |record, number| match record.offset >= row {
-            true => Err(split.bad_line(row, number, detail.clone())),
-            false => Ok(()),
+        let found = split.lines(&mut |record, number| {
+            if record.offset >= row {
+                Err(split.bad_line(row, number, detail.clone()))
+            } else {
+                Ok(())
+            }
         });
         let unplaced = || no_table(&planned.file.display, detail.clone());
         found.err().unwrap_or_else(unplaced)
@@ -156,9 +162,13 @@ impl Table {
         let mut wanted = vec![true; self.planned.files.len()];
         for filter in filters.iter().filter(|filter| self.is_on_paths(filter)) {
             let filter = datafusion::logical_expr::expr_rewriter::unnormalize_col(filter.clone());
-            let passes = session.create_physical_expr(filter, &schema)?;
-            let passes = passes.evaluate(&self.of_paths)?.into_array(wanted.len())?;
-            let passes = passes.as_boolean_opt().into_iter().flatten();
+            let passes = session
+                .create_physical_expr(filter, &schema)?
+                .evaluate(&self.of_paths)?
+                .into_array(wanted.len())?
+                .as_boolean_opt()
+                .into_iter()
+                .flatten();
             for (wanted, passes) in wanted.iter_mut().zip(passes) {
                 *wanted &= passes == Some(true);
             }
@@ -186,9 +196,13 @@ impl Table {
 
     /// Gives each task neighbouring splits of about the same size in all.
     fn groups(&self, wanted: &[bool]) -> Result<Vec<FileGroup>> {
-        let files = self.planned.files.iter().enumerate();
-        let files = files.filter(|(number, _)| wanted[*number]);
-        let bytes: u64 = files.clone().map(|(_, it)| it.file.bytes).sum();
+        let files = self
+            .planned
+            .files
+            .iter()
+            .enumerate()
+            .filter(|(number, _)| wanted[*number]);
+        let bytes: u64 = files.clone().map(|(_, planned)| planned.file.bytes).sum();
         let task_bytes = bytes.div_ceil(self.tuning.scan_tasks(bytes)).max(1);
         let (mut splits, mut before) = (Vec::<(u64, usize, Range<u64>)>::new(), 0);
         for (number, file) in files {
@@ -201,21 +215,29 @@ impl Table {
             }
             before += file.file.bytes;
         }
-        let groups = splits.chunk_by(|one, next| one.0 == next.0).map(|splits| {
-            let entries = splits.iter().map(|it| self.entry(it.1, it.2.clone()));
-            entries.collect::<Result<_>>().map(FileGroup::new)
-        });
-        let mut groups = groups.collect::<Result<Vec<_>>>()?;
+        let mut groups = splits
+            .chunk_by(|one, next| one.0 == next.0)
+            .map(|splits| {
+                splits
+                    .iter()
+                    .map(|split| self.entry(split.1, split.2.clone()))
+                    .collect::<Result<_>>()
+                    .map(FileGroup::new)
+            })
+            .collect::<Result<Vec<_>>>()?;
         groups.resize_with(groups.len().max(1), FileGroup::default);
         Ok(groups)
     }
 
     fn entry(&self, number: usize, range: Range<u64>) -> Result<PartitionedFile> {
         let file = &self.planned.files[number].file;
-        let values = self.of_paths.columns().iter();
-        let values = values.map(|column| ScalarValue::try_from_array(column, number));
-        let entry = PartitionedFile::new(&file.display, file.bytes);
-        let mut entry = entry.with_partition_values(values.collect::<Result<_>>()?);
+        let values = self
+            .of_paths
+            .columns()
+            .iter()
+            .map(|column| ScalarValue::try_from_array(column, number));
+        let mut entry = PartitionedFile::new(&file.display, file.bytes)
+            .with_partition_values(values.collect::<Result<_>>()?);
         if range != (0..file.bytes) {
             // The first and the last are open, so that no row group lies outside of all.
             let within = |at: u64| i64::try_from(at).ok().filter(|_| 0 < at && at < file.bytes);
@@ -247,9 +269,12 @@ impl TableProvider for Table {
         &self,
         filters: &[&Expr],
     ) -> Result<Vec<TableProviderFilterPushDown>> {
-        let support = filters.iter().map(|filter| match self.is_on_paths(filter) {
-            true => TableProviderFilterPushDown::Inexact,
-            false => TableProviderFilterPushDown::Unsupported,
+        let support = filters.iter().map(|filter| {
+            if self.is_on_paths(filter) {
+                TableProviderFilterPushDown::Inexact
+            } else {
+                TableProviderFilterPushDown::Unsupported
+            }
         });
         Ok(support.collect())
     }
@@ -292,8 +317,10 @@ pub(super) struct Opened {
 
 impl Opened {
     pub(super) fn from_entry(entry: &PartitionedFile) -> Result<Self> {
-        let opened = entry.extension::<Self>().cloned();
-        opened.ok_or_else(|| internal_datafusion_err!("a scan has lost its file"))
+        entry
+            .extension::<Self>()
+            .cloned()
+            .ok_or_else(|| internal_datafusion_err!("a scan has lost its file"))
     }
 }
 
@@ -311,8 +338,10 @@ pub(crate) struct Scan<'p>(&'p FileScanConfig);
 impl<'p> Scan<'p> {
     /// Returns the scan, if the operator is one.
     pub(crate) fn from_plan(plan: &'p Arc<dyn ExecutionPlan>) -> Option<Self> {
-        let source = plan.downcast_ref::<DataSourceExec>()?.data_source();
-        source.downcast_ref().map(Self)
+        plan.downcast_ref::<DataSourceExec>()?
+            .data_source()
+            .downcast_ref()
+            .map(Self)
     }
 
     /// Returns its table, unless it reads no file.
@@ -346,8 +375,8 @@ impl<'p> Scan<'p> {
         };
         let groups = self.0.file_groups.get(partitions).unwrap_or_default();
         let entries = groups.iter().flat_map(FileGroup::iter).map(open);
-        let scan = FileScanConfigBuilder::from(self.0.clone());
-        let scan = scan.with_file_groups(vec![FileGroup::new(entries.collect())]);
+        let scan = FileScanConfigBuilder::from(self.0.clone())
+            .with_file_groups(vec![FileGroup::new(entries.collect())]);
         DataSourceExec::from_data_source(scan.build())
     }
 }

@@ -66,9 +66,10 @@ impl Settings {
 
     /// Returns the settings of a program. The tables of a join may have different formats.
     pub(crate) fn of_program(reading: Reading, is_join: bool) -> Self {
-        let format = match is_join {
-            true => Named::AnyTable(reading.table),
-            false => Named::Table(reading.table),
+        let format = if is_join {
+            Named::AnyTable(reading.table)
+        } else {
+            Named::Table(reading.table)
         };
         Self {
             format,
@@ -101,8 +102,8 @@ impl Settings {
                 }
             }
         }
-        let reading = Reading::take_from(&mut parameters);
-        let reading = reading.map_err(|error| error.to_string().replacen(PREFIX, "", 1))?;
+        let reading = Reading::take_from(&mut parameters)
+            .map_err(|error| error.to_string().replacen(PREFIX, "", 1))?;
         if let Some(pattern) = &reading.log_pattern {
             check_log_pattern(pattern).map_err(|error| format!("log_pattern: {error}"))?;
         }
@@ -127,7 +128,7 @@ impl Settings {
             let (display, format) = (&file.file.display, self.format_of_one(file)?);
             let (other, known) = *first.get_or_insert((display, format));
             if known != format {
-                let name = |it: Option<TableFormat>| it.map_or("text", TableFormat::name);
+                let name = |format: Option<TableFormat>| format.map_or("text", TableFormat::name);
                 let (format, known) = (name(format), name(known));
                 let detail = format!("it is {format}, but {other} of the same table is {known}");
                 return Err(no_table(display, detail));
@@ -167,8 +168,10 @@ impl Settings {
         format: Option<TableFormat>,
     ) -> Reading {
         // A part may have a single row, from which no delimiter can be guessed.
-        let of_result = ",".parse().ok();
-        let of_result = of_result.filter(|_| result == Some(ResultKind::Table));
+        let of_result = ","
+            .parse()
+            .ok()
+            .filter(|_| result == Some(ResultKind::Table));
         Reading {
             table: format.unwrap_or_default(),
             delimiter: self.reading.delimiter.or(of_result),
@@ -186,7 +189,12 @@ fn has_marks_of_parquet(file: &WholeFile) -> bool {
 /// rotation.
 fn has_suffix(file: &WholeFile, suffixes: &[&str]) -> bool {
     let name = file.file.display.rsplit('/').next().unwrap_or_default();
-    let is_added = |it: &&str| ["gz", "zst", "bz2", "xz"].contains(it) || it.parse::<u64>().is_ok();
-    let own = name.split('.').skip(1).filter(|it| !is_added(it));
-    own.last().is_some_and(|last| suffixes.contains(&last))
+    let is_added = |suffix: &&str| {
+        ["gz", "zst", "bz2", "xz"].contains(suffix) || suffix.parse::<u64>().is_ok()
+    };
+    name.split('.')
+        .skip(1)
+        .filter(|suffix| !is_added(suffix))
+        .last()
+        .is_some_and(|last| suffixes.contains(&last))
 }

@@ -7,7 +7,7 @@ use datafusion::common::stats::Precision;
 use datafusion::common::{ColumnStatistics, Result, ScalarValue, Statistics};
 use serde::{Deserialize, Serialize};
 
-use crate::ipc::{decode, encode};
+use crate::stages::ipc::{decode, encode};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Sizes {
@@ -26,23 +26,27 @@ impl Sizes {
             let ends = column
                 .min_value
                 .get_value()
-                .zip(column.max_value.get_value());
-            let ends = ends.filter(|_| field.data_type().is_primitive());
-            let ends =
-                ends.map(|(min, max)| ScalarValue::iter_to_array([min.clone(), max.clone()]));
-            let ends = ends.and_then(Result::ok);
-            let ends = ends.filter(|ends| ends.data_type() == field.data_type());
-            ends.unwrap_or_else(|| new_null_array(field.data_type(), 2))
+                .zip(column.max_value.get_value())
+                .filter(|_| field.data_type().is_primitive())
+                .map(|(min, max)| ScalarValue::iter_to_array([min.clone(), max.clone()]))
+                .and_then(Result::ok);
+            ends.filter(|ends| ends.data_type() == field.data_type())
+                .unwrap_or_else(|| new_null_array(field.data_type(), 2))
         });
         let rows = RecordBatchOptions::new().with_row_count(Some(2));
         let bounds = RecordBatch::try_new_with_options(schema.clone(), bounds.collect(), &rows)?;
         let known = |count: Precision<usize>| count.get_value().copied();
-        let counts = |it: &ColumnStatistics| [it.null_count, it.distinct_count, it.byte_size];
+        let counts = |column: &ColumnStatistics| {
+            [column.null_count, column.distinct_count, column.byte_size]
+        };
         Ok(Self {
             bounds: encode(&bounds)?,
             rows: known(statistics.num_rows),
             bytes: known(statistics.total_byte_size),
-            columns: columns.iter().map(|it| counts(it).map(known)).collect(),
+            columns: columns
+                .iter()
+                .map(|column| counts(column).map(known))
+                .collect(),
         })
     }
 
@@ -51,21 +55,25 @@ impl Sizes {
     pub(super) fn open(&self) -> Result<(SchemaRef, Statistics)> {
         let bounds = decode(self.bounds.clone())?;
         let about = |count: Option<usize>| count.map_or(Precision::Absent, Precision::Inexact);
-        let columns = bounds.columns().iter().zip(&self.columns);
-        let columns = columns.map(|(ends, [nulls, distinct, bytes])| {
-            let end = |row| match ScalarValue::try_from_array(ends, row) {
-                Ok(end) if !end.is_null() => Precision::Inexact(end),
-                Ok(_) | Err(_) => Precision::Absent,
-            };
-            ColumnStatistics {
-                null_count: about(*nulls),
-                min_value: end(0),
-                max_value: end(1),
-                sum_value: Precision::Absent,
-                distinct_count: about(*distinct),
-                byte_size: about(*bytes),
-            }
-        });
+        let columns =
+            bounds
+                .columns()
+                .iter()
+                .zip(&self.columns)
+                .map(|(ends, [nulls, distinct, bytes])| {
+                    let end = |row| match ScalarValue::try_from_array(ends, row) {
+                        Ok(end) if !end.is_null() => Precision::Inexact(end),
+                        Ok(_) | Err(_) => Precision::Absent,
+                    };
+                    ColumnStatistics {
+                        null_count: about(*nulls),
+                        min_value: end(0),
+                        max_value: end(1),
+                        sum_value: Precision::Absent,
+                        distinct_count: about(*distinct),
+                        byte_size: about(*bytes),
+                    }
+                });
         let statistics = Statistics {
             num_rows: about(self.rows),
             total_byte_size: about(self.bytes),

@@ -61,7 +61,7 @@ impl<'b> Batches<'b> {
         split: &'b FileSplit,
         take: &'b mut dyn FnMut(RecordBatch) -> Result<(), EngineError>,
     ) -> Self {
-        let own = needed.fields().iter().filter(|it| it.name() != ROW);
+        let own = needed.fields().iter().filter(|field| field.name() != ROW);
         let schema = Arc::new(Schema::new(own.cloned().collect::<Vec<_>>()));
         Self {
             offsets: (schema.fields().len() < needed.fields().len()).then(Int64Builder::new),
@@ -95,12 +95,16 @@ impl<'b> Batches<'b> {
         let rows = RecordBatchOptions::new().with_row_count(Some(self.rows));
         self.sent += self.rows as u64;
         (self.rows, self.bytes) = (0, 0);
-        let offsets = self.offsets.as_mut().map(|it| Arc::new(it.finish()) as _);
-        let batch = columns.and_then(|mut columns| {
-            columns.extend(offsets);
-            RecordBatch::try_new_with_options(self.sent_schema.clone(), columns, &rows)
-        });
-        let batch = batch.map_err(|error| self.unexpected(&error))?;
+        let offsets = self
+            .offsets
+            .as_mut()
+            .map(|offsets| Arc::new(offsets.finish()) as _);
+        let batch = columns
+            .and_then(|mut columns| {
+                columns.extend(offsets);
+                RecordBatch::try_new_with_options(self.sent_schema.clone(), columns, &rows)
+            })
+            .map_err(|error| self.unexpected(&error))?;
         (self.take)(batch)
     }
 
@@ -156,8 +160,9 @@ impl FileOpener for TextSource {
                 let Opened { split, notes, .. } = &opened;
                 let known = source.schema.file_schema().clone();
                 let mut send = |batch| {
-                    let sent = sender.blocking_send(Ok(batch));
-                    sent.map_err(|_| EngineError::Cancelled)
+                    sender
+                        .blocking_send(Ok(batch))
+                        .map_err(|_| EngineError::Cancelled)
                 };
                 let mut batches = Batches::new(schema, known, split, &mut send);
                 batches.rows_max = source.rows_max;

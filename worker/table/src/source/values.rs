@@ -155,12 +155,13 @@ impl Values {
 
     /// Returns the type that holds all values.
     pub(super) fn data_type(&self) -> DataType {
-        let unit = match self.places > MICRO_PLACES {
-            true => TimeUnit::Nanosecond,
-            false => TimeUnit::Microsecond,
+        let unit = if self.places > MICRO_PLACES {
+            TimeUnit::Nanosecond
+        } else {
+            TimeUnit::Microsecond
         };
         let mut digits = DIGITS.into_iter();
-        let digits = digits.find(|it| self.whole + self.places <= usize::from(*it));
+        let digits = digits.find(|digits| self.whole + self.places <= usize::from(*digits));
         let places = i8::try_from(self.places).ok();
         match self.kind.unwrap_or(Kind::Text) {
             Kind::Integer => DataType::Int64,

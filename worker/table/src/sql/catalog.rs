@@ -3,7 +3,7 @@
 
 use datafusion::sql::sqlparser::tokenizer::Location;
 
-use super::mistake::{Mistake, unknown};
+use super::error::{SqlError, unknown};
 use super::parse::{Kind, Statement};
 use super::tables::TableName;
 
@@ -66,13 +66,13 @@ impl Catalog {
     /// # Errors
     ///
     /// The statement names an unknown table, or a view whose name is taken.
-    pub fn take(&mut self, statement: Statement, text: &str) -> Result<Action, Mistake> {
-        let refused = |problem: String| Mistake::new(&problem).at(text, statement.start);
+    pub fn take(&mut self, statement: Statement, text: &str) -> Result<Action, SqlError> {
+        let refused = |problem: String| SqlError::new(&problem).at(text, statement.start);
         for table in &statement.tables {
             match &self.folder {
                 _ if self.knows(table) => {}
                 Some(folder) => self.add(&table.name, &in_folder(folder, &table.name)),
-                None => return Err(Mistake::new(&self.missing(&table.name)).at(text, table.place)),
+                None => return Err(SqlError::new(&self.missing(&table.name)).at(text, table.place)),
             }
         }
         match &statement.kind {
@@ -85,7 +85,7 @@ impl Catalog {
                 let views = self
                     .views
                     .iter()
-                    .map(|it| (it.0.clone(), "view".to_owned()));
+                    .map(|view| (view.0.clone(), "view".to_owned()));
                 let mut all: Vec<_> = self.tables.iter().cloned().chain(views).collect();
                 all.sort();
                 return Ok(Action::List(all));
@@ -124,11 +124,17 @@ impl Catalog {
 
     fn missing(&self, name: &str) -> String {
         let views = self.views.iter().map(|(name, _)| name);
-        let known = self.tables.iter().map(|(name, _)| name).chain(views);
-        let known: Vec<&str> = known.map(String::as_str).collect();
-        match known.is_empty() || name.contains(['.', '/']) {
-            true => format!("there is no table `{name}`: a file needs single quotes, '{name}'"),
-            false => unknown("table", name, name, known),
+        let known: Vec<&str> = self
+            .tables
+            .iter()
+            .map(|(name, _)| name)
+            .chain(views)
+            .map(String::as_str)
+            .collect();
+        if known.is_empty() || name.contains(['.', '/']) {
+            format!("there is no table `{name}`: a file needs single quotes, '{name}'")
+        } else {
+            unknown("table", name, name, known)
         }
     }
 
@@ -140,12 +146,12 @@ impl Catalog {
         query: &mut Query,
         open: &mut Vec<&'c str>,
         done: &mut Vec<&'c str>,
-    ) -> Result<(), Mistake> {
+    ) -> Result<(), SqlError> {
         for table in &statement.tables {
             let (name, input) = match (&table.input, self.view(&table.name)) {
                 (Some(input), _) => (&table.name, input),
                 (None, Some((name, _))) if open.contains(&name.as_str()) => {
-                    return Err(Mistake::new(&format!("the view `{name}` reads itself")));
+                    return Err(SqlError::new(&format!("the view `{name}` reads itself")));
                 }
                 (None, Some((name, view))) => {
                     if !done.contains(&name.as_str()) {
@@ -158,7 +164,7 @@ impl Catalog {
                 }
                 (None, None) => match self.table(&table.name) {
                     Some((name, input)) => (name, input),
-                    None => return Err(Mistake::new(&self.missing(&table.name))),
+                    None => return Err(SqlError::new(&self.missing(&table.name))),
                 },
             };
             if !query.names.contains(name) {

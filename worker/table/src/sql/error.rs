@@ -15,9 +15,9 @@ const LISTED_MAX: usize = 20;
 /// What is wrong with a query.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Mistake(String);
+pub struct SqlError(String);
 
-impl Mistake {
+impl SqlError {
     pub(crate) fn new(problem: &str) -> Self {
         Self(problem.chars().take(PROBLEM_CHARS_MAX).collect())
     }
@@ -30,9 +30,11 @@ impl Mistake {
             return self;
         };
         let skipped = column.saturating_sub(AROUND_CHARS);
-        let near = line.chars().skip(skipped).take(2 * AROUND_CHARS);
-        let near: String = near
-            .map(|it| if it.is_control() { ' ' } else { it })
+        let near: String = line
+            .chars()
+            .skip(skipped)
+            .take(2 * AROUND_CHARS)
+            .map(|sign| if sign.is_control() { ' ' } else { sign })
             .collect();
         let (number, indent) = (place.line, " ".repeat(column - skipped));
         let place = format!("line {number}, column {}", column + 1);
@@ -42,18 +44,20 @@ impl Mistake {
     /// Takes the place out of a message of the parser, which has it only as text.
     pub(crate) fn from_parser(message: &str, text: &str) -> Self {
         let message = message.trim_start_matches("sql parser error: ");
-        let placed = message.rsplit_once(" at Line: ").and_then(|(problem, at)| {
-            let (line, column) = at.split_once(", Column: ")?;
-            let place = Location::new(line.parse().ok()?, column.parse().ok()?);
-            Some(Self::new(problem).at(text, place))
-        });
-        placed.unwrap_or_else(|| Self::new(&message.replace("found: EOF", "but the query ends")))
+        message
+            .rsplit_once(" at Line: ")
+            .and_then(|(problem, at)| {
+                let (line, column) = at.split_once(", Column: ")?;
+                let place = Location::new(line.parse().ok()?, column.parse().ok()?);
+                Some(Self::new(problem).at(text, place))
+            })
+            .unwrap_or_else(|| Self::new(&message.replace("found: EOF", "but the query ends")))
     }
 
     /// Words an error of DataFusion for the user.
     pub(crate) fn from_engine(error: &DataFusionError, text: &str) -> Self {
         let error = error.iter().next().unwrap_or(error);
-        let mut span = error.diagnostic().and_then(|it| it.span);
+        let mut span = error.diagnostic().and_then(|diagnostic| diagnostic.span);
         let problem = match error.find_root() {
             DataFusionError::SchemaError(problem, _) => match problem.as_ref() {
                 SchemaError::FieldNotFound {
@@ -85,7 +89,7 @@ pub(super) fn unknown(what: &str, typed: &str, name: &str, mut known: Vec<&str>)
     let lower = name.to_lowercase();
     let distances = known
         .iter()
-        .map(|it| (edits(&it.to_lowercase(), &lower), *it));
+        .map(|other| (edits(&other.to_lowercase(), &lower), *other));
     match distances.min() {
         Some((0, near)) if near == name => format!("{missing}, but another table has `{near}`"),
         Some((distance, near)) if distance <= (near.len() / 3).max(1) => {

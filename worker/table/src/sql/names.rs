@@ -42,7 +42,9 @@ impl Spellings {
         match data_type {
             DataType::Struct(fields) => {
                 self.add(fields, true);
-                fields.iter().for_each(|it| self.add_nested(it.data_type()));
+                fields
+                    .iter()
+                    .for_each(|field| self.add_nested(field.data_type()));
             }
             DataType::List(item) | DataType::LargeList(item) => self.add_nested(item.data_type()),
             _ => {}
@@ -87,8 +89,9 @@ impl Spellings {
         };
         let is_aligned = items.len() == planned.len() && items.iter().all(is_one);
         let names = planned.iter().enumerate().map(|(position, field)| {
-            let typed = items.get(position).filter(|_| is_aligned);
-            typed
+            items
+                .get(position)
+                .filter(|_| is_aligned)
                 .and_then(name_of)
                 .unwrap_or_else(|| self.as_typed(field.name()))
         });
@@ -96,9 +99,11 @@ impl Spellings {
     }
 
     fn as_typed(&self, name: &str) -> String {
-        let typed = self.typed.get(name);
-        let typed = typed.filter(|_| !self.of_tables.contains_key(&name.to_lowercase()));
-        typed.map_or(name, String::as_str).to_owned()
+        self.typed
+            .get(name)
+            .filter(|_| !self.of_tables.contains_key(&name.to_lowercase()))
+            .map_or(name, String::as_str)
+            .to_owned()
     }
 }
 
@@ -178,19 +183,22 @@ impl VisitorMut for Mentions<'_> {
 /// Makes names distinct in any letter case, by adding numbers. An empty name gets its position.
 pub(crate) fn distinct(names: impl Iterator<Item = String>) -> Vec<String> {
     let mut taken = HashSet::new();
-    let names = names.enumerate().map(|(position, name)| {
-        let name = match name.is_empty() {
-            true => format!("column{}", position + 1),
-            false => name,
-        };
-        let (mut candidate, mut number) = (name.clone(), 1);
-        while !taken.insert(candidate.to_lowercase()) {
-            number += 1;
-            candidate = format!("{name}_{number}");
-        }
-        candidate
-    });
-    names.collect()
+    names
+        .enumerate()
+        .map(|(position, name)| {
+            let name = if name.is_empty() {
+                format!("column{}", position + 1)
+            } else {
+                name
+            };
+            let (mut candidate, mut number) = (name.clone(), 1);
+            while !taken.insert(candidate.to_lowercase()) {
+                number += 1;
+                candidate = format!("{name}_{number}");
+            }
+            candidate
+        })
+        .collect()
 }
 
 fn first_select(tree: &Statement) -> Option<&Select> {

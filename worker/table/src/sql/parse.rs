@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 
-use super::Mistake;
+use super::SqlError;
 use super::tables::{self, TableName};
 
 /// Only the pages that are used take memory.
@@ -65,15 +65,20 @@ pub(crate) struct Parsed {
 
 /// Returns a builder for threads that parse or plan.
 pub(crate) fn deep_thread() -> thread::Builder {
-    let thread = thread::Builder::new().name("query".to_owned());
-    thread.stack_size(STACK_BYTES)
+    thread::Builder::new()
+        .name("query".to_owned())
+        .stack_size(STACK_BYTES)
 }
 
-fn on_deep_thread<T: Send>(run: impl FnOnce() -> Result<T, Mistake> + Send) -> Result<T, Mistake> {
+fn on_deep_thread<T: Send>(
+    run: impl FnOnce() -> Result<T, SqlError> + Send,
+) -> Result<T, SqlError> {
     thread::scope(|scope| {
-        let running = deep_thread().spawn_scoped(scope, run);
-        let running = running.map_err(|error| Mistake::new(&format!("no thread: {error}")))?;
-        running.join().unwrap_or_else(|panic| resume_unwind(panic))
+        deep_thread()
+            .spawn_scoped(scope, run)
+            .map_err(|error| SqlError::new(&format!("no thread: {error}")))?
+            .join()
+            .unwrap_or_else(|panic| resume_unwind(panic))
     })
 }
 
@@ -82,8 +87,13 @@ fn on_deep_thread<T: Send>(run: impl FnOnce() -> Result<T, Mistake> + Send) -> R
 /// # Errors
 ///
 /// One of them is not SQL, is too large, or would write.
-pub fn statements(text: &str) -> Result<Vec<Statement>, Mistake> {
-    on_deep_thread(|| Ok(parse(text)?.into_iter().map(|it| it.statement).collect()))
+pub fn statements(text: &str) -> Result<Vec<Statement>, SqlError> {
+    on_deep_thread(|| {
+        Ok(parse(text)?
+            .into_iter()
+            .map(|parsed| parsed.statement)
+            .collect())
+    })
 }
 
 /// Returns true if a text at a prompt ends with a semicolon, or has nothing but comments.
@@ -99,38 +109,40 @@ pub fn is_complete(text: &str) -> bool {
 }
 
 /// Checks the text of a job.
-pub(crate) fn check(text: &str) -> Result<(), Mistake> {
+pub(crate) fn check(text: &str) -> Result<(), SqlError> {
     on_deep_thread(|| script(text).map(drop))
 }
 
 /// Parses the text of a job: views, and then one query.
-pub(crate) fn script(text: &str) -> Result<Vec<Parsed>, Mistake> {
+pub(crate) fn script(text: &str) -> Result<Vec<Parsed>, SqlError> {
     let parsed = parse(text)?;
-    let is_view = |it: &Parsed| matches!(it.statement.kind, Kind::CreateView { .. });
+    let is_view = |parsed: &Parsed| matches!(parsed.statement.kind, Kind::CreateView { .. });
     match parsed.split_last() {
         Some((last, views)) if last.statement.kind == Kind::Query && views.iter().all(is_view) => {
             Ok(parsed)
         }
-        Some(_) | None => Err(Mistake::new("a job runs one query, after its views")),
+        Some(_) | None => Err(SqlError::new("a job runs one query, after its views")),
     }
 }
 
-fn tokens(text: &str) -> Result<Vec<TokenWithSpan>, Mistake> {
-    let tokens = Tokenizer::new(&GenericDialect, text).tokenize_with_location();
-    let mut tokens = tokens.map_err(|error| Mistake::from_parser(&error.to_string(), text))?;
-    tokens.retain(|it| !matches!(it.token, Token::Whitespace(_)));
+fn tokens(text: &str) -> Result<Vec<TokenWithSpan>, SqlError> {
+    let mut tokens = Tokenizer::new(&GenericDialect, text)
+        .tokenize_with_location()
+        .map_err(|error| SqlError::from_parser(&error.to_string(), text))?;
+    tokens.retain(|next| !matches!(next.token, Token::Whitespace(_)));
     Ok(tokens)
 }
 
-fn parse(text: &str) -> Result<Vec<Parsed>, Mistake> {
+fn parse(text: &str) -> Result<Vec<Parsed>, SqlError> {
     let tokens = tokens(text)?;
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
-    let statements = tokens.split(|it| it.token == Token::SemiColon);
-    let statements = statements.filter_map(|tokens| {
-        let (start, end) = (tokens.first()?.span.start, tokens.last()?.span.end);
-        Some(one(text, between(&lines, start, end), tokens))
-    });
-    statements.collect()
+    tokens
+        .split(|next| next.token == Token::SemiColon)
+        .filter_map(|tokens| {
+            let (start, end) = (tokens.first()?.span.start, tokens.last()?.span.end);
+            Some(one(text, between(&lines, start, end), tokens))
+        })
+        .collect()
 }
 
 /// Returns the text between two places, whose lines and columns count from 1.
@@ -138,26 +150,27 @@ fn between(lines: &[&str], start: Location, end: Location) -> String {
     let from_0 = |number: u64| usize::try_from(number.saturating_sub(1)).unwrap_or(usize::MAX);
     let (first, last) = (from_0(start.line), from_0(end.line));
     let lines = lines.iter().enumerate().take(last + 1).skip(first);
-    let chars = lines.flat_map(|(number, line)| {
-        let from = if number == first {
-            from_0(start.column)
-        } else {
-            0
-        };
-        let until = if number == last {
-            from_0(end.column)
-        } else {
-            usize::MAX
-        };
-        line.chars().take(until).skip(from)
-    });
-    chars.collect()
+    lines
+        .flat_map(|(number, line)| {
+            let from = if number == first {
+                from_0(start.column)
+            } else {
+                0
+            };
+            let until = if number == last {
+                from_0(end.column)
+            } else {
+                usize::MAX
+            };
+            line.chars().take(until).skip(from)
+        })
+        .collect()
 }
 
 /// Parses one statement. `all` is the text that its places refer to.
-fn one(all: &str, text: String, tokens: &[TokenWithSpan]) -> Result<Parsed, Mistake> {
+fn one(all: &str, text: String, tokens: &[TokenWithSpan]) -> Result<Parsed, SqlError> {
     let start = tokens[0].span.start;
-    let refused = |problem: &str| Mistake::new(problem).at(all, start);
+    let refused = |problem: &str| SqlError::new(problem).at(all, start);
     if text.len() > STATEMENT_BYTES_MAX || operators(tokens) > OPERATORS_MAX {
         return Err(refused(&format!(
             "the query is too long: at most {STATEMENT_BYTES_MAX} bytes, and {OPERATORS_MAX} \
@@ -172,7 +185,7 @@ fn one(all: &str, text: String, tokens: &[TokenWithSpan]) -> Result<Parsed, Mist
         datafusion::sql::sqlparser::parser::ParserError::RecursionLimitExceeded => {
             refused(too_deep)
         }
-        error => Mistake::from_parser(
+        error => SqlError::from_parser(
             &error
                 .to_string()
                 .replace("Expected: EOF", "Expected: the end"),
@@ -198,7 +211,7 @@ fn one(all: &str, text: String, tokens: &[TokenWithSpan]) -> Result<Parsed, Mist
 }
 
 fn operators(tokens: &[TokenWithSpan]) -> usize {
-    let is_operator = |it: &&TokenWithSpan| match &it.token {
+    let is_operator = |next: &&TokenWithSpan| match &next.token {
         Token::Word(word) => word.keyword != Keyword::NoKeyword,
         Token::Number(..) | Token::SingleQuotedString(_) | Token::Comma | Token::RParen => false,
         _ => true,
@@ -246,9 +259,10 @@ impl Visitor for Depth {
 
     fn pre_visit_expr(&mut self, _: &Expr) -> ControlFlow<()> {
         self.0 += 1;
-        match self.0 > DEPTH_MAX {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
+        if self.0 > DEPTH_MAX {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
         }
     }
 

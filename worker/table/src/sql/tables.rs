@@ -8,9 +8,9 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::tokenizer::Location;
 
-use super::Mistake;
-use crate::names::INPUT_QUOTE;
+use super::SqlError;
 use crate::source::Settings;
+use crate::sql::names::INPUT_QUOTE;
 
 const READ: &str = "read";
 const READ_USAGE: &str = "write it like read('sales.csv', delimiter => ';', skip_lines => 2)";
@@ -35,13 +35,13 @@ impl TableName {
 }
 
 /// Returns the tables, except those of `with`. Replaces each call of `read` by a name.
-pub(super) fn take(tree: &mut ast::Statement, text: &str) -> Result<Vec<TableName>, Mistake> {
+pub(super) fn take(tree: &mut ast::Statement, text: &str) -> Result<Vec<TableName>, SqlError> {
     let mut finder = Finder::default();
     if let ast::Statement::ExplainTable { table_name, .. } = tree {
         finder.add(table_name);
     }
     if let ControlFlow::Break((problem, place)) = tree.visit(&mut finder) {
-        return Err(Mistake::new(&problem).at(text, place));
+        return Err(SqlError::new(&problem).at(text, place));
     }
     Ok(finder.tables)
 }
@@ -59,7 +59,7 @@ impl Finder {
         let Some(first) = parts.clone().next() else {
             return;
         };
-        let name = parts.map(|it| it.value.as_str()).collect::<Vec<_>>();
+        let name = parts.map(|part| part.value.as_str()).collect::<Vec<_>>();
         let (name, place) = (name.join("."), first.span.start);
         let is_input = first.quote_style == Some(INPUT_QUOTE);
         let lower = name.to_lowercase();
@@ -82,9 +82,10 @@ impl VisitorMut for Finder {
         let names = query.with.iter().flat_map(|with| {
             with.cte_tables.iter().map(|table| {
                 // In its own query the name still means a table outside, unless it is recursive.
-                let from = match with.recursive {
-                    true => table.alias.name.span.start,
-                    false => table.closing_paren_token.0.span.start,
+                let from = if with.recursive {
+                    table.alias.name.span.start
+                } else {
+                    table.closing_paren_token.0.span.start
                 };
                 (table.alias.name.value.to_lowercase(), from)
             })
@@ -135,8 +136,11 @@ fn read(arguments: &[FunctionArg], place: Location) -> Result<TableName, String>
         }
         FunctionArg::ExprNamed { .. } | FunctionArg::Unnamed(_) => None,
     };
-    let flags = named.iter().map(flag).collect::<Option<Vec<_>>>();
-    let flags = flags.ok_or(READ_USAGE)?;
+    let flags = named
+        .iter()
+        .map(flag)
+        .collect::<Option<Vec<_>>>()
+        .ok_or(READ_USAGE)?;
     Settings::default().with(&flags)?;
     // The same input with other flags is another table.
     let suffix = flags

@@ -10,9 +10,9 @@ use datafusion::physical_plan::{ExecutionPlanProperties, Partitioning};
 use vivat_shared::limits::{REDUCERS_MAX, STAGES_MAX};
 
 use super::{Node, Parts, Plan, Role, Stage, Value};
-use crate::joins::{self, Sides};
+use crate::plan::rules::joins::{self, Sides};
+use crate::plan::tuning::Tuning;
 use crate::source::Scan;
-use crate::tuning::Tuning;
 
 /// The operators that look at one row at a time.
 const ROW_BY_ROW: [&str; 3] = ["CooperativeExec", "FilterExec", "ProjectionExec"];
@@ -82,7 +82,7 @@ impl Cutter {
         values: Vec<Value>,
     ) -> Option<u32> {
         let fits = (1..=REDUCERS_MAX as usize).contains(&root.partitions());
-        let number = Some(self.stages.len()).filter(|it| fits && *it < STAGES_MAX)?;
+        let number = Some(self.stages.len()).filter(|count| fits && *count < STAGES_MAX)?;
         self.stages.push(Stage {
             root,
             hashing,
@@ -193,7 +193,7 @@ impl Cutter {
     /// Returns the side of a join that every task reads. It has one partition.
     fn broadcast(&mut self, plan: &Plan) -> Option<Node> {
         let is_written = plan.is::<CoalescePartitionsExec>() && plan.fetch().is_none();
-        let is_written = is_written && plan.children().iter().all(|it| partitions(it) > 1);
+        let is_written = is_written && plan.children().iter().all(|child| partitions(child) > 1);
         if is_written || self.is_cheap(plan) {
             return self.node(plan);
         }
@@ -208,7 +208,7 @@ impl Cutter {
             (Some(scan), _) => {
                 let is_small = scan
                     .table()
-                    .is_none_or(|it| self.tuning.is_small(it.bytes()));
+                    .is_none_or(|table| self.tuning.is_small(table.bytes()));
                 is_small && !self.is_volatile
             }
             (None, [input]) => ROW_BY_ROW.contains(&plan.name()) && self.is_cheap(input),
@@ -226,7 +226,7 @@ fn role_of(plan: &Plan, is_join: bool) -> Option<Role> {
     let is_aligned = plan
         .children()
         .iter()
-        .all(|it| partitions(it) == partitions(plan));
+        .all(|child| partitions(child) == partitions(plan));
     let passes_on = plan.is::<CoalescePartitionsExec>() || plan.is::<SortPreservingMergeExec>();
     let name = plan.name();
     let is_known =

@@ -30,9 +30,8 @@ impl Leaf {
         + Sync
         + 'static,
     ) -> Plan {
-        let properties = PlanProperties::clone(replaced.properties());
-        let properties =
-            properties.with_partitioning(Partitioning::UnknownPartitioning(partitions));
+        let properties = PlanProperties::clone(replaced.properties())
+            .with_partitioning(Partitioning::UnknownPartitioning(partitions));
         Arc::new(Self {
             properties: Arc::new(properties),
             open: Box::new(open),

@@ -18,8 +18,8 @@ use vivat_shared::attempt::InputFile;
 
 use super::leaf::Leaf;
 use super::{Node, Plan, Role, Stage, Value};
-use crate::exchange;
 use crate::source::{Access, Scan};
+use crate::stages::exchange;
 
 const ALL: Range<usize> = 0..usize::MAX;
 
@@ -61,16 +61,20 @@ impl Local<'_> {
     }
 
     fn parts(&self, stage: u32) -> Result<Vec<InputFile>> {
-        let parts = self.written.get(&stage).cloned();
-        parts.ok_or_else(|| internal_datafusion_err!("stage {stage} has not written yet"))
+        self.written
+            .get(&stage)
+            .cloned()
+            .ok_or_else(|| internal_datafusion_err!("stage {stage} has not written yet"))
     }
 
     fn node(&self, node: &Node, own: Range<usize>) -> Result<Plan> {
         let Node { plan, children, .. } = node;
         let each = |partitions: &dyn Fn(usize) -> Range<usize>| {
-            let children = children.iter().enumerate();
-            let children = children.map(|(number, child)| self.node(child, partitions(number)));
-            children.collect::<Result<Vec<_>>>()
+            children
+                .iter()
+                .enumerate()
+                .map(|(number, child)| self.node(child, partitions(number)))
+                .collect::<Result<Vec<_>>>()
         };
         Ok(match node.role {
             Role::Each => with_children(plan, each(&|_| own.clone())?)?,
@@ -84,12 +88,15 @@ impl Local<'_> {
             Role::Union => chained(plan, first_partitions(self.united(children, own)?)),
             Role::Scan { is_counted } => {
                 let scan =
-                    Scan::from_plan(plan).map(|it| it.for_task(own, &self.access, is_counted));
+                    Scan::from_plan(plan).map(|scan| scan.for_task(own, &self.access, is_counted));
                 scan.ok_or_else(|| internal_datafusion_err!("expected a scan"))?
             }
             Role::Source => {
                 let fresh = plan.clone().reset_state()?;
-                chained(plan, own.map(|it| (fresh.clone(), it)).collect())
+                chained(
+                    plan,
+                    own.map(|partition| (fresh.clone(), partition)).collect(),
+                )
             }
             Role::Partitions(stage) => self.reader(plan, vec![self.parts(stage)?], own),
             Role::Whole(stage) => {
@@ -149,7 +156,7 @@ impl Local<'_> {
             let opened = Scan::from_plan(&plan).map(|scan| {
                 let is_counted = scan
                     .table()
-                    .is_some_and(|it| counted.insert(it.name.clone()));
+                    .is_some_and(|table| counted.insert(table.name.clone()));
                 scan.for_task(0..1, &self.access, is_counted)
             });
             Ok(opened.map_or(Transformed::no(plan), Transformed::yes))
@@ -158,7 +165,9 @@ impl Local<'_> {
         let partitions = 0..opened.output_partitioning().partition_count();
         Ok(chained(
             plan,
-            partitions.map(|it| (opened.clone(), it)).collect(),
+            partitions
+                .map(|partition| (opened.clone(), partition))
+                .collect(),
         ))
     }
 }

@@ -6,6 +6,8 @@
 //! task.
 
 mod cut;
+pub(crate) mod exchange;
+pub(crate) mod ipc;
 mod leaf;
 mod local;
 
@@ -23,9 +25,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use self::cut::Cutter;
 pub(crate) use self::local::Local;
-use crate::query::{Facts, Logical, Script};
+use crate::plan::script::{Logical, PlanInputs, Script};
+use crate::plan::tuning::Tuning;
 use crate::sink::Layout;
-use crate::tuning::Tuning;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -117,10 +119,14 @@ pub(crate) struct Stages {
 
 impl Stages {
     /// The thread must be a deep one.
-    pub(crate) async fn plan(script: &Script, facts: &Facts, parts: Parts) -> Result<Self> {
-        let mut stages = match Self::divided(script, facts, parts).await? {
+    pub(crate) async fn plan(
+        script: &Script,
+        plan_inputs: &PlanInputs,
+        parts: Parts,
+    ) -> Result<Self> {
+        let mut stages = match Self::divided(script, plan_inputs, parts).await? {
             Some(stages) => stages,
-            None => Self::undivided(script, facts).await?,
+            None => Self::undivided(script, plan_inputs).await?,
         };
         if let Answer::Lines(_) = stages.answer {
             stages.answer = Answer::Lines(stages.explained());
@@ -129,13 +135,17 @@ impl Stages {
         Ok(stages)
     }
 
-    async fn divided(script: &Script, facts: &Facts, parts: Parts) -> Result<Option<Self>> {
-        if facts.tuning.is_one_task() {
+    async fn divided(
+        script: &Script,
+        plan_inputs: &PlanInputs,
+        parts: Parts,
+    ) -> Result<Option<Self>> {
+        if plan_inputs.tuning.is_one_task() {
             return Ok(None);
         }
-        let logical = script.logical(facts).await?;
-        let mut stages = Self::new(&logical, facts).await?;
-        let cutter = Cutter::new(facts.tuning, is_volatile(&logical.plan)?);
+        let logical = script.logical(plan_inputs).await?;
+        let mut stages = Self::new(&logical, plan_inputs).await?;
+        let cutter = Cutter::new(plan_inputs.tuning, is_volatile(&logical.plan)?);
         let cut = cutter.cut(&stages.whole, parts);
         Ok(cut.map(|cut| {
             stages.stages = cut;
@@ -143,15 +153,15 @@ impl Stages {
         }))
     }
 
-    async fn undivided(script: &Script, facts: &Facts) -> Result<Self> {
-        let facts = Facts {
-            tuning: facts.tuning.in_one_task(),
-            ..facts.clone()
+    async fn undivided(script: &Script, plan_inputs: &PlanInputs) -> Result<Self> {
+        let plan_inputs = PlanInputs {
+            tuning: plan_inputs.tuning.in_one_task(),
+            ..plan_inputs.clone()
         };
-        Self::new(&script.logical(&facts).await?, &facts).await
+        Self::new(&script.logical(&plan_inputs).await?, &plan_inputs).await
     }
 
-    async fn new(logical: &Logical, facts: &Facts) -> Result<Self> {
+    async fn new(logical: &Logical, plan_inputs: &PlanInputs) -> Result<Self> {
         let (plan, answer) = match &logical.plan {
             LogicalPlan::Explain(explain) => (&*explain.plan, Answer::Lines(String::new())),
             plan @ LogicalPlan::Analyze(_) => (plan, Answer::Analysis),
@@ -161,9 +171,9 @@ impl Stages {
         Ok(Self {
             stages: vec![Stage::undivided(whole.clone())],
             whole,
-            tuning: facts.tuning,
+            tuning: plan_inputs.tuning,
             answer,
-            has_samples: facts.tables.iter().any(|table| !table.is_complete),
+            has_samples: plan_inputs.tables.iter().any(|table| !table.is_complete),
         })
     }
 
@@ -180,20 +190,26 @@ impl Stages {
 
     /// Returns true if several tasks can run with these operators, also at once.
     pub(crate) fn can_be_shared(&self) -> bool {
-        self.stages.iter().all(|it| it.root.role != Role::Undivided)
+        self.stages
+            .iter()
+            .all(|stage| stage.root.role != Role::Undivided)
     }
 
     /// Returns what masters must know.
     pub(crate) fn specs(&self) -> Vec<StageSpec> {
-        self.stages.iter().map(|it| it.spec(self.tuning)).collect()
+        self.stages
+            .iter()
+            .map(|stage| stage.spec(self.tuning))
+            .collect()
     }
 
     /// Tells whether two workers have made the same plan.
     pub(crate) fn digest(&self) -> u64 {
         // A task that is alone has nobody to agree with.
-        match self.can_be_shared() {
-            true => xxh3_64(self.explained().as_bytes()),
-            false => 0,
+        if self.can_be_shared() {
+            xxh3_64(self.explained().as_bytes())
+        } else {
+            0
         }
     }
 
@@ -215,8 +231,8 @@ impl Stages {
             let hashing = stage
                 .hashing
                 .as_ref()
-                .map(|it| format!(", divides its rows by {it}"));
-            let hashing = hashing.unwrap_or_default();
+                .map(|hashing| format!(", divides its rows by {hashing}"))
+                .unwrap_or_default();
             let _infallible = writeln!(text, "Stage {number}: {tasks}{hashing}");
             stage.root.explain(1, &mut text);
         }
@@ -242,9 +258,10 @@ impl Stage {
         self.root.inputs(false, &mut inputs);
         let partitions = u32::try_from(self.root.partitions()).unwrap_or(u32::MAX);
         StageSpec {
-            tasks_max: match self.root.probes_with_scan(false) {
-                true => tuning.probing_tasks(partitions),
-                false => partitions,
+            tasks_max: if self.root.probes_with_scan(false) {
+                tuning.probing_tasks(partitions)
+            } else {
+                partitions
             },
             inputs,
             merging: tuning.merging.filter(|_| self.root.may_merge()),
@@ -318,16 +335,19 @@ impl Node {
         };
         self.children
             .iter()
-            .for_each(|it| it.explain(depth + 1, text));
+            .for_each(|child| child.explain(depth + 1, text));
     }
 }
 
 /// Returns true if two runs of some part of the query may give other rows.
 fn is_volatile(plan: &LogicalPlan) -> Result<bool> {
     let ended = plan.apply_with_subqueries(|plan| {
-        plan.apply_expressions(|it| match it.is_volatile() {
-            true => Ok(TreeNodeRecursion::Stop),
-            false => Ok(TreeNodeRecursion::Continue),
+        plan.apply_expressions(|expr| {
+            if expr.is_volatile() {
+                Ok(TreeNodeRecursion::Stop)
+            } else {
+                Ok(TreeNodeRecursion::Continue)
+            }
         })
     })?;
     Ok(ended == TreeNodeRecursion::Stop)

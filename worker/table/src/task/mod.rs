@@ -1,5 +1,7 @@
 //! Runs one task of a stage, and says when only another plan can help.
 
+pub(crate) mod runtime;
+
 use std::sync::Arc;
 
 use datafusion::arrow::array::{AsArray, RecordBatch, StringArray};
@@ -10,15 +12,16 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use futures_util::TryStreamExt;
 use vivat_engine::{EngineError, InputProblem, StageTask};
 use vivat_shared::attempt::Counters;
+use vivat_shared::stage::ReplanReason;
 
-use crate::exchange::Writer;
-use crate::query;
-use crate::question::{Refusal, take_remarks};
+use crate::plan::question::{Refusal, take_remarks};
+use crate::plan::session;
+use crate::plan::tuning::MemoryStrategy;
 use crate::sink::{Layout, Pieces, Sink};
 use crate::source::{Access, add_counters};
+use crate::stages::exchange::Writer;
 use crate::stages::{Answer, Local, ONE_TASK, Stages};
-use crate::tuning::{MEMORY, TYPES, Thrift};
-use crate::waiting::Waiting;
+use crate::task::runtime::TaskRuntime;
 
 /// Operators get this many quarters of a slot's memory. Readers and writers need the rest.
 const OPERATORS_QUARTERS: usize = 3;
@@ -33,7 +36,7 @@ pub(crate) enum Ended {
         /// It belongs to the last stage.
         is_result: bool,
     },
-    Outdated(String),
+    Outdated(ReplanReason),
 }
 
 /// One task.
@@ -45,33 +48,35 @@ pub(crate) struct Task<'t> {
 }
 
 impl Task<'_> {
-    pub(crate) fn run(&self, waiting: &Waiting<'_>) -> Result<Ended, EngineError> {
+    pub(crate) fn run(&self, runtime: &TaskRuntime<'_>) -> Result<Ended, EngineError> {
         let access = Access {
             opener: self.given.opener.clone(),
             notes: Arc::default(),
         };
-        let error = match waiting.wait(self.write(access.clone()))? {
+        let error = match runtime.wait(self.write(access.clone()))? {
             Ok(rows) => {
                 let mut counters = access.notes.counters();
                 add_counters(&mut counters, take_remarks());
                 return Ok(Ended::Done {
                     rows,
                     counters,
-                    is_result: self.stages.get(self.given.stage).is_some_and(|it| it.1),
+                    is_result: self
+                        .stages
+                        .get(self.given.stage)
+                        .is_some_and(|stage| stage.1),
                 });
             }
             Err(error) => error,
         };
         let is_full = matches!(error.find_root(), DataFusionError::ResourcesExhausted(_));
-        if is_full && self.stages.tuning.thrift < Thrift::MergedJoins {
-            let reason = format!("{MEMORY}: a task needed more than a slot has");
-            return Ok(Ended::Outdated(reason));
+        if is_full && self.stages.tuning.strategy < MemoryStrategy::MergedJoins {
+            return Ok(Ended::Outdated(ReplanReason::OutOfMemory));
         }
         if let Some(refusal) = Refusal::behind(&error, Some(&access.opener)) {
             return Err(refusal);
         }
         let of_input = access.notes.behind(&error);
-        let error = of_input.unwrap_or_else(|| waiting.error(&error));
+        let error = of_input.unwrap_or_else(|| runtime.error(&error));
         // With other types the query may have no mistake, such as a division by zero.
         let may_be_of_types = matches!(
             error,
@@ -81,9 +86,10 @@ impl Task<'_> {
                     ..
                 }
         );
-        match may_be_of_types && self.stages.has_samples && !is_full {
-            true => Ok(Ended::Outdated(format!("{TYPES}: {error}"))),
-            false => Err(error),
+        if may_be_of_types && self.stages.has_samples && !is_full {
+            Ok(Ended::Outdated(ReplanReason::WrongTypes(error.to_string())))
+        } else {
+            Err(error)
         }
     }
 
@@ -108,8 +114,9 @@ impl Task<'_> {
         }
         let Answer::Rows(layout) = &self.stages.answer else {
             let batches: Vec<RecordBatch> = batches.try_collect().await?;
-            let plans = batches.iter();
-            let plans = plans.filter_map(|it| it.columns().last()?.as_string_opt::<i32>());
+            let plans = batches
+                .iter()
+                .filter_map(|batch| batch.columns().last()?.as_string_opt::<i32>());
             let lines = plans.flatten().flatten().flat_map(str::lines);
             return self.write_lines(std::iter::once(ONE_TASK).chain(lines));
         };
@@ -137,15 +144,17 @@ impl Task<'_> {
     fn context(&self) -> Result<Arc<TaskContext>> {
         let (setting, tuning) = (self.given.setting, self.stages.tuning);
         let memory_bytes = setting.memory_bytes / 4 * OPERATORS_QUARTERS;
-        let memory: Arc<dyn MemoryPool> = match tuning.thrift {
-            Thrift::None | Thrift::SmallPartitions => Arc::new(GreedyMemoryPool::new(memory_bytes)),
+        let memory: Arc<dyn MemoryPool> = match tuning.strategy {
+            MemoryStrategy::Broadcast | MemoryStrategy::SmallPartitions => {
+                Arc::new(GreedyMemoryPool::new(memory_bytes))
+            }
             // Several sorts run at once, and the first must not take all.
-            Thrift::MergedJoins => Arc::new(FairSpillPool::new(memory_bytes)),
+            MemoryStrategy::MergedJoins => Arc::new(FairSpillPool::new(memory_bytes)),
         };
         let runtime = RuntimeEnvBuilder::new()
             .with_memory_pool(memory)
             .with_temp_file_path(setting.scratch);
-        let mut config = query::config(tuning)?;
+        let mut config = session::config(tuning)?;
         config.options_mut().execution.sort_spill_reservation_bytes = memory_bytes / MERGE_PART;
         let context = TaskContext::default().with_session_config(config);
         Ok(Arc::new(context.with_runtime(runtime.build_arc()?)))

@@ -10,20 +10,20 @@ use tokio::runtime::{Builder, Runtime};
 use vivat_engine::{EngineError, StageSetting, StorageUse};
 use vivat_mapreduce::ProgramError;
 
-use crate::question::Refusal;
-use crate::sql::{self, Mistake};
+use crate::plan::question::Refusal;
+use crate::sql::{self, SqlError};
 
 /// How often an attempt checks whether it must stop.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The runtime of one attempt. It has one thread, as a slot has one core.
-pub(crate) struct Waiting<'t> {
-    pub(crate) runtime: Runtime,
+pub(crate) struct TaskRuntime<'t> {
+    pub(crate) tokio: Runtime,
     pub(crate) setting: StageSetting<'t>,
     query: &'t str,
 }
 
-impl<'t> Waiting<'t> {
+impl<'t> TaskRuntime<'t> {
     /// Starts `work` on a thread of its own. Planning needs a deep stack, and the caller's thread
     /// may wait for the worker's runtime, which cannot be done inside another.
     pub(crate) fn start<'s, T: Send + 's>(
@@ -37,23 +37,24 @@ impl<'t> Waiting<'t> {
         let run = move || {
             let runtime = Builder::new_current_thread().enable_time().build();
             work(&Self {
-                runtime: runtime.map_err(|error| spill_error(setting, error))?,
+                tokio: runtime.map_err(|error| spill_error(setting, error))?,
                 setting,
                 query,
             })
         };
-        let started = sql::deep_thread().spawn_scoped(scope, run);
-        started.map_err(|error| spill_error(setting, error))
+        sql::deep_thread()
+            .spawn_scoped(scope, run)
+            .map_err(|error| spill_error(setting, error))
     }
 
     /// Runs a future to its end, unless the attempt is told to stop.
     pub(crate) fn wait<T>(&self, work: impl Future<Output = T>) -> Result<T, EngineError> {
         let stopped = async {
             while !self.setting.cancel.is_cancelled() {
-                tokio::time::sleep(LOOK_INTERVAL).await;
+                tokio::time::sleep(CANCEL_CHECK_INTERVAL).await;
             }
         };
-        self.runtime.block_on(async {
+        self.tokio.block_on(async {
             tokio::select! {
                 biased;
                 () = stopped => Err(EngineError::Cancelled),
@@ -72,7 +73,7 @@ impl<'t> Waiting<'t> {
                 self.setting,
                 io::Error::new(error.kind(), error.to_string()),
             ),
-            _ => Mistake::from_engine(error, self.query).into(),
+            _ => SqlError::from_engine(error, self.query).into(),
         }
     }
 }

@@ -22,6 +22,7 @@ use vivat_programs::validate_parameters;
 use vivat_shared::attempt::{Counters, InputFile};
 use vivat_shared::job::InputFormat;
 use vivat_shared::query::{PARTS_FORMAT, QUERY, TABLES};
+use vivat_shared::stage::ReplanReason;
 
 use crate::ENTRY;
 use crate::source::add_counters;
@@ -43,7 +44,7 @@ struct Files {
 #[derive(Debug, Default)]
 struct Ran {
     /// Why plans were discarded.
-    reasons: Vec<String>,
+    reasons: Vec<ReplanReason>,
     /// The tasks of each stage of the last plan.
     tasks: Vec<u32>,
     counters: Counters,
@@ -162,7 +163,7 @@ impl Files {
         program: &dyn StagedProgram,
         plan: &PlanReport,
         setting: StageSetting<'_>,
-    ) -> Result<Result<Vec<u8>, String>, EngineError> {
+    ) -> Result<Result<Vec<u8>, ReplanReason>, EngineError> {
         let (mut ran, mut last) = (self.ran.borrow_mut(), Vec::new());
         (ran.tasks, ran.counters) = (Vec::new(), plan.counters.clone());
         let mut written: BTreeMap<u32, Vec<InputFile>> = BTreeMap::new();

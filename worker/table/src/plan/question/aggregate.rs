@@ -26,9 +26,10 @@ pub(super) fn grouped(groups: &Groups, mut rows: Rows) -> Result<(Rows, Natural)
     let named = rows.scope.named();
     let key = |(name, place): (String, usize)| {
         let Column { value, origin, .. } = named[place].clone();
-        let value = match value.data_type.is_nested() {
-            true => calls::text(value, false),
-            false => value.plain(),
+        let value = if value.data_type.is_nested() {
+            calls::text(value, false)
+        } else {
+            value.plain()
         };
         Column {
             name,
@@ -44,21 +45,23 @@ pub(super) fn grouped(groups: &Groups, mut rows: Rows) -> Result<(Rows, Natural)
         arguments: Vec::new(),
         calls: Vec::new(),
     };
-    let results = aggregates.iter().map(|it| sums.result(it, &named));
-    let results = results.collect::<Result<Vec<_>>>()?;
+    let results = aggregates
+        .iter()
+        .map(|aggregate| sums.result(aggregate, &named))
+        .collect::<Result<Vec<_>>>()?;
     let Sums {
         mut arguments,
         calls,
         ..
     } = sums;
     arguments.extend(Scope::pin(
-        columns.iter_mut().map(|it| &mut it.value.expr),
+        columns.iter_mut().map(|column| &mut column.value.expr),
         "key",
     ));
-    let keys = columns.iter().map(|it| it.value.expr.clone());
+    let keys = columns.iter().map(|column| column.value.expr.clone());
     let calls = (0..)
         .zip(calls)
-        .map(|(number, it)| it.alias(format!("sum{number}")));
+        .map(|(number, call)| call.alias(format!("sum{number}")));
     let plan = rows.plan.project(arguments)?.aggregate(keys, calls)?;
     columns.extend(results);
     let scope = Scope {
@@ -87,7 +90,7 @@ impl Sums<'_> {
         let known = self
             .arguments
             .iter()
-            .position(|it| it.clone().unalias() == expr);
+            .position(|known| known.clone().unalias() == expr);
         let number = known.unwrap_or(self.arguments.len());
         let name = format!("argument{number}");
         self.arguments
@@ -97,7 +100,7 @@ impl Sums<'_> {
 
     /// Returns the column in which each group has the result of a call.
     fn call(&mut self, call: Expr, data_type: DataType) -> Typed {
-        let known = self.calls.iter().position(|it| *it == call);
+        let known = self.calls.iter().position(|known| *known == call);
         let number = known.unwrap_or(self.calls.len());
         self.calls.extend(known.is_none().then_some(call));
         Typed::new(ident(format!("sum{number}")), data_type)
@@ -120,7 +123,7 @@ impl Sums<'_> {
                 Origin::Computed,
             ));
         };
-        let number = |it: &Column| self.translator.number(it.value.clone(), &it.name);
+        let number = |column: &Column| self.translator.number(column.value.clone(), &column.name);
         let present = column.value.clone().present();
         let value = match aggregate.function {
             Function::Count => self.aggregate(count, present.expr, DataType::Int64),
@@ -148,8 +151,10 @@ impl Sums<'_> {
             Function::DistinctList => {
                 let text = calls::text(present, column.origin != Origin::Stated);
                 let text = self.argument(text.cast(DataType::LargeUtf8).expr);
-                let list = string_agg(text.clone(), lit("|")).distinct();
-                let list = list.order_by(vec![text.sort(true, false)]).build()?;
+                let list = string_agg(text.clone(), lit("|"))
+                    .distinct()
+                    .order_by(vec![text.sort(true, false)])
+                    .build()?;
                 self.call(list, DataType::LargeUtf8)
             }
             Function::Quantile(_) => return plan_err!("a quantile runs over rows of text"),
@@ -183,8 +188,11 @@ impl Sums<'_> {
             DataType::Decimal128(_, places @ 1..=MEAN_PLACES_MAX) => {
                 let power = 10_i32.pow(places.unsigned_abs().into());
                 let whole = total.expr * lit(ScalarValue::Decimal128(Some(power.into()), 10, 0));
-                let whole = Typed::new(whole, DataType::Null).cast(DataType::Decimal128(38, 0));
-                whole.float().expr / (rows * lit(f64::from(power)))
+                Typed::new(whole, DataType::Null)
+                    .cast(DataType::Decimal128(38, 0))
+                    .float()
+                    .expr
+                    / (rows * lit(f64::from(power)))
             }
             DataType::Decimal128(_, 0) | DataType::Float64 => total.float().expr / rows,
             _ => {
@@ -222,8 +230,10 @@ impl Sums<'_> {
         let keys = keys
             .into_iter()
             .map(|key| self.argument(key).sort(true, false));
-        let first = first_value(argument.clone(), Vec::new()).order_by(keys.collect());
-        let first = first.filter(argument.is_not_null()).build()?;
+        let first = first_value(argument.clone(), Vec::new())
+            .order_by(keys.collect())
+            .filter(argument.is_not_null())
+            .build()?;
         Ok(self.call(first, value.data_type))
     }
 }

@@ -21,8 +21,8 @@ use vivat_shared::attempt::Counters;
 use vivat_shared::passed_over::PassedOver;
 
 use super::expression::Typed;
+use crate::sink::texts::{texts, write_row};
 use crate::source::{Table, add_counters, no_table};
-use crate::texts::{texts, write_row};
 
 thread_local! {
     /// The tasks of a worker share one plan, but each runs on a thread of its own.
@@ -122,8 +122,8 @@ impl Calls {
                 safe: false,
                 ..CastOptions::default()
             };
-            let typed = cast_with_options(&results.finish(), &result, &strict);
-            typed.map_err(|error| Refusal::of_table(&rows.display, error.to_string()))
+            cast_with_options(&results.finish(), &result, &strict)
+                .map_err(|error| Refusal::of_table(&rows.display, error.to_string()))
         });
         Typed { expr, data_type }
     }
@@ -195,8 +195,11 @@ impl Batch<'_> {
         of_text: for<'c> fn(&'c [u8]) -> Cell<'c>,
         mut take: impl FnMut(&[Cell<'_>]) -> Result<(), String>,
     ) -> Result<()> {
-        let all = self.columns.iter().map(|column| texts(column, false));
-        let all = all.collect::<Result<Vec<_>, _>>()?;
+        let all = self
+            .columns
+            .iter()
+            .map(|column| texts(column, false))
+            .collect::<Result<Vec<_>, _>>()?;
         let mut cells = Vec::with_capacity(all.len());
         for row in 0..self.rows {
             cells.clear();
@@ -245,9 +248,11 @@ pub(super) fn text(value: Typed, is_trimmed: bool) -> Typed {
 pub(super) fn record(columns: Vec<(Expr, bool)>) -> Expr {
     let (columns, trimmed): (Vec<Expr>, Vec<bool>) = columns.into_iter().unzip();
     let body = move |arrays: &[ArrayRef], rows| {
-        let all = arrays.iter().zip(&trimmed);
-        let all = all.map(|(column, is_trimmed)| texts(column, *is_trimmed).map(Some));
-        let all = all.collect::<Result<Vec<_>, _>>()?;
+        let all = arrays
+            .iter()
+            .zip(&trimmed)
+            .map(|(column, is_trimmed)| texts(column, *is_trimmed).map(Some))
+            .collect::<Result<Vec<_>, _>>()?;
         let (mut lines, mut line) = (LargeBinaryBuilder::new(), Vec::new());
         for row in 0..rows {
             line.clear();
@@ -365,8 +370,11 @@ impl ScalarUDFImpl for Function {
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let arrays = call.args.iter().map(|it| it.to_array(call.number_rows));
-        let arrays = arrays.collect::<Result<Vec<_>>>()?;
+        let arrays = call
+            .args
+            .iter()
+            .map(|argument| argument.to_array(call.number_rows))
+            .collect::<Result<Vec<_>>>()?;
         (self.body)(&arrays, call.number_rows).map(ColumnarValue::Array)
     }
 }

@@ -44,9 +44,10 @@ impl Typed {
     }
 
     pub(super) fn cast(self, data_type: DataType) -> Self {
-        match self.data_type == data_type {
-            true => self,
-            false => Self::new(cast(self.expr, data_type.clone()), data_type),
+        if self.data_type == data_type {
+            self
+        } else {
+            Self::new(cast(self.expr, data_type.clone()), data_type)
         }
     }
 
@@ -131,14 +132,18 @@ impl<'s> Translator<'s> {
             let calls = &self.scope.calls;
             return Ok(calls.evaluated(bound.clone(), self.arguments(bound), result));
         }
-        let text = constant(bound).map_err(|it| Refusal::of_table(&self.scope.display, it))?;
+        let text =
+            constant(bound).map_err(|error| Refusal::of_table(&self.scope.display, error))?;
         Ok(Typed::constant(ScalarValue::Utf8(text)).cast(result))
     }
 
     pub(super) fn arguments(&self, bound: &Bound) -> Arguments {
-        let columns = bound.places().iter().map(|it| self.columns[*it].clone());
+        let columns = bound
+            .places()
+            .iter()
+            .map(|place| self.columns[*place].clone());
         Arguments {
-            columns: columns.map(|it| it.plain().expr).collect(),
+            columns: columns.map(|column| column.plain().expr).collect(),
             positions: self.scope.positions.clone(),
         }
     }
@@ -148,7 +153,7 @@ impl<'s> Translator<'s> {
         let parts = bound.node().conjuncts();
         let mut tests: Vec<Expr> = parts
             .iter()
-            .filter_map(|it| self.truth(bound, it))
+            .filter_map(|part| self.truth(bound, part))
             .collect();
         if tests.len() < parts.len() {
             tests.push(
@@ -176,7 +181,10 @@ impl<'s> Translator<'s> {
 
     /// Returns `None` if DataFusion would compute something else. Floats may be `NaN`.
     fn native(&self, bound: &Bound, node: &Node) -> Option<Typed> {
-        let (value, truth) = (|it| self.native(bound, it), |it| self.truth(bound, it));
+        let (value, truth) = (
+            |node| self.native(bound, node),
+            |node| self.truth(bound, node),
+        );
         let condition = match node {
             Node::Column(column) => {
                 return Some(self.columns[bound.places()[*column]].clone().plain());
@@ -225,11 +233,13 @@ impl<'s> Translator<'s> {
         let b = self.native(bound, b)?;
         let types = [&a.data_type, &b.data_type];
         let [a, b] = match types {
-            _ if !types.iter().all(|it| it.is_numeric()) => {
+            _ if !types.iter().all(|data_type| data_type.is_numeric()) => {
                 let is_plain = types[0].is_temporal() || *types[0] == DataType::Boolean;
                 (is_plain && types[0] == types[1]).then_some([a, b])?
             }
-            _ if types.iter().any(|it| it.is_floating()) => [a, b].map(|it| it.float().present()),
+            _ if types.iter().any(|data_type| data_type.is_floating()) => {
+                [a, b].map(|operand| operand.float().present())
+            }
             _ => [a, b],
         };
         Some(binary_expr(a.expr, operator, b.expr))
@@ -239,7 +249,9 @@ impl<'s> Translator<'s> {
     fn result(&self, bound: &Bound, node: &Node) -> DataType {
         let of = |node| self.result(bound, node);
         let number = |parts: &[&Node], exact| {
-            let has_float = parts.iter().any(|it| self.result(bound, it).is_floating());
+            let has_float = parts
+                .iter()
+                .any(|part| self.result(bound, part).is_floating());
             if has_float || !node.is_exact() {
                 DataType::Float64
             } else {
@@ -248,7 +260,7 @@ impl<'s> Translator<'s> {
         };
         match node {
             Node::Column(_) | Node::Number(_) => {
-                match self.native(bound, node).map(|it| it.data_type) {
+                match self.native(bound, node).map(|typed| typed.data_type) {
                     Some(own) if own.is_floating() => DataType::Float64,
                     Some(own) if own.is_integer() => WHOLE,
                     Some(own) if own.is_decimal() => WIDE,
@@ -318,7 +330,9 @@ fn constant(bound: &Bound) -> Result<Option<String>, String> {
 
 fn literal(number: &str) -> Typed {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits = u8::try_from(number.len()).ok().filter(|it| *it <= 38);
+    let digits = u8::try_from(number.len())
+        .ok()
+        .filter(|digits| *digits <= 38);
     let exact = format!("{whole}{fraction}").parse().ok().zip(digits);
     Typed::constant(
         match (number.parse(), exact, i8::try_from(fraction.len())) {
@@ -358,10 +372,14 @@ fn arithmetic(sign: Sign, operands: [Typed; 2], node: &Node) -> Option<Typed> {
     };
     operands
         .iter()
-        .all(|it| it.data_type.is_numeric())
+        .all(|operand| operand.data_type.is_numeric())
         .then_some(())?;
-    if operands.iter().any(|it| it.data_type.is_floating()) || !node.is_exact() {
-        let [a, b] = operands.map(|it| it.float().expr);
+    if operands
+        .iter()
+        .any(|operand| operand.data_type.is_floating())
+        || !node.is_exact()
+    {
+        let [a, b] = operands.map(|operand| operand.float().expr);
         let b = if sign == Sign::Divided {
             nullif(b, lit(0.0))
         } else {

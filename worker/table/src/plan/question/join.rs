@@ -39,7 +39,7 @@ pub(super) fn joined(how: &Join, mut left: Rows, mut right: Rows) -> Result<(Row
     let (plan, left_names) = side(&mut left, &mut whole, of_left, "left")?;
     let (other, right_names) = side(&mut right, &mut later, of_right, "right")?;
     for mut column in later {
-        while whole.iter().any(|it| it.name == column.name) {
+        while whole.iter().any(|known| known.name == column.name) {
             column.name.push_str("_right");
         }
         whole.push(column);
@@ -64,21 +64,24 @@ pub(super) fn joined(how: &Join, mut left: Rows, mut right: Rows) -> Result<(Row
 /// Returns the columns beside the key.
 fn others(scope: &Scope, keys: &[(String, Column)]) -> Vec<Column> {
     let is_key = |column: &Column| keys.iter().any(|(_, key)| key.name == column.name);
-    let mut columns = match scope.whole.iter().filter(|it| is_key(it)).count() == keys.len() {
-        true => scope.whole.clone(),
-        false => scope.flat(),
+    let mut columns = if scope.whole.iter().filter(|column| is_key(column)).count() == keys.len() {
+        scope.whole.clone()
+    } else {
+        scope.flat()
     };
-    columns.retain(|it| !is_key(it));
+    columns.retain(|column| !is_key(column));
     columns
 }
 
 /// Numbers match by value, and so do times. Values of different kinds match if their texts do.
 fn comparable(left: &Column, right: &Column) -> (Typed, Typed) {
-    let [a, b] = [left, right].map(|it| it.value.clone().plain());
+    let [a, b] = [left, right].map(|side| side.value.clone().plain());
     let both = |is_it: fn(&DataType) -> bool| is_it(&a.data_type) && is_it(&b.data_type);
     let common = comparison_coercion(&a.data_type, &b.data_type);
     match common {
-        _ if both(DataType::is_numeric) && !both(|it| !it.is_floating()) => (a.float(), b.float()),
+        _ if both(DataType::is_numeric) && !both(|data_type| !data_type.is_floating()) => {
+            (a.float(), b.float())
+        }
         Some(common) if both(DataType::is_numeric) || both(DataType::is_temporal) => {
             (a.cast(common.clone()), b.cast(common))
         }
@@ -99,17 +102,23 @@ fn side(
     mut keys: Vec<Typed>,
     prefix: &str,
 ) -> Result<(LogicalPlanBuilder, Vec<Name>)> {
-    let is_empty = keys.iter().map(|key| match key.data_type.is_string() {
-        true => key.expr.clone().is_null().or(key.expr.clone().eq(lit(""))),
-        false => key.expr.clone().is_null(),
-    });
-    let is_empty = is_empty.reduce(Expr::and).unwrap_or(lit(false));
+    let is_empty = keys
+        .iter()
+        .map(|key| {
+            if key.data_type.is_string() {
+                key.expr.clone().is_null().or(key.expr.clone().eq(lit("")))
+            } else {
+                key.expr.clone().is_null()
+            }
+        })
+        .reduce(Expr::and)
+        .unwrap_or(lit(false));
     keys[0].expr = counting(PassedOver::EmptyKey, is_empty, keys[0].clone());
     let values = keys
         .iter_mut()
-        .chain(columns.iter_mut().map(|it| &mut it.value));
+        .chain(columns.iter_mut().map(|column| &mut column.value));
     let all = values
-        .map(|it| &mut it.expr)
+        .map(|value| &mut value.expr)
         .chain(&mut rows.scope.positions);
     let plan = rows.plan.clone().project(Scope::pin(all, prefix))?;
     let names = keys.iter().filter_map(|key| key.expr.try_as_col().cloned());

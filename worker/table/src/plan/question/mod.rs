@@ -53,8 +53,13 @@ impl ProgramQuery {
         let is_ordered = self.is_in_key_order || is_small;
         let (plan, columns) = order::ordered(self, rows, natural, is_ordered)?;
         let layout = Layout {
-            names: columns.iter().map(|it| it.name.clone()).collect(),
-            trimmed: Some(columns.iter().map(|it| it.is_trimmed(self)).collect()),
+            names: columns.iter().map(|column| column.name.clone()).collect(),
+            trimmed: Some(
+                columns
+                    .iter()
+                    .map(|column| column.is_trimmed(self))
+                    .collect(),
+            ),
         };
         Ok((LogicalPlanBuilder::build(plan)?, layout))
     }
@@ -62,8 +67,9 @@ impl ProgramQuery {
 
 /// Returns the columns of the result.
 fn shown(asked: &ProgramQuery, scope: &Scope) -> Vec<scope::Column> {
-    match asked.keeps_structs {
-        true => scope.whole.clone(),
-        false => scope.flat(),
+    if asked.keeps_structs {
+        scope.whole.clone()
+    } else {
+        scope.flat()
     }
 }

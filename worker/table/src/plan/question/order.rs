@@ -33,12 +33,18 @@ pub(super) fn ordered(
     let order = scope.bind(|header| asked.question.order(header))?;
     let mut keys = keys(&order, &scope, natural, is_ordered)?;
     let mut columns = shown(asked, &scope);
-    let mut computed = Scope::pin(columns.iter_mut().map(|it| &mut it.value.expr), "column");
-    computed.extend(Scope::pin(keys.iter_mut().map(|it| &mut it.expr), "order"));
+    let mut computed = Scope::pin(
+        columns.iter_mut().map(|column| &mut column.value.expr),
+        "column",
+    );
+    computed.extend(Scope::pin(
+        keys.iter_mut().map(|key| &mut key.expr),
+        "order",
+    ));
     let mut plan = plan.project(computed)?;
     if order.groups > 0 {
         let (groups, within) = keys.split_at(order.groups);
-        let groups = groups.iter().map(|it| it.expr.clone()).collect();
+        let groups = groups.iter().map(|group| group.expr.clone()).collect();
         let rank = row_number().partition_by(groups).order_by(within.to_vec());
         plan = plan.window([rank.build()?.alias("rank")])?;
         plan = plan.filter(ident("rank").lt_eq(lit(order.limit as u64)))?;
@@ -49,7 +55,7 @@ pub(super) fn ordered(
     if order.limit > 0 && order.groups == 0 {
         plan = plan.limit(0, Some(order.limit))?;
     }
-    let result = columns.iter().map(|it| it.value.expr.clone());
+    let result = columns.iter().map(|column| column.value.expr.clone());
     Ok((plan.project(result)?, columns))
 }
 
@@ -60,7 +66,7 @@ fn keys(order: &Order, scope: &Scope, natural: Natural, is_ordered: bool) -> Res
     let record = || {
         let columns = flat
             .iter()
-            .map(|it| (it.value.expr.clone(), is_trimmed(it)));
+            .map(|column| (column.value.expr.clone(), is_trimmed(column)));
         (!flat.is_empty()).then(|| calls::record(columns.collect()))
     };
     // By bytes, an empty field comes first.
@@ -68,13 +74,14 @@ fn keys(order: &Order, scope: &Scope, natural: Natural, is_ordered: bool) -> Res
     let mut keys = Vec::new();
     for (bound, descends) in &order.keys {
         let value = translator.value(bound)?.present();
-        keys.push(match is_ordered_by_type(&value.data_type) {
-            true => value.expr.sort(!descends, false),
-            false => {
-                let arguments = translator.arguments(bound);
-                let key = scope.calls.order_key(bound.clone(), arguments, *descends);
-                key.sort(true, false)
-            }
+        keys.push(if is_ordered_by_type(&value.data_type) {
+            value.expr.sort(!descends, false)
+        } else {
+            let arguments = translator.arguments(bound);
+            scope
+                .calls
+                .order_key(bound.clone(), arguments, *descends)
+                .sort(true, false)
         });
     }
     match (natural, order.column) {
@@ -83,19 +90,23 @@ fn keys(order: &Order, scope: &Scope, natural: Natural, is_ordered: bool) -> Res
             if !is_ordered {
                 return Ok(keys);
             }
-            keys.extend(scope.whole[..count].iter().map(|it| by_bytes(text(it))));
+            keys.extend(
+                scope.whole[..count]
+                    .iter()
+                    .map(|column| by_bytes(text(column))),
+            );
         }
         (_, None) if keys.is_empty() => keys.extend(record().map(by_bytes)),
         (_, None) => {}
     }
     if order.ties_by_record {
-        keys.extend(record().map(|it| it.sort(true, true)));
+        keys.extend(record().map(|field| field.sort(true, true)));
     }
     keys.extend(
         scope
             .positions
             .iter()
-            .map(|it| it.clone().sort(true, false)),
+            .map(|position| position.clone().sort(true, false)),
     );
     Ok(keys)
 }

@@ -14,8 +14,8 @@ use vivat_programs::tables::question::Bound;
 use super::ProgramQuery;
 use super::calls::{self, Calls, Refusal};
 use super::expression::{Translator, Typed};
+use crate::sink::texts::flattened;
 use crate::source::{FILE, HAS_JSON, ROW, SAME_AS, Table};
-use crate::texts::flattened;
 
 /// Where the values of a column come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,23 +54,24 @@ impl Column {
             )
         };
         let Typed { expr, data_type } = &self.value;
-        let all = flattened(
+        flattened(
             (self.name.clone(), data_type, (expr.clone(), self.origin)),
             &inner,
-        );
-        all.into_iter()
-            .map(|(name, data_type, (expr, origin))| Self {
-                name: column_name(&name).to_owned(),
-                value: Typed { expr, data_type },
-                origin,
-            })
+        )
+        .into_iter()
+        .map(|(name, data_type, (expr, origin))| Self {
+            name: column_name(&name).to_owned(),
+            value: Typed { expr, data_type },
+            origin,
+        })
     }
 }
 
 fn origin_of(field: &Field, of_table: Origin) -> Origin {
-    match field.metadata().contains_key(HAS_JSON) {
-        true => Origin::Json,
-        false => of_table,
+    if field.metadata().contains_key(HAS_JSON) {
+        Origin::Json
+    } else {
+        of_table
     }
 }
 
@@ -90,19 +91,20 @@ pub(super) struct Rows {
 impl Rows {
     pub(super) fn scan(table: &Table) -> Result<Self> {
         let source = provider_as_source(Arc::new(table.clone()));
-        let origin = match table.has_stated_types() {
-            true => Origin::Stated,
-            false => Origin::Inferred,
+        let origin = if table.has_stated_types() {
+            Origin::Stated
+        } else {
+            Origin::Inferred
         };
         let mut whole: Vec<Column> = Vec::new();
         for field in table
             .columns()
             .iter()
-            .filter(|it| ![FILE, ROW].contains(&it.name().as_str()))
+            .filter(|field| ![FILE, ROW].contains(&field.name().as_str()))
         {
             let value = Typed::new(ident(field.name()), field.data_type().clone());
             let same = field.metadata().get(SAME_AS);
-            match whole.iter_mut().find(|it| Some(&it.name) == same) {
+            match whole.iter_mut().find(|known| Some(&known.name) == same) {
                 Some(Column { value: first, .. }) => {
                     let later = cast(value.expr, first.data_type.clone());
                     first.expr = coalesce(vec![first.expr.clone(), later]);
@@ -165,7 +167,11 @@ impl Scope {
     }
 
     pub(super) fn translator(&self) -> Translator<'_> {
-        let columns = self.named().into_iter().map(|it| it.value).collect();
+        let columns = self
+            .named()
+            .into_iter()
+            .map(|column| column.value)
+            .collect();
         Translator::new(columns, self)
     }
 
@@ -175,7 +181,10 @@ impl Scope {
         bind: impl Fn(&CsvHeader) -> Result<T, ProgramError>,
     ) -> Result<T> {
         loop {
-            let names = self.named().into_iter().map(|it| it.name.into_bytes());
+            let names = self
+                .named()
+                .into_iter()
+                .map(|column| column.name.into_bytes());
             let detail = match bind(&CsvHeader::with_names(names.collect())) {
                 Ok(bound) => return Ok(bound),
                 Err(error) => error.detail,
@@ -194,7 +203,7 @@ impl Scope {
     /// Returns a column that is not among the flat ones: a struct as a whole, or a field of objects
     /// that have no common type.
     fn hidden(&self, name: &str) -> Option<Column> {
-        if self.others.iter().any(|it| it.name == name) {
+        if self.others.iter().any(|other| other.name == name) {
             return None;
         }
         let column = |value, origin| Column {
@@ -205,32 +214,37 @@ impl Scope {
         if self.is_empty {
             return Some(column(Typed::missing(), Origin::Computed));
         }
-        let structs = self.whole.iter().find_map(|it| {
-            let mut value = it.value.clone();
-            let path = name.strip_prefix(it.name.as_str())?;
-            for key in path
-                .strip_prefix('.')
-                .into_iter()
-                .flat_map(|it| it.split('.'))
-            {
-                let DataType::Struct(fields) = &value.data_type else {
-                    return None;
-                };
-                let data_type = fields.find(key)?.1.data_type().clone();
-                value = Typed::new(get_field(value.expr, key), data_type);
-            }
-            (path.is_empty() || path.starts_with('.')).then(|| column(value, it.origin))
-        });
-        structs.or_else(|| {
-            let mut mixed = self
-                .flat()
-                .into_iter()
-                .filter(|it| it.origin == Origin::Json);
-            mixed.find_map(|it| {
-                let path = name.strip_prefix(it.name.as_str())?.strip_prefix('.')?;
-                Some(column(calls::json_field(it.value, path), Origin::Inferred))
+        self.whole
+            .iter()
+            .find_map(|outer| {
+                let mut value = outer.value.clone();
+                let path = name.strip_prefix(outer.name.as_str())?;
+                for key in path
+                    .strip_prefix('.')
+                    .into_iter()
+                    .flat_map(|rest| rest.split('.'))
+                {
+                    let DataType::Struct(fields) = &value.data_type else {
+                        return None;
+                    };
+                    let data_type = fields.find(key)?.1.data_type().clone();
+                    value = Typed::new(get_field(value.expr, key), data_type);
+                }
+                (path.is_empty() || path.starts_with('.')).then(|| column(value, outer.origin))
             })
-        })
+            .or_else(|| {
+                let mut mixed = self
+                    .flat()
+                    .into_iter()
+                    .filter(|outer| outer.origin == Origin::Json);
+                mixed.find_map(|outer| {
+                    let path = name.strip_prefix(outer.name.as_str())?.strip_prefix('.')?;
+                    Some(column(
+                        calls::json_field(outer.value, path),
+                        Origin::Inferred,
+                    ))
+                })
+            })
     }
 
     /// Says how to reach a field of the objects in a list, if the name is one.
@@ -267,12 +281,12 @@ impl Scope {
         }
         for column in added {
             // A derived column may replace a field of a struct.
-            let is_it = |it: &Column| it.name == column.name;
+            let is_it = |other: &Column| other.name == column.name;
             if !self.whole.iter().any(is_it) && self.flat().iter().any(is_it) {
                 self.whole = self.flat();
             }
-            self.others.retain(|it| !is_it(it));
-            match self.whole.iter_mut().find(|it| is_it(it)) {
+            self.others.retain(|other| !is_it(other));
+            match self.whole.iter_mut().find(|other| is_it(other)) {
                 Some(own) => *own = column,
                 None => self.whole.push(column),
             }
@@ -283,10 +297,12 @@ impl Scope {
     /// Names the values of columns, so that a later operator can refer to them. Returns the
     /// expressions that the plan must compute.
     pub(super) fn pin<'c>(columns: impl Iterator<Item = &'c mut Expr>, prefix: &str) -> Vec<Expr> {
-        let pinned = columns.enumerate().map(|(number, expr)| {
-            let name = format!("{prefix}{number}");
-            std::mem::replace(expr, ident(&name)).alias(name)
-        });
-        pinned.collect()
+        columns
+            .enumerate()
+            .map(|(number, expr)| {
+                let name = format!("{prefix}{number}");
+                std::mem::replace(expr, ident(&name)).alias(name)
+            })
+            .collect()
     }
 }

@@ -23,14 +23,14 @@ const UNITING: [&str; 5] = ["coalesce", "greatest", "least", "nullif", "nvl"];
 /// Makes floats of literals with an exponent, and of quotients with a literal that has a point.
 pub(crate) fn mark(tree: &mut ast::Statement) {
     let has_point = |operand: &ast::Expr| {
-        let found = visit_expressions(operand, |it| match number(it) {
+        visit_expressions(operand, |inner| match number(inner) {
             Some(digits) if digits.contains('.') => ControlFlow::Break(()),
             Some(_) | None => ControlFlow::Continue(()),
-        });
-        found.is_break()
+        })
+        .is_break()
     };
     let _never_breaks = visit_expressions_mut(tree, |expression| {
-        if let Some(digits) = number(expression).filter(|it| it.contains(['e', 'E'])) {
+        if let Some(digits) = number(expression).filter(|digits| digits.contains(['e', 'E'])) {
             *expression = as_float(ast::Expr::value(Value::SingleQuotedString(
                 digits.to_owned(),
             )));
@@ -101,9 +101,10 @@ impl FunctionRewrite for FloatsWin {
             return Ok(Transformed::no(expression));
         }
         expression.map_children(|operand| {
-            Ok(match has(&operand, DataType::is_decimal) {
-                true => Transformed::yes(cast(operand, DataType::Float64)),
-                false => Transformed::no(operand),
+            Ok(if has(&operand, DataType::is_decimal) {
+                Transformed::yes(cast(operand, DataType::Float64))
+            } else {
+                Transformed::no(operand)
             })
         })
     }

@@ -40,12 +40,12 @@ impl FunctionRewrite for CheckedArithmetic {
             return Ok(Transformed::no(sum));
         };
         let is_checked = matches!(op, Operator::Plus | Operator::Minus | Operator::Multiply);
-        let integer = |it: &Expr| it.get_type(schema).ok().filter(DataType::is_integer);
+        let integer = |operand: &Expr| operand.get_type(schema).ok().filter(DataType::is_integer);
         let result = is_checked.then(|| integer(left).and(integer(right)).and(integer(&sum)));
         let Some(result) = result.flatten() else {
             return Ok(Transformed::no(sum));
         };
-        let operands = [left, right].map(|it| cast(Expr::clone(it), result.clone()));
+        let operands = [left, right].map(|operand| cast(Expr::clone(operand), result.clone()));
         let checked = ScalarUDF::from(Checked {
             operator: *op,
             signature: Signature::exact(vec![result; 2], Volatility::Immutable),
@@ -103,26 +103,34 @@ impl AnalyzerRule for CheckedSums {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let checked = plan.transform_up_with_subqueries(|plan| {
             let wide = match &plan {
-                LogicalPlan::Aggregate(it)
-                    if let Some(sums) = widened(&it.aggr_expr, &it.input) =>
+                LogicalPlan::Aggregate(aggregate)
+                    if let Some(sums) = widened(&aggregate.aggr_expr, &aggregate.input) =>
                 {
-                    let groups = it.group_expr.clone();
-                    LogicalPlan::Aggregate(Aggregate::try_new(it.input.clone(), groups, sums)?)
+                    let groups = aggregate.group_expr.clone();
+                    LogicalPlan::Aggregate(Aggregate::try_new(
+                        aggregate.input.clone(),
+                        groups,
+                        sums,
+                    )?)
                 }
-                LogicalPlan::Window(it) if let Some(sums) = widened(&it.window_expr, &it.input) => {
-                    LogicalPlan::Window(Window::try_new(sums, it.input.clone())?)
+                LogicalPlan::Window(window)
+                    if let Some(sums) = widened(&window.window_expr, &window.input) =>
+                {
+                    LogicalPlan::Window(Window::try_new(sums, window.input.clone())?)
                 }
                 _ => return Ok(Transformed::no(plan)),
             };
-            let columns = plan.schema().iter().zip(wide.schema().iter());
-            let columns = columns.map(|((table, before), (wide_table, now))| {
-                let column = Expr::from((wide_table, now));
-                match before == now {
-                    true => column,
-                    false => cast(column, before.data_type().clone())
-                        .alias_qualified(table.cloned(), before.name()),
-                }
-            });
+            let columns = plan.schema().iter().zip(wide.schema().iter()).map(
+                |((table, before), (wide_table, now))| {
+                    let column = Expr::from((wide_table, now));
+                    if before == now {
+                        column
+                    } else {
+                        cast(column, before.data_type().clone())
+                            .alias_qualified(table.cloned(), before.name())
+                    }
+                },
+            );
             let narrow = Projection::try_new(columns.collect(), Arc::new(wide.clone()))?;
             Ok(Transformed::yes(LogicalPlan::Projection(narrow)))
         });
@@ -136,7 +144,7 @@ fn widened(calls: &[Expr], input: &LogicalPlan) -> Option<Vec<Expr>> {
     for summed in calls.iter_mut().filter_map(summed) {
         if summed
             .get_type(input.schema())
-            .is_ok_and(|it| it.is_integer())
+            .is_ok_and(|data_type| data_type.is_integer())
         {
             *summed = cast(summed.clone(), WIDE);
             is_changed = true;
@@ -149,7 +157,9 @@ fn widened(calls: &[Expr], input: &LogicalPlan) -> Option<Vec<Expr>> {
 fn summed(call: &mut Expr) -> Option<&mut Expr> {
     match call {
         Expr::Alias(alias) => summed(&mut alias.expr),
-        Expr::AggregateFunction(it) if it.func.name() == "sum" => it.params.args.first_mut(),
+        Expr::AggregateFunction(aggregate) if aggregate.func.name() == "sum" => {
+            aggregate.params.args.first_mut()
+        }
         Expr::WindowFunction(window) => {
             let (function, WindowFunctionParams { args, .. }) = (&window.fun, &mut window.params);
             let is_sum = function.name() == "sum";

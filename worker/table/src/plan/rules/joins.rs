@@ -58,7 +58,9 @@ pub(crate) fn sides(plan: &Plan) -> Option<Sides> {
 /// Returns DataFusion's rules, with ours after the one that chooses how to join.
 pub(crate) fn rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     let (mut rules, selection) = (PhysicalOptimizer::new().rules, JoinSelection::new());
-    let at = rules.iter().position(|it| it.name() == selection.name());
+    let at = rules
+        .iter()
+        .position(|rule| rule.name() == selection.name());
     rules.insert(at.map_or(0, |at| at + 1), Arc::new(HashInstead));
     rules
 }
@@ -75,10 +77,10 @@ impl PhysicalOptimizerRule for HashInstead {
                     && !join.null_aware
                     && join.right().output_partitioning().partition_count() > 1 =>
             {
-                let join = join
-                    .builder()
-                    .with_partition_mode(PartitionMode::Partitioned);
-                join.build_exec().map(Transformed::yes)
+                join.builder()
+                    .with_partition_mode(PartitionMode::Partitioned)
+                    .build_exec()
+                    .map(Transformed::yes)
             }
             Some(_) | None => Ok(Transformed::no(plan)),
         });

@@ -12,8 +12,8 @@ use vivat_engine::WholeFile;
 use vivat_shared::attempt::InputFile;
 
 use super::{ENTRY_BYTES, LZ4, PLAIN, ZSTD, damaged};
-use crate::ipc::decode;
 use crate::source::{Access, on_thread};
+use crate::stages::ipc::decode;
 
 /// The first read of a part. It gets the index, and all of a small part.
 const TAIL_BYTES: u64 = 64 << 10;
@@ -35,7 +35,7 @@ pub(crate) fn read(
         access,
         sender: stream.tx(),
     };
-    let read = move || match parts.into_iter().try_for_each(|it| reader.part(it)) {
+    let read = move || match parts.into_iter().try_for_each(|part| reader.part(part)) {
         // The query needs no more.
         Err(_) if reader.sender.is_closed() => Ok(()),
         read => read,
@@ -66,8 +66,9 @@ impl Reader {
         let tail = fetch(tail_start..part.file.bytes)?;
         let bytes = |range: Range<u64>| {
             let within = |at: u64| usize::try_from(at.checked_sub(tail_start)?).ok();
-            let known = within(range.start).zip(within(range.end));
-            let known = known.and_then(|(start, end)| tail.get(start..end));
+            let known = within(range.start)
+                .zip(within(range.end))
+                .and_then(|(start, end)| tail.get(start..end));
             known.map_or_else(|| fetch(range), |known| Ok(known.to_vec()))
         };
         let runs = u32::from_le_bytes(*tail.last_chunk().ok_or_else(damaged)?);

@@ -12,7 +12,7 @@ use datafusion::physical_plan::repartition::BatchPartitioner;
 use vivat_engine::SegmentCompression;
 
 use super::{LZ4, PLAIN, ZSTD};
-use crate::ipc::encode_into;
+use crate::stages::ipc::encode_into;
 
 /// The rows that wait for their batches to fill, in all partitions, and in each at least and most.
 const WAITING_ROWS: usize = 128 * 1_024;
@@ -55,7 +55,7 @@ impl<W: Write> Writer<W> {
             run: Vec::new(),
         };
         let partitioner =
-            hashing.map(|it| BatchPartitioner::try_new(it.clone(), Time::new(), 0, 1));
+            hashing.map(|hashing| BatchPartitioner::try_new(hashing.clone(), Time::new(), 0, 1));
         Ok(Self {
             out,
             partitioner: partitioner.transpose()?,
@@ -114,7 +114,7 @@ impl<W: Write> Writer<W> {
             };
             let (kind, stored) = packed
                 .as_ref()
-                .map_or((PLAIN, &self.plain), |it| (it.0, &it.1));
+                .map_or((PLAIN, &self.plain), |frame| (frame.0, &frame.1));
             run.push(kind);
             run.extend(counted(self.plain.len())?);
             run.extend(counted(stored.len())?);
@@ -137,6 +137,7 @@ impl<W: Write> Writer<W> {
 }
 
 fn counted(count: usize) -> Result<[u8; 4]> {
-    let count = u32::try_from(count).map(u32::to_le_bytes);
-    count.map_err(|_| exec_datafusion_err!("the rows of one batch have more than 4 GiB"))
+    u32::try_from(count)
+        .map(u32::to_le_bytes)
+        .map_err(|_| exec_datafusion_err!("the rows of one batch have more than 4 GiB"))
 }

@@ -1,0 +1,63 @@
+//! The settings, rules and functions with which DataFusion plans and runs a query.
+
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::config::ConfigNonZeroUsize;
+use datafusion::execution::{FunctionRegistry, SessionStateBuilder};
+use datafusion::prelude::{SessionConfig, SessionContext};
+
+use super::rules::floats::FloatsWin;
+use super::rules::integers::{CheckedArithmetic, CheckedSums};
+use super::rules::joins;
+use super::tuning::{MemoryStrategy, Tuning};
+
+/// The rows of a batch when memory is short.
+const SMALL_BATCH_ROWS: usize = 1_024;
+/// A guess, for tables of which only the rows are estimated.
+const ROW_BYTES: usize = 64;
+
+pub(super) fn session(tuning: Tuning) -> Result<SessionContext> {
+    let state = SessionStateBuilder::new()
+        .with_config(config(tuning)?)
+        .with_default_features()
+        .with_physical_optimizer_rules(joins::rules())
+        .with_analyzer_rule(Arc::new(CheckedSums));
+    let mut session = SessionContext::new_with_state(state.build());
+    session.register_function_rewrite(Arc::new(FloatsWin))?;
+    session.register_function_rewrite(Arc::new(CheckedArithmetic))?;
+    Ok(session)
+}
+
+/// Returns the settings with which a query is planned and run.
+pub(crate) fn config(tuning: Tuning) -> Result<SessionConfig> {
+    let mut config = SessionConfig::new().with_target_partitions(tuning.partitions as usize);
+    let options = config.options_mut();
+    options.sql_parser.enable_ident_normalization = false;
+    options.sql_parser.parse_float_as_decimal = true;
+    options.sql_parser.collect_spans = true;
+    options.explain.physical_plan_only = true;
+    // Each partition is in another process, so partitions can share nothing.
+    options.execution.enable_file_stream_work_stealing = false;
+    let optimizer = &mut options.optimizer;
+    optimizer.enable_dynamic_filter_pushdown = false;
+    optimizer.enable_join_dynamic_filter_pushdown = false;
+    optimizer.enable_topk_dynamic_filter_pushdown = false;
+    optimizer.enable_aggregate_dynamic_filter_pushdown = false;
+    // A repeated task must send each row where it went before.
+    optimizer.enable_round_robin_repartition = false;
+    // Tables divide and order their files themselves.
+    optimizer.repartition_file_scans = false;
+    optimizer.enable_sort_pushdown = false;
+    // An aggregate must read all its input, or types from a sample would go unchecked.
+    optimizer.enable_distinct_aggregation_soft_limit = false;
+    optimizer.expand_views_at_output = true;
+    let broadcast_bytes = usize::try_from(tuning.broadcast_bytes).unwrap_or(usize::MAX);
+    optimizer.hash_join_single_partition_threshold = broadcast_bytes;
+    optimizer.hash_join_single_partition_threshold_rows = broadcast_bytes / ROW_BYTES;
+    if tuning.strategy == MemoryStrategy::MergedJoins {
+        optimizer.prefer_hash_join = false;
+        options.execution.batch_size = ConfigNonZeroUsize::try_new(SMALL_BATCH_ROWS)?;
+    }
+    Ok(config)
+}
