@@ -165,10 +165,8 @@ impl Table {
             let passes = session
                 .create_physical_expr(filter, &schema)?
                 .evaluate(&self.of_paths)?
-                .into_array(wanted.len())?
-                .as_boolean_opt()
-                .into_iter()
-                .flatten();
+                .into_array(wanted.len())?;
+            let passes = passes.as_boolean_opt().into_iter().flatten();
             for (wanted, passes) in wanted.iter_mut().zip(passes) {
                 *wanted &= passes == Some(true);
             }
