@@ -132,9 +132,17 @@ impl Drop for Changes {
     }
 }
 
-/// Prints which records a successful job passed over. A failed job has its own message.
+/// Prints which records a successful job passed over. A failed job has its own message, but how it
+/// read its tables may explain that.
 fn note_remarks(app: &App, job: &JobView) {
-    if job.state == JobState::Succeeded && !app.quiet && !app.print.is_json() {
+    if app.quiet || app.print.is_json() {
+        return;
+    }
+    if job.state == JobState::Failed {
+        for remark in remarks::table_remarks(job) {
+            app.note(&remark.to_string());
+        }
+    } else if job.state == JobState::Succeeded {
         for remark in remarks::remarks(job) {
             app.note(&remark.text());
         }

@@ -75,6 +75,7 @@ impl ReadingArgs {
             quote: self.quote,
             escape: self.escape,
             skip_lines: self.skip_lines.unwrap_or_default(),
+            skips_no_lines: self.skip_lines == Some(0),
             no_header: self.no_header,
             comment: self.comment_lines,
             log_pattern: self.log_pattern.clone(),

@@ -351,6 +351,7 @@ mod tests {
         let column = |examples: &[&str]| ColumnDescription {
             name: "price".to_owned(),
             kind: None,
+            values: vivat_engine::scalar::Values::default(),
             examples: examples.iter().map(|it| (*it).to_owned()).collect(),
             missing: 0,
         };

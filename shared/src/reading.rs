@@ -132,6 +132,8 @@ pub struct Reading {
     pub escape: Option<Sign>,
     /// Number of lines to skip before the header.
     pub skip_lines: u32,
+    /// The user has asked to skip 0 lines, so no title is looked for.
+    pub skips_no_lines: bool,
     /// The first line of a table is a record. The columns are `column1`, `column2`, and so on.
     pub no_header: bool,
     /// The character that begins comment lines.
@@ -285,6 +287,7 @@ impl Reading {
             quote,
             escape,
             skip_lines,
+            skips_no_lines: _,
             no_header,
             comment,
             log_pattern,
@@ -313,6 +316,9 @@ impl Reading {
 
     /// Adds the settings to the parameters of a step. Defaults add nothing.
     pub fn add_to(&self, parameters: &mut BTreeMap<String, String>) {
+        if self.skips_no_lines {
+            parameters.insert(format!("{PREFIX}skip-lines"), "0".to_owned());
+        }
         for (name, setting) in self.clone().settings() {
             parameters.extend(setting.text().map(|text| (format!("{PREFIX}{name}"), text)));
         }
@@ -327,6 +333,7 @@ impl Reading {
     pub fn take_from(parameters: &mut BTreeMap<String, String>) -> Result<Self, ReadingError> {
         let mut reading = Self::default();
         for (what, text) in parameters.extract_if(.., |name, _| name.starts_with(PREFIX)) {
+            reading.skips_no_lines |= what[PREFIX.len()..] == *"skip-lines" && text == "0";
             let mut settings = reading.settings().into_iter();
             let set = match settings.find(|(name, _)| *name == &what[PREFIX.len()..]) {
                 Some((_, setting)) => setting.set(&text),
@@ -359,6 +366,7 @@ mod tests {
             quote: Some("'".parse().unwrap()),
             escape: Some("\\".parse().unwrap()),
             skip_lines: 2,
+            skips_no_lines: false,
             no_header: true,
             comment: Some("#".parse().unwrap()),
             log_pattern: Some("$time $text".to_owned()),

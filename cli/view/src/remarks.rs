@@ -15,6 +15,7 @@ use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::limits::SKIPPED_RECORDS_MAX;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::shown::{shown, thousands};
+use vivat_shared::table_remark::TableRemark;
 use vivat_shared::view::JobView;
 
 /// Time limit for counting the lines of one job's inputs.
@@ -30,9 +31,18 @@ enum Kind {
     Reason(PassedOver),
 }
 
+/// Something that the user should know about how a job read its input.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Remark {
+    /// Records were passed over.
+    Records(PassedRecords),
+    /// How a table or a column was read.
+    Table(TableRemark),
+}
+
 /// All records that were passed over for one reason.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Remark {
+pub struct PassedRecords {
     kind: Kind,
     count: u64,
     /// How many records were read, if each was read only once.
@@ -58,14 +68,22 @@ pub fn remarks(job: &JobView) -> Vec<Remark> {
     let kinds = std::iter::once(Kind::Skipped).chain(reasons);
     let remarks = kinds.filter_map(|kind| {
         let count = count(job, kind);
-        (count > 0).then(|| Remark {
+        (count > 0).then(|| PassedRecords {
             kind,
             count,
             of: records(job, kind),
             place: first(job, kind, until),
         })
     });
-    remarks.collect()
+    let of_tables = table_remarks(job).map(Remark::Table);
+    remarks.map(Remark::Records).chain(of_tables).collect()
+}
+
+/// Returns how the job read its tables and their columns.
+pub fn table_remarks(job: &JobView) -> impl Iterator<Item = TableRemark> {
+    job.counters
+        .keys()
+        .filter_map(|name| TableRemark::from_counter(name))
 }
 
 /// Returns the bad records that the masters kept. Records that were passed over for another reason
@@ -167,6 +185,15 @@ fn line_of(path: &str, offset: u64, until: Instant) -> Option<u64> {
 impl Remark {
     /// Returns the remark as one line for people.
     pub fn text(&self) -> String {
+        match self {
+            Self::Records(records) => records.text(),
+            Self::Table(remark) => remark.to_string(),
+        }
+    }
+}
+
+impl PassedRecords {
+    fn text(&self) -> String {
         let (count, of) = (self.count, self.of);
         let noun = |count| match self.kind {
             Kind::Skipped if count == 1 => "record",
@@ -256,7 +283,19 @@ struct Fields<'a> {
 
 impl Serialize for Remark {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        self.fields().serialize(out)
+        match self {
+            Self::Records(records) => records.fields().serialize(out),
+            Self::Table(remark) => Fields {
+                reason: remark.topic.word(),
+                count: 1,
+                of: None,
+                input: None,
+                offset: None,
+                line: None,
+                problem: &remark.to_string(),
+            }
+            .serialize(out),
+        }
     }
 }
 

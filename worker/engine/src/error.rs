@@ -286,7 +286,8 @@ impl std::fmt::Display for InputProblem {
             Self::HeaderTooLong { bytes_max } => {
                 write!(
                     f,
-                    "its header is longer than {bytes_max} bytes: is it CSV with a header?"
+                    "its header is longer than {bytes_max} bytes: it has too many columns, or is \
+                     not CSV with a header"
                 )
             }
             Self::NoTable { detail } => f.write_str(detail),

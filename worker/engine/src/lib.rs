@@ -40,7 +40,7 @@ pub use input::{
     InputError, InputOpener, InputOptions, InputReader, JsonTable, KeptFile, LocalFiles,
     ResultKind, RowGroup, Rows, TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind, WholeFile,
     WholeInput, check_log_pattern, columns_of_table, csv_cuts, csv_cuts_behind, csv_header,
-    csv_header_line, csv_line_of, describe, find_json_columns, header_of_another_file,
+    csv_header_line, csv_line_of, describe, find_json_columns, folders, header_of_another_file,
     is_indivisible, json_object, knows_encoding, plan_table, table_format_of, table_header, typed,
     write_as_read, written_row,
 };

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use vivat_engine::{
     EngineError, InputOpener, InputOptions, InputProblem, LocalFiles, UnitedTables, csv_line_of,
-    table_header,
+    folders, table_header,
 };
 use vivat_files::datasets::{PlannedFile, located};
 use vivat_files::source::{CutOptions, Parts, RemoteOpener, divided};
@@ -63,7 +63,9 @@ impl Runner {
         let mut tables = UnitedTables::default();
         let Reading { as_is, table, .. } = input.reading;
         let is_table = input.format == InputFormat::Csv && !as_is;
-        if !is_table || !UnitedTables::unite(*table) || files.len() < 2 || !may_be_compared(files) {
+        let has_folders = is_table && has_folder_columns(grant, files);
+        let is_alone = files.len() < 2 && !has_folders;
+        if !is_table || !UnitedTables::unite(*table) || is_alone || !may_be_compared(files) {
             return Ok(tables);
         }
         let program = self.programs.get(grant)?;
@@ -87,6 +89,11 @@ impl Runner {
                 &header,
             );
             added.map_err(|error| error.cause())?;
+        }
+        if has_folders {
+            for (number, planned) in files.iter().enumerate() {
+                tables.add_folders(number, &planned.file);
+            }
         }
         Ok(match tables.planned_bytes() <= PLANNED_BYTES_MAX {
             true => tables,
@@ -274,6 +281,25 @@ impl Runner {
             served: Arc::new(Served::default()),
         }
     }
+}
+
+/// Returns true if folders like `year=2025` add columns. They do not for programs that learn from
+/// all columns, or for a single file that the user has named.
+fn has_folder_columns(grant: &Grant, files: &[PlannedFile]) -> bool {
+    let hidden = vivat_programs::hidden();
+    let program = grant
+        .spec
+        .steps
+        .iter()
+        .skip(grant.attempt.task.round.step.into())
+        .map(|step| step.program.as_str())
+        .find(|name| hidden.iter().all(|entry| entry.name != *name));
+    let is_named = matches!((files, &grant.spec.inputs[..]), ([planned], [input]) if planned.file.display == input.display);
+    let is_in_folder =
+        |planned: &PlannedFile| folders::names(&planned.file.display).next().is_some();
+    matches!(program, Some("group-by" | "join" | "sort"))
+        && !is_named
+        && files.iter().any(is_in_folder)
 }
 
 /// Returns whether there are few enough files to compare their columns.

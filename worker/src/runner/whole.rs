@@ -114,6 +114,7 @@ impl Runner {
         grant: &Arc<Grant>,
         input: Listed,
     ) -> Result<WholeInput, Fault> {
+        let is_put_as_csv = input.files.iter().all(|planned| planned.blocks.end_csv);
         let mut files: Vec<_> = input.files.into_iter().map(|it| it.file).collect();
         let opener = self.opener(grant);
         let is_table = step(grant)?.format(grant.spec.format) == InputFormat::Csv;
@@ -130,6 +131,15 @@ impl Runner {
                 opener: opener.clone(),
                 result,
             }));
+        }
+        // A table with one column looks like lines, but its dataset knows better.
+        for file in whole
+            .iter_mut()
+            .filter(|file| is_put_as_csv && file.result.is_none())
+        {
+            if matches!(file.format(&Reading::default()), Ok(None)) {
+                file.result = Some(ResultKind::Table);
+            }
         }
         Ok(WholeInput {
             display: input.display,

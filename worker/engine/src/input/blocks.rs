@@ -226,6 +226,9 @@ impl Blocks<'_, '_> {
     fn hand_out(&mut self, taken: usize) -> Block<'_> {
         let start = self.start;
         self.start += taken;
+        if let Some(report_lines) = &mut self.input.report_lines {
+            report_lines.see(&self.buffer[start..self.start]);
+        }
         Block {
             bytes: &self.buffer[start..self.start],
             offset: self.read_at - (self.filled - start) as u64,

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::compression::Compression;
 use crate::error::EngineError;
-use crate::scalar::ValueKind;
+use crate::scalar::{ValueKind, Values};
 
 /// How many different values of a column are kept as examples.
 const EXAMPLES_MAX: usize = 3;
@@ -108,7 +108,9 @@ impl Description {
         }
         for (column, more) in self.columns.iter_mut().zip(&other.columns) {
             column.missing += more.missing;
+            column.values.merge(&more.values);
             column.kind = match (column.kind, more.kind) {
+                _ if !self.table.is_typed() => column.values.kind(),
                 (Some(kind), Some(more)) => Some(kind.and(more)),
                 (kind, more) => kind.or(more),
             };
@@ -136,6 +138,8 @@ pub struct ColumnDescription {
     pub name: String,
     /// The type of its values. `None` if it has none.
     pub kind: Option<ValueKind>,
+    /// What its values have been, unless the file states their type.
+    pub values: Values,
     /// Some of its values.
     pub examples: Vec<String>,
     /// In how many of the records it is empty.
@@ -147,6 +151,7 @@ impl ColumnDescription {
         Self {
             name: String::from_utf8_lossy(name).into_owned(),
             kind,
+            values: Values::default(),
             examples: Vec::new(),
             missing: 0,
         }
@@ -157,11 +162,9 @@ impl ColumnDescription {
             self.missing += 1;
             return;
         }
-        // Once a column is text it stays text, so its other values need no check.
-        let is_open = !is_typed && self.kind != Some(ValueKind::Text);
-        if is_open && !str::from_utf8(value).is_ok_and(crate::scalar::is_missing) {
-            let kind = ValueKind::infer(value);
-            self.kind = Some(self.kind.map_or(kind, |before| before.and(kind)));
+        if !is_typed {
+            self.values.add(str::from_utf8(value).unwrap_or("\u{FFFD}"));
+            self.kind = self.values.kind();
         }
         if self.examples.len() < EXAMPLES_MAX {
             let text = String::from_utf8_lossy(value);

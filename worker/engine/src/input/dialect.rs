@@ -4,6 +4,7 @@ use memchr::memchr2;
 use vivat_mapreduce::{BYTE_ORDER_MARK, Block, CsvHeader, CsvRow};
 use vivat_shared::reading::{Decimal, Reading, Sign};
 
+use super::report_lines::title_lines;
 use crate::error::InputProblem;
 use crate::scalar::{Numeral, is_ambiguous, time_key, whole};
 
@@ -26,6 +27,8 @@ pub(super) struct Dialect {
     pub is_spaced: bool,
     /// Lines before the header.
     pub skipped: u32,
+    /// These lines were taken for a title, unasked.
+    pub has_title: bool,
     /// The number of columns, if the table has no header.
     pub unnamed: usize,
     /// A quoted field with a line end and this many tabs is refused: see [`Dialect::doubt_quotes`].
@@ -41,6 +44,7 @@ const USUAL: Dialect = Dialect {
     decimal: None,
     is_spaced: false,
     skipped: 0,
+    has_title: false,
     unnamed: 0,
     row_tabs: None,
 };
@@ -73,6 +77,17 @@ impl Dialect {
             dialect.skipped = dialect.skipped.saturating_add(1);
             table = &table[bytes..];
             chosen = chosen.or(Some(sign));
+        }
+        let delimiters = if chosen.is_some() {
+            chosen.as_slice()
+        } else {
+            &DELIMITERS
+        };
+        let is_start_given = reading.no_header || reading.skip_lines > 0 || reading.skips_no_lines;
+        if !is_start_given && let Some(lines) = title_lines(table, delimiters, dialect.comment) {
+            table = &table[behind_lines(table, lines as usize)..];
+            dialect.skipped += lines;
+            dialect.has_title = true;
         }
         dialect.delimiter = match chosen {
             Some(sign) => sign,

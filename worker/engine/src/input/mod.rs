@@ -12,12 +12,14 @@ mod csv_cuts;
 mod describe;
 mod dialect;
 mod file;
+pub mod folders;
 mod json;
 mod kept_file;
 mod layer;
 mod logs;
 mod reader;
 mod recognize;
+mod report_lines;
 mod row_groups;
 mod rows;
 mod split_lines;
@@ -43,6 +45,7 @@ use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{Layout, Reading, TableFormat};
 
 use self::layer::{Layer, PeekedReader};
+use self::report_lines::ReportLines;
 use self::split_lines::SplitLines;
 use self::typed::Opened;
 use crate::compression::Compression;
@@ -88,6 +91,12 @@ pub struct InputOptions<'t> {
 }
 
 impl InputOptions<'_> {
+    /// Returns what notes the lines around a table, if the input is a user's CSV.
+    fn report_lines(self, title: u32) -> Option<ReportLines> {
+        let is_csv = self.format == InputFormat::Csv && self.reading.table == TableFormat::Csv;
+        (is_csv && !self.reading.as_is).then(|| ReportLines::new(title))
+    }
+
     /// Returns true if the input is a table that is converted to CSV split by split while it is
     /// read.
     fn is_converted(self) -> bool {
@@ -105,6 +114,17 @@ pub(crate) struct Input<'t> {
     mark: usize,
     /// The reader holds only the records of one split, starting at offset 0.
     is_split: bool,
+    /// What stands around the table, if the input is a user's CSV.
+    pub report_lines: Option<ReportLines>,
+}
+
+/// What stands before the first record or the header.
+#[derive(Default)]
+struct Lead {
+    /// Bytes of a byte order mark that must still be skipped.
+    mark: usize,
+    /// Lines that the reader skips as a title.
+    title: u32,
 }
 
 impl<'t> Input<'t> {
@@ -131,7 +151,9 @@ impl<'t> Input<'t> {
             ..options
         };
         let may_be_marked = range.start == 0 && options.format == InputFormat::Text;
+        let is_last = range.end >= planned.bytes;
         let mut slice = Self::open(planned, opener, plain, range)?;
+        slice.report_lines = options.report_lines(0).filter(|_| is_last);
         if may_be_marked && !options.reading.as_is {
             let front = PeekedReader::new(slice.reader, BYTE_ORDER_MARK.len());
             let front = front.map_err(|error| of_input(&planned.display, error))?;
@@ -169,6 +191,7 @@ impl<'t> Input<'t> {
             planned,
             mark: 0,
             is_split: true,
+            report_lines: None,
         })
     }
 
@@ -183,15 +206,16 @@ impl<'t> Input<'t> {
         let mut reader = opener.open(planned).map_err(failed)?;
         reader.check().map_err(failed)?;
         reader.expect(range.start..range.end.min(planned.bytes));
-        let mut mark = 0;
+        let mut lead = Lead::default();
         if range.start == 0 && !options.reading.as_is {
-            (reader, mark) = layers(reader, planned, options).map_err(failed)?;
+            (reader, lead) = layers(reader, planned, options).map_err(failed)?;
         }
         Ok(Self {
             reader,
             planned,
-            mark,
+            mark: lead.mark,
             is_split: false,
+            report_lines: options.report_lines(lead.title),
         })
     }
 
@@ -336,24 +360,23 @@ fn front_bytes(format: InputFormat) -> usize {
     }
 }
 
-/// Returns the reader with the layers that its first bytes require, and the length of a byte order
-/// mark that must still be skipped.
+/// Returns the reader with the layers that its first bytes require, and what they begin with.
 fn layers(
     reader: Box<dyn InputReader>,
     planned: &InputFile,
     options: InputOptions<'_>,
-) -> Result<(Box<dyn InputReader>, usize), InputError> {
+) -> Result<(Box<dyn InputReader>, Lead), InputError> {
     let bytes = front_bytes(options.format);
     if options.is_converted() && options.reading.table.is_typed() {
         let table = Opened::new(reader)?.into_table(&(0..u64::MAX), options.reading)?;
-        return Ok((Box::new(table), 0));
+        return Ok((Box::new(table), Lead::default()));
     }
     let (mut text, _) = unpacked(reader, name_of(planned), bytes)?;
     let has_lines = match options.format {
         InputFormat::Text | InputFormat::Csv => true,
         InputFormat::WholeFile => false,
         // Fixed records are binary data, even if they look like text or a compressed file.
-        InputFormat::Fixed(_) => return Ok((Box::new(text), 0)),
+        InputFormat::Fixed(_) => return Ok((Box::new(text), Lead::default())),
     };
     if has_lines {
         text::refuse_foreign(text.front()).map_err(InputError::Problem)?;
@@ -372,11 +395,11 @@ fn layers(
         text = PeekedReader::new(Box::new(json::one_a_line(text, may_go_on)), bytes)?;
     }
     if options.format == InputFormat::Csv {
-        return Ok((as_csv(text, planned, options.reading)?, 0));
+        return as_csv(text, planned, options.reading);
     }
     let is_marked = text.front().starts_with(BYTE_ORDER_MARK);
     let mark = if is_marked { BYTE_ORDER_MARK.len() } else { 0 };
-    Ok((Box::new(text), mark))
+    Ok((Box::new(text), Lead { mark, title: 0 }))
 }
 
 /// Returns a reader of the decompressed bytes, and the compressions that it removes.
@@ -403,16 +426,28 @@ fn as_csv(
     table: PeekedReader,
     planned: &InputFile,
     reading: &Reading,
-) -> Result<Box<dyn InputReader>, InputError> {
+) -> Result<(Box<dyn InputReader>, Lead), InputError> {
     if reading.table != TableFormat::Csv {
-        return Ok(Box::new(of_lines(Box::new(table), planned, reading, 0)?));
+        let rows = of_lines(Box::new(table), planned, reading, 0)?;
+        return Ok((Box::new(rows), Lead::default()));
     }
     recognize::refuse_others(table.front(), reading).map_err(InputError::Problem)?;
+    // A later part of a result has no header, so it has no title either.
+    let reading = &Reading {
+        skips_no_lines: reading.skips_no_lines || csv::given_header(planned).is_some(),
+        ..reading.clone()
+    };
     let dialect = dialect::Dialect::detect(table.front(), reading).map_err(InputError::Problem)?;
-    Ok(match dialect {
-        Some(dialect) => Box::new(table::rewritten(Box::new(table), dialect)),
-        None => Box::new(table),
-    })
+    let Some(dialect) = dialect else {
+        return Ok((Box::new(table), Lead::default()));
+    };
+    let title = if dialect.has_title {
+        dialect.skipped
+    } else {
+        0
+    };
+    let rows = table::rewritten(Box::new(table), dialect);
+    Ok((Box::new(rows), Lead { mark: 0, title }))
 }
 
 /// Converts a log or JSON lines to CSV. `start` is the file offset of the first line.

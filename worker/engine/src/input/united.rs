@@ -17,7 +17,7 @@ use vivat_shared::limits::CSV_HEADER_BYTES_MAX;
 use vivat_shared::reading::{Layout, TableFormat};
 
 use super::rows::write_row;
-use super::written_row;
+use super::{folders, written_row};
 use crate::error::{EngineError, InputProblem};
 
 /// Marks a header that holds the table's columns, followed by the file's own. Older workers see an
@@ -113,6 +113,23 @@ impl UnitedTables {
         })?;
         self.files.insert(number, (table, form));
         Ok(())
+    }
+
+    /// Adds the columns that the folders of a file name, like `year=2025`. Call it after all files
+    /// were added, so that their own columns come first.
+    pub fn add_folders(&mut self, number: usize, file: &InputFile) {
+        let Some(table) = self
+            .files
+            .get(&number)
+            .and_then(|(table, _)| self.tables.get_mut(table))
+        else {
+            return;
+        };
+        for name in folders::names(&file.display) {
+            if table.keys.insert(key(name.as_bytes())) {
+                table.columns.push(name.into());
+            }
+        }
     }
 
     /// Returns about how many bytes these headers add to the plan.
@@ -244,17 +261,29 @@ pub(crate) struct UnitedRows {
     row: CsvRow,
     /// Number of columns in the file.
     columns: usize,
-    /// For each column of the table, its index in the file.
-    places: Vec<Option<usize>>,
+    /// For each column of the table, where its values are.
+    places: Vec<Place>,
     line: Vec<u8>,
+}
+
+enum Place {
+    /// The file has the column at this index.
+    Field(usize),
+    /// The file lacks it. The value comes from a folder's name, or is empty.
+    Constant(String),
 }
 
 impl UnitedRows {
     pub fn new(own: &CsvHeader, table: &CsvHeader, context: &MapContext<'_>) -> Self {
         let keys: Vec<String> = own.names().iter().map(|name| key(name)).collect();
         let place = |name: &Vec<u8>| {
-            let name = key(name);
-            keys.iter().position(|own| *own == name)
+            let wanted = key(name);
+            match keys.iter().position(|own| *own == wanted) {
+                Some(index) => Place::Field(index),
+                None => Place::Constant(
+                    folders::value(context.display, &String::from_utf8_lossy(name)).into_owned(),
+                ),
+            }
         };
         Self {
             row: CsvRow::completing(context),
@@ -279,8 +308,11 @@ impl UnitedRows {
         } = self;
         row.each(block, *columns, |record, fields| {
             line.clear();
-            let field = |place: &Option<usize>| place.map_or(&b""[..], |place| fields.get(place));
-            written_row::fields(places.iter().map(field), line);
+            let values = places.iter().map(|place| match place {
+                Place::Field(index) => fields.get(*index),
+                Place::Constant(value) => value.as_bytes(),
+            });
+            written_row::fields(values, line);
             written_row::keep_blank(line);
             pass(&Block {
                 bytes: line.as_slice(),

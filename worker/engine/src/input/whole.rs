@@ -227,7 +227,11 @@ impl FileSplit {
         ];
         let passed_over = passed_over.into_iter().filter(|(_, count)| *count > 0);
         let counters = passed_over.map(|(why, count)| (why.counter().to_owned(), count));
-        Ok(counters.collect())
+        let remarks = input
+            .report_lines
+            .iter()
+            .flat_map(|lines| lines.counters(&header));
+        Ok(counters.chain(remarks).collect())
     }
 
     /// Returns the error for the row at an offset. It reads the file again to find the line.

@@ -33,16 +33,21 @@ impl Columns {
     /// Returns a field in the form of the Common Log Format, or `-` if the log does not have it.
     #[must_use]
     pub fn field(&self, field: Field, line: &[u8]) -> Vec<u8> {
-        let column = |name| self.column(name, line).unwrap_or(NOTHING).to_vec();
+        let column = |name| unquoted(self.column(name, line).unwrap_or(NOTHING));
+        let is_quoted = |name| self.column(name, line).and_then(quoted_bytes).is_some();
         match field {
             Field::Url => match (self.column("cs-uri-stem", line), column("cs-uri-query")) {
-                (Some(path), query) if query != NOTHING => [path, b"?", &query].concat(),
-                (Some(path), _) => path.to_vec(),
+                (Some(path), query) if query != NOTHING => {
+                    [&unquoted(path)[..], b"?", &query].concat()
+                }
+                (Some(path), _) => unquoted(path),
                 (None, _) => column("cs-uri"),
             },
             Field::Host => column("c-ip"),
             Field::Status => column("sc-status"),
-            Field::UserAgent if line.contains(&b'\t') => column("cs(User-Agent)"),
+            Field::UserAgent if line.contains(&b'\t') || is_quoted("cs(User-Agent)") => {
+                column("cs(User-Agent)")
+            }
             Field::UserAgent => with_blanks(column("cs(User-Agent)")),
             Field::Method => column("cs-method"),
             Field::Time => match (self.column("date", line), self.column("time", line)) {
@@ -64,7 +69,41 @@ impl Columns {
 
 /// Splits a line into columns. IIS separates them by a space, others by a tab.
 fn columns_of(line: &[u8]) -> impl Iterator<Item = &[u8]> {
-    line.split(|byte| matches!(byte, b' ' | b'\t'))
+    let mut rest = Some(line);
+    std::iter::from_fn(move || {
+        let text = rest?;
+        let end = quoted_bytes(text)
+            .or_else(|| memchr::memchr2(b' ', b'\t', text))
+            .unwrap_or(text.len());
+        rest = text.get(end + 1..);
+        Some(&text[..end])
+    })
+}
+
+/// Returns the length of the string in quotes that a text begins with. It may have blanks, and
+/// doubled quotes.
+fn quoted_bytes(text: &[u8]) -> Option<usize> {
+    let mut rest = text.strip_prefix(b"\"")?;
+    loop {
+        rest = &rest[memchr::memchr(b'"', rest)? + 1..];
+        match rest {
+            [b'"', after @ ..] => rest = after,
+            [] | [b' ' | b'\t', ..] => return Some(text.len() - rest.len()),
+            _ => return None,
+        }
+    }
+}
+
+fn unquoted(field: &[u8]) -> Vec<u8> {
+    let Some(end) = quoted_bytes(field) else {
+        return field.to_vec();
+    };
+    let (mut text, mut is_escape) = (field[1..end - 1].to_vec(), false);
+    text.retain(|byte| {
+        is_escape = *byte == b'"' && !is_escape;
+        !is_escape
+    });
+    text
 }
 
 /// Restores the spaces in a user agent. IIS writes a plus for each space. A plus directly after a
@@ -102,6 +141,18 @@ pub(super) fn wants_columns(line: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn string_in_quotes_is_one_field() {
+        let columns =
+            Columns::named_by(b"#Fields: cs(User-Agent) sc-status").expect("it names columns");
+        let line = br#""C++ ""feed"" reader" 200"#;
+        assert!(columns.fit(line));
+        assert_eq!(
+            columns.field(Field::UserAgent, line),
+            br#"C++ "feed" reader"#
+        );
+    }
 
     #[test]
     fn columns_are_those_that_the_log_names() {

@@ -382,6 +382,8 @@ fn pass<P: Program, G: Gather<P>, M: Mapper<P::Key, P::Value>>(
         let left_out = task.range.bytes.saturating_sub(mapped.bytes - bytes_before);
         task.progress.add(left_out, 0);
         mapped.bytes += left_out;
+    } else if let Some((lines, header)) = input.report_lines.as_ref().zip(place.context.header) {
+        mapped.counters.extend(lines.counters(header));
     }
     let (bad, first_bad) = input.bad_records();
     mapped.skip(task, bad, first_bad);

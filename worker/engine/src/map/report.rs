@@ -12,7 +12,7 @@ use crate::task::{MapReport, MapTask};
 pub(super) struct Mapped {
     pub bytes: u64,
     pub records: u64,
-    counters: Counters,
+    pub counters: Counters,
     skipped: Vec<SkippedRecord>,
 }
 

@@ -2,7 +2,7 @@
 
 /// Separators between groups of three digits. A comma or point is one too, unless it is the decimal
 /// separator.
-const BETWEEN: [&str; 4] = [" ", "'", "\u{A0}", "\u{202F}"];
+const BETWEEN: [&str; 6] = [" ", "'", "’", "\u{2009}", "\u{A0}", "\u{202F}"];
 
 /// Symbols that may surround a number, and spaces between them and the number. They are kept.
 const AROUND: [char; 7] = ['$', '€', '£', '¥', '%', ' ', '\u{A0}'];

@@ -73,6 +73,8 @@ impl ValueKind {
 fn of_digits(value: &[u8]) -> ValueKind {
     match Numeral::parse(value) {
         Some(number) if matches!(number.whole, [b'0', _, ..]) => ValueKind::Text,
+        // No float is as large as the hash `7e81234`.
+        Some(number) if number.exponent > Some(f64::MAX_10_EXP.into()) => ValueKind::Text,
         Some(number) if number.exponent.is_some() => ValueKind::Float,
         Some(number) if number.has_point => ValueKind::Decimal,
         Some(_) => ValueKind::Integer,

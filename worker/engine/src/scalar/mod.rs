@@ -1,18 +1,24 @@
 //! Reads numbers, dates and times from text.
 //!
 //! Programs, logs, `describe` and SQL all use these parsers, so they agree on what a text means.
-//! The parsers know nothing of columns or missing values.
+//! [`Values`] finds the type of a whole column with them.
 
 mod grouped;
 mod kind;
+mod notation;
 mod number;
 pub mod number_key;
+mod plain;
 mod time;
+mod values;
 
 pub(crate) use grouped::with_point;
 pub use kind::ValueKind;
+pub use notation::{Notation, UNITS, means_missing};
 pub use number::{Numeral, double, is_not_finite, short, whole};
+pub use plain::ColumnType;
 pub use time::{MONTHS, Moment, WEEKDAYS, is_ambiguous, shown, sorted_text, time_key, time_of_day};
+pub use values::{TextColumn, Values};
 
 /// The texts that mean a missing value unless the user names others, with commas between them.
 pub const USUALLY_MISSING: &str = "NA,NaN,null";

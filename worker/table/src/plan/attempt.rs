@@ -11,8 +11,10 @@ use serde::{Deserialize, Serialize};
 use vivat_engine::{EngineError, PlanReport, PlanTask, WholeInput};
 use vivat_shared::attempt::Counters;
 use vivat_shared::stage::ReplanReason;
+use vivat_shared::table_remark::Topic;
 
 use crate::plan::script::{PlanInputs, Script};
+use crate::plan::text_values::TextUses;
 use crate::plan::tuning::{PlanContext, Tuning};
 use crate::source::{InspectedInput, Inspection, Scan, add_counters};
 use crate::sql::SqlError;
@@ -21,6 +23,9 @@ use crate::task::runtime::{TaskRuntime, failed};
 
 /// A stored plan begins with this. Other versions may plan otherwise, or encode batches otherwise.
 const PLANNER: [&str; 2] = [env!("CARGO_PKG_VERSION"), datafusion::DATAFUSION_VERSION];
+
+/// Remarks on columns take counters, of which a job has few.
+const REMARKS_MAX: usize = 24;
 
 /// What every task gets.
 #[derive(Debug, Serialize, Deserialize)]
@@ -107,22 +112,44 @@ pub(crate) fn plan(
         table.cut(tuning.split_bytes(table.bytes()), inspection)?;
     }
     loop {
+        let needs_values = script.text_values.uses().needs_all_values;
         for table in &mut tables {
-            if needs_all || table.is_undecided() || tuning.is_small(table.bytes()) {
+            let is_needed = needs_all || needs_values && table.has_tags();
+            if is_needed || table.is_undecided() || tuning.is_small(table.bytes()) {
                 table.complete(inspection)?;
             }
         }
         let plan_inputs = plan_inputs(&tables, tuning)?;
         let planned = runtime.wait(Stages::plan(script, &plan_inputs, wanted.parts))?;
         let is_certain = tables.iter().all(InspectedInput::is_complete);
+        // A table that was read to its end may have new tags, and so lead to uses of others.
+        let uses = script.text_values.uses();
+        let is_guess = uses.needs_all_values
+            && tables
+                .iter()
+                .any(|table| table.has_tags() && !table.is_complete());
         match planned {
-            Ok(stages) if is_certain || !stops_early(stages.whole(), false) => {
-                return Ok((report(&tables, plan_inputs, &stages)?, stages));
+            Ok(stages) if is_certain || !is_guess && !stops_early(stages.whole(), false) => {
+                return Ok((report(&tables, plan_inputs, &stages, &uses)?, stages));
             }
-            Err(error) if is_certain => return Err(runtime.error(&error)),
+            Err(error) if is_certain => return Err(explained(runtime.error(&error), &uses)),
             Ok(_) | Err(_) => needs_all = true,
         }
     }
+}
+
+/// Adds to a query's mistake why a column that it needs as a number or a date is text.
+fn explained(mut error: EngineError, uses: &TextUses) -> EngineError {
+    let doubt = uses.remarks.iter().find(|remark| {
+        !matches!(
+            remark.topic,
+            Topic::ReadAs | Topic::Blanks | Topic::MissingWord
+        )
+    });
+    if let (EngineError::Parameter { detail, .. }, Some(doubt)) = (&mut error, doubt) {
+        *detail = format!("{detail}\n{doubt}");
+    }
+    error
 }
 
 fn plan_inputs(tables: &[InspectedInput], tuning: Tuning) -> Result<PlanInputs, EngineError> {
@@ -141,11 +168,19 @@ fn report(
     tables: &[InspectedInput],
     plan_inputs: PlanInputs,
     stages: &Stages,
+    uses: &TextUses,
 ) -> Result<PlanReport, EngineError> {
     let mut counters = Counters::new();
     for table in tables {
         add_counters(&mut counters, table.counters());
     }
+    let (doubts, readings): (Vec<_>, Vec<_>) = uses
+        .remarks
+        .iter()
+        .partition(|remark| remark.topic != Topic::ReadAs);
+    let remarks = doubts.into_iter().chain(readings).take(REMARKS_MAX);
+    counters.extend(remarks.map(|remark| (remark.counter(), 1)));
+
     let digest = stages.digest();
     Ok(PlanReport {
         stages: stages.specs(),

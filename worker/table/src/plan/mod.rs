@@ -5,4 +5,5 @@ pub(crate) mod question;
 pub(crate) mod rules;
 pub(crate) mod script;
 pub(crate) mod session;
+pub(crate) mod text_values;
 pub(crate) mod tuning;

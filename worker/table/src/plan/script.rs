@@ -19,6 +19,7 @@ use vivat_shared::reading::Reading;
 use crate::plan::question::ProgramQuery;
 use crate::plan::rules::floats;
 use crate::plan::session::session;
+use crate::plan::text_values::TextValues;
 use crate::plan::tuning::Tuning;
 use crate::sink::Layout;
 use crate::source::{Extra, PlannedTable, Settings, Table};
@@ -57,6 +58,7 @@ pub(crate) struct Script {
     /// A program's question takes the place of statements.
     question: Option<Arc<ProgramQuery>>,
     settings: Settings,
+    pub(crate) text_values: TextValues,
 }
 
 /// The last statement of a script.
@@ -82,12 +84,14 @@ impl Script {
             Request::Sql(query) => Self {
                 statements: sql::script(query)?,
                 question: None,
-                settings: Settings::new(setting.format, reading),
+                settings: Settings::of_sql(setting.format, reading),
+                text_values: TextValues::default(),
             },
             Request::Program(asked) => Self {
                 statements: Vec::new(),
                 question: Some(asked.clone()),
                 settings: Settings::of_program(reading, asked.question.join().is_some()),
+                text_values: TextValues::default(),
             },
         })
     }
@@ -127,6 +131,7 @@ impl Script {
             });
         }
         let mut spellings = self.register(&session, plan_inputs)?;
+        self.text_values.begin(&plan_inputs.tables);
         let mut last = None;
         for parsed in &self.statements {
             let mut tree = parsed.tree.clone();
@@ -136,7 +141,7 @@ impl Script {
             let now = timestamp_ns_to_datetime(plan_inputs.now_ns).map(|now| now.and_utc());
             state.execution_props_mut().query_execution_start_time = now;
             let statement = Statement::Statement(Box::new(tree));
-            let plan = state.statement_to_plan(statement).await?;
+            let plan = self.text_values.plan(&mut state, statement).await?;
             // `select ... into` is a query to the parser.
             let is_view = !parsed.statement.has_result();
             let allowed = SQLOptions::new()

@@ -8,9 +8,9 @@ use datafusion::arrow::array::{
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::arrow::error::ArrowError;
-use vivat_engine::scalar::{Moment, Numeral, is_missing, short, time_of_day};
+use vivat_engine::scalar::{Moment, Numeral, Values, is_missing, short, time_of_day};
 
-use super::values::Values;
+use super::values::{arrow_type, column_type};
 
 /// The digits that always fit 64 bits.
 const SHORT_DIGITS: usize = 18;
@@ -60,7 +60,7 @@ impl Column {
         };
         Self {
             builder,
-            values: Values::from_data_type(&data_type),
+            values: Values::from_type(column_type(&data_type)),
             data_type,
         }
     }
@@ -123,7 +123,7 @@ impl Column {
 
     /// Returns the values that were added, and begins anew.
     pub(super) fn finish(&mut self) -> Result<ArrayRef, ArrowError> {
-        let (planned, found) = (&self.data_type, self.values.data_type());
+        let (planned, found) = (&self.data_type, arrow_type(self.values.column_type()));
         if found != *planned {
             return Err(misfit(&format!("a column of {planned} needs {found}")));
         }
@@ -180,7 +180,7 @@ mod tests {
     fn read(texts: &[&str]) -> (DataType, String) {
         let mut values = Values::default();
         texts.iter().for_each(|text| values.add(text));
-        let mut column = Column::new(values.data_type());
+        let mut column = Column::new(arrow_type(values.column_type()));
         assert!(texts.iter().all(|text| column.add_field(text.as_bytes())));
         let array = column.finish().expect("the values have their type");
         let last = array_value_to_string(&array, texts.len() - 1).expect("it can be shown");
@@ -248,9 +248,9 @@ mod tests {
                 let Some(number) = short_number(text.as_bytes(), places) else {
                     continue;
                 };
-                let mut values = Values::from_data_type(&data_type);
+                let mut values = Values::from_type(column_type(&data_type));
                 values.add(&text);
-                assert_eq!(values.data_type(), data_type, "{text}");
+                assert_eq!(arrow_type(values.column_type()), data_type, "{text}");
                 assert_eq!(Some(number.into()), decimal(&text, places), "{text}");
                 taken += 1;
             }

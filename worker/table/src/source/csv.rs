@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 
 use datafusion::arrow::datatypes::Field;
+use vivat_engine::scalar::Values;
 use vivat_engine::{EngineError, FileSplit, Rows};
 use vivat_mapreduce::CsvFields;
 use vivat_shared::attempt::Counters;
@@ -11,8 +12,9 @@ use vivat_shared::passed_over::PassedOver;
 
 use super::column::Column;
 use super::inspect::{Columns, RecordCounter};
+use super::tags::tagged;
 use super::text::{Batches, NO_UTF_8};
-use super::values::Values;
+use super::values::arrow_type;
 use crate::sql::names::distinct;
 
 fn names_of(header: &[Vec<u8>]) -> Vec<String> {
@@ -63,7 +65,15 @@ impl Columns for Header {
     fn fields(&self) -> Vec<Field> {
         let columns = self.columns.iter();
         columns
-            .map(|(name, values)| Field::new(name, values.data_type(), true))
+            .map(|(name, values)| Field::new(name, arrow_type(values.column_type()), true))
+            .collect()
+    }
+
+    fn tagged_fields(&self) -> Vec<Field> {
+        self.fields()
+            .into_iter()
+            .zip(&self.columns)
+            .map(|(field, (name, values))| tagged(field, values.text_column(name)))
             .collect()
     }
 

@@ -7,15 +7,13 @@ use datafusion::arrow::array::{
 };
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::arrow::error::ArrowError;
-use percent_encoding::percent_decode_str;
+use vivat_engine::folders;
+use vivat_engine::scalar::Values;
 
 use super::column::Column;
-use super::values::Values;
+use super::values::arrow_type;
 use super::{FILE, PlannedFile};
 use crate::sql::names::FILENAME;
-
-/// What Hive and Spark write for a missing value.
-const MISSING: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// The columns that a table has only if a query needs them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +38,7 @@ pub(super) fn columns(
         let mut taken = own.chain(columns.iter().map(|(name, _)| *name));
         !taken.any(|taken| taken.eq_ignore_ascii_case(name))
     };
-    for (name, _) in paths().flat_map(folders) {
+    for name in paths().flat_map(folders::names) {
         if is_new(name, &columns) {
             columns.push((name, column(name, paths())?));
         }
@@ -62,28 +60,12 @@ pub(super) fn columns(
 }
 
 fn column<'p>(name: &str, paths: impl Iterator<Item = &'p str>) -> Result<ArrayRef, ArrowError> {
-    let texts: Vec<_> = paths
-        .map(|path| {
-            let found = folders(path).filter(|(key, _)| *key == name).last();
-            let value = found
-                .map(|(_, value)| value)
-                .filter(|value| *value != MISSING);
-            percent_decode_str(value.unwrap_or_default()).decode_utf8_lossy()
-        })
-        .collect();
+    let texts: Vec<_> = paths.map(|path| folders::value(path, name)).collect();
     let mut values = Values::default();
     texts.iter().for_each(|text| values.add(text));
-    let mut column = Column::new(values.data_type());
+    let mut column = Column::new(arrow_type(values.column_type()));
     for text in &texts {
         column.add_field(text.as_bytes());
     }
     column.finish()
-}
-
-/// Returns the names and values of the folders above a file.
-fn folders(path: &str) -> impl Iterator<Item = (&str, &str)> {
-    let (above, _) = path.rsplit_once('/').unwrap_or_default();
-    let pairs = above.split('/').filter_map(|folder| folder.split_once('='));
-    let is_letter = |sign: char| sign.is_alphanumeric() || sign == '_';
-    pairs.filter(move |(name, _)| !name.is_empty() && name.chars().all(is_letter))
 }

@@ -14,6 +14,7 @@ use vivat_engine::{CancelFlag, EngineError, FileSplit, ResultKind, WholeFile, Wh
 use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::reading::TableFormat;
 
+use super::settings::Consumer;
 use super::{PlannedFile, PlannedTable, Settings, Sizes, add_counters, csv, json, lines, no_table};
 
 /// How many records of each file a sample has.
@@ -73,6 +74,10 @@ pub(super) trait Columns: Default + Send {
     /// Adds the records that follow.
     fn merge(&mut self, later: Self);
     fn fields(&self) -> Vec<Field>;
+    /// Returns the fields, with a [`TextTag`](super::TextTag) where texts stand for more.
+    fn tagged_fields(&self) -> Vec<Field> {
+        self.fields()
+    }
     /// See [`Inferred::is_undecided`].
     fn is_undecided(&self) -> bool;
 }
@@ -184,6 +189,11 @@ impl InspectedInput {
         self.found.is_undecided
     }
 
+    /// Returns true if some column has a [`TextTag`](super::TextTag).
+    pub(crate) fn has_tags(&self) -> bool {
+        super::has_tags(self.found.schema.fields())
+    }
+
     /// Returns true if no later record can add a column.
     pub(crate) fn has_all_columns(&self) -> bool {
         self.is_complete() || self.format != Some(TableFormat::JsonLines)
@@ -274,15 +284,12 @@ impl InspectedInput {
                 });
             }
         }
-        let (fields, keeps_texts) = (all.fields().into_iter(), self.settings.is_of_program);
-        let fields = fields.map(|field| {
-            if keeps_texts {
-                without_times(field)
-            } else {
-                field
-            }
-        });
-        let mut found = Inferred::new(fields.collect(), rows, &self.files);
+        let fields = match self.settings.consumer {
+            Consumer::Batches => all.fields(),
+            Consumer::Program => all.fields().into_iter().map(without_times).collect(),
+            Consumer::Sql => all.tagged_fields(),
+        };
+        let mut found = Inferred::new(fields, rows, &self.files);
         (found.is_complete, found.is_undecided) = (sums.is_some(), all.is_undecided());
         found.counters = sums.unwrap_or_default();
         found

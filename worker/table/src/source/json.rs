@@ -10,6 +10,7 @@ use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use datafusion::arrow::error::ArrowError;
 use vivat_engine::json_object::{self, DEPTH_MAX, NoObject, elements, members, text as text_of};
+use vivat_engine::scalar::Values;
 use vivat_engine::{EngineError, FileSplit};
 use vivat_shared::attempt::Counters;
 use vivat_shared::passed_over::PassedOver;
@@ -19,7 +20,7 @@ use super::HAS_JSON;
 use super::column::{Column, misfit};
 use super::inspect::{Columns, RecordCounter};
 use super::text::Batches;
-use super::values::Values;
+use super::values::arrow_type;
 
 /// An object with more fields has ids as keys. If it is nested, it stays JSON.
 const FIELDS_MAX: usize = 2_000;
@@ -157,7 +158,7 @@ impl Shape {
 
     fn data_type(&self) -> DataType {
         match self {
-            Self::Plain(values) => values.data_type(),
+            Self::Plain(values) => arrow_type(values.column_type()),
             Self::Object(object) if !object.fields.is_empty() => {
                 DataType::Struct(object.fields().into())
             }

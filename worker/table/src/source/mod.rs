@@ -16,6 +16,7 @@ pub(crate) mod parquet_rows;
 mod scan;
 mod settings;
 mod sizes;
+mod tags;
 mod text;
 mod thread;
 mod values;
@@ -40,6 +41,7 @@ pub(crate) use self::notes::Notes;
 pub(crate) use self::own::OwnTable;
 pub(crate) use self::scan::{Access, Scan, Table};
 pub(crate) use self::settings::Settings;
+pub(crate) use self::tags::{Conversion, TextTag, has_tags};
 pub(crate) use self::thread::on_thread;
 
 /// The hidden columns that give the order of a table's rows: the number of the file, and a number
@@ -79,6 +81,16 @@ impl PlannedTable {
         for (planned, sample) in self.files.iter_mut().zip(samples) {
             planned.file.sample = sample;
         }
+    }
+
+    /// Returns true if some column has a [`TextTag`].
+    pub(crate) fn has_tags(&self) -> bool {
+        let is_text = !self.format.is_some_and(TableFormat::is_typed);
+        is_text
+            && self
+                .sizes
+                .open()
+                .is_ok_and(|(schema, _)| has_tags(schema.fields()))
     }
 
     /// Returns the size of its files.

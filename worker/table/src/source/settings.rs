@@ -34,13 +34,24 @@ enum Named {
     AnyTable(TableFormat),
 }
 
+/// What gets the columns of a table.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Consumer {
+    /// A user's function.
+    #[default]
+    Batches,
+    /// A program, for which dates and times in a text stay texts.
+    Program,
+    /// A query, which may use texts like `$5` by value.
+    Sql,
+}
+
 /// The settings of one table.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Settings {
     format: Named,
     reading: Reading,
-    /// A program reads it, for which dates and times in a text stay texts.
-    pub(super) is_of_program: bool,
+    pub(super) consumer: Consumer,
 }
 
 impl Settings {
@@ -60,7 +71,15 @@ impl Settings {
         Self {
             format,
             reading,
-            is_of_program: false,
+            consumer: Consumer::Batches,
+        }
+    }
+
+    /// Returns the settings of a query.
+    pub(crate) fn of_sql(format: InputFormat, reading: Reading) -> Self {
+        Self {
+            consumer: Consumer::Sql,
+            ..Self::new(format, reading)
         }
     }
 
@@ -73,7 +92,7 @@ impl Settings {
         };
         Self {
             format,
-            is_of_program: true,
+            consumer: Consumer::Program,
             ..Self::new(InputFormat::Csv, reading)
         }
     }

@@ -5,6 +5,7 @@ mod queries;
 mod random;
 mod stages;
 mod text_rows;
+mod text_values;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

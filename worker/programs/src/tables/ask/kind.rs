@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use vivat_engine::scalar::{MONTHS, WEEKDAYS};
+use vivat_engine::scalar::{MONTHS, Notation, UNITS, WEEKDAYS};
 use vivat_mapreduce::{CounterSet, CsvFields, PassedOver};
 
 use super::time::{is_ambiguous, sorted_text};
@@ -231,14 +231,19 @@ fn is_like_time(text: &[u8]) -> bool {
 
 /// Recognises `$95`, `5%`, `12 kg`, `1.234,50` and `1 234`, but not addresses and phone numbers.
 fn is_like_number(text: &[u8]) -> bool {
-    const UNITS: [&str; 26] = [
-        "$", "€", "£", "¥", "₹", "R$", "%", "‰", "°", "°C", "°F", "EUR", "USD", "GBP", "CHF", "ms",
-        "kg", "km", "kB", "KB", "MB", "GB", "TB", "KiB", "MiB", "GiB",
-    ];
     let is_blank = |it: char| it.is_whitespace() || "+-()".contains(it);
     let Ok(text) = str::from_utf8(text) else {
         return false;
     };
+    if text.contains(['(', '−', '–']) || text.ends_with('-') {
+        let notations = [Notation::DecimalPoint, Notation::DecimalComma];
+        if notations
+            .iter()
+            .any(|notation| notation.plain(text).is_some())
+        {
+            return true;
+        }
+    }
     let is_other = |it: char| !it.is_ascii_digit();
     let digits = text.trim_matches(is_other);
     let is_separator = |it: char| " .,'\u{A0}\u{202F}".contains(it);

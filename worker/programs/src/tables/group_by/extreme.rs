@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use vivat_engine::scalar::{Numeral, double};
 use vivat_mapreduce::ProgramError;
 
 use super::aggregate::Answer;
@@ -62,9 +63,18 @@ fn any_number_in(
 
 /// Returns the value of a number that is kept as it is written.
 fn written_number(text: &[u8]) -> Option<f64> {
-    match is_code(text) {
-        true => Number::short(text.trim_ascii()).map(Number::to_double),
-        false => infinity(text),
+    let text = text.trim_ascii();
+    // The seat `1E2` and the hash `7e81234` only look like numbers.
+    let has_exponent = || {
+        text.iter().all(u8::is_ascii_alphanumeric)
+            && Numeral::parse(text).is_some_and(|number| number.exponent.is_some())
+    };
+    if text.first().is_some_and(u8::is_ascii_digit) && has_exponent() {
+        str::from_utf8(text).ok().and_then(double)
+    } else if is_code(text) {
+        Number::short(text).map(Number::to_double)
+    } else {
+        infinity(text)
     }
 }
 
@@ -214,6 +224,8 @@ mod tests {
             ("8:05", "10:00"),
             ("-inf", "007"),
             ("09", "010"),
+            ("1E2", "4B7"),
+            ("7e81234", "f00d1ab"),
             ("inf", "Bonn"),
             ("Bonn", "Rome"),
             ("Rome", "bonn"),

@@ -307,7 +307,8 @@ fn answer(context: &Context<'_>, aggregate: &Aggregate, records: &[Record]) -> A
 fn extreme_text(function: Function, texts: &[String], missing: &Missing) -> Option<String> {
     let is_kept = |text: &str| {
         let is_code = text.len() > 1 && text.starts_with('0') && !text.starts_with("0.");
-        is_code || !text.parse().is_ok_and(f64::is_finite)
+        let is_like_hash = text.contains(['e', 'E']) && text.chars().all(char::is_alphanumeric);
+        is_code || is_like_hash || !text.parse().is_ok_and(f64::is_finite)
     };
     let texts = texts.iter().filter(|it| !missing.is_missing(it.as_bytes()));
     let texts = texts.map(|text| {

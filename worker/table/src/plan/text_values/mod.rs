@@ -1,0 +1,218 @@
+//! Lets each use of a column like `$5` or `31.01.2024` decide between its text and its value.
+//!
+//! ```text
+//! Sort: day                                  Sort: value(day), day
+//!   Projection: day, price * 2          =>     Projection: day, value(price) * 2
+//!     Filter: price like '$%'                    Filter: price like '$%'
+//! ```
+//!
+//! This cannot be a rule of the analyzer, because DataFusion refuses `price * 2` while it builds the
+//! plan. So expressions are wrapped in a marker function first. When the planner comes to a marker,
+//! it hands over the expression with its schema (`expressions`). What changes no type is rewritten
+//! in the finished plan (`operators`). A query over tables without a [`TextTag`] is left alone.
+
+mod expressions;
+mod function;
+mod operators;
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::{DFSchema, Result, internal_err};
+use datafusion::execution::{FunctionRegistry, SessionState};
+use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawScalarExpr};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Volatility, create_udf};
+use datafusion::sql::parser::Statement;
+use datafusion::sql::sqlparser::ast::{
+    self, BinaryOperator, visit_expressions, visit_expressions_mut,
+};
+use parking_lot::Mutex;
+use vivat_shared::table_remark::TableRemark;
+
+use crate::source::{PlannedTable, TextTag};
+
+const MARKER: &str = "vivat:use";
+
+/// What a script has done with tagged columns.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct TextUses {
+    pub(crate) remarks: BTreeSet<TableRemark>,
+    /// The plan depends on a tag. No scan checks that, so it must not come from a sample.
+    pub(crate) needs_all_values: bool,
+    /// The words for missing values of the columns that are used by value.
+    null_words: BTreeSet<TableRemark>,
+    has_tags: bool,
+}
+
+/// Plans the statements of a script, and notes their uses of tagged columns.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct TextValues(Arc<Mutex<TextUses>>);
+
+impl TextValues {
+    /// Begins a new plan over these tables.
+    pub(crate) fn begin(&self, tables: &[PlannedTable]) {
+        *self.0.lock() = TextUses {
+            has_tags: tables.iter().any(PlannedTable::has_tags),
+            ..TextUses::default()
+        };
+    }
+
+    /// Returns the uses in the last plan, also if that has failed.
+    pub(crate) fn uses(&self) -> TextUses {
+        self.0.lock().clone()
+    }
+
+    /// Takes the place of [`SessionState::statement_to_plan`].
+    pub(crate) async fn plan(
+        &self,
+        state: &mut SessionState,
+        mut statement: Statement,
+    ) -> Result<LogicalPlan> {
+        let has_tags = self.0.lock().has_tags;
+        let (Statement::Statement(tree), true) = (&mut statement, has_tags) else {
+            return state.statement_to_plan(statement).await;
+        };
+        mark(tree);
+
+        let never_runs = Arc::new(|_: &[_]| internal_err!("a marker was left in the plan"));
+        let marker = create_udf(
+            MARKER,
+            Vec::new(),
+            DataType::Null,
+            Volatility::Immutable,
+            never_runs,
+        );
+        state.register_udf(Arc::new(marker))?;
+        state.register_expr_planner(Arc::new(self.clone()))?;
+        // Logical and physical operators do not pass on the same metadata.
+        state
+            .config_mut()
+            .options_mut()
+            .execution
+            .skip_physical_aggregate_schema_check = true;
+
+        let plan = state.statement_to_plan(statement).await?;
+        operators::rewrite(plan, &mut self.0.lock())
+    }
+}
+
+impl ExprPlanner for TextValues {
+    fn plan_scalar(
+        &self,
+        mut call: RawScalarExpr,
+        schema: &DFSchema,
+    ) -> Result<PlannerResult<RawScalarExpr>> {
+        let Some(mut marked) = call.args.pop_if(|_| call.func.name() == MARKER) else {
+            return Ok(PlannerResult::Original(call));
+        };
+        let uses = &mut self.0.lock();
+        Scope { schema, uses }.rewrite(&mut marked)?;
+        Ok(PlannerResult::Planned(marked))
+    }
+}
+
+/// The columns that an expression can name.
+struct Scope<'s> {
+    schema: &'s DFSchema,
+    uses: &'s mut TextUses,
+}
+
+impl Scope<'_> {
+    fn tag(&self, expression: &Expr) -> Option<TextTag> {
+        if matches!(expression, Expr::BinaryExpr(_)) {
+            return None;
+        }
+        TextTag::from_field(&expression.to_field(self.schema).ok()?.1)
+    }
+
+    /// Replaces a tagged text by its value, if it has one. Either way the user is told.
+    fn by_value(&mut self, expression: &mut Expr) {
+        self.convert(expression, false);
+    }
+
+    /// Returns true if it has changed the expression.
+    fn convert(&mut self, expression: &mut Expr, is_lenient: bool) -> bool {
+        let Some(tag) = self.tag(expression) else {
+            return false;
+        };
+        self.uses.needs_all_values |= tag.has_values();
+        self.uses.remarks.extend(tag.remark());
+        self.uses.null_words.extend(tag.missing_word());
+
+        let Some(conversion) = tag.conversion() else {
+            return false;
+        };
+        *expression = function::value(std::mem::take(expression), conversion, is_lenient);
+        true
+    }
+
+    /// Notes that texts are matched as they are written, with any blanks around them.
+    fn by_text(&mut self, expression: &Expr) {
+        let padded = self.tag(expression).filter(|tag| !tag.has_values());
+        self.uses
+            .remarks
+            .extend(padded.and_then(|tag| tag.remark()));
+    }
+}
+
+/// Wraps the expressions that may need the value of a column in a marker.
+fn mark(tree: &mut ast::Statement) {
+    let _never_breaks = visit_expressions_mut(tree, |expression| {
+        if may_need_values(expression) && names_a_column(expression) {
+            let inner = std::mem::replace(expression, ast::Expr::value(ast::Value::Null));
+            *expression = ast::Expr::Function(ast::Function {
+                name: ast::Ident::new(MARKER).into(),
+                uses_odbc_syntax: false,
+                parameters: ast::FunctionArguments::None,
+                args: ast::FunctionArguments::List(ast::FunctionArgumentList {
+                    duplicate_treatment: None,
+                    args: vec![ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(inner))],
+                    clauses: Vec::new(),
+                }),
+                within_group: Vec::new(),
+                filter: None,
+                null_treatment: None,
+                over: None,
+            });
+        }
+        ControlFlow::<()>::Continue(())
+    });
+}
+
+fn may_need_values(expression: &ast::Expr) -> bool {
+    match expression {
+        ast::Expr::BinaryOp { op, .. } => !matches!(
+            op,
+            BinaryOperator::And | BinaryOperator::Or | BinaryOperator::StringConcat
+        ),
+        ast::Expr::UnaryOp { .. }
+        | ast::Expr::Between { .. }
+        | ast::Expr::InList { .. }
+        | ast::Expr::InSubquery { .. }
+        | ast::Expr::AnyOp { .. }
+        | ast::Expr::AllOp { .. }
+        | ast::Expr::IsDistinctFrom(..)
+        | ast::Expr::IsNotDistinctFrom(..)
+        | ast::Expr::Case { .. }
+        | ast::Expr::Cast { .. }
+        | ast::Expr::AtTimeZone { .. }
+        | ast::Expr::Extract { .. }
+        | ast::Expr::Ceil { .. }
+        | ast::Expr::Floor { .. }
+        | ast::Expr::Function(_) => true,
+        _ => false,
+    }
+}
+
+/// Constants get no marker, because the planner takes only literals in some places.
+fn names_a_column(expression: &ast::Expr) -> bool {
+    visit_expressions(expression, |inner| match inner {
+        ast::Expr::Identifier(_)
+        | ast::Expr::CompoundIdentifier(_)
+        | ast::Expr::Function(ast::Function { over: Some(_), .. }) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    })
+    .is_break()
+}

@@ -1,0 +1,143 @@
+//! Rewrites the uses of tagged columns that only the whole plan shows.
+
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Projection, SortExpr};
+
+use super::expressions::{Usage, is_value};
+use super::{Scope, TextUses};
+use crate::source::has_tags;
+
+pub(super) fn rewrite(plan: LogicalPlan, uses: &mut TextUses) -> Result<LogicalPlan> {
+    let plan = plan.transform_up_with_subqueries(|plan| keys(plan, uses).map(Transformed::yes))?;
+    // Only now is it known which columns are used by value.
+    Ok(plan
+        .data
+        .transform_up_with_subqueries(|plan| null_tests(plan, uses))?
+        .data)
+}
+
+/// Handles the columns by which an operator orders, groups or matches rows.
+fn keys(mut plan: LogicalPlan, uses: &mut TextUses) -> Result<LogicalPlan> {
+    let schema = &merge_schema(&plan.inputs());
+    let mut scope = Scope { schema, uses };
+    match &mut plan {
+        LogicalPlan::Sort(sort) => scope.order(&mut sort.expr),
+        LogicalPlan::Distinct(Distinct::On(distinct)) => {
+            // The first keys must stay those of `on`.
+            for key in distinct
+                .sort_expr
+                .iter_mut()
+                .flatten()
+                .skip(distinct.on_expr.len())
+            {
+                scope.by_value(&mut key.expr);
+            }
+        }
+        LogicalPlan::Distinct(Distinct::All(_)) => schema
+            .iter()
+            .for_each(|column| scope.by_text(&column.into())),
+        LogicalPlan::Aggregate(aggregate) => aggregate
+            .group_expr
+            .iter()
+            .for_each(|key| scope.by_text(key)),
+        LogicalPlan::Join(join) => {
+            for (left, right) in &mut join.on {
+                scope.compare(vec![left, right], Usage::Equality);
+            }
+        }
+        LogicalPlan::Union(union) => {
+            let wanted: Vec<_> = union
+                .schema
+                .fields()
+                .iter()
+                .map(|field| is_value(field.data_type()))
+                .collect();
+            for input in &mut union.inputs {
+                *input = with_values(Arc::clone(input), &wanted, scope.uses)?;
+            }
+        }
+        _ => {}
+    }
+    Ok(plan)
+}
+
+impl Scope<'_> {
+    /// Orders by values. Texts break the ties, so that those without a value have an order too.
+    fn order(&mut self, keys: &mut Vec<SortExpr>) {
+        for position in 0..keys.len() {
+            let by_text = keys[position].clone();
+            if self.convert(&mut keys[position].expr, true) {
+                keys.push(by_text);
+            }
+        }
+    }
+}
+
+/// Returns the plan with the values of the wanted columns.
+pub(super) fn with_values(
+    plan: Arc<LogicalPlan>,
+    wanted: &[bool],
+    uses: &mut TextUses,
+) -> Result<Arc<LogicalPlan>> {
+    let schema = plan.schema();
+    if !has_tags(schema.fields()) {
+        return Ok(plan);
+    }
+    let mut scope = Scope { schema, uses };
+    let columns = schema
+        .iter()
+        .zip(wanted)
+        .map(|((table, field), is_wanted)| {
+            let mut column = Expr::from((table, field));
+            if *is_wanted && scope.convert(&mut column, false) {
+                column.alias_qualified(table.cloned(), field.name())
+            } else {
+                column
+            }
+        })
+        .collect();
+    Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(
+        columns, plan,
+    )?)))
+}
+
+/// Lets `count` and `is null` take `n/a` for null, if the query uses that column by value.
+fn null_tests(plan: LogicalPlan, uses: &mut TextUses) -> Result<Transformed<LogicalPlan>> {
+    let (schema, names) = (&merge_schema(&plan.inputs()), NamePreserver::new(&plan));
+    let mut scope = Scope { schema, uses };
+    let mut rewrite = |mut expression: Expr| {
+        let mut is_changed = false;
+        if let Some(tested) = tested_for_null(&mut expression)
+            && let Some(word) = scope.tag(tested).and_then(|tag| tag.missing_word())
+        {
+            if scope.uses.null_words.contains(&word) {
+                is_changed = scope.convert(tested, false);
+            } else {
+                scope.uses.remarks.insert(word);
+            }
+        }
+        Ok(Transformed::new_transformed(expression, is_changed))
+    };
+    plan.map_expressions(|expression| {
+        let name = names.save(&expression);
+        Ok(expression
+            .transform_up(&mut rewrite)?
+            .update_data(|rewritten| name.restore(rewritten)))
+    })
+}
+
+fn tested_for_null(expression: &mut Expr) -> Option<&mut Expr> {
+    match expression {
+        Expr::IsNull(tested) | Expr::IsNotNull(tested) => Some(tested),
+        Expr::AggregateFunction(call) if call.func.name() == "count" => {
+            call.params.args.first_mut()
+        }
+        Expr::WindowFunction(call) if call.fun.name() == "count" => call.params.args.first_mut(),
+        _ => None,
+    }
+}

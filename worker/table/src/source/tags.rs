@@ -1,0 +1,199 @@
+//! Says in the metadata of a text column what its texts stand for, and converts them.
+//!
+//! DataFusion carries metadata through subqueries, views and joins. A union keeps the entries on
+//! which its parts agree. So each fact has its own key, and a tag makes do with those that are left.
+
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::{DataType, Field, Fields, Metadata};
+use datafusion::common::{Result, ScalarValue, exec_datafusion_err};
+use serde_json::json;
+use vivat_engine::scalar::{ColumnType, Notation, TextColumn, Values, means_missing};
+use vivat_shared::shown::shown;
+use vivat_shared::table_remark::{TableRemark, Topic};
+
+use super::column::Column;
+use super::values::arrow_type;
+
+/// The texts are, or may be, numbers or dates.
+const VALUES: &str = "vivat:values";
+/// There has been no value yet.
+const UNDECIDED: &str = "vivat:undecided";
+/// Their notation, their unit, and a type that holds all such values.
+const NOTATION: &str = "vivat:notation";
+/// The narrowest type that holds them.
+const TYPE: &str = "vivat:type";
+const REMARK: &str = "vivat:remark";
+/// The remark about a word like `n/a`.
+const MISSING: &str = "vivat:missing";
+
+/// Returns the field with what is known about its texts.
+pub(super) fn tagged(field: Field, texts: TextColumn) -> Field {
+    let of_values = Metadata::new().with(VALUES, "");
+    let metadata = match texts {
+        TextColumn::Ordinary => return field,
+        TextColumn::Undecided => of_values.with(UNDECIDED, ""),
+        TextColumn::Doubtful(remark) if remark.topic == Topic::Blanks => {
+            Metadata::new().with(REMARK, remark.counter())
+        }
+        TextColumn::Doubtful(remark) => of_values.with(REMARK, remark.counter()),
+        TextColumn::Readable {
+            notation,
+            column_type,
+            unit,
+            remark,
+            missing_word,
+        } => {
+            let is_exact = matches!(
+                column_type,
+                ColumnType::Integer | ColumnType::Decimal { .. }
+            );
+            let widest = if is_exact {
+                ColumnType::Decimal {
+                    digits: 38,
+                    places: 6,
+                }
+            } else {
+                column_type
+            };
+            let mut metadata = of_values
+                .with(NOTATION, json!((notation, unit, widest)).to_string())
+                .with(TYPE, json!(column_type).to_string())
+                .with(REMARK, remark.counter());
+            if let Some(word) = missing_word {
+                let remark = TableRemark::new(Topic::MissingWord, field.name(), [&word, ""]);
+                metadata.insert(MISSING, remark.counter());
+            }
+            metadata
+        }
+    };
+    field.with_metadata(metadata)
+}
+
+pub(crate) fn has_tags(fields: &Fields) -> bool {
+    fields
+        .iter()
+        .any(|field| TextTag::from_field(field).is_some())
+}
+
+/// What is known about the texts of a column.
+#[derive(Debug, Clone)]
+pub(crate) struct TextTag(Field);
+
+impl TextTag {
+    pub(crate) fn from_field(field: &Field) -> Option<Self> {
+        // A cast keeps the metadata, but has another type. A cast to text gives a string view.
+        let is_tagged = [VALUES, REMARK]
+            .iter()
+            .any(|key| field.metadata().contains_key(key));
+        (is_tagged && *field.data_type() == DataType::Utf8).then(|| Self(field.clone()))
+    }
+
+    fn get(&self, key: &str) -> Option<&str> {
+        self.0.metadata().get(key).map(String::as_str)
+    }
+
+    /// Returns false if the texts merely have blanks around them.
+    pub(crate) fn has_values(&self) -> bool {
+        self.get(VALUES).is_some()
+    }
+
+    /// Returns how the texts become values, if there is exactly one way.
+    pub(crate) fn conversion(&self) -> Option<Conversion> {
+        let (notation, _unit, widest): (_, String, _) =
+            serde_json::from_str(self.get(NOTATION)?).ok()?;
+        let narrowest = self
+            .get(TYPE)
+            .and_then(|json| serde_json::from_str(json).ok());
+        Some(Conversion {
+            notation,
+            data_type: arrow_type(narrowest.unwrap_or(widest)),
+        })
+    }
+
+    /// Returns what the user must know if a query needs the values.
+    pub(crate) fn remark(&self) -> Option<TableRemark> {
+        let topic = match (self.get(REMARK), self.get(NOTATION)) {
+            (Some(counter), _) => return TableRemark::from_counter(counter),
+            (None, _) if self.get(UNDECIDED).is_some() => return None,
+            (None, Some(_)) => Topic::ReadAs,
+            (None, None) => Topic::MixedForms,
+        };
+        Some(TableRemark::new(topic, self.0.name(), ["", ""]))
+    }
+
+    /// Returns the remark about the column's word for a missing value, if it has one.
+    pub(crate) fn missing_word(&self) -> Option<TableRemark> {
+        TableRemark::from_counter(self.get(MISSING)?)
+    }
+
+    /// Returns the tag of a choice between the texts of both, as in `coalesce`. Such a choice is how
+    /// a query deals with words like `n/a` itself, so they are forgotten.
+    pub(crate) fn or(self, other: &Self) -> Self {
+        let mut metadata = self.0.metadata().clone();
+        let is_alike = self.get(NOTATION) == other.get(NOTATION);
+        metadata.retain(|key, value| {
+            key != MISSING && (other.get(key) == Some(value.as_str()) || key == REMARK && is_alike)
+        });
+        Self(self.0.with_metadata(metadata))
+    }
+
+    pub(crate) fn metadata(&self) -> &Metadata {
+        self.0.metadata()
+    }
+}
+
+/// How the texts of a column become values.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Conversion {
+    notation: Notation,
+    pub(crate) data_type: DataType,
+}
+
+impl Conversion {
+    /// Returns true if its values can be compared with, or cast to, this type.
+    pub(crate) fn goes_with(&self, other: &DataType) -> bool {
+        if self.notation.is_of_numbers() {
+            other.is_numeric()
+        } else {
+            other.is_temporal()
+        }
+    }
+
+    /// Converts texts. A union may have added some of another kind; with `is_lenient` they are null.
+    pub(crate) fn apply<'t>(
+        &self,
+        texts: impl IntoIterator<Item = Option<&'t str>>,
+        is_lenient: bool,
+    ) -> Result<ArrayRef> {
+        let misfit = |what: &str| {
+            exec_datafusion_err!(
+                "{what} is not written like the others of its column: cast the column in each \
+                 part of the union"
+            )
+        };
+        let mut column = Column::new(self.data_type.clone());
+        for text in texts {
+            let text = text.unwrap_or_default();
+            let plain = match self.notation.plain(text) {
+                Some(plain) => plain,
+                None if is_lenient || means_missing(text) => String::new(),
+                None => return Err(misfit(&format!("`{}`", shown(text)))),
+            };
+            column.add_field(plain.as_bytes());
+        }
+        column.finish().map_err(|_| misfit("a value"))
+    }
+
+    /// Reads a literal that is written like the column, or plainly. It keeps all its digits.
+    pub(crate) fn literal(&self, text: &str) -> Option<ScalarValue> {
+        let plain = self.notation.plain(text).unwrap_or_else(|| text.to_owned());
+        let mut values = Values::default();
+        values.add(&plain);
+        let data_type =
+            Some(arrow_type(values.column_type())).filter(|found| self.goes_with(found))?;
+
+        let mut column = Column::new(data_type);
+        column.add_field(plain.as_bytes());
+        ScalarValue::try_from_array(&column.finish().ok()?, 0).ok()
+    }
+}

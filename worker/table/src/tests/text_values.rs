@@ -1,0 +1,166 @@
+//! Tables as people save them give the answers of the clean table, or say why not.
+
+use vivat_shared::table_remark::TableRemark;
+
+use super::{Files, ONE_TASK};
+
+const CLEAN: &str = "id,price,day,score
+1,1234.50,2024-01-31,9
+2,-20.25,2023-11-05,
+3,99.90,2024-12-02,10
+4,250.00,2022-03-15,3
+";
+const AMERICAN: &str = "Sales,,,
+,,,
+id,price,day,score
+1,\"$1,234.50\",1/31/2024,9
+2,($20.25),11/5/2023,n/a
+3,$99.90,12/2/2024,10
+4,$250,3/15/2022,3
+";
+const GERMAN: &str = "id;price;day;score
+1;1.234,50 €;31.01.2024;9%
+2;−20,25 €;05.11.2023;#DIV/0!
+3;99,90 €;02.12.2024;10%
+4;250;15.03.2022;3%
+";
+
+const BY_VALUE: &str = "\
+select id from t order by price
+select id from (select id, day d from t order by 2 desc limit 1)
+select sum(price), avg(score), count(score), min(day), median(price) from t
+select -price, price * score, round(price), floor(price), abs(price) from t order by id
+select extract(year from day), date_trunc('month', day), day + interval '1 day' from t order by id
+select cast(price as double), cast(day as timestamp), coalesce(score, 0) from t order by id
+select id from t where price between 0 and '250.001' and day > '2023-01-01'
+select id from t where score in (3, 9) or day = date '2024-12-02' order by id
+select id from t where score is not null order by score desc
+select id from t where id in (select score from t)
+select id from t where price > all (select score from t where id = 1) order by id
+select id from t where price = (select max(price) from t)
+select id from t a where exists (select 1 from t b where b.day > a.day) order by id
+select a.id from t a join 'clean.csv' b using (price) order by a.day
+select count(*) from t a join t b on a.price < b.price
+select rank() over w, sum(price) over w from t window w as (order by day) order by id
+with l as (select *, lag(price) over (order by day) p from t) select price - p from l order by id
+select sum(p) from (select case when id > 1 then price end p from t)
+select max(nullif(price, price)), sum(case when id > 1 then price else 0 end) from t
+select first_value(id order by price desc), max(greatest(price, score)) from t
+select price * 2 from t group by price having max(score) > 3 order by price
+select date_part('year', day) y, sum(price) price from t group by 1 order by price
+select distinct on (id % 2) id from t order by id % 2, price
+select max(price) from (select price from t union select price from t)
+select sum(price) from (select price from 'clean.csv' union all select price from t)";
+
+fn files() -> Files {
+    Files::new(&[
+        ("clean.csv", CLEAN),
+        ("us.csv", AMERICAN),
+        ("de.csv", GERMAN),
+    ])
+}
+
+fn remarks(files: &Files) -> String {
+    let ran = files.ran.borrow();
+    let remarks = ran
+        .counters
+        .keys()
+        .filter_map(|name| TableRemark::from_counter(name));
+    remarks.map(|remark| remark.to_string()).collect()
+}
+
+#[test]
+fn use_by_value_gives_the_answer_of_the_clean_table() {
+    let files = files();
+    for query in BY_VALUE.lines() {
+        let over = |name| format!("create view t as select * from '{name}.csv'; {query}");
+        let expected = files.answer(ONE_TASK, &over("clean"));
+        assert_eq!(remarks(&files), "");
+        for name in ["us", "de"] {
+            files.gives(&over(name), &expected);
+            assert!(remarks(&files).contains("was read by value"), "{query}");
+        }
+    }
+}
+
+#[test]
+fn other_uses_get_the_text() {
+    let files = files();
+    for (selected, expected) in [
+        ("max(cast(price as text))", "($20.25)"),
+        ("max(substr(day, 1, 4))", "3/15"),
+        ("count(score) - count(try_cast(score as int))", "1"),
+        (
+            "count(*) filter (where score = 'n/a' or price like '$9%')",
+            "2",
+        ),
+        ("first_value(price order by id desc)", "$250"),
+    ] {
+        files.gives(
+            &format!("select {selected} x from 'us.csv'"),
+            &format!("x|{expected}"),
+        );
+        assert!(!remarks(&files).contains("by value"), "{selected}");
+    }
+    files.gives(
+        "select day from 'de.csv' where day > '1.2.2024'",
+        "day|02.12.2024",
+    );
+}
+
+#[test]
+fn doubtful_column_stays_text_and_is_named() {
+    for (values, largest, said) in [
+        (
+            ["03/04/2024", "01/02/2025"],
+            "03/04/2024",
+            "strptime(x, '%d/%m/%Y')",
+        ),
+        (["1.10.12", "1.9.12"], "1.9.12", "not certain"),
+        (["31/01/2024", "1/31/2025"], "31/01/2024", "mixes"),
+        (["1,234", "9"], "9", "--decimal"),
+        (["$10", "€5"], "€5", "`$` and `€`"),
+        (["10", "about 5"], "about 5", "`about 5` is not a number"),
+        ([" Rome", "Oslo"], "Oslo", "trim(x)"),
+    ] {
+        let [one, other] = values;
+        let files = Files::new(&[("t.csv", &format!("x;id\n{one};1\n{other};2\n"))]);
+        files.gives("select max(x) m from 't.csv'", &format!("m|{largest}"));
+        assert!(remarks(&files).contains(said), "{}", remarks(&files));
+    }
+    let files = Files::new(&[("t.csv", "x;id\n1,234;1\n")]);
+    files.refuses("select sum(x) from 't.csv'", "--decimal");
+}
+
+#[test]
+fn value_beyond_the_sample_decides_how_all_are_read() {
+    for (early, late, largest) in [
+        ("$1.250", "$9,5", "1250.0"),
+        ("03/04/2024", "01/13/2024", "2024-03-04"),
+        ("n/a", "$7", "7"),
+        ("10", "n/a", "10"),
+        ("$10", "€5", "€5"),
+    ] {
+        let rows = format!("1,{early}\n").repeat(1_500);
+        let files = Files::new(&[("t.csv", &format!("id,x\n{rows}2,\"{late}\"\n"))]);
+        files.gives("select max(x) m from 't.csv'", &format!("m|{largest}"));
+    }
+}
+
+#[test]
+fn title_is_skipped_and_totals_are_kept_and_both_are_named() {
+    let files = files();
+    files.gives("select count(*) n from 'us.csv'", "n|4");
+    assert!(remarks(&files).contains("--skip-lines 2"));
+    files.gives(
+        "select count(sales) n from read('us.csv', skip_lines => 0)",
+        "n|5",
+    );
+
+    files.put(
+        "t.csv",
+        format!("shop,qty\n{}Total,1500", "a,1\n".repeat(1_500)),
+    );
+    files.gives("select sum(qty) n from 't.csv'", "n|3000");
+    assert!(remarks(&files).contains("where shop <> 'Total'"));
+}
