@@ -109,3 +109,29 @@ fn job_that_recognises_nothing_fails_and_says_what_its_input_seems_to_be() {
     let told = "2 of 4 lines were passed over: they are not log lines; the first is app.log line 1";
     assert!(message.lines().any(|line| line == told), "{message}");
 }
+
+#[test]
+fn programs_and_queries_say_how_they_read_a_saved_report() {
+    let cluster = Cluster::start(Shape {
+        masters: 1,
+        workers: 1,
+        slots: 1,
+    });
+    let report = "Sales,,\n,,\nshop,qty,price\na,9,$5\nb,10,$12\nTotal,19,\n";
+    fs::create_dir_all(cluster.path("sales/year=2025")).expect("the test owns it");
+    fs::write(cluster.path("sales/year=2025/a.csv"), report).expect("the test owns it");
+    let query = "select year, max(price) m from 'sales' group by 1";
+    let program = ["run", "group-by", "sales", "-pkey=year"];
+    for (args, row) in [(&["sql", query][..], "2025,12\n"), (&program, "2025,3\n")] {
+        let output = cluster.vivat(args);
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(output.stdout.ends_with(row.as_bytes()), "{message}");
+        assert!(message.contains("--skip-lines 2"), "{message}");
+        assert!(message.contains("where shop <> 'Total'"), "{message}");
+    }
+
+    fs::write(cluster.path("ids"), "id\n9\n10\n").expect("the test owns it");
+    cluster.run(&["data", "put", "ids", "ids", "--format=csv"]);
+    let output = cluster.vivat(&["sql", "select max(id) m from 'vivat://ids'"]);
+    assert_eq!(output.stdout, b"m\n10\n", "{}", describe(&output));
+}
