@@ -24,6 +24,8 @@ pub enum Topic {
     ReadAs,
     /// Numbers have two readings.
     UnclearNumber,
+    /// Numbers like `1.200` were read with a decimal point, beside a column with decimal commas.
+    UnclearPoint,
     /// Dates have two readings.
     UnclearDate,
     /// Values differ in their unit or notation.
@@ -39,11 +41,12 @@ pub enum Topic {
 }
 
 impl Topic {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::Title,
         Self::TotalRow,
         Self::ReadAs,
         Self::UnclearNumber,
+        Self::UnclearPoint,
         Self::UnclearDate,
         Self::MixedForms,
         Self::StrayText,
@@ -60,6 +63,7 @@ impl Topic {
             Self::TotalRow => "total-row",
             Self::ReadAs => "read-as",
             Self::UnclearNumber => "unclear-number",
+            Self::UnclearPoint => "unclear-point",
             Self::UnclearDate => "unclear-date",
             Self::MixedForms => "mixed-forms",
             Self::StrayText => "stray-text",
@@ -176,6 +180,11 @@ impl fmt::Display for TableRemark {
                 f,
                 "column `{column}` was taken as text: `{value}` may have thousands or decimal \
                  places; add --decimal point or --decimal comma"
+            ),
+            Topic::UnclearPoint => write!(
+                f,
+                "column `{column}` was read with a decimal point, but `{value}` has decimal \
+                 commas; if its points separate thousands, add --decimal comma"
             ),
             Topic::UnclearDate => write!(
                 f,

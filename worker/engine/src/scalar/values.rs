@@ -167,6 +167,13 @@ impl Values {
         (!self.plain.is_empty() || self.others.is_some()).then(|| self.column_type().kind())
     }
 
+    /// Returns true if these are plain numbers whose points could all separate thousands.
+    #[must_use]
+    pub fn may_have_thousands(&self) -> bool {
+        let has_three_places = matches!(self.column_type(), ColumnType::Decimal { places: 3, .. });
+        has_three_places && self.plain.with_decimal_comma().is_some()
+    }
+
     /// Returns what the texts of the column with this name stand for.
     #[must_use]
     pub fn text_column(&self, name: &str) -> TextColumn {

@@ -4,11 +4,12 @@
 use std::collections::HashMap;
 
 use datafusion::arrow::datatypes::Field;
-use vivat_engine::scalar::Values;
+use vivat_engine::scalar::{Notation, TextColumn, Values};
 use vivat_engine::{EngineError, FileSplit, Rows};
 use vivat_mapreduce::CsvFields;
 use vivat_shared::attempt::Counters;
 use vivat_shared::passed_over::PassedOver;
+use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::column::Column;
 use super::inspect::{Columns, RecordCounter};
@@ -75,6 +76,27 @@ impl Columns for Header {
             .zip(&self.columns)
             .map(|(field, (name, values))| tagged(field, values.text_column(name)))
             .collect()
+    }
+
+    fn remark(&self) -> Option<TableRemark> {
+        let (with_points, _) = self
+            .columns
+            .iter()
+            .find(|(_, values)| values.may_have_thousands())?;
+        let (with_commas, _) = self.columns.iter().find(|(name, values)| {
+            matches!(
+                values.text_column(name),
+                TextColumn::Readable {
+                    notation: Notation::DecimalComma,
+                    ..
+                }
+            )
+        })?;
+        Some(TableRemark::new(
+            Topic::UnclearPoint,
+            with_points,
+            [with_commas, ""],
+        ))
     }
 
     fn is_undecided(&self) -> bool {

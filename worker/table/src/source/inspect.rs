@@ -13,6 +13,7 @@ use tokio::runtime::Runtime;
 use vivat_engine::{CancelFlag, EngineError, FileSplit, ResultKind, WholeFile, WholeInput};
 use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::reading::TableFormat;
+use vivat_shared::table_remark::TableRemark;
 
 use super::settings::Consumer;
 use super::{PlannedFile, PlannedTable, Settings, Sizes, add_counters, csv, json, lines, no_table};
@@ -77,6 +78,10 @@ pub(super) trait Columns: Default + Send {
     /// Returns the fields, with a [`TextTag`](super::TextTag) where texts stand for more.
     fn tagged_fields(&self) -> Vec<Field> {
         self.fields()
+    }
+    /// Returns what the user should know, whatever the query does.
+    fn remark(&self) -> Option<TableRemark> {
+        None
     }
     /// See [`Inferred::is_undecided`].
     fn is_undecided(&self) -> bool;
@@ -203,7 +208,9 @@ impl InspectedInput {
     pub(crate) fn counters(&self) -> Counters {
         let read = self.found.counters.clone().into_iter();
         let bytes = (counters::MAP_INPUT_BYTES.to_owned(), self.bytes());
-        read.filter(|_| self.is_complete()).chain([bytes]).collect()
+        read.filter(|(name, _)| self.is_complete() || TableRemark::from_counter(name).is_some())
+            .chain([bytes])
+            .collect()
     }
 
     pub(crate) fn planned(&self) -> Result<PlannedTable, EngineError> {
@@ -292,6 +299,9 @@ impl InspectedInput {
         let mut found = Inferred::new(fields, rows, &self.files);
         (found.is_complete, found.is_undecided) = (sums.is_some(), all.is_undecided());
         found.counters = sums.unwrap_or_default();
+        found
+            .counters
+            .extend(all.remark().map(|remark| (remark.counter(), 1)));
         found
             .counters
             .insert(counters::MAP_INPUT_RECORDS.to_owned(), rows);

@@ -40,6 +40,9 @@ select id from t where price > all (select score from t where id = 1) order by i
 select id from t where price = (select max(price) from t)
 select id from t a where exists (select 1 from t b where b.day > a.day) order by id
 select a.id from t a join 'clean.csv' b using (price) order by a.day
+select max(price) from t a full join t b using (price)
+select max(price) from t a join t b using (price) where price < 300
+select get_field(max(row(price, id)), 'c1') from t
 select count(*) from t a join t b on a.price < b.price
 select rank() over w, sum(price) over w from t window w as (order by day) order by id
 with l as (select *, lag(price) over (order by day) p from t) select price - p from l order by id
@@ -163,4 +166,11 @@ fn title_is_skipped_and_totals_are_kept_and_both_are_named() {
     );
     files.gives("select sum(qty) n from 't.csv'", "n|3000");
     assert!(remarks(&files).contains("where shop <> 'Total'"));
+}
+
+#[test]
+fn point_that_may_separate_thousands_is_named_beside_decimal_commas() {
+    let files = Files::new(&[("t.csv", "price;qty\n1,5;1.200\n2,5;30\n")]);
+    files.gives("select max(qty) m from 't.csv'", "m|30.000");
+    assert!(remarks(&files).contains("--decimal comma"));
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
-use datafusion::functions::{core, math};
+use datafusion::functions::core;
 use datafusion::logical_expr::{
-    Between, BinaryExpr, Case, Expr, ExprSchemable, Operator, SortExpr, Subquery, lit,
+    Between, BinaryExpr, Case, Expr, Operator, SortExpr, Subquery, lit,
 };
 use vivat_shared::table_remark::{TableRemark, Topic};
 
@@ -31,17 +31,6 @@ const OF_TEXTS: [&str; 5] = [
     "array_agg",
     "string_agg",
     "grouping",
-];
-/// The scalar functions that need values, beside those of mathematics.
-const OF_VALUES: [&str; 8] = [
-    "date_part",
-    "date_trunc",
-    "date_bin",
-    "to_char",
-    "to_local_time",
-    "from_unixtime",
-    "make_date",
-    "make_time",
 ];
 /// Without a pattern, these are casts.
 const PARSING: [&str; 4] = ["to_date", "to_time", "to_timestamp", "to_unixtime"];
@@ -70,6 +59,15 @@ fn text_literal(expression: &Expr) -> Option<&str> {
     expression.as_literal()?.try_as_str()?
 }
 
+/// Returns the key of `row(key, value)`, whose maximum is a way to write `arg_max`.
+fn first_of_row(expression: &mut Expr) -> Option<&mut Expr> {
+    match expression {
+        Expr::Alias(alias) => first_of_row(&mut alias.expr),
+        Expr::ScalarFunction(call) if call.func.name() == "struct" => call.args.first_mut(),
+        _ => None,
+    }
+}
+
 pub(super) fn is_value(data_type: &DataType) -> bool {
     data_type.is_numeric() || data_type.is_temporal()
 }
@@ -80,12 +78,11 @@ impl Scope<'_> {
         let mut passed_on = None;
         match expression {
             Expr::Alias(alias) => self.rewrite(&mut alias.expr)?,
-            Expr::Negative(operand) => self.by_value(operand),
-            Expr::BinaryExpr(BinaryExpr { left, op, right }) => match Usage::from_operator(*op) {
-                Some(usage) => self.compare(vec![left, right], usage),
-                None if op.is_numerical_operators() => self.all_by_value(vec![left, right]),
-                None => {}
-            },
+            Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
+                if let Some(usage) = Usage::from_operator(*op) {
+                    self.compare(vec![left, right], usage);
+                }
+            }
             Expr::Between(Between {
                 expr, low, high, ..
             }) => self.compare(vec![expr, low, high], Usage::Order),
@@ -146,15 +143,7 @@ impl Scope<'_> {
             }
             ("greatest" | "least", all) => self.compare(all.iter_mut().collect(), Usage::Order),
             (_, [text]) if PARSING.contains(&name) => self.as_type(text, &DataType::Date32),
-            (_, all) => {
-                if OF_VALUES.contains(&name)
-                    || math::functions()
-                        .iter()
-                        .any(|function| function.name() == name)
-                {
-                    all.iter_mut().for_each(|argument| self.by_value(argument));
-                }
-            }
+            (_, _) => {}
         }
         None
     }
@@ -176,6 +165,8 @@ impl Scope<'_> {
         for argument in arguments {
             if OF_TEXTS.contains(&name) {
                 self.by_text(argument);
+            } else if let Some(key) = first_of_row(argument) {
+                self.by_value(key);
             } else {
                 self.by_value(argument);
             }
@@ -300,9 +291,8 @@ impl Scope<'_> {
 
     fn has_value(&self, operands: &[&mut Expr]) -> bool {
         operands.iter().any(|operand| {
-            operand
-                .get_type(self.schema)
-                .is_ok_and(|found| is_value(&found))
+            self.field(operand)
+                .is_some_and(|field| is_value(field.data_type()))
         })
     }
 

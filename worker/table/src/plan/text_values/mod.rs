@@ -13,27 +13,24 @@
 
 mod expressions;
 mod function;
+mod markers;
 mod operators;
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, FieldRef};
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, Result, internal_err};
 use datafusion::execution::{FunctionRegistry, SessionState};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawScalarExpr};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Volatility, create_udf};
 use datafusion::sql::parser::Statement;
-use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator, visit_expressions, visit_expressions_mut,
-};
 use parking_lot::Mutex;
 use vivat_shared::table_remark::TableRemark;
 
+use self::markers::{MARKER, VALUE_MARKER, mark};
 use crate::source::{PlannedTable, TextTag};
-
-const MARKER: &str = "vivat:use";
 
 /// What a script has done with tagged columns.
 #[derive(Debug, Clone, Default)]
@@ -76,15 +73,17 @@ impl TextValues {
         };
         mark(tree);
 
-        let never_runs = Arc::new(|_: &[_]| internal_err!("a marker was left in the plan"));
-        let marker = create_udf(
-            MARKER,
-            Vec::new(),
-            DataType::Null,
-            Volatility::Immutable,
-            never_runs,
-        );
-        state.register_udf(Arc::new(marker))?;
+        for name in [MARKER, VALUE_MARKER] {
+            let never_runs = Arc::new(|_: &[_]| internal_err!("a marker was left in the plan"));
+            let marker = create_udf(
+                name,
+                Vec::new(),
+                DataType::Null,
+                Volatility::Immutable,
+                never_runs,
+            );
+            state.register_udf(Arc::new(marker))?;
+        }
         state.register_expr_planner(Arc::new(self.clone()))?;
         // Logical and physical operators do not pass on the same metadata.
         state
@@ -104,11 +103,17 @@ impl ExprPlanner for TextValues {
         mut call: RawScalarExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawScalarExpr>> {
-        let Some(mut marked) = call.args.pop_if(|_| call.func.name() == MARKER) else {
+        let name = call.func.name();
+        let Some(mut marked) = call.args.pop_if(|_| matches!(name, MARKER | VALUE_MARKER)) else {
             return Ok(PlannerResult::Original(call));
         };
         let uses = &mut self.0.lock();
-        Scope { schema, uses }.rewrite(&mut marked)?;
+        let mut scope = Scope { schema, uses };
+        if name == MARKER {
+            scope.rewrite(&mut marked)?;
+        } else {
+            scope.by_value(&mut marked);
+        }
         Ok(PlannerResult::Planned(marked))
     }
 }
@@ -124,7 +129,28 @@ impl Scope<'_> {
         if matches!(expression, Expr::BinaryExpr(_)) {
             return None;
         }
-        TextTag::from_field(&expression.to_field(self.schema).ok()?.1)
+        TextTag::from_field(&*self.field(expression)?)
+    }
+
+    fn field(&self, expression: &Expr) -> Option<FieldRef> {
+        if let Ok((_, field)) = expression.to_field(self.schema) {
+            return Some(field);
+        }
+        // Both sides of a join have the column of `using`. DataFusion later takes the first.
+        let qualified = expression.clone().transform_up(|inner| {
+            let first = inner
+                .try_as_col()
+                .filter(|column| column.relation.is_none())
+                .and_then(|column| {
+                    self.schema
+                        .iter()
+                        .find(|(_, field)| *field.name() == column.name)
+                });
+            Ok(first.map_or(Transformed::no(inner), |first| {
+                Transformed::yes(first.into())
+            }))
+        });
+        Some(qualified.ok()?.data.to_field(self.schema).ok()?.1)
     }
 
     /// Replaces a tagged text by its value, if it has one. Either way the user is told.
@@ -155,64 +181,4 @@ impl Scope<'_> {
             .remarks
             .extend(padded.and_then(|tag| tag.remark()));
     }
-}
-
-/// Wraps the expressions that may need the value of a column in a marker.
-fn mark(tree: &mut ast::Statement) {
-    let _never_breaks = visit_expressions_mut(tree, |expression| {
-        if may_need_values(expression) && names_a_column(expression) {
-            let inner = std::mem::replace(expression, ast::Expr::value(ast::Value::Null));
-            *expression = ast::Expr::Function(ast::Function {
-                name: ast::Ident::new(MARKER).into(),
-                uses_odbc_syntax: false,
-                parameters: ast::FunctionArguments::None,
-                args: ast::FunctionArguments::List(ast::FunctionArgumentList {
-                    duplicate_treatment: None,
-                    args: vec![ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(inner))],
-                    clauses: Vec::new(),
-                }),
-                within_group: Vec::new(),
-                filter: None,
-                null_treatment: None,
-                over: None,
-            });
-        }
-        ControlFlow::<()>::Continue(())
-    });
-}
-
-fn may_need_values(expression: &ast::Expr) -> bool {
-    match expression {
-        ast::Expr::BinaryOp { op, .. } => !matches!(
-            op,
-            BinaryOperator::And | BinaryOperator::Or | BinaryOperator::StringConcat
-        ),
-        ast::Expr::UnaryOp { .. }
-        | ast::Expr::Between { .. }
-        | ast::Expr::InList { .. }
-        | ast::Expr::InSubquery { .. }
-        | ast::Expr::AnyOp { .. }
-        | ast::Expr::AllOp { .. }
-        | ast::Expr::IsDistinctFrom(..)
-        | ast::Expr::IsNotDistinctFrom(..)
-        | ast::Expr::Case { .. }
-        | ast::Expr::Cast { .. }
-        | ast::Expr::AtTimeZone { .. }
-        | ast::Expr::Extract { .. }
-        | ast::Expr::Ceil { .. }
-        | ast::Expr::Floor { .. }
-        | ast::Expr::Function(_) => true,
-        _ => false,
-    }
-}
-
-/// Constants get no marker, because the planner takes only literals in some places.
-fn names_a_column(expression: &ast::Expr) -> bool {
-    visit_expressions(expression, |inner| match inner {
-        ast::Expr::Identifier(_)
-        | ast::Expr::CompoundIdentifier(_)
-        | ast::Expr::Function(ast::Function { over: Some(_), .. }) => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    })
-    .is_break()
 }
