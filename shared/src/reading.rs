@@ -32,6 +32,8 @@ pub enum TableFormat {
     Log,
     /// Parquet.
     Parquet,
+    /// Arrow's IPC format, as a file (Feather 2) or as a stream.
+    Arrow,
 }
 
 /// How the rows of a format are found. Readers go by this, so that a new format of a known layout
@@ -54,6 +56,7 @@ impl TableFormat {
         ("jsonl", Self::JsonLines),
         ("log", Self::Log),
         ("parquet", Self::Parquet),
+        ("arrow", Self::Arrow),
     ];
 
     /// Returns the names of the formats that are not CSV.
@@ -94,6 +97,7 @@ impl TableFormat {
             Self::JsonLines => Layout::JsonLines,
             Self::Log => Layout::Log,
             Self::Parquet => Layout::Typed(b"PAR1"),
+            Self::Arrow => Layout::Typed(b"ARROW1"),
         }
     }
 
@@ -106,6 +110,14 @@ impl TableFormat {
     /// Returns the binary format whose magic bytes begin `front`, and the bytes after them.
     #[must_use]
     pub fn from_magic(front: &[u8]) -> Option<(Self, &[u8])> {
+        // A stream of Arrow has only a marker, and the padded length of its schema.
+        if let Some(rest @ [low, middle, high, 0, ..]) = front.strip_prefix(&[0xFF; 4])
+            && low.is_multiple_of(8)
+            && [*low, *middle, *high] != [0; 3]
+        {
+            return Some((Self::Arrow, rest));
+        }
+
         Self::NAMED.iter().find_map(|(_, it)| match it.layout() {
             Layout::Typed(magic) => Some((*it, front.strip_prefix(magic)?)),
             Layout::Csv | Layout::JsonLines | Layout::Log => None,

@@ -8,6 +8,7 @@
 //!
 //! - `sql/` reads the text: statements, the tables that they name, and errors with their place.
 //! - `source/` turns files into tables, with one module for each format.
+//! - `types/` unites the types of files, and converts values without changing them.
 //! - `plan/` has DataFusion plan a query, or what `group-by`, `join` and `sort` ask.
 //! - `stages/` cuts that plan, and carries batches from one stage to the next.
 //! - `task/` runs a part of a stage, and `sink/` encodes the result.
@@ -22,6 +23,7 @@ mod stages;
 mod task;
 #[cfg(test)]
 mod tests;
+mod types;
 
 pub use program::{ENTRY, install};
 pub use sink::convert::convert;

@@ -3,10 +3,9 @@
 use std::io::{self, BufRead, BufReader};
 
 use encoding_rs::{CoderResult, Decoder, Encoding, UTF_8, UTF_16BE, UTF_16LE};
-use vivat_shared::reading::TableFormat;
 
 use super::layer::{Below, Layer, PeekedReader, Rewrite, unexpected};
-use super::typed::typed_format;
+use super::typed::binary_table;
 use crate::error::InputProblem;
 
 /// How many bytes are decoded at a time.
@@ -65,13 +64,9 @@ pub(super) fn refuse_foreign(front: &[u8]) -> Result<(), InputProblem> {
     let is_tar = |rest: &[u8]| rest.starts_with(b"ustar\0") || rest.starts_with(b"ustar  \0");
     let tar = front.get(TAR_MAGIC_AT..).is_some_and(is_tar);
     let tar = tar.then_some(("a tar archive", ARCHIVE));
-    let parquet = (typed_format(front) == Some(TableFormat::Parquet)).then_some((
-        "a Parquet file",
-        "programs over tables read it with --format parquet",
-    ));
     let found = known.iter().find(|(magic, ..)| front.starts_with(magic));
     let found = found.map(|(_, what, advice)| (*what, *advice));
-    let found = found.or(parquet).or(tar);
+    let found = found.or_else(|| binary_table(front)).or(tar);
     let Some((mut what, mut advice)) = found else {
         return Ok(());
     };

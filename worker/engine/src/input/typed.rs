@@ -17,8 +17,8 @@ use super::rows::header;
 use crate::error::InputProblem;
 use crate::scalar::ValueKind;
 
-/// No format has longer magic bytes.
-const MAGIC_BYTES_MAX: usize = 8;
+/// This many bytes tell every binary format.
+const MAGIC_BYTES_MAX: usize = 16;
 
 /// The functions that decode typed files.
 #[derive(Debug)]
@@ -119,6 +119,35 @@ pub fn typed_format(front: &[u8]) -> Option<TableFormat> {
     next.any(is_binary).then_some(format)
 }
 
+/// Returns what kind of binary table begins with `front`, and advice for one who reads it as text.
+pub(super) fn binary_table(front: &[u8]) -> Option<(&'static str, &'static str)> {
+    const CONVERT: &str = "write it as Parquet first";
+    /// The control characters that separate or colour the fields of a text.
+    const OF_TEXT: &[u8] = b"\t\n\r\x01\x1B\x1E\x1F";
+    /// The first stripe of ORC has another one within this many bytes.
+    const STRIPE_BYTES: usize = 16;
+
+    let is_binary = |byte: &u8| byte.is_ascii_control() && !OF_TEXT.contains(byte);
+    if front.starts_with(b"ORC") && front.iter().take(STRIPE_BYTES).any(is_binary) {
+        return Some(("an ORC file", CONVERT));
+    }
+    if front.starts_with(b"FEA1\0") {
+        return Some(("a file of Feather 1", CONVERT));
+    }
+
+    match typed_format(front)? {
+        TableFormat::Parquet => Some((
+            "a Parquet file",
+            "programs over tables read it with --format parquet",
+        )),
+        TableFormat::Arrow => Some((
+            "an Arrow file",
+            "programs over tables read it with --format arrow",
+        )),
+        TableFormat::Csv | TableFormat::JsonLines | TableFormat::Log => None,
+    }
+}
+
 pub(super) struct Opened {
     below: Below,
     pub(super) file: TypedFile,
@@ -130,10 +159,13 @@ impl Opened {
         let reader = PeekedReader::new(reader, MAGIC_BYTES_MAX)?;
         let Some(((format, _), _)) = TableFormat::from_magic(reader.front()).zip(reader.length())
         else {
-            let advice = "leave out --format parquet, or say what it is, like --format jsonl";
-            return Err(foreign("not a Parquet file", advice));
+            let (what, advice) = binary_table(reader.front()).unwrap_or((
+                "not a Parquet file or an Arrow file",
+                "leave out --format, or say what it is, like --format jsonl",
+            ));
+            return Err(foreign(what, advice));
         };
-        let lacking = || foreign("a Parquet file", "this binary has no decoder for it");
+        let lacking = || foreign("a binary table", "this binary has no decoder for it");
         let open = DECODER.get().ok_or_else(lacking)?.open;
         let below = Below::new(Box::new(reader));
         let file = open(

@@ -153,10 +153,7 @@ impl Script {
                 continue;
             }
             let names = spellings.of_result(&parsed.tree, plan.schema().fields());
-            let layout = Layout {
-                names,
-                trimmed: None,
-            };
+            let layout = Layout::of_query(names, &plan);
             last = Some(Logical {
                 plan,
                 layout,

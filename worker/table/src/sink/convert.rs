@@ -32,7 +32,7 @@ pub fn convert(
     // JSON has no times and no limit of digits, so these stay as they are written.
     let table = OwnTable::new(splits, format == "jsonl")?;
     let trimmed = Some(vec![false; names.len()]);
-    let layout = Layout { names, trimmed };
+    let layout = Layout::new(names, trimmed);
     let mut sink = Sink::new(format, table.schema(), &layout, true, Box::new(out))
         .map_err(|error| unwritten(&error))?;
     let counters =

@@ -1,6 +1,8 @@
 //! Encodes the batches of a result as Parquet, CSV or JSON lines.
 
 pub(crate) mod convert;
+mod layout;
+mod precision;
 pub(crate) mod preview;
 pub(crate) mod texts;
 
@@ -9,17 +11,20 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
 use datafusion::arrow::array::{ArrayRef, LargeStringArray, RecordBatch, RecordBatchOptions};
-use datafusion::arrow::compute::{CastOptions, cast_with_options};
-use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::arrow::json::writer::LineDelimited;
 use datafusion::arrow::{csv, json};
-use datafusion::common::Result;
+use datafusion::common::{DataFusionError, Result};
 use flate2::write::GzEncoder;
 use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::properties::WriterProperties;
 
-use crate::sink::texts::{JsonOfTexts, NUMBERS, TRIMMED, texts, write_rows};
+use crate::sink::texts::{JsonOfQuery, JsonOfTexts, TRIMMED, query_texts, texts, write_rows};
+use crate::types::{conform, strict_cast};
+
+pub(crate) use self::layout::Layout;
 
 /// A row group is in memory until it is complete.
 const ROW_GROUP_BYTES_MAX: usize = 32 << 20;
@@ -49,48 +54,6 @@ impl Write for Pieces {
 }
 
 type Buffered = Box<dyn Write + Send>;
-
-/// How the columns of a result are written.
-#[derive(Debug, Clone)]
-pub(crate) struct Layout {
-    /// These replace the planned names.
-    pub(crate) names: Vec<String>,
-    /// `None` for SQL. A program writes its [`texts`], and says for each column whether its
-    /// decimals have as few places as they need, and not as many as their type.
-    pub(crate) trimmed: Option<Vec<bool>>,
-}
-
-impl Layout {
-    fn field(&self, number: usize, planned: &Field, format: &str) -> Field {
-        let is_trimmed = self.trimmed.as_ref().is_some_and(|all| all[number]);
-        let data_type = match (planned.data_type(), format) {
-            // No format has a type for intervals of months and days.
-            (DataType::Interval(_), _) => DataType::Utf8,
-            (nested, "csv") if nested.is_nested() => DataType::LargeUtf8,
-            // Readers take the form that a text had in memory for its type.
-            (DataType::LargeUtf8 | DataType::Utf8View, "parquet") => DataType::Utf8,
-            (DataType::LargeBinary | DataType::BinaryView, "parquet") => DataType::Binary,
-            // These were only a means to compute exactly.
-            (DataType::Decimal128(_, 0) | DataType::Decimal256(_, 0), "parquet") if is_trimmed => {
-                DataType::Int64
-            }
-            (DataType::Decimal256(..), "parquet") if is_trimmed => DataType::Float64,
-            (other, _) => other.clone(),
-        };
-        let field = Field::new(&self.names[number], data_type, true);
-        let mark = |key: &str| {
-            field
-                .clone()
-                .with_metadata([(key.to_owned(), String::new())])
-        };
-        match format {
-            "parquet" => field,
-            _ if is_trimmed => mark(TRIMMED),
-            _ if planned.metadata().contains_key(NUMBERS) => mark(NUMBERS),
-            _ => field,
-        }
-    }
-}
 
 /// Text, compressed or not.
 enum Text {
@@ -141,12 +104,7 @@ impl Sink {
         out: Buffered,
     ) -> Result<Self> {
         let (format, packing) = format.split_once('.').unwrap_or((format, ""));
-        let fields = planned
-            .fields()
-            .iter()
-            .enumerate()
-            .map(|(number, field)| layout.field(number, field, format));
-        let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+        let schema = Arc::new(layout.schema(planned, format));
         let text = |out| {
             Ok::<_, io::Error>(match packing {
                 "gz" => Text::Gzip(GzEncoder::new(out, flate2::Compression::default())),
@@ -170,7 +128,10 @@ impl Sink {
                 let properties = WriterProperties::builder()
                     .set_compression(Compression::ZSTD(ZstdLevel::default()))
                     .build();
-                let writer = ArrowWriter::try_new(out, schema.clone(), Some(properties))?;
+                let options = ArrowWriterOptions::new()
+                    .with_properties(properties)
+                    .with_parquet_schema(layout::parquet_schema(&schema)?);
+                let writer = ArrowWriter::try_new_with_options(out, schema.clone(), options)?;
                 Encoder::Parquet(Box::new(writer))
             }
         };
@@ -182,17 +143,20 @@ impl Sink {
     }
 
     pub(crate) fn write(&mut self, batch: &RecordBatch) -> Result<()> {
-        let columns = batch.columns().iter().zip(self.schema.fields());
-        let strict = CastOptions {
-            safe: false,
-            ..CastOptions::default()
-        };
-        let columns = columns.map(|(column, field)| match field.data_type() {
-            DataType::LargeUtf8 => Ok(Arc::new(texts(column, false)?) as ArrayRef),
-            written => Ok(cast_with_options(column, written, &strict)?),
-        });
+        let columns = batch
+            .columns()
+            .iter()
+            .zip(self.schema.fields())
+            .map(
+                |(column, field)| match (column.data_type(), field.data_type()) {
+                    // What a program has computed may be rounded.
+                    (DataType::Decimal256(..), written) => strict_cast(column, written),
+                    (_, written) => conform(column, written, field.name()),
+                },
+            )
+            .collect::<Result<_, _>>()
+            .map_err(|misfit| DataFusionError::Execution(misfit.to_string()))?;
         let rows = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-        let columns = columns.collect::<Result<_>>()?;
         let batch = RecordBatch::try_new_with_options(self.schema.clone(), columns, &rows)?;
         match &mut self.encoder {
             Encoder::Parquet(writer) => {
@@ -207,6 +171,8 @@ impl Sink {
                 let mut writer = json::WriterBuilder::new().with_explicit_nulls(true);
                 if self.is_of_program {
                     writer = writer.with_encoder_factory(Arc::new(JsonOfTexts));
+                } else {
+                    writer = writer.with_encoder_factory(Arc::new(JsonOfQuery));
                 }
                 let mut writer = writer.build::<_, LineDelimited>(Vec::new());
                 writer.write(&batch)?;
@@ -227,6 +193,17 @@ impl Sink {
 }
 
 fn as_csv(batch: &RecordBatch) -> Result<Vec<u8>> {
+    let mut columns = Vec::new();
+    for (column, field) in batch.columns().iter().zip(batch.schema_ref().fields()) {
+        let texts = query_texts(column, field)?.map(|texts| Arc::new(texts) as ArrayRef);
+        columns.push((field.name(), texts.unwrap_or_else(|| column.clone())));
+    }
+    let batch = if columns.is_empty() {
+        batch
+    } else {
+        &RecordBatch::try_from_iter(columns)?
+    };
+
     let mut writer = csv::WriterBuilder::new()
         .with_header(false)
         .build(Vec::new());

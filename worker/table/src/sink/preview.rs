@@ -9,6 +9,8 @@ use datafusion::common::Result;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use vivat_engine::typed::Preview;
 
+use super::texts::query_texts;
+
 /// Reads at most `rows_max` rows of a Parquet file.
 pub fn first_rows(file: File, rows_max: usize) -> io::Result<Preview> {
     read(file, rows_max).map_err(io::Error::other)
@@ -30,7 +32,11 @@ fn read(file: File, rows_max: usize) -> Result<Preview> {
     for batch in reader.with_limit(rows_max).build()? {
         let batch = batch?;
         let mut rows = vec![Vec::new(); batch.num_rows()];
-        for column in batch.columns() {
+        for (column, field) in batch.columns().iter().zip(batch.schema_ref().fields()) {
+            let own = query_texts(column, field)?;
+            let column = own
+                .as_ref()
+                .map_or(column.as_ref(), |own| own as &dyn Array);
             let texts = ArrayFormatter::try_new(column, &options)?;
             let nulls = column.logical_nulls();
             for (number, row) in rows.iter_mut().enumerate() {

@@ -17,34 +17,20 @@ use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use serde_json::Number;
 use vivat_engine::written_row;
 
+use crate::types::{UUID_BYTES, infinity, is_uuid};
+
 /// In the metadata of a column: its decimals are written without the zeros at their ends.
 pub(crate) const TRIMMED: &str = "vivat:trimmed";
 /// In the metadata of a column of texts: they are numbers, which keep all their digits in JSON.
 pub(crate) const NUMBERS: &str = "vivat:numbers";
+/// What a cast to a date makes of the timestamp `infinity`.
+const INFINITE_DAYS: i64 = i64::MAX / 86_400_000_000;
 const UTC: &str = "+00:00";
-const UUID_BYTES: i32 = 16;
 
 type Result<T> = std::result::Result<T, ArrowError>;
 
 /// Returns the text of each value. Lists, maps and structs are JSON.
 pub(crate) fn texts(column: &dyn Array, is_trimmed: bool) -> Result<LargeStringArray> {
-    let options = FormatOptions::new().with_display_error(false);
-    let shown = |column: &dyn Array, is_trimmed: bool, end: &str| {
-        let values = ArrayFormatter::try_new(column, &options)?;
-        each(column, |row, text| {
-            if let Err(error) = values.value(row).write(text) {
-                // The calendar ends with the year 262142.
-                let count = cast(&column.slice(row, 1), &DataType::Int64).map_err(|_| error)?;
-                *text = count.as_primitive::<Int64Type>().value(0).to_string();
-                return Ok(());
-            }
-            if is_trimmed {
-                trim(text);
-            }
-            text.push_str(end);
-            Ok(())
-        })
-    };
     let written =
         |done: std::fmt::Result| done.map_err(|error| ArrowError::ExternalError(error.into()));
     match column.data_type() {
@@ -80,6 +66,51 @@ pub(crate) fn texts(column: &dyn Array, is_trimmed: bool) -> Result<LargeStringA
         nested if nested.is_nested() => as_json(column).or_else(|_| shown(column, false, "")),
         other => shown(column, is_trimmed && other.is_decimal(), ""),
     }
+}
+
+/// Returns the texts of a query's column where Arrow's writers would fail or hide the meaning: of
+/// times beyond the calendar, and of UUIDs.
+pub(crate) fn query_texts(column: &dyn Array, field: &Field) -> Result<Option<LargeStringArray>> {
+    if is_uuid(field)
+        && let Some(uuids) = column.as_fixed_size_binary_opt()
+    {
+        let write = |row, text: &mut String| {
+            write_hex(uuids.value(row), true, text);
+            Ok(())
+        };
+        return each(column, write).map(Some);
+    }
+    infinity(column.data_type())
+        .map(|_| shown(column, false, ""))
+        .transpose()
+}
+
+/// Returns Arrow's text of each value, followed by `end`.
+fn shown(column: &dyn Array, is_trimmed: bool, end: &str) -> Result<LargeStringArray> {
+    let options = FormatOptions::new().with_display_error(false);
+    let values = ArrayFormatter::try_new(column, &options)?;
+    each(column, |row, text| {
+        if let Err(error) = values.value(row).write(text) {
+            // The calendar ends with the year 262142.
+            let count = cast(&column.slice(row, 1), &DataType::Int64).map_err(|_| error)?;
+            let count = count.as_primitive::<Int64Type>().value(0);
+            let last = match column.data_type() {
+                DataType::Date32 => Some(INFINITE_DAYS),
+                other => infinity(other),
+            };
+            *text = match last {
+                Some(last) if count >= last => "infinity".to_owned(),
+                Some(last) if count <= -last => "-infinity".to_owned(),
+                Some(_) | None => count.to_string(),
+            };
+            return Ok(());
+        }
+        if is_trimmed {
+            trim(text);
+        }
+        text.push_str(end);
+        Ok(())
+    })
 }
 
 fn each(
@@ -119,12 +150,16 @@ fn of_bytes(column: &dyn Array) -> Result<LargeStringArray> {
             text.push_str(own);
             return Ok(());
         }
-        for (at, byte) in bytes.iter().enumerate() {
-            let has_dash = is_uuid && matches!(at, 4 | 6 | 8 | 10);
-            let _infallible = write!(text, "{}{byte:02x}", if has_dash { "-" } else { "" });
-        }
+        write_hex(bytes, is_uuid, text);
         Ok(())
     })
+}
+
+fn write_hex(bytes: &[u8], is_uuid: bool, text: &mut String) {
+    for (at, byte) in bytes.iter().enumerate() {
+        let has_dash = is_uuid && matches!(at, 4 | 6 | 8 | 10);
+        let _infallible = write!(text, "{}{byte:02x}", if has_dash { "-" } else { "" });
+    }
 }
 
 /// Fails for maps whose keys are not texts.
@@ -162,6 +197,27 @@ impl EncoderFactory for JsonOfTexts {
         let texts = texts(array, is_trimmed)?;
         let encoder = Box::new(JsonTexts { texts, is_number });
         Ok(Some(NullableEncoder::new(encoder, array.logical_nulls())))
+    }
+}
+
+/// Gives JSON the [`query_texts`].
+#[derive(Debug)]
+pub(crate) struct JsonOfQuery;
+
+impl EncoderFactory for JsonOfQuery {
+    fn make_default_encoder<'a>(
+        &self,
+        field: &'a FieldRef,
+        array: &'a dyn Array,
+        _: &'a EncoderOptions,
+    ) -> Result<Option<NullableEncoder<'a>>> {
+        Ok(query_texts(array, field)?.map(|texts| {
+            let encoder = Box::new(JsonTexts {
+                texts,
+                is_number: false,
+            });
+            NullableEncoder::new(encoder, array.logical_nulls())
+        }))
     }
 }
 

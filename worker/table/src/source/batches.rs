@@ -8,7 +8,7 @@ use std::thread;
 
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema};
+use datafusion::arrow::datatypes::{DataType, FieldRef, Schema};
 use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
@@ -20,11 +20,13 @@ use vivat_engine::{
 use vivat_exec::{BatchReader, ReadBatches};
 use vivat_shared::reading::Reading;
 
+use crate::plan::question::Refusal;
 use crate::plan::tuning::{PlanContext, Tuning};
 use crate::source::{
     Access, Extra, InspectedInput, Inspection, PlannedTable, Settings, Table, no_table,
 };
 use crate::task::runtime::{TaskRuntime, failed, joined};
+use crate::types::map_field;
 
 pub(crate) const READER: BatchReader = BatchReader { plan, open };
 
@@ -155,6 +157,7 @@ fn read(
                 access
                     .notes
                     .behind(&error)
+                    .or_else(|| Refusal::behind(&error, None))
                     .unwrap_or_else(|| no_table(&file.file.display, error.to_string()))
             })
     };
@@ -209,12 +212,13 @@ async fn send(
 
 /// Most functions of pyarrow and pandas do not take views.
 fn without_views(field: &FieldRef) -> FieldRef {
-    let plain = match field.data_type() {
-        DataType::Utf8View => DataType::Utf8,
-        DataType::BinaryView => DataType::Binary,
-        DataType::List(item) => DataType::List(without_views(item)),
-        DataType::Struct(fields) => DataType::Struct(fields.iter().map(without_views).collect()),
-        other => other.clone(),
-    };
-    Arc::new(Field::clone(field).with_data_type(plain))
+    Arc::new(map_field(
+        field,
+        "",
+        &mut |_, leaf| match leaf.data_type() {
+            DataType::Utf8View => leaf.with_data_type(DataType::Utf8),
+            DataType::BinaryView => leaf.with_data_type(DataType::Binary),
+            _ => leaf,
+        },
+    ))
 }

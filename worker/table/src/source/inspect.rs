@@ -41,8 +41,6 @@ pub(super) struct Inferred {
     pub(super) is_complete: bool,
     /// Some column has had no value that tells its type.
     pub(super) is_undecided: bool,
-    /// See [`PlannedTable::is_of_spark`].
-    pub(super) is_of_spark: bool,
 }
 
 impl Inferred {
@@ -59,7 +57,6 @@ impl Inferred {
             counters: Counters::new(),
             is_complete: true,
             is_undecided: false,
-            is_of_spark: false,
         }
     }
 }
@@ -221,7 +218,7 @@ impl InspectedInput {
             files: self.planned_files().collect(),
             sizes: sizes.map_err(|error| no_table(&self.name, error.to_string()))?,
             is_complete: self.is_complete(),
-            is_of_spark: self.found.is_of_spark,
+            is_of_spark: false,
         })
     }
 

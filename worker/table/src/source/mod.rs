@@ -1,36 +1,37 @@
 //! Turns the files of an input into a table. Each format has a module that finds the columns and
 //! reads batches. A plan finds out what a table is (`inspect`), and every task scans it (`scan`).
 
+mod arrow;
 pub(crate) mod batches;
 mod column;
 mod csv;
 mod folders;
-mod footer;
 mod inspect;
 mod json;
 mod lines;
 mod notes;
 mod own;
 mod parquet;
-pub(crate) mod parquet_rows;
 mod scan;
 mod settings;
 mod sizes;
 mod tags;
 mod text;
 mod thread;
+mod typed_rows;
 mod values;
 
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::datasource::physical_plan::FileSource;
 use datafusion::datasource::table_schema::TableSchema;
 use serde::{Deserialize, Serialize};
 use vivat_engine::typed::{StoredBytes, TypedFile};
 use vivat_engine::{EngineError, InputOpener, InputProblem, ResultKind, WholeFile};
-use vivat_shared::attempt::{Counters, InputFile};
+use vivat_shared::attempt::{Counters, InputFile, counters};
 use vivat_shared::reading::TableFormat;
 
 use self::sizes::Sizes;
@@ -50,8 +51,6 @@ pub(crate) const FILE: &str = "vivat:file";
 pub(crate) const ROW: &str = "vivat:row";
 /// In the metadata of a text column: some of its values are JSON objects or arrays.
 pub(crate) const HAS_JSON: &str = "vivat:json";
-/// In the metadata of a column: other files of the table spell its name in this way.
-pub(crate) const SAME_AS: &str = "vivat:same-as";
 
 /// What a plan has found out about an input. It travels to every task.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -64,7 +63,7 @@ pub(crate) struct PlannedTable {
     /// Every record was seen, or the files state their types. Otherwise the types come from a
     /// sample, and scans check them.
     pub(crate) is_complete: bool,
-    /// Spark has written a Parquet file of it, whose 96-bit times need microseconds.
+    /// Nothing reads this. It keeps the encoding of release 0.3.0.
     is_of_spark: bool,
 }
 
@@ -146,11 +145,20 @@ pub(crate) fn no_table(display: &str, detail: String) -> EngineError {
 /// The columns of some files, and where each of them can be cut.
 type Inspected = Result<(inspect::Inferred, Vec<Vec<u64>>), EngineError>;
 
+/// Returns what is known of files that state their columns and the number of their rows.
+fn stated(united: Schema, rows: u64, files: &[WholeFile]) -> inspect::Inferred {
+    let columns = united.fields().iter().map(|field| Field::clone(field));
+    let mut found = inspect::Inferred::new(columns.collect(), rows, files);
+    found.schema = Arc::new(united);
+    found.counters = [(counters::MAP_INPUT_RECORDS.to_owned(), rows)].into();
+    found
+}
+
 /// The readers of a binary format.
 struct Decoder {
     inspect: fn(&[WholeFile], Inspection<'_>) -> Inspected,
-    /// Scans it for a query.
-    source: fn(TableSchema, bool) -> Arc<dyn FileSource>,
+    /// Scans it for a query. It also gets the columns as `inspect` has united them.
+    source: fn(TableSchema, SchemaRef) -> Arc<dyn FileSource>,
     /// Opens it for a program that reads rows of text.
     open: fn(StoredBytes) -> io::Result<TypedFile>,
 }
@@ -160,7 +168,12 @@ fn decoder(format: Option<TableFormat>) -> Option<Decoder> {
         TableFormat::Parquet => Some(Decoder {
             inspect: parquet::inspect,
             source: parquet::source,
-            open: parquet_rows::open,
+            open: parquet::open,
+        }),
+        TableFormat::Arrow => Some(Decoder {
+            inspect: arrow::inspect,
+            source: arrow::source,
+            open: arrow::open,
         }),
         TableFormat::Csv | TableFormat::JsonLines | TableFormat::Log => None,
     }

@@ -28,6 +28,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use vivat_engine::{EngineError, FileSplit, InputOpener};
 use vivat_shared::reading::{Layout, TableFormat};
 
+use super::parquet::Adapters;
 use super::{
     Extra, Notes, PlannedTable, ROW, Settings, csv, folders, json, lines, no_table, text, whole,
 };
@@ -42,6 +43,8 @@ pub(crate) struct Table {
     /// The columns that come from the paths, with a row for each file.
     of_paths: RecordBatch,
     schema: TableSchema,
+    /// The columns of the files, with what the plan has noted about them for messages.
+    united: SchemaRef,
     statistics: Statistics,
     tuning: Tuning,
 }
@@ -54,7 +57,7 @@ impl Table {
         access: &Access,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let entry = self.entry(number, 0..self.planned.files[number].file.bytes)?;
-        let scan = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), self.source());
+        let scan = self.scan_builder();
         Ok(Scan(&scan.with_file(entry).build()).for_task(0..1, access, false))
     }
 
@@ -64,7 +67,8 @@ impl Table {
         extra: Extra,
         tuning: Tuning,
     ) -> Result<Self> {
-        let (own, mut statistics) = planned.sizes.open()?;
+        let (united, mut statistics) = planned.sizes.open()?;
+        let own = Arc::new(Schema::new(united.fields().clone()));
         let of_paths = folders::columns(&planned.files, &own, extra)?;
         let row = Field::new(ROW, DataType::Int64, false);
         let schema = match (extra, planned.format) {
@@ -89,6 +93,7 @@ impl Table {
             settings: Arc::new(settings),
             of_paths,
             schema,
+            united,
             statistics,
             tuning,
         })
@@ -180,16 +185,22 @@ impl Table {
         !filter.is_volatile() && !columns.is_empty() && columns.iter().all(is_of_path)
     }
 
+    fn scan_builder(&self) -> FileScanConfigBuilder {
+        // DataFusion wants a store, but the sources never use it. Only Parquet uses the adapters.
+        FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), self.source())
+            .with_expr_adapter(Some(Arc::new(Adapters(self.united.clone()))))
+    }
+
     fn source(&self) -> Arc<dyn FileSource> {
         if let Some(decoder) = super::decoder(self.planned.format) {
-            return (decoder.source)(self.schema.clone(), self.planned.is_of_spark);
+            return (decoder.source)(self.schema.clone(), self.united.clone());
         }
         let read = match self.planned.format.map(TableFormat::layout) {
             Some(Layout::Csv | Layout::Log | Layout::Typed(_)) => csv::read,
             Some(Layout::JsonLines) => json::read,
             None => lines::read,
         };
-        text::source(self.schema.clone(), self.planned.format, read)
+        text::source(self.schema.clone(), self.planned.format, Arc::new(read))
     }
 
     /// Gives each task neighbouring splits of about the same size in all.
@@ -284,8 +295,8 @@ impl TableProvider for Table {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        // DataFusion wants a store, but the sources never use it.
-        let scan = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), self.source())
+        let scan = self
+            .scan_builder()
             .with_file_groups(self.groups(&self.wanted(session, filters)?)?)
             .with_statistics(self.statistics.clone())
             .with_limit(limit)

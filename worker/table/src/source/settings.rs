@@ -106,7 +106,8 @@ impl Settings {
                 ("format", "text") => format = Named::Lines,
                 ("format", "csv") => format = Named::Table(TableFormat::Csv),
                 ("format", other) => {
-                    let unknown = format!("`{other}` is not text, csv, jsonl, log or parquet");
+                    let unknown =
+                        format!("`{other}` is not text, csv, jsonl, log, parquet or arrow");
                     format = Named::Table(TableFormat::named(other).ok_or(unknown)?);
                 }
                 ("encoding", label) if !knows_encoding(label) => {

@@ -34,7 +34,8 @@ pub(super) const NO_UTF_8: &str = "is not UTF-8: name the encoding, like --encod
 
 /// Reads a split of one format, and sends the columns that `Batches` asks for. Returns the counters
 /// of what it passed over.
-pub(super) type Read = fn(&FileSplit, &mut Batches<'_>) -> Result<Counters, EngineError>;
+pub(super) type Read =
+    Arc<dyn Fn(&FileSplit, &mut Batches<'_>) -> Result<Counters, EngineError> + Send + Sync>;
 
 /// Takes the batches of one split.
 pub(super) struct Batches<'b> {

@@ -131,10 +131,7 @@ impl Task<'_> {
     fn write_lines<'l>(&self, lines: impl Iterator<Item = &'l str>) -> Result<u64> {
         let lines = StringArray::from_iter_values(lines.collect::<Vec<_>>());
         let lines = RecordBatch::try_from_iter([("plan", Arc::new(lines) as _)])?;
-        let layout = Layout {
-            names: vec!["plan".to_owned()],
-            trimmed: None,
-        };
+        let layout = Layout::new(vec!["plan".to_owned()], None);
         let out = Box::new(self.out.buffered());
         let mut sink = Sink::new(self.parts_format, &lines.schema(), &layout, true, out)?;
         sink.write(&lines)?;

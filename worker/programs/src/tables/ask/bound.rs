@@ -24,6 +24,8 @@ pub enum Cell<'c> {
     Truth(bool),
     /// A text that is stored as one. It is a value even if it is empty or `NA`.
     Text(&'c [u8]),
+    /// A list or a map as JSON, and the number of its items.
+    List(&'c [u8], i64),
     /// Any other value, as a field of CSV has it.
     Field(&'c [u8]),
 }
@@ -34,7 +36,14 @@ impl<'r> Fields<'r> for &'r [Cell<'r>] {
             Cell::Missing => b"",
             Cell::Truth(true) => b"true",
             Cell::Truth(false) => b"false",
-            Cell::Text(text) | Cell::Field(text) => text,
+            Cell::Text(text) | Cell::List(text, _) | Cell::Field(text) => text,
+        }
+    }
+
+    fn items(self, index: usize) -> Option<i64> {
+        match self[index] {
+            Cell::List(_, items) => Some(items),
+            Cell::Missing | Cell::Truth(_) | Cell::Text(_) | Cell::Field(_) => None,
         }
     }
 
@@ -42,7 +51,7 @@ impl<'r> Fields<'r> for &'r [Cell<'r>] {
         match self[index] {
             Cell::Missing => Value::Missing,
             Cell::Truth(truth) => Value::Truth(truth),
-            Cell::Text(text) => Value::Text(Cow::Borrowed(text)),
+            Cell::Text(text) | Cell::List(text, _) => Value::Text(Cow::Borrowed(text)),
             Cell::Field(text) => Value::Field(text),
         }
     }

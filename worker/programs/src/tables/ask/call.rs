@@ -169,6 +169,11 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
     }
 
     fn of_text(&self, function: Function, all: &'r [Node]) -> Result<Value<'r>> {
+        if let (Function::Length, [Node::Column(column)]) = (function, all)
+            && let Some(items) = self.fields.items(self.places[*column])
+        {
+            return Ok(whole(items));
+        }
         if let (Function::Extract, [Node::Matches(text, pattern)]) = (function, all) {
             let Some(text) = self.value(text)?.into_text() else {
                 return Ok(Value::Missing);

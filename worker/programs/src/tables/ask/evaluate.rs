@@ -26,6 +26,11 @@ pub(crate) trait Fields<'r>: Copy {
     /// Returns a field by its index.
     fn field(self, index: usize) -> &'r [u8];
 
+    /// Returns the number of items in a column, if it is stored as a list.
+    fn items(self, _index: usize) -> Option<i64> {
+        None
+    }
+
     /// Returns the value of a column. The evaluator reads columns only through this, so rows with
     /// types can hand it numbers, truths and stored texts.
     #[inline]
@@ -202,7 +207,12 @@ impl<'r, F: Fields<'r>> Row<'r, F> {
                 Node::Text(literal) => is_as_written(literal, text, self.missing, is_of_equality),
                 _ => false,
             };
-            if is_written(b, one) || is_written(a, other) {
+            // Of two columns that are stored as texts, `1.10` equals only `1.10`.
+            let are_stored = is_of_equality
+                && matches!((a, b), (Node::Column(_), Node::Column(_)))
+                && matches!((left, &right), (Value::Text(_), Value::Text(_)))
+                && is_as_written(one, other, self.missing, true);
+            if are_stored || is_written(b, one) || is_written(a, other) {
                 return Ok(Some(one.cmp(other)));
             }
         }

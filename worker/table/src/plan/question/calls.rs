@@ -49,7 +49,7 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    pub(super) fn of_table(display: &str, detail: String) -> DataFusionError {
+    pub(crate) fn of_table(display: &str, detail: String) -> DataFusionError {
         let (display, row) = (display.to_owned(), None);
         DataFusionError::External(Box::new(Self {
             display,
@@ -209,7 +209,10 @@ impl Batch<'_> {
                     DataType::Boolean => Cell::Truth(column.as_boolean().value(row)),
                     other if other.is_floating() && texts.value(row) == "NaN" => Cell::Missing,
                     other if other.is_primitive() => Cell::Field(texts.value(row).as_bytes()),
-                    _ => of_text(texts.value(row).as_bytes()),
+                    _ => match items(column, row) {
+                        Some(items) => Cell::List(texts.value(row).as_bytes(), items),
+                        None => of_text(texts.value(row).as_bytes()),
+                    },
                 },
             ));
             take(&cells).map_err(|detail| self.refusal(row, detail))?;
@@ -231,6 +234,17 @@ impl Batch<'_> {
             row: place.map(|place| (self.table.clone(), place)),
         }))
     }
+}
+
+/// Returns the number of items in a row, if the column has lists or maps.
+fn items(column: &dyn Array, row: usize) -> Option<i64> {
+    Some(match column.data_type() {
+        DataType::List(_) => column.as_list::<i32>().value_length(row).into(),
+        DataType::LargeList(_) => column.as_list::<i64>().value_length(row),
+        DataType::FixedSizeList(_, size) => (*size).into(),
+        DataType::Map(..) => column.as_map().value_length(row).into(),
+        _ => return None,
+    })
 }
 
 /// Returns the text of a value, as a result in CSV has it.

@@ -52,15 +52,9 @@ impl ProgramQuery {
         }
         let is_ordered = self.is_in_key_order || is_small;
         let (plan, columns) = order::ordered(self, rows, natural, is_ordered)?;
-        let layout = Layout {
-            names: columns.iter().map(|column| column.name.clone()).collect(),
-            trimmed: Some(
-                columns
-                    .iter()
-                    .map(|column| column.is_trimmed(self))
-                    .collect(),
-            ),
-        };
+        let names = columns.iter().map(|column| column.name.clone());
+        let trimmed = columns.iter().map(|column| column.is_trimmed(self));
+        let layout = Layout::new(names.collect(), Some(trimmed.collect()));
         Ok((LogicalPlanBuilder::build(plan)?, layout))
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::datasource::provider_as_source;
-use datafusion::functions::core::expr_fn::{coalesce, get_field};
-use datafusion::logical_expr::{Expr, LogicalPlanBuilder, cast, ident, lit};
+use datafusion::functions::core::expr_fn::get_field;
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, ident, lit};
 use vivat_engine::json_object::column_name;
 use vivat_mapreduce::{CsvHeader, ProgramError};
 use vivat_programs::tables::question::Bound;
@@ -15,7 +15,7 @@ use super::ProgramQuery;
 use super::calls::{self, Calls, Refusal};
 use super::expression::{Translator, Typed};
 use crate::sink::texts::flattened;
-use crate::source::{FILE, HAS_JSON, ROW, SAME_AS, Table};
+use crate::source::{FILE, HAS_JSON, ROW, Table};
 
 /// Where the values of a column come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,26 +96,16 @@ impl Rows {
         } else {
             Origin::Inferred
         };
-        let mut whole: Vec<Column> = Vec::new();
-        for field in table
+        let whole: Vec<Column> = table
             .columns()
             .iter()
             .filter(|field| ![FILE, ROW].contains(&field.name().as_str()))
-        {
-            let value = Typed::new(ident(field.name()), field.data_type().clone());
-            let same = field.metadata().get(SAME_AS);
-            match whole.iter_mut().find(|known| Some(&known.name) == same) {
-                Some(Column { value: first, .. }) => {
-                    let later = cast(value.expr, first.data_type.clone());
-                    first.expr = coalesce(vec![first.expr.clone(), later]);
-                }
-                None => whole.push(Column {
-                    name: field.name().clone(),
-                    value,
-                    origin: origin_of(field, origin),
-                }),
-            }
-        }
+            .map(|field| Column {
+                name: field.name().clone(),
+                value: Typed::new(ident(field.name()), field.data_type().clone()),
+                origin: origin_of(field, origin),
+            })
+            .collect();
         let file = match table.files().count() {
             1 => lit(0_u32),
             _ => ident(FILE),

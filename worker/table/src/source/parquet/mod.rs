@@ -1,19 +1,22 @@
 //! Parquet. DataFusion decodes it and skips columns, row groups and pages. This module gives it the
-//! bytes, and unites the columns of several files by name.
+//! bytes, a corrected footer, and an adapter from each file's columns to the table's.
+
+mod adapter;
+mod footer;
+mod int96;
+mod rows;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use datafusion::arrow::datatypes::{DataType, Field, Schema};
-use datafusion::common::{DataFusionError, Result, Statistics, config, parquet_config};
-use datafusion::datasource::file_format::parquet::transform_schema_to_view;
+use datafusion::arrow::datatypes::{Fields, SchemaRef};
+use datafusion::common::{DataFusionError, Result, Statistics};
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::parquet::metadata::DFParquetMetadata;
 use datafusion::datasource::physical_plan::{FileSource, ParquetFileReaderFactory, ParquetSource};
 use datafusion::datasource::table_schema::TableSchema;
-use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
 use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
@@ -22,12 +25,16 @@ use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use vivat_engine::{EngineError, WholeFile};
-use vivat_shared::attempt::counters;
 
-use super::footer::{is_written_by_spark, schema_of, with_all_rows};
-use super::inspect::{Inferred, Inspection};
+use self::footer::{columns_of, for_decoder, rows_of};
+use self::int96::FarTimes;
+use super::inspect::Inspection;
 use super::scan::Opened;
-use super::{Notes, SAME_AS, no_table, on_thread};
+use super::{Inspected, Notes, no_table, on_thread, stated};
+use crate::types::FileColumns;
+
+pub(super) use self::adapter::Adapters;
+pub(super) use self::rows::open;
 
 /// Most footers fit, so that one request is enough.
 const FOOTER_BYTES: usize = 64 << 10;
@@ -35,35 +42,30 @@ const FOOTER_BYTES: usize = 64 << 10;
 const FOOTERS_MAX: usize = 64;
 
 /// Returns the columns, and for each file where its row groups begin.
-pub(super) fn inspect(
-    files: &[WholeFile],
-    inspection: Inspection<'_>,
-) -> Result<(Inferred, Vec<Vec<u64>>), EngineError> {
-    // Each column has the first file in which it occurs.
-    let mut columns: Vec<(Field, &str)> = Vec::new();
+pub(super) fn inspect(files: &[WholeFile], inspection: Inspection<'_>) -> Inspected {
+    let (mut columns, mut far_times) = (FileColumns::default(), FarTimes::default());
     let (mut footers, mut cuts, mut rows) = (Vec::new(), Vec::new(), 0_u64);
-    let (notes, mut has_spark) = (Arc::<Notes>::default(), false);
+    let notes = Arc::<Notes>::default();
     for file in files {
         if inspection.cancel.is_cancelled() {
             return Err(EngineError::Cancelled);
         }
         let display = file.file.display.as_str();
-        let (footer, schema) = footer(file, &notes, inspection).map_err(|error| {
+        let (footer, own) = footer(file, &notes, inspection).map_err(|error| {
             let error = DataFusionError::from(error);
             notes
                 .behind(&error)
                 .unwrap_or_else(|| no_table(display, error.to_string()))
         })?;
-        for field in schema.fields() {
-            unite(&mut columns, field, (display, &schema))?;
-        }
-        has_spark |= is_written_by_spark(&footer);
-        rows = rows.saturating_add(footer.file_metadata().num_rows().try_into().unwrap_or(0));
+        far_times.add(file, &footer, &own, inspection.cancel)?;
+        columns.add(own, display);
+        rows = rows.saturating_add(rows_of(&footer).try_into().unwrap_or(0));
         cuts.push(cuts_of(&footer, file.file.bytes));
         footers.extend((files.len() <= FOOTERS_MAX).then_some(footer));
     }
-    let columns: Vec<Field> = columns.into_iter().map(|(field, _)| field).collect();
-    let schema = Arc::new(transform_schema_to_view(&Schema::new(columns)));
+
+    let mut found = stated(far_times.apply(columns.unite()?), rows, files);
+    let schema = found.schema.clone();
     let each = footers
         .iter()
         .map(|footer| DFParquetMetadata::statistics_from_parquet_metadata(footer, &schema))
@@ -72,11 +74,7 @@ pub(super) fn inspect(
     let merged = each
         .filter(|each| !each.is_empty())
         .and_then(|each| Statistics::try_merge_iter(&each, &schema).ok());
-    let columns = schema.fields().iter().map(|field| Field::clone(field));
-    let mut found = Inferred::new(columns.collect(), rows, files);
     found.statistics = merged.unwrap_or(found.statistics);
-    found.is_of_spark = has_spark;
-    found.counters = [(counters::MAP_INPUT_RECORDS.to_owned(), rows)].into();
     Ok((found, cuts))
 }
 
@@ -102,57 +100,19 @@ fn footer(
     file: &WholeFile,
     notes: &Arc<Notes>,
     inspection: Inspection<'_>,
-) -> Result<(Arc<ParquetMetaData>, Schema), ParquetError> {
+) -> Result<(ParquetMetaData, Fields), ParquetError> {
     let mut reader = Reader {
         file: file.clone(),
         notes: notes.clone(),
     };
-    let footer = inspection.runtime.block_on(reader.get_metadata(None))?;
-    let schema = schema_of(&footer)?;
-    Ok((footer, schema))
+    let footer = inspection.runtime.block_on(reader.stored_footer(None))?;
+    let columns = columns_of(&footer)?;
+    Ok((footer, columns))
 }
 
-/// Adds a column of a file to those of its table.
-fn unite<'f>(
-    columns: &mut Vec<(Field, &'f str)>,
-    field: &Field,
-    (display, of_file): (&'f str, &Schema),
-) -> Result<(), EngineError> {
-    let (name, found) = (field.name(), field.data_type());
-    let Some((known, first)) = columns.iter_mut().find(|column| column.0.name() == name) else {
-        let mut others = columns
-            .iter()
-            .map(|column| column.0.name())
-            .filter(|other| of_file.index_of(other).is_err());
-        let same = others.find(|other| other.to_lowercase() == name.to_lowercase());
-        let mut metadata = field.metadata().clone();
-        metadata.extend(same.map(|other| (SAME_AS.to_owned(), other.clone())));
-        let field = Field::new(name, found.clone(), true).with_metadata(metadata);
-        columns.push((field, display));
-        return Ok(());
-    };
-    let before = known.data_type().clone();
-    let mut merged = known.clone();
-    let united = if before == *found || merged.try_merge(field).is_ok() {
-        Some(merged.data_type().clone())
-    } else if before.is_numeric() != found.is_numeric() {
-        // Comparing them would fail, or would compare numbers as texts.
-        None
-    } else if before.is_floating() || found.is_floating() {
-        Some(DataType::Float64)
-    } else {
-        comparison_coercion(&before, found)
-    };
-    let differs = || format!("column `{name}` is {found}, but in {first} it is {before}");
-    known.set_data_type(united.ok_or_else(|| no_table(display, differs()))?);
-    Ok(())
-}
-
-/// Returns the scan of a table.
-pub(super) fn source(schema: TableSchema, is_of_spark: bool) -> Arc<dyn FileSource> {
-    let mut options = config::TableParquetOptions::default();
-    options.global.coerce_int96 = is_of_spark.then_some(parquet_config::DFTimeUnit::Microsecond);
-    let source = ParquetSource::new(schema).with_table_parquet_options(options);
+/// Returns the scan of a table. It needs [`Adapters`].
+pub(super) fn source(schema: TableSchema, _: SchemaRef) -> Arc<dyn FileSource> {
+    let source = ParquetSource::new(schema);
     Arc::new(source.with_parquet_file_reader_factory(Arc::new(Readers)))
 }
 
@@ -176,6 +136,21 @@ impl ParquetFileReaderFactory for Readers {
 struct Reader {
     file: WholeFile,
     notes: Arc<Notes>,
+}
+
+impl Reader {
+    async fn stored_footer(
+        &mut self,
+        options: Option<&ArrowReaderOptions>,
+    ) -> Result<ParquetMetaData, ParquetError> {
+        self.notes.decoding(&self.file.file.display);
+        let bytes = self.file.file.bytes;
+        ParquetMetaDataReader::new()
+            .with_arrow_reader_options(options)
+            .with_prefetch_hint(Some(FOOTER_BYTES))
+            .load_and_finish(self, bytes)
+            .await
+    }
 }
 
 impl AsyncFileReader for Reader {
@@ -207,12 +182,8 @@ impl AsyncFileReader for Reader {
         options: Option<&'a ArrowReaderOptions>,
     ) -> BoxFuture<'a, Result<Arc<ParquetMetaData>, ParquetError>> {
         let read = async move {
-            self.notes.decoding(&self.file.file.display);
-            let reader = ParquetMetaDataReader::new()
-                .with_arrow_reader_options(options)
-                .with_prefetch_hint(Some(FOOTER_BYTES));
-            let bytes = self.file.file.bytes;
-            Ok(with_all_rows(reader.load_and_finish(self, bytes).await?))
+            let stored = self.stored_footer(options).await?;
+            for_decoder(stored, &self.file.file.display)
         };
         read.boxed()
     }

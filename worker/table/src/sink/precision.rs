@@ -1,0 +1,159 @@
+//! Finds the columns of a result whose times have no nanoseconds.
+//!
+//! SQL's `timestamp` counts nanoseconds, which Spark and others refuse in Parquet. All parts of a
+//! result need one type, so the plan decides and not the values. In doubt the nanoseconds stay.
+
+use datafusion::arrow::compute::kernels::cast_utils::{
+    string_to_time_nanoseconds, string_to_timestamp_nanos,
+};
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::common::{Column, ScalarValue};
+use datafusion::logical_expr::{
+    Cast, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, TryCast,
+};
+
+use crate::types::contains;
+
+/// The functions that never return nanoseconds.
+const COARSE: &[&str] = &[
+    "current_date",
+    "date_trunc",
+    "from_unixtime",
+    "make_date",
+    "to_date",
+    "to_timestamp_micros",
+    "to_timestamp_millis",
+    "to_timestamp_seconds",
+];
+/// The functions that only choose among their arguments, or convert them without a finer fraction.
+const KEEPING: &[&str] = &[
+    "any_value",
+    "array_agg",
+    "coalesce",
+    "date_bin",
+    "first_value",
+    "greatest",
+    "lag",
+    "last_value",
+    "lead",
+    "least",
+    "make_array",
+    "max",
+    "min",
+    "nth_value",
+    "nullif",
+    "nvl",
+    "to_local_time",
+    "to_timestamp",
+];
+
+/// Returns true if the plan shows that the times in a column are whole microseconds.
+pub(super) fn fits_microseconds(plan: &LogicalPlan, column: usize) -> bool {
+    contains(
+        plan.schema().field(column).data_type(),
+        DataType::is_temporal,
+    ) && column_fits(plan, column)
+}
+
+fn column_fits(plan: &LogicalPlan, column: usize) -> bool {
+    let (table, field) = plan.schema().qualified_field(column);
+    match plan {
+        LogicalPlan::TableScan(_) => type_fits(field.data_type()),
+        LogicalPlan::Projection(projection) => fits(&projection.expr[column], &projection.input),
+        LogicalPlan::Aggregate(aggregate)
+            if !matches!(aggregate.group_expr[..], [Expr::GroupingSet(_)]) =>
+        {
+            let mut all = aggregate.group_expr.iter().chain(&aggregate.aggr_expr);
+            all.nth(column)
+                .is_some_and(|expr| fits(expr, &aggregate.input))
+        }
+        LogicalPlan::Window(window) => {
+            match column.checked_sub(window.input.schema().fields().len()) {
+                Some(added) => fits(&window.window_expr[added], &window.input),
+                None => column_fits(&window.input, column),
+            }
+        }
+        LogicalPlan::Values(values) => values.values.iter().all(|row| {
+            row.get(column)
+                .is_some_and(|value| fits(value, &LogicalPlan::default()))
+        }),
+        LogicalPlan::Join(_) => {
+            let column = Expr::Column(Column::new(table.cloned(), field.name()));
+            plan.inputs().iter().any(|side| fits(&column, side))
+        }
+        LogicalPlan::Filter(_)
+        | LogicalPlan::Sort(_)
+        | LogicalPlan::Limit(_)
+        | LogicalPlan::SubqueryAlias(_)
+        | LogicalPlan::Distinct(Distinct::All(_))
+        | LogicalPlan::Union(_) => plan.inputs().iter().all(|input| column_fits(input, column)),
+        _ => false,
+    }
+}
+
+fn type_fits(data_type: &DataType) -> bool {
+    match data_type {
+        DataType::Date32 | DataType::Date64 | DataType::Time32(_) => true,
+        DataType::Timestamp(unit, _) | DataType::Time64(unit) => *unit != TimeUnit::Nanosecond,
+        _ => false,
+    }
+}
+
+/// The plan's types are not coerced yet: a union or a `case` has the type of its first branch. So
+/// only the types of tables, casts and literals are trusted.
+fn fits(expr: &Expr, input: &LogicalPlan) -> bool {
+    let keeps = |name: &str, arguments: &[Expr]| {
+        // `to_timestamp` takes an integer for seconds, and the others for a place.
+        let takes_integers = ["to_timestamp", "lag", "lead", "nth_value"].contains(&name);
+        let is_integer = |argument: &Expr| {
+            argument
+                .get_type(input.schema())
+                .is_ok_and(|own| own.is_integer())
+        };
+        KEEPING.contains(&name)
+            && arguments
+                .iter()
+                .all(|argument| (takes_integers && is_integer(argument)) || fits(argument, input))
+    };
+
+    match expr {
+        Expr::Alias(alias) => fits(&alias.expr, input),
+        Expr::Column(column) => input
+            .schema()
+            .maybe_index_of_column(column)
+            .is_some_and(|index| column_fits(input, index)),
+        Expr::Literal(value, _) => literal_fits(value),
+        Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => {
+            type_fits(field.data_type()) || (field.data_type().is_temporal() && fits(expr, input))
+        }
+        Expr::BinaryExpr(sum) if matches!(sum.op, Operator::Plus | Operator::Minus) => {
+            fits(&sum.left, input) && fits(&sum.right, input)
+        }
+        Expr::Case(case) => {
+            let results = case.when_then_expr.iter().map(|(_, result)| result);
+            results
+                .chain(&case.else_expr)
+                .all(|result| fits(result, input))
+        }
+        Expr::ScalarFunction(call) => {
+            COARSE.contains(&call.name()) || keeps(call.name(), &call.args)
+        }
+        Expr::AggregateFunction(call) => keeps(call.func.name(), &call.params.args),
+        Expr::WindowFunction(call) => keeps(call.fun.name(), &call.params.args),
+        _ => false,
+    }
+}
+
+fn literal_fits(value: &ScalarValue) -> bool {
+    let nanoseconds = match value {
+        _ if value.is_null() || type_fits(&value.data_type()) => return true,
+        ScalarValue::IntervalMonthDayNano(Some(interval)) => Some(interval.nanoseconds),
+        ScalarValue::TimestampNanosecond(count, _) | ScalarValue::Time64Nanosecond(count) => *count,
+        other => other.try_as_str().flatten().and_then(|text| {
+            string_to_timestamp_nanos(text)
+                .or_else(|_| string_to_time_nanoseconds(text))
+                .ok()
+        }),
+    };
+    nanoseconds.is_some_and(|nanoseconds| nanoseconds % 1_000 == 0)
+}
