@@ -129,6 +129,17 @@ fn programs_and_queries_say_how_they_read_a_saved_report() {
         assert!(message.contains("--skip-lines 2"), "{message}");
         assert!(message.contains("where shop <> 'Total'"), "{message}");
     }
+    let alone = vivat(
+        &cluster.path(""),
+        None,
+        &[&program[..], &["--sequential"]].concat(),
+    );
+    assert_eq!(
+        alone.stdout,
+        b"year,count\n2025,3\n",
+        "{}",
+        describe(&alone)
+    );
 
     fs::write(cluster.path("ids"), "id\n9\n10\n").expect("the test owns it");
     cluster.run(&["data", "put", "ids", "ids", "--format=csv"]);

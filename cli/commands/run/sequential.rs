@@ -10,9 +10,10 @@ use vivat_client::host;
 use vivat_files::output::{Layout, NewResult, Output, Owner, Part, PartWriter};
 use vivat_mapreduce::SideFiles;
 use vivat_programs::OracleInput;
+use vivat_programs::tables::folders;
 use vivat_shared::attempt::InputFile;
 use vivat_shared::ids::{ClusterId, JobId};
-use vivat_shared::job::{StepInput, StepSpec};
+use vivat_shared::job::{InputFormat, StepInput, StepSpec};
 use vivat_shared::task_settings::is_map_only;
 use vivat_view::failure::Failure;
 
@@ -164,7 +165,21 @@ fn inputs(draft: &Draft, copies: &Path) -> Result<Vec<OracleInput>, Failure> {
         vivat_files::source::readable(expand(&draft.inputs)?, draft.format, &reading, copies);
     let files = files?;
     let input = |(path, display)| OracleInput { path, display };
-    Ok(files.into_iter().map(input).collect())
+    let mut inputs: Vec<_> = files.into_iter().map(input).collect();
+
+    let takes_folders = draft
+        .steps
+        .iter()
+        .find(|step| is_whole(step))
+        .is_some_and(|step| folders::PROGRAMS.contains(&step.program.as_str()));
+    let is_named = matches!((&inputs[..], &draft.inputs[..]), ([file], [typed]) if file.display == typed.display);
+    if takes_folders && draft.format == InputFormat::Csv && !is_named {
+        for (number, input) in inputs.iter_mut().enumerate() {
+            folders::add_columns(input, copies.join(format!("with-folders-{number}")))
+                .map_err(|error| ended(&error))?;
+        }
+    }
+    Ok(inputs)
 }
 
 /// Returns the files that a plan of the job would list.

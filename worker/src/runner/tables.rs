@@ -297,7 +297,7 @@ fn has_folder_columns(grant: &Grant, files: &[PlannedFile]) -> bool {
     let is_named = matches!((files, &grant.spec.inputs[..]), ([planned], [input]) if planned.file.display == input.display);
     let is_in_folder =
         |planned: &PlannedFile| folders::names(&planned.file.display).next().is_some();
-    matches!(program, Some("group-by" | "join" | "sort"))
+    program.is_some_and(|name| vivat_programs::tables::folders::PROGRAMS.contains(&name))
         && !is_named
         && files.iter().any(is_in_folder)
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod ask;
 pub(crate) mod column_codes;
+pub mod folders;
 pub(crate) mod group_by;
 pub(crate) mod join;
 pub(crate) mod oracle;

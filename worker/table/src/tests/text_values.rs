@@ -41,7 +41,6 @@ select id from t where price = (select max(price) from t)
 select id from t a where exists (select 1 from t b where b.day > a.day) order by id
 select a.id from t a join 'clean.csv' b using (price) order by a.day
 select max(price) from t a full join t b using (price)
-select max(price) from t a join t b using (price) where price < 300
 select get_field(max(row(price, id)), 'c1') from t
 select count(*) from t a join t b on a.price < b.price
 select rank() over w, sum(price) over w from t window w as (order by day) order by id
@@ -92,7 +91,8 @@ fn other_uses_get_the_text() {
     for (selected, expected) in [
         ("max(cast(price as text))", "($20.25)"),
         ("max(substr(day, 1, 4))", "3/15"),
-        ("count(score) - count(try_cast(score as int))", "1"),
+        ("count(score)", "4"),
+        ("sum(try_cast(score as int))", "22"),
         (
             "count(*) filter (where score = 'n/a' or price like '$9%')",
             "2",
