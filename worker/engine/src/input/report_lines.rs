@@ -81,10 +81,10 @@ fn cells(line: &[u8], delimiter: u8) -> impl Iterator<Item = &str> {
         *byte == delimiter && !is_quoted
     })
     .map(|cell| {
-        str::from_utf8(cell)
-            .unwrap_or("\u{FFFD}")
-            .trim()
-            .trim_matches('"')
+        let cell = str::from_utf8(cell).unwrap_or("\u{FFFD}").trim();
+        cell.strip_prefix('"')
+            .and_then(|rest| rest.strip_suffix('"'))
+            .unwrap_or(cell)
     })
 }
 
@@ -174,13 +174,24 @@ fn is_below_title(rows: &[Vec<&str>], at: usize) -> bool {
         !means_missing(name) && values.peek().is_some() && values.all(|cell| is_value(cell))
     };
     let fitting = below.iter().filter(|row| row.len() == header.len()).count();
+    // Without values below, the first line might be a header that lacks names, as `name,` does.
+    let is_heading = is_set_off
+        && filled(&above[0]) == 1
+        && (above[0].len() == 1 || above[0][0].contains(' ') && header.len() > 2)
+        && filled(header) == header.len()
+        && header
+            .iter()
+            .all(|name| name.starts_with(char::is_alphabetic))
+        && below
+            .iter()
+            .all(|row| row.iter().zip(header).all(|(cell, name)| cell != name));
     // `,price` is a header whose first column has no name.
     let is_unnamed_index = at == 1 && matches!(above[0][..], ["", _]);
 
     are_names
         && !is_unnamed_index
         && fitting * 2 > below.len()
-        && (is_set_off && filled(&above[0]) == 1 || header.iter().enumerate().any(is_above_values))
+        && (is_heading || header.iter().enumerate().any(is_above_values))
 }
 
 #[cfg(test)]
@@ -201,6 +212,7 @@ mod tests {
             ("shop,qty\na,many\nb,2\n", None),
             (",qty\na,many\nb,2\n", None),
             ("shop,,\na,n/a,-\nb,2,3\n", None),
+            ("name,\n\nAnn,Oslo\n\nBob,Rome\n", None),
             ("tags\na;b\nc;d\n", None),
             ("a,b\n1,2\nx,y,z\n3,4\n", None),
             ("\n\nshop,qty\na,1\n", None),

@@ -32,7 +32,7 @@ select sum(price), avg(score), count(score), min(day), median(price) from t
 select -price, price * score, round(price), floor(price), abs(price) from t order by id
 select extract(year from day), date_trunc('month', day), day + interval '1 day' from t order by id
 select cast(price as double), cast(day as timestamp), coalesce(score, 0) from t order by id
-select id from t where price between 0 and '250.001' and day > '2023-01-01'
+select id from t where price between 0 and '250.0001' and day > '2023-01-01'
 select id from t where score in (3, 9) or day = date '2024-12-02' order by id
 select id from t where score is not null order by score desc
 select id from t where id in (select score from t)
