@@ -172,7 +172,11 @@ fn inputs(draft: &Draft, copies: &Path) -> Result<Vec<OracleInput>, Failure> {
         .iter()
         .find(|step| is_whole(step))
         .is_some_and(|step| folders::PROGRAMS.contains(&step.program.as_str()));
-    let is_named = matches!((&inputs[..], &draft.inputs[..]), ([file], [typed]) if file.display == typed.display);
+    let is_named = inputs.len() == 1
+        && draft
+            .inputs
+            .iter()
+            .any(|typed| typed.display == inputs[0].display);
     if takes_folders && draft.format == InputFormat::Csv && !is_named {
         for (number, input) in inputs.iter_mut().enumerate() {
             folders::add_columns(input, copies.join(format!("with-folders-{number}")))

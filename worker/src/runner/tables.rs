@@ -294,7 +294,8 @@ fn has_folder_columns(grant: &Grant, files: &[PlannedFile]) -> bool {
         .skip(grant.attempt.task.round.step.into())
         .map(|step| step.program.as_str())
         .find(|name| hidden.iter().all(|entry| entry.name != *name));
-    let is_named = matches!((files, &grant.spec.inputs[..]), ([planned], [input]) if planned.file.display == input.display);
+    let mut typed = grant.spec.inputs.iter();
+    let is_named = files.len() == 1 && typed.any(|input| input.display == files[0].file.display);
     let is_in_folder =
         |planned: &PlannedFile| folders::names(&planned.file.display).next().is_some();
     program.is_some_and(|name| vivat_programs::tables::folders::PROGRAMS.contains(&name))

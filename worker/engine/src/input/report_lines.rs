@@ -181,7 +181,7 @@ fn is_below_title(rows: &[Vec<&str>], at: usize) -> bool {
         && filled(header) == header.len()
         && header
             .iter()
-            .all(|name| name.starts_with(char::is_alphabetic))
+            .all(|name| name.len() > 1 && name.starts_with(char::is_alphabetic))
         && below
             .iter()
             .all(|row| row.iter().zip(header).all(|(cell, name)| cell != name));

@@ -1,7 +1,7 @@
 //! Says in the metadata of a text column what its texts stand for, and converts them.
 //!
 //! DataFusion carries metadata through subqueries, views and joins. A union keeps the entries on
-//! which its parts agree. So each fact has its own key, and a tag makes do with those that are left.
+//! which its parts agree. So each fact has its own key, and a tag makes do with those left.
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Metadata};
@@ -126,7 +126,7 @@ impl TextTag {
         TableRemark::from_counter(self.get(MISSING)?)
     }
 
-    /// Returns the tag of a choice between the texts of both, as in `coalesce`. Such a choice is how
+    /// Returns the tag of a choice between the texts of both, as in `coalesce`. That is how
     /// a query deals with words like `n/a` itself, so they are forgotten.
     pub(crate) fn or(self, other: &Self) -> Self {
         let mut metadata = self.0.metadata().clone();
@@ -150,6 +150,10 @@ pub(crate) struct Conversion {
 }
 
 impl Conversion {
+    pub(crate) fn has_decimal_comma(&self) -> bool {
+        self.notation == Notation::DecimalComma
+    }
+
     /// Returns true if its values can be compared with, or cast to, this type.
     pub(crate) fn goes_with(&self, other: &DataType) -> bool {
         if self.notation.is_of_numbers() {
@@ -159,7 +163,7 @@ impl Conversion {
         }
     }
 
-    /// Converts texts. A union may have added some of another kind; with `is_lenient` they are null.
+    /// Converts texts. A union may add some of another kind; with `is_lenient` they are null.
     pub(crate) fn apply<'t>(
         &self,
         texts: impl IntoIterator<Item = Option<&'t str>>,

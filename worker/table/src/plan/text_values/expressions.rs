@@ -68,7 +68,7 @@ fn first_of_row(expression: &mut Expr) -> Option<&mut Expr> {
     }
 }
 
-pub(super) fn is_value(data_type: &DataType) -> bool {
+fn is_value(data_type: &DataType) -> bool {
     data_type.is_numeric() || data_type.is_temporal()
 }
 
@@ -284,7 +284,7 @@ impl Scope<'_> {
         let mut column = Expr::ScalarSubquery(rows.clone());
         self.compare(vec![operand, &mut column], usage);
         if !matches!(column, Expr::ScalarSubquery(_)) {
-            rows.subquery = with_values(Arc::clone(&rows.subquery), &[true], self.uses)?;
+            rows.subquery = with_values(Arc::clone(&rows.subquery), self.uses)?;
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast::{
 
 /// Marks an expression whose operands decide together.
 pub(super) const MARKER: &str = "vivat:use";
-/// Marks an operand that is needed by value. Other planners look at its type before [`MARKER`] does.
+/// Marks an operand that is needed by value. Other planners see its type before [`MARKER`] does.
 pub(super) const VALUE_MARKER: &str = "vivat:value";
 
 /// Wraps the expressions that may need the value of a column in a marker.

@@ -6,7 +6,7 @@
 //!     Filter: price like '$%'                    Filter: price like '$%'
 //! ```
 //!
-//! This cannot be a rule of the analyzer, because DataFusion refuses `price * 2` while it builds the
+//! This cannot be an analyzer rule, because DataFusion refuses `price * 2` while it builds the
 //! plan. So expressions are wrapped in a marker function first. When the planner comes to a marker,
 //! it hands over the expression with its schema (`expressions`). What changes no type is rewritten
 //! in the finished plan (`operators`). A query over tables without a [`TextTag`] is left alone.

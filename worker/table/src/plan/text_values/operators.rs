@@ -2,22 +2,24 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::functions::string::expr_fn::replace;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Projection, SortExpr};
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Projection, SortExpr, cast, lit};
 
-use super::expressions::{Usage, is_value};
+use super::expressions::Usage;
 use super::{Scope, TextUses};
-use crate::source::has_tags;
+use crate::source::TextTag;
 
 pub(super) fn rewrite(plan: LogicalPlan, uses: &mut TextUses) -> Result<LogicalPlan> {
     let plan = plan.transform_up_with_subqueries(|plan| keys(plan, uses).map(Transformed::yes))?;
     // Only now is it known which columns are used by value.
     Ok(plan
         .data
-        .transform_up_with_subqueries(|plan| null_tests(plan, uses))?
+        .transform_up_with_subqueries(|plan| null_tests(one_notation(plan, uses)?, uses))?
         .data)
 }
 
@@ -50,17 +52,6 @@ fn keys(mut plan: LogicalPlan, uses: &mut TextUses) -> Result<LogicalPlan> {
                 scope.compare(vec![left, right], Usage::Equality);
             }
         }
-        LogicalPlan::Union(union) => {
-            let wanted: Vec<_> = union
-                .schema
-                .fields()
-                .iter()
-                .map(|field| is_value(field.data_type()))
-                .collect();
-            for input in &mut union.inputs {
-                *input = with_values(Arc::clone(input), &wanted, scope.uses)?;
-            }
-        }
         _ => {}
     }
     Ok(plan)
@@ -78,32 +69,65 @@ impl Scope<'_> {
     }
 }
 
-/// Returns the plan with the values of the wanted columns.
-pub(super) fn with_values(
-    plan: Arc<LogicalPlan>,
-    wanted: &[bool],
-    uses: &mut TextUses,
-) -> Result<Arc<LogicalPlan>> {
+/// Returns the plan with the values of its columns.
+pub(super) fn with_values(plan: Arc<LogicalPlan>, uses: &mut TextUses) -> Result<Arc<LogicalPlan>> {
     let schema = plan.schema();
-    if !has_tags(schema.fields()) {
-        return Ok(plan);
-    }
     let mut scope = Scope { schema, uses };
     let columns = schema
         .iter()
-        .zip(wanted)
-        .map(|((table, field), is_wanted)| {
+        .map(|(table, field)| {
             let mut column = Expr::from((table, field));
-            if *is_wanted && scope.convert(&mut column, false) {
-                column.alias_qualified(table.cloned(), field.name())
-            } else {
-                column
-            }
+            scope.by_value(&mut column);
+            column.alias_qualified(table.cloned(), field.name())
         })
         .collect();
     Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(
         columns, plan,
     )?)))
+}
+
+/// A union makes texts of the numbers beside texts. If these are then read with a decimal comma,
+/// the numbers must be written with one.
+fn one_notation(mut plan: LogicalPlan, uses: &TextUses) -> Result<LogicalPlan> {
+    let LogicalPlan::Union(union) = &mut plan else {
+        return Ok(plan);
+    };
+    let needs_comma = |tag: TextTag| {
+        tag.conversion()
+            .is_some_and(|conversion| conversion.has_decimal_comma())
+            && tag
+                .remark()
+                .is_some_and(|remark| uses.remarks.contains(&remark))
+    };
+    let commas: Vec<_> = union
+        .schema
+        .fields()
+        .iter()
+        .map(|field| TextTag::from_field(field).is_some_and(needs_comma))
+        .collect();
+    if !commas.contains(&true) {
+        return Ok(plan);
+    }
+
+    for input in &mut union.inputs {
+        let columns = input
+            .schema()
+            .iter()
+            .zip(&commas)
+            .map(|((table, field), has_comma)| {
+                let column = Expr::from((table, field));
+                if *has_comma && field.data_type().is_numeric() {
+                    replace(cast(column, DataType::Utf8), lit("."), lit(","))
+                        .alias_qualified(table.cloned(), field.name())
+                } else {
+                    column
+                }
+            })
+            .collect();
+        let projection = Projection::try_new(columns, Arc::clone(input))?;
+        *input = Arc::new(LogicalPlan::Projection(projection));
+    }
+    Ok(plan)
 }
 
 /// Lets `count` and `is null` take `n/a` for null, if the query uses that column by value.
