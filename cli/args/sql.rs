@@ -10,7 +10,7 @@ use super::job::ResultFormat;
 use super::settings::{JobArgs, Param};
 
 /// `vivat sql`
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 #[command(
     long_about = "Answer a query in SQL.\n\nAn input in single quotes is a table. A terminal gets \
         an aligned table, a pipe gets CSV. Without a query, a terminal gets a prompt.",

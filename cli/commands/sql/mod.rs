@@ -6,9 +6,10 @@ mod tables;
 
 use std::io::{self, IsTerminal};
 
+use clap::ValueEnum;
 use vivat_shared::query::{PARTITIONS, PARTS_FORMAT, QUERY, TABLES};
 use vivat_shared::stage::PART_SUFFIX;
-use vivat_table::{Action, Catalog, ENTRY, Query, SqlError};
+use vivat_table::{Action, Catalog, CopyTarget, ENTRY, Query, SqlError};
 use vivat_view::failure::Failure;
 use vivat_view::hints::check_success;
 
@@ -89,7 +90,10 @@ impl Session<'_> {
         let actions = statements.into_iter().map(|it| self.catalog.take(it, text));
         for action in actions.collect::<Result<Vec<_>, _>>().map_err(refused)? {
             match action {
-                Action::Run(query) => self.answer(query).await?,
+                Action::Run(query) => self.answer(query, self.args).await?,
+                Action::Copy(query, target) => {
+                    self.answer(query, &with_target(self.args, target)?).await?
+                }
                 Action::List(tables) => show::tables(self.app, &tables)?,
                 Action::Done => {}
             }
@@ -97,8 +101,8 @@ impl Session<'_> {
         Ok(results)
     }
 
-    async fn answer(&mut self, mut query: Query) -> Result<(), Failure> {
-        let (app, args) = (self.app, self.args);
+    async fn answer(&mut self, mut query: Query, args: &SqlArgs) -> Result<(), Failure> {
+        let app = self.app;
         let reads_stdin = query.inputs.iter().any(|input| input == piped::TYPED);
         if reads_stdin && std::mem::replace(&mut self.has_read_stdin, true) {
             return Err(Failure::usage(
@@ -125,7 +129,7 @@ impl Session<'_> {
         }
         // Only a folder or a dataset can take several files.
         let has_files = args.job.output.is_some() && args.output_format.is_none();
-        let mut draft = self.draft(query, format, has_files)?;
+        let mut draft = self.draft(query, args, format, has_files)?;
         if args.detach {
             return submit::submit_as(app, draft, false, None).await;
         }
@@ -144,8 +148,14 @@ impl Session<'_> {
         }
     }
 
-    fn draft(&self, query: Query, format: &str, has_files: bool) -> Result<Draft, Failure> {
-        let mut job = self.args.job.clone();
+    fn draft(
+        &self,
+        query: Query,
+        args: &SqlArgs,
+        format: &str,
+        has_files: bool,
+    ) -> Result<Draft, Failure> {
+        let mut job = args.job.clone();
         let names = serde_json::json!(query.names).to_string();
         let params = [
             (QUERY, query.text),
@@ -168,4 +178,25 @@ impl Session<'_> {
         };
         Draft::new(what, &job, self.given, &paths::current_dir()?)
     }
+}
+
+/// Returns the flags that say what `copy` says.
+fn with_target(args: &SqlArgs, target: CopyTarget) -> Result<SqlArgs, Failure> {
+    if args.job.output.is_some() || args.output_format.is_some() || args.parts_format.is_some() {
+        return Err(Failure::usage(
+            "`copy` names the output, so it takes no --output or format flag",
+        ));
+    }
+    let mut args = args.clone();
+    // Only this machine can make one file of the parts.
+    if target.is_folder || target.path.contains("://") && !target.path.starts_with("file://") {
+        args.parts_format = Some(target.format.to_owned());
+    } else if args.detach {
+        return Err(Failure::usage("--detach cannot write one file").hint("copy to 'FOLDER/'"));
+    } else {
+        args.output_format = ValueEnum::from_str(target.format, false).ok();
+    }
+    args.job.output = Some(target.path);
+    args.job.overwrite |= target.overwrites;
+    Ok(args)
 }

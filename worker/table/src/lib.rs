@@ -6,7 +6,8 @@
 //! also run. All bytes come through the worker's own sources, so a query reaches only what any
 //! other job of its owner can.
 //!
-//! - `sql/` reads the text: statements, the tables that they name, and errors with their place.
+//! - `sql/` reads the text: statements, their tables, rewrites, and errors with their place.
+//! - `functions/` has the functions that DataFusion lacks.
 //! - `source/` turns files into tables, with one module for each format.
 //! - `types/` unites the types of files, and converts values without changing them.
 //! - `plan/` has DataFusion plan a query, or what `group-by`, `join` and `sort` ask.
@@ -14,6 +15,7 @@
 //! - `task/` runs a part of a stage, and `sink/` encodes the result.
 //! - `program` makes a step of it all.
 
+mod functions;
 mod plan;
 mod program;
 mod sink;
@@ -27,4 +29,6 @@ mod types;
 
 pub use program::{ENTRY, install};
 pub use sink::convert::convert;
-pub use sql::{Action, Catalog, Query, SqlError, Statement, in_folder, is_complete, statements};
+pub use sql::{
+    Action, Catalog, CopyTarget, Query, SqlError, Statement, in_folder, is_complete, statements,
+};

@@ -196,7 +196,14 @@ impl Sql {
             let detail = format!("{} names for {} inputs", names.len(), inputs.len());
             return Err(wrong(TABLES, detail));
         }
-        Ok(names.iter().cloned().zip(inputs).collect())
+        let mut tables: Vec<(String, WholeInput)> = Vec::new();
+        for (name, input) in names.iter().zip(inputs) {
+            match tables.iter_mut().find(|(known, _)| known == name) {
+                Some((_, table)) => table.files.extend(input.files),
+                None => tables.push((name.clone(), input)),
+            }
+        }
+        Ok(tables)
     }
 
     /// Returns the stages of a stored plan, or `None` if this worker would plan others.

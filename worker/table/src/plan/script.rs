@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::temporal_conversions::timestamp_ns_to_datetime;
-use datafusion::common::{DataFusionError, Result, TableReference};
+use datafusion::common::{DFSchemaRef, DataFusionError, Result, TableReference};
 use datafusion::execution::SessionState;
 use datafusion::execution::context::SQLOptions;
 use datafusion::logical_expr::LogicalPlan;
@@ -12,18 +12,21 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionContext;
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{self, DescribeAlias};
+use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 use vivat_engine::{EngineError, StageSetting};
 use vivat_shared::reading::Reading;
 
 use crate::plan::question::ProgramQuery;
-use crate::plan::rules::floats;
+use crate::plan::rules::join_keys::project_join_keys;
 use crate::plan::session::session;
 use crate::plan::text_values::TextValues;
 use crate::plan::tuning::Tuning;
 use crate::sink::Layout;
 use crate::source::{Extra, PlannedTable, Settings, Table};
 use crate::sql::names::{Spellings, names_files};
+use crate::sql::rewrite::volatile::VolatileTables;
+use crate::sql::rewrite::{scopes, summarize};
 use crate::sql::{self, Parsed, SqlError};
 
 /// All that a plan depends on, beside the step's parameters.
@@ -71,7 +74,11 @@ pub(crate) struct Logical {
 impl Logical {
     /// Optimizes `plan`, which is this one or a part of it.
     pub(crate) async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        self.state.create_physical_plan(plan).await
+        let optimized = project_join_keys(self.state.optimize(plan)?)?;
+        self.state
+            .query_planner()
+            .create_physical_plan(&optimized, &self.state)
+            .await
     }
 }
 
@@ -102,14 +109,23 @@ impl Script {
             .statements
             .iter()
             .flat_map(|parsed| &parsed.statement.tables);
-        let flags = named
-            .find(|named| named.name == table)
-            .map(|named| &named.flags[..]);
-        self.settings.with(flags.unwrap_or_default())
+        let Some(named) = named.find(|named| named.name == table) else {
+            return Ok(self.settings.clone());
+        };
+        let mut settings = self.settings.with(&named.reader.flags)?;
+        settings.columns = Arc::new(named.reader.columns.clone());
+        Ok(settings)
     }
 
     /// Returns true if its result is the types of a table or a query.
     pub(crate) fn describes(&self) -> bool {
+        if self
+            .statements
+            .last()
+            .is_some_and(|parsed| parsed.is_summary)
+        {
+            return true;
+        }
         match self.statements.last().map(|parsed| &parsed.tree) {
             Some(ast::Statement::Explain { describe_alias, .. }) => {
                 *describe_alias != DescribeAlias::Explain
@@ -132,14 +148,25 @@ impl Script {
         }
         let mut spellings = self.register(&session, plan_inputs)?;
         self.text_values.begin(&plan_inputs.tables);
+        let mut volatile = VolatileTables::default();
         let mut last = None;
         for parsed in &self.statements {
             let mut tree = parsed.tree.clone();
             spellings.apply(&mut tree);
-            floats::mark(&mut tree);
+            volatile.materialize(&mut tree);
             let mut state = session.state();
             let now = timestamp_ns_to_datetime(plan_inputs.now_ns).map(|now| now.and_utc());
             state.execution_props_mut().query_execution_start_time = now;
+            let describe = |query| self.columns_of(query, &state);
+            scopes::resolve(&mut tree, &describe)?;
+            if parsed.is_summary {
+                summarize::summarize(&mut tree, &describe)?;
+            }
+            let typed = if parsed.is_summary {
+                &tree.clone()
+            } else {
+                &parsed.typed
+            };
             let statement = Statement::Statement(Box::new(tree));
             let plan = self.text_values.plan(&mut state, statement).await?;
             // `select ... into` is a query to the parser.
@@ -152,7 +179,7 @@ impl Script {
                 session.execute_logical_plan(plan).await?;
                 continue;
             }
-            let names = spellings.of_result(&parsed.tree, plan.schema().fields());
+            let names = spellings.of_result(typed, plan.schema().fields());
             let layout = Layout::of_query(names, &plan);
             last = Some(Logical {
                 plan,
@@ -163,11 +190,28 @@ impl Script {
         last.ok_or_else(|| DataFusionError::Plan("there is no query".to_owned()))
     }
 
+    fn columns_of(&self, query: Box<ast::Query>, state: &SessionState) -> Result<DFSchemaRef> {
+        let statement = Statement::Statement(Box::new(ast::Statement::Query(query)));
+        let plan = self
+            .text_values
+            .plan(&mut state.clone(), statement)
+            .now_or_never()
+            .expect("all tables are in memory, so planning never waits")?;
+        Ok(plan.schema().clone())
+    }
+
     fn tables(&self, plan_inputs: &PlanInputs, extra: Extra) -> Result<Vec<Table>> {
         let table = |planned: &PlannedTable| {
             let settings = self
                 .settings(&planned.name)
                 .map_err(DataFusionError::Plan)?;
+            let mut named = self
+                .statements
+                .iter()
+                .flat_map(|parsed| &parsed.statement.tables);
+            let has_filename =
+                named.any(|named| named.name == planned.name && named.reader.has_filename);
+            let extra = if has_filename { Extra::Filename } else { extra };
             Table::new(planned.clone(), settings, extra, plan_inputs.tuning)
         };
         plan_inputs.tables.iter().map(table).collect()

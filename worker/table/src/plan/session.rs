@@ -10,7 +10,12 @@ use datafusion::prelude::{SessionConfig, SessionContext};
 use super::rules::floats::FloatsWin;
 use super::rules::integers::{CheckedArithmetic, CheckedSums};
 use super::rules::joins;
+use super::rules::lateral::InlineLateral;
+use super::rules::multisets::CountCopies;
+use super::rules::nan::OneNan;
+use super::rules::operands::OperandTypes;
 use super::tuning::{MemoryStrategy, Tuning};
+use crate::functions;
 
 /// The rows of a batch when memory is short.
 const SMALL_BATCH_ROWS: usize = 1_024;
@@ -20,12 +25,19 @@ const ROW_BYTES: usize = 64;
 pub(super) fn session(tuning: Tuning) -> Result<SessionContext> {
     let state = SessionStateBuilder::new()
         .with_config(config(tuning)?)
+        .with_expr_planners(vec![Arc::new(OperandTypes)])
         .with_default_features()
         .with_physical_optimizer_rules(joins::rules())
+        .with_analyzer_rule(Arc::new(InlineLateral))
+        .with_analyzer_rule(Arc::new(CountCopies))
         .with_analyzer_rule(Arc::new(CheckedSums));
     let mut session = SessionContext::new_with_state(state.build());
     session.register_function_rewrite(Arc::new(FloatsWin))?;
     session.register_function_rewrite(Arc::new(CheckedArithmetic))?;
+    session.register_function_rewrite(Arc::new(OneNan))?;
+    for function in functions::own() {
+        FunctionRegistry::register_udf(&mut session, function)?;
+    }
     Ok(session)
 }
 
@@ -36,6 +48,8 @@ pub(crate) fn config(tuning: Tuning) -> Result<SessionConfig> {
     options.sql_parser.enable_ident_normalization = false;
     options.sql_parser.parse_float_as_decimal = true;
     options.sql_parser.collect_spans = true;
+    // `select * from (... order by x) limit 3` must give the first three.
+    options.sql_parser.enable_subquery_sort_elimination = false;
     options.explain.physical_plan_only = true;
     // Each partition is in another process, so partitions can share nothing.
     options.execution.enable_file_stream_work_stealing = false;

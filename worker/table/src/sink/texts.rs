@@ -163,7 +163,7 @@ fn write_hex(bytes: &[u8], is_uuid: bool, text: &mut String) {
 }
 
 /// Fails for maps whose keys are not texts.
-fn as_json(column: &dyn Array) -> Result<LargeStringArray> {
+pub(crate) fn as_json(column: &dyn Array) -> Result<LargeStringArray> {
     let field = Arc::new(Field::new("", column.data_type().clone(), true));
     let options = EncoderOptions::default()
         .with_explicit_nulls(true)

@@ -47,13 +47,17 @@ impl Columns for Header {
     fn read(
         &mut self,
         split: &FileSplit,
+        options: &super::ColumnOptions,
         seen: &mut RecordCounter<'_>,
     ) -> Result<Counters, EngineError> {
-        split.rows(&mut HeaderInspector {
-            header: self,
-            of_file: Vec::new(),
-            seen,
-        })
+        options.rows(
+            split,
+            &mut HeaderInspector {
+                header: self,
+                of_file: Vec::new(),
+                seen,
+            },
+        )
     }
 
     fn merge(&mut self, later: Self) {
@@ -146,7 +150,7 @@ pub(super) fn read_as(
         batches,
         replaced: is_lossy.then_some(0),
     };
-    let mut passed_over = split.rows(&mut reader)?;
+    let mut passed_over = reader.batches.options.clone().rows(split, &mut reader)?;
     let replaced = reader.replaced.filter(|count| *count > 0);
     passed_over.extend(replaced.map(|count| (PassedOver::NoUtf8.counter().to_owned(), count)));
     reader.send().map(|()| passed_over)

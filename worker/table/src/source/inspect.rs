@@ -67,6 +67,7 @@ pub(super) trait Columns: Default + Send {
     fn read(
         &mut self,
         split: &FileSplit,
+        options: &super::ColumnOptions,
         seen: &mut RecordCounter<'_>,
     ) -> Result<Counters, EngineError>;
     /// Adds the records that follow.
@@ -261,7 +262,7 @@ impl InspectedInput {
         let read = |split: &FileSplit| {
             let mut columns = C::default();
             let mut seen = RecordCounter::new(inspection.cancel, records_max);
-            match columns.read(split, &mut seen) {
+            match columns.read(split, &self.settings.columns, &mut seen) {
                 Err(EngineError::Cancelled) if !inspection.cancel.is_cancelled() => {
                     let record_bytes = (seen.offset / seen.records).max(1);
                     let rows = seen.records.max(split.whole.file.bytes / record_bytes);
@@ -293,7 +294,10 @@ impl InspectedInput {
             Consumer::Program => all.fields().into_iter().map(without_times).collect(),
             Consumer::Sql => all.tagged_fields(),
         };
-        let mut found = Inferred::new(fields, rows, &self.files);
+        let fields = fields
+            .into_iter()
+            .map(|field| self.settings.columns.field(field));
+        let mut found = Inferred::new(fields.collect(), rows, &self.files);
         (found.is_complete, found.is_undecided) = (sums.is_some(), all.is_undecided());
         found.counters = sums.unwrap_or_default();
         found

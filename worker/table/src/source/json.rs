@@ -62,6 +62,7 @@ impl Columns for Object {
     fn read(
         &mut self,
         split: &FileSplit,
+        _: &super::ColumnOptions,
         seen: &mut RecordCounter<'_>,
     ) -> Result<Counters, EngineError> {
         each_object(split, |json, offset| {

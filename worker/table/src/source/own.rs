@@ -23,7 +23,11 @@ impl OwnTable {
     pub(crate) fn new(splits: Vec<FileSplit>, keeps_texts: bool) -> Result<Self, EngineError> {
         let (mut header, cancel) = (csv::Header::default(), CancelFlag::default());
         for split in &splits {
-            header.read(split, &mut RecordCounter::new(&cancel, u64::MAX))?;
+            header.read(
+                split,
+                &super::ColumnOptions::default(),
+                &mut RecordCounter::new(&cancel, u64::MAX),
+            )?;
         }
         let fields = header
             .fields()

@@ -319,6 +319,7 @@ struct Named {
 #[derive(Debug, Clone)]
 pub(super) struct Opened {
     pub(super) split: FileSplit,
+    pub(super) options: Arc<super::ColumnOptions>,
     pub(super) notes: Arc<Notes>,
     /// Its rows go into the job's counters.
     pub(super) is_counted: bool,
@@ -378,6 +379,7 @@ impl<'p> Scan<'p> {
             };
             entry.clone().with_extension(Opened {
                 split,
+                options: named.settings.columns.clone(),
                 notes: access.notes.clone(),
                 is_counted: is_counted && !named.table.is_complete,
             })

@@ -1,13 +1,14 @@
 //! How the files of a table are read: the job's reading flags, and the table's own.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use vivat_engine::{CancelFlag, EngineError, ResultKind, WholeFile};
 use vivat_engine::{check_log_pattern, knows_encoding};
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{PREFIX, Reading, TableFormat};
 
-use super::no_table;
+use super::{ColumnOptions, no_table};
 
 /// The flags that `read` takes beside `format`.
 const FLAGS: [&str; 9] = [
@@ -49,6 +50,7 @@ pub(super) enum Consumer {
 /// The settings of one table.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Settings {
+    pub(crate) columns: Arc<ColumnOptions>,
     format: Named,
     reading: Reading,
     pub(super) consumer: Consumer,
@@ -69,6 +71,7 @@ impl Settings {
             ..reading
         };
         Self {
+            columns: Arc::default(),
             format,
             reading,
             consumer: Consumer::Batches,
@@ -130,7 +133,7 @@ impl Settings {
         Ok(Self {
             format,
             reading,
-            ..*self
+            ..self.clone()
         })
     }
 

@@ -45,6 +45,7 @@ pub(super) struct Batches<'b> {
     pub(super) known: SchemaRef,
     /// The same as `schema`, with [`ROW`] at its end if the query needs that.
     sent_schema: SchemaRef,
+    pub(super) options: Arc<super::ColumnOptions>,
     offsets: Option<Int64Builder>,
     display: &'b str,
     take: &'b mut dyn FnMut(RecordBatch) -> Result<(), EngineError>,
@@ -69,6 +70,7 @@ impl<'b> Batches<'b> {
             schema,
             known,
             sent_schema: needed,
+            options: Arc::default(),
             display: &split.whole.file.display,
             take,
             rows_max: BATCH_ROWS,
@@ -167,6 +169,7 @@ impl FileOpener for TextSource {
                 };
                 let mut batches = Batches::new(schema, known, split, &mut send);
                 batches.rows_max = source.rows_max;
+                batches.options = opened.options.clone();
                 match (source.read)(split, &mut batches) {
                     Ok(mut sums) if opened.is_counted => {
                         sums.insert(counters::MAP_INPUT_RECORDS.to_owned(), batches.sent);

@@ -3,8 +3,9 @@
 
 use datafusion::sql::sqlparser::tokenizer::Location;
 
+use super::copy::CopyTarget;
 use super::error::{SqlError, unknown};
-use super::parse::{Kind, Statement};
+use super::parse::{IfExists, Kind, Statement};
 use super::tables::TableName;
 
 /// The tables and views of a prompt or a file.
@@ -22,6 +23,8 @@ pub struct Catalog {
 pub enum Action {
     /// Run this job.
     Run(Query),
+    /// Run this job, and write its result there.
+    Copy(Query, CopyTarget),
     /// Print these names, each with its input or the word `view`.
     List(Vec<(String, String)>),
     /// Nothing.
@@ -33,7 +36,7 @@ pub enum Action {
 pub struct Query {
     /// The parameter `query`.
     pub text: String,
-    /// The names of the inputs, for the parameter `tables`.
+    /// The names of the inputs, for the parameter `tables`. Inputs of one name are one table.
     pub names: Vec<String>,
     /// The inputs as they were typed.
     pub inputs: Vec<String>,
@@ -76,11 +79,8 @@ impl Catalog {
             }
         }
         match &statement.kind {
-            Kind::Query => {
-                let mut query = Query::default();
-                self.gather(&statement, &mut query, &mut Vec::new(), &mut Vec::new())?;
-                return Ok(Action::Run(query));
-            }
+            Kind::Query => return self.query(&statement).map(Action::Run),
+            Kind::Copy(target) => return Ok(Action::Copy(self.query(&statement)?, target.clone())),
             Kind::ShowTables => {
                 let views = self
                     .views
@@ -90,7 +90,12 @@ impl Catalog {
                 all.sort();
                 return Ok(Action::List(all));
             }
-            Kind::CreateView { name, replaces } => {
+            Kind::CreateView {
+                name,
+                if_exists: IfExists::Keep,
+            } if self.view(name).is_some() => {}
+            Kind::CreateView { name, if_exists } => {
+                let replaces = *if_exists == IfExists::Replace;
                 if self.table(name).is_some() || self.view(name).is_some() && !replaces {
                     return Err(refused(format!("`{name}` exists already")));
                 }
@@ -109,6 +114,12 @@ impl Catalog {
         Ok(Action::Done)
     }
 
+    fn query(&self, statement: &Statement) -> Result<Query, SqlError> {
+        let mut query = Query::default();
+        self.gather(statement, &mut query, &mut Vec::new(), &mut Vec::new())?;
+        Ok(query)
+    }
+
     fn table(&self, name: &str) -> Option<&(String, String)> {
         self.tables.iter().find(|(known, _)| same(known, name))
     }
@@ -119,7 +130,7 @@ impl Catalog {
 
     fn knows(&self, table: &TableName) -> bool {
         let name = &table.name;
-        table.input.is_some() || self.table(name).is_some() || self.view(name).is_some()
+        table.is_input() || self.table(name).is_some() || self.view(name).is_some()
     }
 
     fn missing(&self, name: &str) -> String {
@@ -148,12 +159,12 @@ impl Catalog {
         done: &mut Vec<&'c str>,
     ) -> Result<(), SqlError> {
         for table in &statement.tables {
-            let (name, input) = match (&table.input, self.view(&table.name)) {
-                (Some(input), _) => (&table.name, input),
-                (None, Some((name, _))) if open.contains(&name.as_str()) => {
+            let (name, inputs) = match self.view(&table.name) {
+                _ if table.is_input() => (&table.name, table.reader.inputs.as_slice()),
+                Some((name, _)) if open.contains(&name.as_str()) => {
                     return Err(SqlError::new(&format!("the view `{name}` reads itself")));
                 }
-                (None, Some((name, view))) => {
+                Some((name, view)) => {
                     if !done.contains(&name.as_str()) {
                         open.push(name);
                         self.gather(view, query, open, done)?;
@@ -162,14 +173,14 @@ impl Catalog {
                     }
                     continue;
                 }
-                (None, None) => match self.table(&table.name) {
-                    Some((name, input)) => (name, input),
+                None => match self.table(&table.name) {
+                    Some((name, input)) => (name, std::slice::from_ref(input)),
                     None => return Err(SqlError::new(&self.missing(&table.name))),
                 },
             };
             if !query.names.contains(name) {
-                query.names.push(name.clone());
-                query.inputs.push(input.clone());
+                query.names.extend(inputs.iter().map(|_| name.clone()));
+                query.inputs.extend_from_slice(inputs);
             }
         }
         append(&mut query.text, &statement.text, statement.start);

@@ -1,14 +1,14 @@
 //! Says what is wrong with a query, and where.
 
-use datafusion::common::{DataFusionError, SchemaError};
 use datafusion::sql::sqlparser::tokenizer::Location;
-use vivat_mapreduce::edits;
 use vivat_shared::shown::shown;
 
 /// A message travels in the log, so it must be short.
 const PROBLEM_CHARS_MAX: usize = 500;
 /// How much of a long line is shown before the place, and after it.
 const AROUND_CHARS: usize = 50;
+/// A name with more differences is another word.
+const SLIPS_MAX: usize = 2;
 /// How many columns a message lists.
 const LISTED_MAX: usize = 20;
 
@@ -43,7 +43,9 @@ impl SqlError {
 
     /// Takes the place out of a message of the parser, which has it only as text.
     pub(crate) fn from_parser(message: &str, text: &str) -> Self {
-        let message = message.trim_start_matches("sql parser error: ");
+        let message = message
+            .trim_start_matches("sql parser error: ")
+            .replace("Expected: EOF", "Expected: the end");
         message
             .rsplit_once(" at Line: ")
             .and_then(|(problem, at)| {
@@ -53,49 +55,59 @@ impl SqlError {
             })
             .unwrap_or_else(|| Self::new(&message.replace("found: EOF", "but the query ends")))
     }
+}
 
-    /// Words an error of DataFusion for the user.
-    pub(crate) fn from_engine(error: &DataFusionError, text: &str) -> Self {
-        let error = error.iter().next().unwrap_or(error);
-        let mut span = error.diagnostic().and_then(|diagnostic| diagnostic.span);
-        let problem = match error.find_root() {
-            DataFusionError::SchemaError(problem, _) => match problem.as_ref() {
-                SchemaError::FieldNotFound {
-                    field,
-                    valid_fields,
-                } => {
-                    span = span.or(field.spans().first());
-                    let known = valid_fields.iter().map(|column| column.name.as_str());
-                    unknown("column", &field.flat_name(), &field.name, known.collect())
-                }
-                other => other.to_string(),
-            },
-            DataFusionError::ResourcesExhausted(_) => {
-                "the query needs more memory than a slot has: give the workers more --memory, or \
-                 fewer --slots"
-                    .to_owned()
-            }
-            DataFusionError::NotImplemented(what) => format!("this is not supported: {what}"),
-            other => other.message().replace('\n', " "),
-        };
-        let place = span.map(|span| Location::new(span.start.line, span.start.column));
-        Self::new(&problem).at(text, place.unwrap_or(Location::empty()))
+/// What is wrong with a statement, where its text is not at hand.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    problem: String,
+    place: Option<Location>,
+}
+
+impl Refusal {
+    pub(super) fn new(problem: impl Into<String>) -> Self {
+        Self {
+            problem: problem.into(),
+            place: None,
+        }
     }
+
+    /// Names some syntax, and says what works `instead`.
+    pub(super) fn unsupported(syntax: &str, instead: &str) -> Self {
+        Self::new(format!("`{}` is not supported: {instead}", shown(syntax)))
+    }
+
+    /// Adds a place, unless it has one. Line 0 is no place.
+    pub(super) fn at(mut self, place: Location) -> Self {
+        self.place = self.place.or((place.line > 0).then_some(place));
+        self
+    }
+
+    pub(super) fn in_text(self, text: &str) -> SqlError {
+        SqlError::new(&self.problem).at(text, self.place.unwrap_or(Location::empty()))
+    }
+}
+
+/// Returns the known name that a typo may have turned into `typed`: one slip in three letters.
+pub(super) fn nearest<'k>(typed: &str, known: impl Iterator<Item = &'k str>) -> Option<&'k str> {
+    let typed = typed.to_lowercase();
+    let slips_max = (typed.chars().count() / 3).min(SLIPS_MAX);
+    known
+        .filter(|name| name.len().abs_diff(typed.len()) <= slips_max)
+        .map(|name| (strsim::osa_distance(&name.to_lowercase(), &typed), name))
+        .filter(|(slips, _)| *slips <= slips_max)
+        .min()
+        .map(|(_, name)| name)
 }
 
 /// Says that a name is unknown, and offers the nearest one or else lists them.
 pub(super) fn unknown(what: &str, typed: &str, name: &str, mut known: Vec<&str>) -> String {
     let missing = format!("there is no {what} `{}`", shown(typed));
-    let lower = name.to_lowercase();
-    let distances = known
-        .iter()
-        .map(|other| (edits(&other.to_lowercase(), &lower), *other));
-    match distances.min() {
-        Some((0, near)) if near == name => format!("{missing}, but another table has `{near}`"),
-        Some((distance, near)) if distance <= (near.len() / 3).max(1) => {
-            format!("{missing}: did you mean `{}`?", shown(near))
-        }
-        Some(_) => {
+    match nearest(name, known.iter().copied()) {
+        Some(near) if near == name => format!("{missing}, but another table has `{near}`"),
+        Some(near) => format!("{missing}: did you mean `{}`?", shown(near)),
+        None if known.is_empty() => missing,
+        None => {
             let mut seen = std::collections::BTreeSet::new();
             known.retain(|name| seen.insert(*name));
             let more = if known.len() > LISTED_MAX {
@@ -106,6 +118,5 @@ pub(super) fn unknown(what: &str, typed: &str, name: &str, mut known: Vec<&str>)
             known.truncate(LISTED_MAX);
             format!("{missing}; there are: {}{more}", shown(&known.join(", ")))
         }
-        None => missing,
     }
 }

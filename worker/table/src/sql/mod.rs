@@ -1,12 +1,19 @@
-//! The text of SQL: its statements, the tables that they name, and their mistakes.
+//! The text of SQL: its statements, the tables that they name, their rewrites and errors.
 
+mod advice;
 mod catalog;
+mod copy;
+mod engine_errors;
 mod error;
 pub(crate) mod names;
 mod parse;
+mod readers;
+pub(crate) mod rewrite;
 mod tables;
+mod tokens;
 
 pub use catalog::{Action, Catalog, Query, in_folder};
+pub use copy::CopyTarget;
 pub use error::SqlError;
 pub(crate) use parse::{Parsed, check, deep_thread, script};
 pub use parse::{Statement, is_complete, statements};

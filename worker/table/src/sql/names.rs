@@ -191,14 +191,19 @@ pub(crate) fn distinct(names: impl Iterator<Item = String>) -> Vec<String> {
             } else {
                 name
             };
-            let (mut candidate, mut number) = (name.clone(), 1);
-            while !taken.insert(candidate.to_lowercase()) {
-                number += 1;
-                candidate = format!("{name}_{number}");
-            }
-            candidate
+            unused(name, &mut taken)
         })
         .collect()
+}
+
+/// Adds a number to a name if it is taken, and takes it. `taken` is in lower case.
+pub(super) fn unused(name: String, taken: &mut HashSet<String>) -> String {
+    let (mut candidate, mut number) = (name.clone(), 1);
+    while !taken.insert(candidate.to_lowercase()) {
+        number += 1;
+        candidate = format!("{name}_{number}");
+    }
+    candidate
 }
 
 fn first_select(tree: &Statement) -> Option<&Select> {

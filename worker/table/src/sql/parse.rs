@@ -4,14 +4,17 @@ use std::ops::ControlFlow;
 use std::panic::resume_unwind;
 use std::thread;
 
-use datafusion::sql::sqlparser::ast::{self, Expr, ObjectType, Visit, Visitor};
+use datafusion::sql::sqlparser::ast::{self, Expr, Visit, Visitor};
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 
-use super::SqlError;
+use super::copy::{self, CopyTarget, Source};
+use super::error::Refusal;
 use super::tables::{self, TableName};
+use super::tokens::{adapt, begin_with, closing_parenthesis, foreign_syntax, keyword_at};
+use super::{SqlError, rewrite};
 
 /// Only the pages that are used take memory.
 const STACK_BYTES: usize = 256 << 20;
@@ -37,9 +40,11 @@ pub struct Statement {
 pub(super) enum Kind {
     /// A query, or `describe` or `explain`.
     Query,
+    /// The text is that of the query alone.
+    Copy(CopyTarget),
     CreateView {
         name: String,
-        replaces: bool,
+        if_exists: IfExists,
     },
     DropViews {
         names: Vec<String>,
@@ -48,11 +53,19 @@ pub(super) enum Kind {
     ShowTables,
 }
 
+/// What `create view` does if its name is taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum IfExists {
+    Refuse,
+    Replace,
+    Keep,
+}
+
 impl Statement {
     /// Returns true if it has a result.
     #[must_use]
     pub fn has_result(&self) -> bool {
-        matches!(self.kind, Kind::Query | Kind::ShowTables)
+        matches!(self.kind, Kind::Query | Kind::Copy(_) | Kind::ShowTables)
     }
 }
 
@@ -60,7 +73,11 @@ impl Statement {
 #[derive(Debug)]
 pub(crate) struct Parsed {
     pub(crate) statement: Statement,
+    /// The tree as it was typed, which names the columns of the result.
+    pub(crate) typed: ast::Statement,
     pub(crate) tree: ast::Statement,
+    /// The tree is the query after `summarize`.
+    pub(crate) is_summary: bool,
 }
 
 /// Returns a builder for threads that parse or plan.
@@ -138,11 +155,45 @@ fn parse(text: &str) -> Result<Vec<Parsed>, SqlError> {
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
     tokens
         .split(|next| next.token == Token::SemiColon)
-        .filter_map(|tokens| {
-            let (start, end) = (tokens.first()?.span.start, tokens.last()?.span.end);
-            Some(one(text, between(&lines, start, end), tokens))
+        .filter(|tokens| !tokens.is_empty())
+        .map(|tokens| {
+            if begin_with(tokens, "copy") {
+                parse_copy(text, &lines, tokens)
+            } else {
+                parse_one(text, &lines, tokens)
+            }
         })
         .collect()
+}
+
+fn parse_copy(all: &str, lines: &[&str], tokens: &[TokenWithSpan]) -> Result<Parsed, SqlError> {
+    let refused = |refusal: Refusal| refusal.at(tokens[0].span.start).in_text(all);
+    let (source, target) = copy::parse(&tokens[1..]).map_err(refused)?;
+    let mut parsed = match source {
+        Source::Query(query) => parse_one(all, lines, query)?,
+        Source::Table(table) => {
+            let mut parsed = parse_one(all, lines, &as_query(table))?;
+            parsed.statement.text.insert_str(0, "from ");
+            parsed
+        }
+    };
+    if parsed.statement.kind != Kind::Query {
+        return Err(refused(Refusal::new("`copy` takes a query")));
+    }
+    parsed.statement.kind = Kind::Copy(target);
+    Ok(parsed)
+}
+
+/// Puts `from` before a table, and leaves a query as it is.
+fn as_query(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
+    let is_query = ["select", "from", "with", "values", "("]
+        .iter()
+        .any(|word| begin_with(tokens, word));
+    let from = tokens
+        .first()
+        .filter(|_| !is_query)
+        .map(|first| keyword_at("from", first));
+    from.into_iter().chain(tokens.iter().cloned()).collect()
 }
 
 /// Returns the text between two places, whose lines and columns count from 1.
@@ -168,8 +219,9 @@ fn between(lines: &[&str], start: Location, end: Location) -> String {
 }
 
 /// Parses one statement. `all` is the text that its places refer to.
-fn one(all: &str, text: String, tokens: &[TokenWithSpan]) -> Result<Parsed, SqlError> {
+fn parse_one(all: &str, lines: &[&str], tokens: &[TokenWithSpan]) -> Result<Parsed, SqlError> {
     let start = tokens[0].span.start;
+    let text = between(lines, start, tokens[tokens.len() - 1].span.end);
     let refused = |problem: &str| SqlError::new(problem).at(all, start);
     if text.len() > STATEMENT_BYTES_MAX || operators(tokens) > OPERATORS_MAX {
         return Err(refused(&format!(
@@ -177,37 +229,74 @@ fn one(all: &str, text: String, tokens: &[TokenWithSpan]) -> Result<Parsed, SqlE
              keywords and operators. Put long lists into a table"
         )));
     }
-    let mut parser = Parser::new(&GenericDialect).with_tokens_with_locations(tokens.to_vec());
-    let tree = parser.parse_statement();
-    let tree = tree.and_then(|tree| parser.expect_token(&Token::EOF).map(|_| tree));
+
+    let is_summary = begin_with(tokens, "summarize");
+    let describes_call =
+        begin_with(tokens, "describe") && begin_with(&tokens[tokens.len().min(2)..], "(");
+    let adapted = if is_summary {
+        adapt(&as_query(
+            &tokens[1 + usize::from(begin_with(tokens, "summarize table"))..],
+        ))
+    } else if describes_call {
+        adapt(&[&tokens[..1], &as_query(&tokens[1..])].concat())
+    } else {
+        adapt(tokens)
+    };
+
+    let mut parser =
+        Parser::new(&GenericDialect).with_tokens_with_locations(adapted.tokens.clone());
     let too_deep = "the query is nested too deeply";
-    let mut tree = tree.map_err(|error| match error {
-        datafusion::sql::sqlparser::parser::ParserError::RecursionLimitExceeded => {
-            refused(too_deep)
-        }
-        error => SqlError::from_parser(
-            &error
-                .to_string()
-                .replace("Expected: EOF", "Expected: the end"),
-            all,
-        ),
-    })?;
-    if tree.visit(&mut Depth(0)).is_break() {
+    let typed = parser
+        .parse_statement()
+        .and_then(|tree| parser.expect_token(&Token::EOF).map(|_| tree))
+        .map_err(|error| match (error, foreign_syntax(tokens)) {
+            (ParserError::RecursionLimitExceeded, _) => refused(too_deep),
+            (_, Some((name, instead, place))) => {
+                Refusal::unsupported(name, instead).at(place).in_text(all)
+            }
+            (error, None) => {
+                let error = error_in_subquery(&adapted.tokens).unwrap_or(error);
+                SqlError::from_parser(&error.to_string(), all)
+            }
+        })?;
+    if typed.visit(&mut Depth(0)).is_break() {
         return Err(refused(&format!(
             "{too_deep}: at most {DEPTH_MAX} operators in a row"
         )));
     }
-    let kind = kind_of(&mut tree).ok_or_else(|| {
-        refused("only queries and views are supported; --output says where a result goes")
-    })?;
-    let tables = tables::take(&mut tree, all)?;
+
+    let placed = |refusal: Refusal| refusal.at(start).in_text(all);
+    let mut tree = typed.clone();
+    let kind = rewrite::statements::kind_of(&mut tree).map_err(placed)?;
+    rewrite::rewrite(&mut tree, &adapted.materialized).map_err(placed)?;
+    let tables = tables::take(&mut tree).map_err(placed)?;
     let statement = Statement {
         text,
         start,
         kind,
         tables,
     };
-    Ok(Parsed { statement, tree })
+    Ok(Parsed {
+        statement,
+        typed,
+        tree,
+        is_summary,
+    })
+}
+
+/// The parser blames the beginning of a subquery for an error within it. This finds the error.
+fn error_in_subquery(tokens: &[TokenWithSpan]) -> Option<ParserError> {
+    (0..tokens.len())
+        .rev()
+        .map(|start| &tokens[start..])
+        .filter(|rest| begin_with(rest, "( select") || begin_with(rest, "( with"))
+        .find_map(|rest| {
+            let subquery = rest[..=closing_parenthesis(rest)?].to_vec();
+            Parser::new(&GenericDialect)
+                .with_tokens_with_locations(subquery)
+                .parse_query()
+                .err()
+        })
 }
 
 fn operators(tokens: &[TokenWithSpan]) -> usize {
@@ -217,38 +306,6 @@ fn operators(tokens: &[TokenWithSpan]) -> usize {
         _ => true,
     };
     tokens.iter().filter(is_operator).count()
-}
-
-fn kind_of(tree: &mut ast::Statement) -> Option<Kind> {
-    let name_of = |name: &ast::ObjectName| match name.0.as_slice() {
-        [part] => Some(part.as_ident()?.value.clone()),
-        _ => None,
-    };
-    match tree {
-        ast::Statement::Query(_) | ast::Statement::ExplainTable { .. } => Some(Kind::Query),
-        ast::Statement::Explain { statement, .. } => {
-            matches!(**statement, ast::Statement::Query(_)).then_some(Kind::Query)
-        }
-        ast::Statement::CreateView(view) if !view.materialized => {
-            // Every view is temporary.
-            view.temporary = false;
-            Some(Kind::CreateView {
-                name: name_of(&view.name)?,
-                replaces: view.or_replace,
-            })
-        }
-        ast::Statement::Drop {
-            object_type: ObjectType::View,
-            if_exists,
-            names,
-            ..
-        } => Some(Kind::DropViews {
-            names: names.iter().map(name_of).collect::<Option<_>>()?,
-            must_exist: !*if_exists,
-        }),
-        ast::Statement::ShowTables { .. } => Some(Kind::ShowTables),
-        _ => None,
-    }
 }
 
 /// Stops at an expression that is too deep.

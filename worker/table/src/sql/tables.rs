@@ -3,45 +3,43 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, Expr, FunctionArg, FunctionArgExpr, Ident, ObjectName, ObjectNamePart, Query,
-    TableFactor, Value, VisitMut, VisitorMut,
+    self, Ident, ObjectName, ObjectNamePart, Query, SetExpr, TableFactor, VisitMut, VisitorMut,
 };
-use datafusion::sql::sqlparser::tokenizer::Location;
+use datafusion::sql::sqlparser::dialect::GenericDialect;
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::{Location, Token};
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::SqlError;
-use crate::source::Settings;
-use crate::sql::names::INPUT_QUOTE;
-
-const READ: &str = "read";
-const READ_USAGE: &str = "write it like read('sales.csv', delimiter => ';', skip_lines => 2)";
+use super::error::Refusal;
+use super::names::{FILENAME, INPUT_QUOTE};
+use super::readers::Reader;
+use super::rewrite::{self, build};
 
 /// A table that a statement reads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TableName {
     /// Its name in the statement's tree.
     pub(crate) name: String,
-    /// The input, if the statement names it itself.
-    pub(super) input: Option<String>,
-    /// Its own reading flags.
-    pub(crate) flags: Vec<(String, String)>,
+    /// It has inputs if the statement names them itself.
+    pub(crate) reader: Reader,
     pub(super) place: Location,
 }
 
 impl TableName {
     /// Returns true if the statement names the input itself.
     pub(crate) fn is_input(&self) -> bool {
-        self.input.is_some()
+        !self.reader.inputs.is_empty()
     }
 }
 
 /// Returns the tables, except those of `with`. Replaces each call of `read` by a name.
-pub(super) fn take(tree: &mut ast::Statement, text: &str) -> Result<Vec<TableName>, SqlError> {
+pub(super) fn take(tree: &mut ast::Statement) -> Result<Vec<TableName>, Refusal> {
     let mut finder = Finder::default();
     if let ast::Statement::ExplainTable { table_name, .. } = tree {
         finder.add(table_name);
     }
-    if let ControlFlow::Break((problem, place)) = tree.visit(&mut finder) {
-        return Err(SqlError::new(&problem).at(text, place));
+    if let ControlFlow::Break(refusal) = tree.visit(&mut finder) {
+        return Err(refusal);
     }
     Ok(finder.tables)
 }
@@ -54,6 +52,35 @@ struct Finder {
 }
 
 impl Finder {
+    fn take_factor(&mut self, factor: &mut TableFactor) -> Result<(), Refusal> {
+        let TableFactor::Table { name, args, .. } = factor else {
+            return Ok(());
+        };
+        let function = name.0.first().and_then(ObjectNamePart::as_ident);
+        let (Some(function), Some(given)) = (function, &args) else {
+            self.add(name);
+            return Ok(());
+        };
+        let (span, function) = (function.span, function.value.to_lowercase());
+        let placed = |refusal: Refusal| refusal.at(span.start);
+        let Some(reader) = Reader::from_call(&function, &given.args).map_err(placed)? else {
+            return Ok(());
+        };
+
+        let table = TableName {
+            name: name_of(&reader, &function, &given.args),
+            reader,
+            place: span.start,
+        };
+        *name = Ident::with_quote_and_span(INPUT_QUOTE, span, &table.name).into();
+        *args = None;
+        if !table.reader.types.is_empty() {
+            cast_columns(factor, &table.reader).map_err(placed)?;
+        }
+        self.tables.push(table);
+        Ok(())
+    }
+
     fn add(&mut self, name: &ObjectName) {
         let parts = name.0.iter().filter_map(ObjectNamePart::as_ident);
         let Some(first) = parts.clone().next() else {
@@ -66,9 +93,12 @@ impl Finder {
         let mut common = self.common.iter().flatten();
         if is_input || !common.any(|(known, from)| *known == lower && *from <= place) {
             self.tables.push(TableName {
-                input: is_input.then(|| name.clone()),
+                reader: Reader {
+                    inputs: is_input.then(|| name.clone()).into_iter().collect(),
+                    ..Reader::default()
+                },
                 name,
-                flags: Vec::new(),
+
                 place,
             });
         }
@@ -76,7 +106,7 @@ impl Finder {
 }
 
 impl VisitorMut for Finder {
-    type Break = (String, Location);
+    type Break = Refusal;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
         let names = query.with.iter().flat_map(|with| {
@@ -99,68 +129,78 @@ impl VisitorMut for Finder {
         ControlFlow::Continue(())
     }
 
-    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Self::Break> {
-        let TableFactor::Table { name, args, .. } = factor else {
-            return ControlFlow::Continue(());
-        };
-        let function = name.0.first().and_then(ObjectNamePart::as_ident);
-        let (Some(function), Some(given)) = (function, &args) else {
-            self.add(name);
-            return ControlFlow::Continue(());
-        };
-        let (span, called) = (function.span, function.value.to_lowercase());
-        if called.starts_with("read_") {
-            return ControlFlow::Break((READ_USAGE.to_owned(), span.start));
-        }
-        if called == READ {
-            let table = match read(&given.args, span.start) {
-                Ok(table) => table,
-                Err(problem) => return ControlFlow::Break((problem, span.start)),
-            };
-            *name = vec![Ident::with_quote_and_span(INPUT_QUOTE, span, &table.name)].into();
-            *args = None;
-            self.tables.push(table);
-        }
-        ControlFlow::Continue(())
+    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Self::Break> {
+        self.take_factor(factor)
+            .map_or_else(ControlFlow::Break, ControlFlow::Continue)
     }
 }
 
-fn read(arguments: &[FunctionArg], place: Location) -> Result<TableName, String> {
-    let Some((FunctionArg::Unnamed(input), named)) = arguments.split_first() else {
-        return Err(READ_USAGE.to_owned());
-    };
-    let input = literal(input).ok_or(READ_USAGE)?;
-    let flag = |argument: &FunctionArg| match argument {
-        FunctionArg::Named { name, arg, .. } => {
-            Some((name.value.to_lowercase().replace('_', "-"), literal(arg)?))
-        }
-        FunctionArg::ExprNamed { .. } | FunctionArg::Unnamed(_) => None,
-    };
-    let flags = named
-        .iter()
-        .map(flag)
-        .collect::<Option<Vec<_>>>()
-        .ok_or(READ_USAGE)?;
-    Settings::default().with(&flags)?;
-    // The same input with other flags is another table.
-    let suffix = flags
-        .iter()
-        .map(|(name, value)| format!(" --{name}={value}"));
-    Ok(TableName {
-        name: std::iter::once(input.clone()).chain(suffix).collect(),
-        input: Some(input),
-        flags,
-        place,
-    })
+/// Returns the name of a call's table. The same input with other options is another table.
+fn name_of(reader: &Reader, function: &str, arguments: &[ast::FunctionArg]) -> String {
+    if let ("read", [input], true) = (
+        function,
+        reader.inputs.as_slice(),
+        reader.flags.len() + 1 == arguments.len(),
+    ) {
+        // Clients of every release send this name.
+        let flags = reader
+            .flags
+            .iter()
+            .map(|(name, value)| format!(" --{name}={value}"));
+        return std::iter::once(input.clone()).chain(flags).collect();
+    }
+    // A job repeats the name for each input, so it must be short.
+    let arguments: Vec<_> = arguments.iter().map(ToString::to_string).collect();
+    format!(
+        "{function} {:016x}",
+        xxh3_64(arguments.join(",").as_bytes())
+    )
 }
 
-fn literal(argument: &FunctionArgExpr) -> Option<String> {
-    let FunctionArgExpr::Expr(Expr::Value(value)) = argument else {
-        return None;
-    };
-    match &value.value {
-        Value::SingleQuotedString(text) | Value::Number(text, _) => Some(text.clone()),
-        Value::Boolean(truth) => Some(truth.to_string()),
-        _ => None,
+/// Puts a table into a subquery that casts its columns to the types that the call names.
+fn cast_columns(factor: &mut TableFactor, reader: &Reader) -> Result<(), Refusal> {
+    let (mut items, mut casts) = (Vec::new(), Vec::new());
+    for (name, typed) in &reader.types {
+        let unknown = |_| Refusal::new(format!("there is no type `{typed}`"));
+        let mut parser = Parser::new(&GenericDialect)
+            .try_with_sql(typed)
+            .map_err(unknown)?;
+        let mut data_type = parser.parse_data_type().map_err(unknown)?;
+        parser.expect_token(&Token::EOF).map_err(unknown)?;
+        rewrite::adapt_type(&mut data_type, None);
+
+        let expr = Box::new(ast::Expr::Identifier(build::name(name)));
+        casts.push(ast::Expr::Cast {
+            kind: ast::CastKind::Cast,
+            expr,
+            data_type,
+            format: None,
+        });
+        items.push(format!(
+            "${} as \"{}\"",
+            casts.len(),
+            name.replace('"', "\"\"")
+        ));
     }
+    let template = if reader.has_only_typed {
+        items.extend(reader.has_filename.then(|| FILENAME.to_owned()));
+        format!("select {} from t", items.join(", "))
+    } else {
+        format!("select * replace ({}) from t", items.join(", "))
+    };
+
+    let mut subquery = build::query(&template, &casts.iter().collect::<Vec<_>>());
+    if let (SetExpr::Select(select), TableFactor::Table { alias, .. }) =
+        (subquery.body.as_mut(), &mut *factor)
+    {
+        let alias = alias.take();
+        select.from[0].relation = factor.clone();
+        *factor = TableFactor::Derived {
+            lateral: false,
+            subquery,
+            alias,
+            sample: None,
+        };
+    }
+    Ok(())
 }

@@ -1,8 +1,9 @@
 //! Finds the stages in a plan. Each function returns `None` if the plan cannot be divided.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::materialized_cte::{MaterializedCteExec, MaterializedCteScanExec};
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
@@ -51,6 +52,8 @@ pub(super) struct Cutter {
     inside: Vec<Value>,
     /// The tables whose rows a scan counts already.
     counted: BTreeSet<String>,
+    /// The stage of each table of `with` that is computed once, by its id.
+    materialized: BTreeMap<u64, u32>,
 }
 
 impl Cutter {
@@ -62,6 +65,7 @@ impl Cutter {
             around: Vec::new(),
             inside: Vec::new(),
             counted: BTreeSet::new(),
+            materialized: BTreeMap::new(),
         }
     }
 
@@ -103,6 +107,15 @@ impl Cutter {
     fn node(&mut self, plan: &Plan) -> Option<Node> {
         if let Some(subqueries) = plan.downcast_ref::<ScalarSubqueryExec>() {
             return self.after_subqueries(subqueries);
+        }
+        if let Some(common) = plan.downcast_ref::<MaterializedCteExec>() {
+            let stage = self.stage(common.body(), None)?;
+            self.materialized.insert(common.buffer().id(), stage);
+            return self.node(plan.children().last()?);
+        }
+        if let Some(scan) = plan.downcast_ref::<MaterializedCteScanExec>() {
+            let stage = *self.materialized.get(&scan.id())?;
+            return Some(Node::leaf(plan, Role::Parts(stage)));
         }
         if let Some(scan) = Scan::from_plan(plan) {
             let table = scan.table().map(|table| table.name.clone());

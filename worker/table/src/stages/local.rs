@@ -91,6 +91,10 @@ impl Local<'_> {
                     Scan::from_plan(plan).map(|scan| scan.for_task(own, &self.access, is_counted));
                 scan.ok_or_else(|| internal_datafusion_err!("expected a scan"))?
             }
+            // The batch of a placeholder lacks the columns of its schema, so it cannot be chained.
+            Role::Source if node.partitions() == 1 && own.contains(&0) => {
+                plan.clone().reset_state()?
+            }
             Role::Source => {
                 let fresh = plan.clone().reset_state()?;
                 chained(
@@ -99,6 +103,15 @@ impl Local<'_> {
                 )
             }
             Role::Partitions(stage) => self.reader(plan, vec![self.parts(stage)?], own),
+            Role::Parts(stage) => {
+                let parts = self.parts(stage)?;
+                let start = |partition: usize| parts.len() * partition / node.partitions();
+                self.reader(
+                    plan,
+                    vec![parts[start(own.start)..start(own.end)].to_vec()],
+                    ALL,
+                )
+            }
             Role::Whole(stage) => {
                 let all = self.reader(plan, vec![self.parts(stage)?], ALL);
                 match plan.fetch() {

@@ -68,6 +68,8 @@ enum Role {
     Source,
     /// It reads the task's partitions of a stage's output.
     Partitions(u32),
+    /// It reads the task's share of the parts of a stage's output.
+    Parts(u32),
     /// It reads all of a stage's output.
     Whole(u32),
     /// It merges the sorted parts of a stage's output.
@@ -311,7 +313,11 @@ impl Node {
     }
 
     fn inputs(&self, is_whole: bool, inputs: &mut Vec<StageInput>) {
-        if let Role::Partitions(stage) | Role::Whole(stage) | Role::Merge(stage) = self.role {
+        if let Role::Partitions(stage)
+        | Role::Parts(stage)
+        | Role::Whole(stage)
+        | Role::Merge(stage) = self.role
+        {
             let is_whole = is_whole || self.role != Role::Partitions(stage);
             inputs.push(StageInput { stage, is_whole });
         }
@@ -328,6 +334,7 @@ impl Node {
             Role::Partitions(stage) => {
                 writeln!(text, "{indent}its partitions of stage {}", stage + 1)
             }
+            Role::Parts(stage) => writeln!(text, "{indent}its parts of stage {}", stage + 1),
             Role::Whole(stage) => writeln!(text, "{indent}all of stage {}", stage + 1),
             Role::Merge(stage) => writeln!(text, "{indent}{own}, over stage {}", stage + 1),
             Role::FirstTask => writeln!(text, "{indent}in one task: {own}"),

@@ -3,9 +3,11 @@
 mod programs;
 mod queries;
 mod random;
+mod sqllogic;
 mod stages;
 mod text_rows;
 mod text_values;
+mod witness;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -154,7 +156,12 @@ impl Files {
                 Ok(result) => return Ok(result),
                 Err(reason) => self.ran.borrow_mut().reasons.push(reason),
             }
-            assert!(self.ran.borrow().reasons.len() < 4, "{:?}", self.ran);
+            if self.ran.borrow().reasons.len() >= 4 {
+                return Err(crate::task::runtime::failed(format!(
+                    "too many plans: {:?}",
+                    self.ran
+                )));
+            }
         }
     }
 

@@ -161,8 +161,8 @@ fn each_table_has_its_own_format_and_flags() {
     files.refuses("select ort from 'de.csv'", foreign);
     files.gives("select sum(n) n from 'de.csv'", "n|3");
     files.refuses(
-        "select * from read('de.csv', delim => ';')",
-        "has no `delim`",
+        "select * from read('de.csv', separator => ';')",
+        "has no `separator`",
     );
 }
 
@@ -265,7 +265,7 @@ fn query_without_an_end_stops_when_it_is_told() {
 fn statements_that_write_or_are_too_large_are_refused() {
     let files = Files::new(&[("t.csv", "a\n1\n")]);
     for statement in [
-        "copy (select 1) to 'out.csv'",
+        "copy t from 'in.csv'",
         "create external table x stored as parquet location '/etc/passwd'",
         "insert into t values (1)",
         "set datafusion.execution.batch_size = 1",
@@ -274,6 +274,8 @@ fn statements_that_write_or_are_too_large_are_refused() {
     ] {
         assert!(statements(statement).is_err(), "{statement}");
     }
+    // Only a client takes `copy`, so that it has the rights of `--output`.
+    assert!(crate::sql::check("copy (select 1) to 'out.csv'").is_err());
     files.refuses("select a into x from 't.csv'", "not supported");
     files.refuses(
         &format!("select 1{}", "+1".repeat(1_000)),
@@ -297,8 +299,8 @@ fn job_gets_only_the_views_and_inputs_that_its_query_needs() {
     let files = Files::new(&[("t.csv", "a\n5\n")]);
     files.gives(text, "y|6");
     files.refuses(
-        "create view v as select 1; select * from w",
-        "did you mean `v`?",
+        "create view wins as select 1; select * from wnis",
+        "did you mean `wins`?",
     );
     files.refuses("select * from t.csv", "a file needs single quotes, 't.csv'");
     let circle = "create view v as select 1; create or replace view v as from v; select * from v";

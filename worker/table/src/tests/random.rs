@@ -1,146 +1,146 @@
-//! Seeded random queries give the same rows in many tasks as DataFusion gives in one.
+//! Seeded random queries give the rows that DuckDB gives, in one task and with tiny splits.
+
+use std::sync::LazyLock;
 
 use vivat_testkit::dice::Dice;
 use vivat_testkit::seeds::of_simulation;
 
+use super::witness::{Answer, DuckDb};
 use super::{Files, ONE_TASK};
 
 /// `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED` the first.
-const SEEDS: u64 = 12;
+const SEEDS: u64 = 20;
 const QUERIES: usize = 10;
-/// Every table and every subquery has these columns.
-const COLUMNS: &str = "k, v, s";
-const TABLES: [&str; 5] = ["a.csv", "b.jsonl", "c.parquet", "d.csv", "empty.parquet"];
+static GRAMMAR: LazyLock<String> = LazyLock::new(|| {
+    std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/src/tests/queries.grammar"
+    ))
+    .unwrap()
+});
+/// The name of each table, and the number of its random rows.
+const TABLES: [(&str, u64); 5] = [
+    ("a.csv", 30),
+    ("b.jsonl", 14),
+    ("c.parquet", 24),
+    ("d.csv", 3),
+    ("empty.parquet", 0),
+];
 
-struct Writer(Dice);
+/// Draws a text from a rule of the grammar. Only `depth` more alternatives with `+` may nest.
+fn draw(dice: &mut Dice, rule: &str, depth: u64) -> String {
+    let (nesting, plain): (Vec<_>, Vec<_>) = GRAMMAR
+        .lines()
+        .skip_while(|line| line.strip_suffix(':') != Some(rule))
+        .skip(1)
+        .map_while(|line| line.strip_prefix("  "))
+        .partition(|line| line.starts_with("+ "));
+    let nests = depth > 0 && !nesting.is_empty() && dice.chance(75);
+    let lines = if nests { nesting } else { plain };
+    let alternatives: Vec<_> = lines
+        .iter()
+        .flat_map(|line| line.trim_start_matches("+ ").split(" ; "))
+        .collect();
+    let chosen = dice
+        .pick(&alternatives)
+        .unwrap_or_else(|| panic!("there is no rule {rule}"));
 
-impl Writer {
-    fn one<'w>(&mut self, words: &[&'w str]) -> &'w str {
-        self.0.pick(words).unwrap()
-    }
-
-    fn table(&mut self, rows: u64) -> String {
-        let mut row = |_| {
-            let key = self.one(&["", "0", "1", "2", "3", "5", "8", "13", "21"]);
-            let text = self.one(&["", "ash", "elm", "a text of more than twelve bytes"]);
-            format!("{key},{},{text}\n", self.0.between(0, 30))
-        };
-        let rows: String = (0..rows).map(&mut row).collect();
-        format!("k,v,s\n1,1,oak\n{rows}")
-    }
-
-    fn condition(&mut self, depth: u64) -> String {
-        let (number, other) = (self.0.between(0, 30), self.query(depth));
-        match self.0.between(0, 7) {
-            0 => format!("k in (select k from ({other}))"),
-            1 => format!(
-                "v not in (select {} from ({other}))",
-                self.one(&["k", "v + 9"])
-            ),
-            2 => format!("exists (select 1 from ({other}) i where i.k = o.k and i.v > o.v)"),
-            3 => format!("not exists (select 1 from ({other}) i where i.v = o.k)"),
-            4 => format!("v > (select min(v) from ({other}))"),
-            5 => format!("v <= (select sum(v) from ({other}) i where i.k = o.k)"),
-            6 => format!("k = {}", number % 4),
-            _ => format!("v < {number} or s is null"),
+    let mut text = String::new();
+    for (position, part) in chosen.split(['{', '}']).enumerate() {
+        if position % 2 == 0 {
+            text.push_str(part);
+        } else {
+            text.push_str(&draw(dice, part, depth - u64::from(nests)));
         }
     }
+    text
+}
 
-    fn query(&mut self, depth: u64) -> String {
-        let Some(depth) = depth.checked_sub(1) else {
-            return format!("select {COLUMNS} from '{}'", self.one(&TABLES));
+/// DuckDB keeps the tables in memory under the names of the files that it writes for us.
+fn write_tables(dice: &mut Dice, duckdb: &mut DuckDb) {
+    for (name, rows) in TABLES {
+        let rule = if name.ends_with("parquet") {
+            "typed row"
+        } else {
+            "row"
         };
-        let (input, shallow) = (self.query(depth), self.0.between(0, depth));
-        match self.0.between(0, 8) {
-            0 | 1 => {
-                let kind = self.one(&["inner", "left", "right", "full"]);
-                let on = self.one(&[
-                    "x.k = y.k and x.v < y.v",
-                    "x.v = y.v",
-                    "x.v + 25 < y.v",
-                    "x.s = y.s and x.k = y.k",
-                ]);
-                let other = self.query(shallow);
-                format!("select x.k, y.v, x.s from ({input}) x {kind} join ({other}) y on {on}")
-            }
-            2 => format!(
-                "select {COLUMNS} from ({input}) o where {}",
-                self.condition(shallow)
-            ),
-            3 => {
-                let sum = self.one(&["sum(v)", "count(distinct v)", "count(*)", "max(v)"]);
-                let groups = self.one(&["k, s", "rollup (k, s)"]);
-                format!("select k, {sum} v, s from ({input}) group by {groups}")
-            }
-            4 => {
-                let call = self.one(&["sum(v)", "count(*)", "rank()", "min(v)"]);
-                let over = self.one(&[
-                    "partition by k order by v",
-                    "order by v",
-                    "partition by s, k",
-                ]);
-                format!("select k, cast({call} over ({over}) as bigint) v, s from ({input})")
-            }
-            5 => {
-                let (rows, skipped) = (self.0.between(0, 40), self.0.between(0, 3));
-                format!(
-                    "select * from ({input}) order by v desc, k, s limit {rows} offset {skipped}"
-                )
-            }
-            6 => format!("select distinct {COLUMNS} from ({input})"),
-            _ => {
-                let how = self.one(&["union all", "union", "intersect", "except"]);
-                format!("({input}) {how} ({})", self.query(shallow))
-            }
+        let columns = "k bigint, v bigint, s text, p decimal(18, 2), f double, d date";
+        let mut script = format!("create or replace table \"{name}\" ({columns});");
+        for number in 0..rows {
+            let row = draw(dice, if number == 0 { "first row" } else { rule }, 0);
+            script.push_str(&format!("insert into \"{name}\" values ({row});"));
         }
+        duckdb
+            .run(&format!("{script} copy \"{name}\" to '{name}'"))
+            .unwrap();
     }
 }
 
 #[test]
-fn random_queries_give_the_same_rows_in_many_tasks_as_in_one() {
-    let (mut queries, mut divided, mut with_rows) = (0, 0, 0);
+fn random_queries_give_the_rows_that_duckdb_gives() {
+    let mut files = Files::new(&[]);
+    let Some(mut duckdb) = DuckDb::start(files.dir.path()) else {
+        return;
+    };
+
+    let (mut wrong, mut divided, mut with_rows) = (Vec::new(), 0, 0);
     for seed in of_simulation(SEEDS) {
-        let mut writer = Writer(Dice::new(seed));
-        let mut files = Files::new(&[("a.csv", &writer.table(60)), ("d.csv", &writer.table(3))]);
-        for (name, format, rows) in [("b.jsonl", "jsonl", 25), ("c.parquet", "parquet", 40)] {
-            files.put("rows.csv", writer.table(rows));
-            files.save(name, format, "select * from 'rows.csv'");
-        }
-        files.save(
-            "empty.parquet",
-            "parquet",
-            "select * from 'd.csv' where false",
-        );
+        let mut dice = Dice::new(seed);
+        write_tables(&mut dice, &mut duckdb);
         for _ in 0..QUERIES {
-            let depth = writer.0.between(1, 3);
-            let query = format!("select * from ({}) order by {COLUMNS}", writer.query(depth));
-            files.memory_bytes = 256 << 20;
-            // DataFusion cannot plan every correlated subquery.
-            let Ok(expected) = files.run_in(ONE_TASK, &query, "csv") else {
-                continue;
-            };
-            let expected = String::from_utf8(expected).unwrap();
+            let depth = dice.between(1, 3);
+            let query = draw(&mut dice, "statement", depth);
+            let expected = duckdb.run(&query);
             // With little memory, tables are hashed that would otherwise be broadcast.
-            files.memory_bytes = *writer.0.pick(&[256 << 20, 4 << 20]).unwrap();
-            let split_bytes = *writer.0.pick(&[16, 200, 2_000]).unwrap();
-            let found = files.answer(split_bytes, &query);
-            assert_eq!(
-                found,
-                expected.trim_end().replace('\n', "|"),
-                "seed {seed}: {query}"
+            let tiny = (
+                *dice.pick(&[24, 200, 2_000]).unwrap(),
+                *dice.pick(&[256 << 20, 4 << 20]).unwrap(),
             );
-            queries += 1;
+            for (split_bytes, memory_bytes) in [(ONE_TASK, 256 << 20), tiny] {
+                files.memory_bytes = memory_bytes;
+                let found = files.rows(split_bytes, &query);
+                if found != expected {
+                    let difference = first_difference(&found, &expected);
+                    wrong.push(format!(
+                        "seed {seed}, splits of {split_bytes}: {difference}\n  {query}"
+                    ));
+                    break;
+                }
+            }
             divided += usize::from(files.ran.borrow().tasks.len() > 1);
-            with_rows += usize::from(found.contains('|'));
+            with_rows += usize::from(expected.is_ok_and(|rows| !rows.is_empty()));
         }
     }
+
     let all = of_simulation(SEEDS).count() * QUERIES;
     assert!(
-        queries * 10 > all * 9,
-        "{queries} of {all} could be planned"
+        wrong.is_empty(),
+        "{} of {all} differ:\n{}",
+        wrong.len(),
+        wrong.join("\n")
     );
     assert!(
         divided * 2 > all && with_rows * 2 > all,
-        "{divided}, {with_rows} of {all}"
+        "{divided} divided, {with_rows} with rows, of {all}"
     );
+}
+
+fn first_difference(found: &Answer, expected: &Answer) -> String {
+    match (found, expected) {
+        (_, Err(error)) => format!("DuckDB fails: {error:?}"),
+        (Err(error), _) => format!("{error:?}"),
+        (Ok(found), Ok(expected)) => {
+            let row = found
+                .iter()
+                .zip(expected)
+                .take_while(|(own, other)| own == other)
+                .count();
+            let (own, other) = (found.get(row), expected.get(row));
+            format!(
+                "row {row} of {} is {own:?}; DuckDB has {other:?} of {}",
+                found.len(),
+                expected.len()
+            )
+        }
+    }
 }

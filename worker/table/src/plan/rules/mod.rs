@@ -2,4 +2,9 @@
 
 pub(crate) mod floats;
 pub(crate) mod integers;
+pub(crate) mod join_keys;
 pub(crate) mod joins;
+pub(crate) mod lateral;
+pub(crate) mod multisets;
+pub(crate) mod nan;
+pub(crate) mod operands;

@@ -1,0 +1,103 @@
+//! The functions that DataFusion lacks, and that no expression over its own can replace. They have
+//! DuckDB's meaning. `sql/rewrite/macros.rs` has all that an expression can.
+
+pub(crate) mod intervals;
+mod json;
+mod regexp;
+pub(crate) mod strptime;
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, LazyLock};
+
+use datafusion::arrow::array::{ArrayRef, AsArray, LargeStringArray};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::Result;
+use datafusion::execution::SessionStateDefaults as Defaults;
+use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility};
+
+/// Where a function may stand, and which clauses it takes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "lowercase")]
+pub(crate) enum FunctionKind {
+    Scalar,
+    Aggregate,
+    Window,
+    /// It takes a lambda, which our dialect lacks.
+    HigherOrder,
+}
+
+/// DataFusion's planner knows these by itself.
+const OF_PLANNER: [&str; 3] = ["make_map", "unnest", "unnest_outer"];
+
+/// The functions of a session, by each of their names.
+pub(crate) static KINDS: LazyLock<HashMap<String, FunctionKind>> = LazyLock::new(|| {
+    let mut kinds = HashMap::from(OF_PLANNER.map(|name| (name.to_owned(), FunctionKind::Scalar)));
+    let mut add = |name: &str, aliases: &[String], kind| {
+        kinds.extend(
+            all_names(name, aliases)
+                .into_iter()
+                .map(|name| (name, kind)),
+        );
+    };
+    for function in Defaults::default_higher_order_functions() {
+        add(
+            function.name(),
+            function.aliases(),
+            FunctionKind::HigherOrder,
+        );
+    }
+    for function in Defaults::default_scalar_functions()
+        .into_iter()
+        .chain(own())
+    {
+        add(function.name(), function.aliases(), FunctionKind::Scalar);
+    }
+    // `first_value` is of both kinds, and needs no window.
+    for function in Defaults::default_window_functions() {
+        add(function.name(), function.aliases(), FunctionKind::Window);
+    }
+    for function in Defaults::default_aggregate_functions() {
+        add(function.name(), function.aliases(), FunctionKind::Aggregate);
+    }
+    kinds
+});
+
+/// The names of the functions that give another value at each call.
+pub(crate) static VOLATILE: LazyLock<HashSet<String>> = LazyLock::new(|| {
+    Defaults::default_scalar_functions()
+        .iter()
+        .filter(|function| function.signature().volatility == Volatility::Volatile)
+        .flat_map(|function| all_names(function.name(), function.aliases()))
+        .collect()
+});
+
+fn all_names(name: &str, aliases: &[String]) -> Vec<String> {
+    [&[name.to_owned()], aliases].concat()
+}
+
+/// Returns the functions that we add to a session.
+pub(crate) fn own() -> impl Iterator<Item = Arc<ScalarUDF>> {
+    json::functions()
+        .into_iter()
+        .chain(regexp::functions())
+        .chain(strptime::functions())
+        .map(Arc::new)
+}
+
+/// Returns an argument as texts, with one for each row.
+fn texts_of(argument: &ColumnarValue, rows: usize) -> Result<LargeStringArray> {
+    let texts: ArrayRef = cast(&argument.to_array(rows)?, &DataType::LargeUtf8)?;
+    Ok(texts.as_string().clone())
+}
+
+/// Keeps the last pattern or path that was parsed, because most calls have only one.
+struct LastParsed<'t, T>(Option<(&'t str, T)>);
+
+impl<'t, T> LastParsed<'t, T> {
+    fn get(&mut self, text: &'t str, parse: impl FnOnce(&'t str) -> Result<T>) -> Result<&T> {
+        let known = self.0.take().filter(|(last, _)| *last == text);
+        let parsed = known.map_or_else(|| parse(text), |(_, parsed)| Ok(parsed))?;
+        Ok(&self.0.insert((text, parsed)).1)
+    }
+}

@@ -1,0 +1,111 @@
+//! `regexp_extract` and `regexp_extract_all`. DataFusion's `regexp_match` leaves out the groups
+//! that took no part in a match, so a group's number does not find it there.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, AsArray, ListBuilder, StringBuilder};
+use datafusion::arrow::datatypes::{DataType, Int64Type};
+use datafusion::common::{Result, ScalarValue, exec_datafusion_err, plan_err};
+use datafusion::logical_expr::{
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+use regex::Regex;
+
+use super::{LastParsed, texts_of};
+
+pub(super) fn functions() -> [ScalarUDF; 2] {
+    [false, true].map(|finds_all| {
+        let signature = Signature::user_defined(Volatility::Immutable);
+        RegexpExtract {
+            finds_all,
+            signature,
+        }
+        .into()
+    })
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct RegexpExtract {
+    finds_all: bool,
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for RegexpExtract {
+    fn name(&self) -> &str {
+        if self.finds_all {
+            "regexp_extract_all"
+        } else {
+            "regexp_extract"
+        }
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn coerce_types(&self, given: &[DataType]) -> Result<Vec<DataType>> {
+        match given {
+            [_, _] => Ok(given.to_vec()),
+            [text, pattern, group] if group.is_integer() => {
+                Ok(vec![text.clone(), pattern.clone(), DataType::Int64])
+            }
+            _ => plan_err!("it takes a text, a pattern and the number of a group"),
+        }
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        Ok(if self.finds_all {
+            DataType::new_list(DataType::Utf8, true)
+        } else {
+            DataType::Utf8
+        })
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let rows = call.number_rows;
+        let texts = texts_of(&call.args[0], rows)?;
+        let patterns = texts_of(&call.args[1], rows)?;
+        let whole_match = ColumnarValue::Scalar(ScalarValue::from(0_i64));
+        let groups = call.args.get(2).unwrap_or(&whole_match).to_array(rows)?;
+
+        let mut compiled = LastParsed(None);
+        let mut firsts = StringBuilder::new();
+        let mut lists = ListBuilder::new(StringBuilder::new());
+        for row in texts
+            .iter()
+            .zip(&patterns)
+            .zip(groups.as_primitive::<Int64Type>())
+        {
+            let ((Some(text), Some(pattern)), Some(group)) = row else {
+                firsts.append_null();
+                lists.append_null();
+                continue;
+            };
+            let group = usize::try_from(group).unwrap_or(usize::MAX);
+            let mut found = compiled
+                .get(pattern, compile)?
+                .captures_iter(text)
+                .map(|groups| Some(groups.get(group)?.as_str()));
+            if self.finds_all {
+                lists.append_value(found);
+            } else {
+                firsts.append_value(found.next().flatten().unwrap_or_default());
+            }
+        }
+
+        let result: ArrayRef = if self.finds_all {
+            Arc::new(lists.finish())
+        } else {
+            Arc::new(firsts.finish())
+        };
+        Ok(result.into())
+    }
+}
+
+fn compile(pattern: &str) -> Result<Regex> {
+    Regex::new(pattern).map_err(|error| {
+        let error = error.to_string();
+        let cause = error.rsplit("error: ").next().unwrap_or_default();
+        exec_datafusion_err!("'{pattern}' is not a regular expression: {cause}")
+    })
+}

@@ -1,0 +1,64 @@
+//! Computes the keys of a join below it. DataFusion does so too, but in the order of a hash set, so
+//! two workers would not agree on the plan.
+//!
+//! ```text
+//! Join: lower(a.s) = b.s, a.n + 1 = b.n      Projection: a.*, b.*
+//!   a                                          Join: key 1 = b.s, key 2 = b.n
+//!   b                                            Projection: a.*, lower(a.s), a.n + 1
+//!                                                b
+//! ```
+
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::alias::AliasGenerator;
+use datafusion::common::tree_node::Transformed;
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection, ident};
+
+/// Rewrites an optimized plan.
+pub(crate) fn project_join_keys(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let names = AliasGenerator::new();
+    let projected = plan.transform_up_with_subqueries(|plan| {
+        let LogicalPlan::Join(mut join) = plan else {
+            return Ok(Transformed::no(plan));
+        };
+        let columns = join.schema.iter().map(Expr::from).collect();
+        let (left_keys, right_keys) = join
+            .on
+            .iter_mut()
+            .map(|(left, right)| (left, right))
+            .unzip();
+        let has_changed = project(&mut join.left, left_keys, &names)?
+            | project(&mut join.right, right_keys, &names)?;
+
+        let join = LogicalPlan::Join(join);
+        if !has_changed {
+            return Ok(Transformed::no(join));
+        }
+        let without_keys = Projection::try_new(columns, Arc::new(join.recompute_schema()?))?;
+        Ok(Transformed::yes(LogicalPlan::Projection(without_keys)))
+    })?;
+    Ok(projected.data)
+}
+
+/// Makes columns of a side's keys, and returns true, if several of them are computed.
+fn project(
+    side: &mut Arc<LogicalPlan>,
+    mut keys: Vec<&mut Expr>,
+    names: &AliasGenerator,
+) -> Result<bool> {
+    keys.retain(|key| key.try_as_col().is_none());
+    if keys.len() < 2 {
+        return Ok(false);
+    }
+    let mut columns: Vec<Expr> = side.schema().iter().map(Expr::from).collect();
+    for key in keys {
+        let name = names.next("__key");
+        columns.push(std::mem::replace(key, ident(&name)).alias(name));
+    }
+    *side = Arc::new(LogicalPlan::Projection(Projection::try_new(
+        columns,
+        side.clone(),
+    )?));
+    Ok(true)
+}

@@ -1,0 +1,169 @@
+//! Runs a lateral subquery that reads no table, such as that of `from t, unnest(tags)`, over the
+//! rows of the left side. DataFusion cannot make a join of it.
+//!
+//! ```text
+//! Cross Join                           Unnest: list
+//!   t                                    Projection: t.*, t.tags as list
+//!   Subquery                               t
+//!     Unnest: list
+//!       Projection: outer t.tags as list
+//!         one empty row
+//! ```
+
+use datafusion::common::alias::AliasGenerator;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{Column, JoinType, NullHandling, Result, UnnestOptions, plan_err};
+use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Projection, lit};
+use datafusion::optimizer::AnalyzerRule;
+
+#[derive(Debug)]
+pub(crate) struct InlineLateral;
+
+impl AnalyzerRule for InlineLateral {
+    fn name(&self) -> &str {
+        "inline_lateral"
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        let names = AliasGenerator::new();
+        let inlined = plan.transform_up_with_subqueries(|plan| match &plan {
+            LogicalPlan::Join(join) if is_lateral(&join.right) && reads_no_table(&join.right) => {
+                Inliner {
+                    join,
+                    names: &names,
+                }
+                .inline()
+                .map(Transformed::yes)
+            }
+            _ => Ok(Transformed::no(plan)),
+        })?;
+        Ok(inlined.data)
+    }
+}
+
+fn is_lateral(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::SubqueryAlias(alias) => is_lateral(&alias.input),
+        other => matches!(other, LogicalPlan::Subquery(_)),
+    }
+}
+
+fn reads_no_table(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::EmptyRelation(empty) => empty.produce_one_row,
+        LogicalPlan::Subquery(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Projection(_) => {
+            plan.inputs().into_iter().all(reads_no_table)
+        }
+        LogicalPlan::Unnest(unnest) => {
+            unnest.struct_type_columns.is_empty()
+                && unnest
+                    .list_type_columns
+                    .iter()
+                    .all(|(_, list)| list.depth == 1)
+                && reads_no_table(&unnest.input)
+        }
+        _ => false,
+    }
+}
+
+/// The left side, with the columns of a part of the subquery under names of their own.
+struct Extended {
+    plan: LogicalPlanBuilder,
+    columns: Vec<Column>,
+}
+
+struct Inliner<'j> {
+    join: &'j Join,
+    names: &'j AliasGenerator,
+}
+
+impl Inliner<'_> {
+    fn inline(&self) -> Result<LogicalPlan> {
+        let condition = self.join.filter.clone().unwrap_or_else(|| lit(true));
+        let is_supported = match self.join.join_type {
+            JoinType::Inner => true,
+            JoinType::Left => condition == lit(true),
+            _ => false,
+        };
+        if !is_supported || !self.join.on.is_empty() {
+            return plan_err!(
+                "`unnest` and `lateral` take a comma, `join ... on`, or `left join ... on true`"
+            );
+        }
+
+        let Extended { plan, columns } = self.extend(&self.join.right)?;
+        let renamed = columns
+            .into_iter()
+            .zip(self.join.right.schema().iter())
+            .map(|(column, (table, field))| {
+                Expr::Column(column).alias_qualified(table.cloned(), field.name())
+            });
+        plan.project(self.left_columns().chain(renamed))?
+            .filter(condition)?
+            .build()
+    }
+
+    fn left_columns(&self) -> impl Iterator<Item = Expr> {
+        self.join.left.schema().iter().map(Expr::from)
+    }
+
+    fn extend(&self, part: &LogicalPlan) -> Result<Extended> {
+        let Some(input) = part.inputs().pop() else {
+            return Ok(Extended {
+                plan: self.join.left.clone().into(),
+                columns: Vec::new(),
+            });
+        };
+        let mut below = self.extend(input)?;
+        match part {
+            LogicalPlan::Projection(projection) => self.project(projection, below),
+            LogicalPlan::Unnest(unnest) => {
+                let lists = unnest
+                    .list_type_columns
+                    .iter()
+                    .map(|(position, _)| below.columns[*position].clone());
+                let nulls = if self.join.join_type == JoinType::Left {
+                    NullHandling::PreserveAndExpandEmpty
+                } else {
+                    unnest.options.null_handling
+                };
+                let options = UnnestOptions::new().with_null_handling(nulls);
+                below.plan = below
+                    .plan
+                    .unnest_columns_with_options(lists.collect(), options)?;
+                Ok(below)
+            }
+            _ => Ok(below),
+        }
+    }
+
+    fn project(&self, projection: &Projection, below: Extended) -> Result<Extended> {
+        let bind = |expr: Expr| match expr {
+            Expr::Column(column) => {
+                let position = projection.input.schema().index_of_column(&column)?;
+                Ok(Transformed::yes(Expr::Column(
+                    below.columns[position].clone(),
+                )))
+            }
+            Expr::OuterReferenceColumn(_, column)
+                if self.join.left.schema().has_column(&column) =>
+            {
+                Ok(Transformed::yes(Expr::Column(column)))
+            }
+            other => Ok(Transformed::no(other)),
+        };
+
+        let mut values: Vec<Expr> = self.left_columns().collect();
+        let mut columns = Vec::new();
+        for expr in &projection.expr {
+            let name = self.names.next("__lateral");
+            values.push(expr.clone().unalias().transform_up(bind)?.data.alias(&name));
+            columns.push(Column::from_name(name));
+        }
+        Ok(Extended {
+            plan: below.plan.project(values)?,
+            columns,
+        })
+    }
+}

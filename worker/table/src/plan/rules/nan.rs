@@ -1,0 +1,60 @@
+//! Gives a NaN that arithmetic has made the bits of all others. Arrow compares floats by their
+//! bits, and on x86 `0e0 / 0` has a minus, so it would be less than every number.
+//!
+//! ```text
+//! a / b * 100   =>   nanvl(a / b * 100, NaN)
+//! ```
+
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::functions::expr_fn::nanvl;
+use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
+use datafusion::logical_expr::{Expr, ExprSchemable, lit};
+
+/// The functions that are not defined for all numbers.
+const PARTIAL: [&str; 13] = [
+    "acos", "acosh", "asin", "atanh", "cos", "ln", "log", "log10", "log2", "power", "sin", "sqrt",
+    "tan",
+];
+
+#[derive(Debug)]
+pub(crate) struct OneNan;
+
+impl FunctionRewrite for OneNan {
+    fn name(&self) -> &str {
+        "one_nan"
+    }
+
+    fn rewrite(
+        &self,
+        expr: Expr,
+        schema: &DFSchema,
+        _: &ConfigOptions,
+    ) -> Result<Transformed<Expr>> {
+        let may_make_nan = match &expr {
+            Expr::BinaryExpr(binary) => binary.op.is_numerical_operators(),
+            Expr::ScalarFunction(call) => PARTIAL.contains(&call.name()),
+            other => matches!(other, Expr::Negative(_)),
+        };
+        if may_make_nan
+            && let Ok(data_type) = expr.get_type(schema)
+            && data_type.is_floating()
+        {
+            let nan = lit(ScalarValue::from(f64::NAN).cast_to(&data_type)?);
+            // Once is enough for a whole formula.
+            let formula = expr.map_children(|operand| {
+                Ok(match operand {
+                    Expr::ScalarFunction(mut call)
+                        if call.name() == "nanvl" && call.args.last() == Some(&nan) =>
+                    {
+                        Transformed::yes(call.args.swap_remove(0))
+                    }
+                    other => Transformed::no(other),
+                })
+            })?;
+            return Ok(Transformed::yes(nanvl(formula.data, nan)));
+        }
+        Ok(Transformed::no(expr))
+    }
+}

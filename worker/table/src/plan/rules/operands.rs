@@ -1,0 +1,172 @@
+//! Plans the operators and calls whose right meaning depends on the types of their operands.
+
+use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, TimeUnit};
+use datafusion::common::tree_node::TreeNode;
+use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::functions_nested::expr_fn::array_length;
+use datafusion::logical_expr::planner::{
+    ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawScalarExpr, RawWindowExpr,
+};
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, ExprSchemable, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    Volatility, cast,
+};
+use datafusion::sql::sqlparser::ast::BinaryOperator;
+
+use crate::functions::intervals::{self, INTERVAL};
+
+/// Holds every unsigned 64-bit integer.
+const SIGNED: DataType = DataType::Decimal128(20, 0);
+const TIMESTAMP: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
+
+#[derive(Debug)]
+pub(crate) struct OperandTypes;
+
+impl ExprPlanner for OperandTypes {
+    fn plan_binary_op(
+        &self,
+        expr: RawBinaryExpr,
+        schema: &DFSchema,
+    ) -> Result<PlannerResult<RawBinaryExpr>> {
+        use BinaryOperator::{And, Minus, Multiply, Or, Plus, StringConcat};
+        if matches!(expr.op, And | Or) {
+            return Ok(PlannerResult::Original(expr));
+        }
+        let (Ok(left_type), Ok(right_type)) =
+            (expr.left.get_type(schema), expr.right.get_type(schema))
+        else {
+            return Ok(PlannerResult::Original(expr));
+        };
+
+        let RawBinaryExpr {
+            op,
+            mut left,
+            mut right,
+        } = expr;
+        match (&op, left_type, right_type) {
+            // Ranks and lengths have no sign, but their differences do.
+            (Minus, first, second)
+                if first.is_unsigned_integer() && second.is_unsigned_integer() =>
+            {
+                let difference = cast(left, SIGNED) - cast(right, SIGNED);
+                return Ok(PlannerResult::Planned(cast(difference, DataType::Int64)));
+            }
+            (Multiply, interval, factor) if interval == INTERVAL && factor.is_integer() => {
+                return Ok(PlannerResult::Planned(intervals::times(left, right)));
+            }
+            (Multiply, factor, interval) if interval == INTERVAL && factor.is_integer() => {
+                return Ok(PlannerResult::Planned(intervals::times(right, left)));
+            }
+            (StringConcat, first, second) if first.is_primitive() && second.is_primitive() => {
+                left = cast(left, DataType::Utf8);
+            }
+            // A date would drop the hours.
+            (Plus | Minus, DataType::Date32, DataType::Interval(_)) if has_hours(&right)? => {
+                left = cast(left, TIMESTAMP)
+            }
+            (Plus, DataType::Interval(_), DataType::Date32) if has_hours(&left)? => {
+                right = cast(right, TIMESTAMP)
+            }
+            // DataFusion would compare nanoseconds, which end in the year 2262.
+            (_, DataType::Date32, time @ DataType::Timestamp(_, None)) => left = cast(left, time),
+            (_, time @ DataType::Timestamp(_, None), DataType::Date32) => right = cast(right, time),
+            _ => {}
+        }
+        Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }))
+    }
+
+    fn plan_scalar(
+        &self,
+        call: RawScalarExpr,
+        schema: &DFSchema,
+    ) -> Result<PlannerResult<RawScalarExpr>> {
+        // DataFusion would count the characters of a list's text.
+        if let ("character_length", [list]) = (call.func.name(), call.args.as_slice())
+            && list
+                .get_type(schema)
+                .is_ok_and(|data_type| data_type.is_list())
+        {
+            return Ok(PlannerResult::Planned(cast(
+                array_length(list.clone()),
+                DataType::Int64,
+            )));
+        }
+        Ok(PlannerResult::Original(call))
+    }
+
+    fn plan_aggregate(
+        &self,
+        mut call: RawAggregateExpr,
+    ) -> Result<PlannerResult<RawAggregateExpr>> {
+        add_places(call.func.name(), &mut call.args);
+        Ok(PlannerResult::Original(call))
+    }
+
+    fn plan_window(&self, mut call: RawWindowExpr) -> Result<PlannerResult<RawWindowExpr>> {
+        add_places(call.func_def.name(), &mut call.args);
+        Ok(PlannerResult::Original(call))
+    }
+}
+
+fn has_hours(interval: &Expr) -> Result<bool> {
+    interval.exists(|part| {
+        Ok(matches!(part, Expr::Literal(ScalarValue::IntervalMonthDayNano(Some(own)), _) if own.nanoseconds != 0))
+    })
+}
+
+/// A quantile lies between two values, so it has more places than they do.
+fn add_places(aggregate: &str, arguments: &mut [Expr]) {
+    let places = match aggregate {
+        "median" => 1,
+        "percentile_cont" => 4,
+        _ => return,
+    };
+    if let Some(values) = arguments.first_mut() {
+        let signature = Signature::user_defined(Volatility::Immutable);
+        *values = ScalarUDF::from(MorePlaces { places, signature }).call(vec![values.clone()]);
+    }
+}
+
+/// Casts a decimal to more places, and leaves other types. It is a function, because the planner
+/// of an aggregate does not know the types.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct MorePlaces {
+    places: u8,
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for MorePlaces {
+    fn name(&self) -> &str {
+        "more_places"
+    }
+
+    fn schema_name(&self, arguments: &[Expr]) -> Result<String> {
+        Ok(arguments[0].schema_name().to_string())
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn coerce_types(&self, given: &[DataType]) -> Result<Vec<DataType>> {
+        Ok(given.to_vec())
+    }
+
+    fn return_type(&self, given: &[DataType]) -> Result<DataType> {
+        Ok(match given[0] {
+            DataType::Decimal32(digits, places)
+            | DataType::Decimal64(digits, places)
+            | DataType::Decimal128(digits, places) => {
+                let places = places
+                    .saturating_add_unsigned(self.places)
+                    .min(DECIMAL128_MAX_PRECISION.cast_signed());
+                DataType::Decimal128((digits + self.places).min(DECIMAL128_MAX_PRECISION), places)
+            }
+            ref other => other.clone(),
+        })
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        call.args[0].cast_to(call.return_type(), None)
+    }
+}

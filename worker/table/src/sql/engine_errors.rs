@@ -1,0 +1,84 @@
+//! Words the errors of DataFusion for users. Most of them have only a text to tell them apart, so
+//! each that is reworded here has a test.
+
+use std::sync::LazyLock;
+
+use datafusion::common::{DataFusionError, SchemaError};
+use datafusion::sql::sqlparser::tokenizer::Location;
+use regex::Regex;
+
+use super::SqlError;
+use super::error::unknown;
+
+const CORRELATED: &str = "this subquery's use of the outer row is not supported: compare with `=` \
+    in its `where`, or write a join or a window";
+
+/// A pattern for a whole message, and what users get instead.
+#[rustfmt::skip]
+const WORDINGS: &[(&str, &str)] = &[
+    (r".*No function matches the given name and argument types '(\w+)\((.*?)\)'.*",
+        "`$1` cannot take ($2): check its arguments, or cast them"),
+    (r".*Function '(\w+)' requires \w+, but received .*?\(DataType: (.*?)\)\..*",
+        "`$1` cannot take ($2): check its arguments, or cast them"),
+    (r".*Correlated scalar subquery must be aggregated.*",
+        "a subquery that uses the outer row must give one value: write (select any_value(x) ...)"),
+    (r".*logical expression (ScalarSubquery|InSubquery|Exists|OuterReference|SetComparison).*",
+        CORRELATED),
+    (r".*Unsupported logical plan: Subquery.*", CORRELATED),
+    (r".*logical expression (Aggregate|Window)Function.*",
+        "an aggregate or a window cannot stand here: compute it in a subquery"),
+    (r#".*column "(.*?)" must appear in the GROUP BY clause.*"#,
+        "`$1` must be in `group by`, or in an aggregate like any_value"),
+    (r"(.*?)[ .:]*(The dates that can be represented|converted value exceeds the repr).*",
+        "$1: nanoseconds hold the years 1678 to 2261, so cast to timestamp(6)"),
+    (r".*Cast error: Format error.*", "the pattern has a field that the value lacks, such as a zone"),
+    (r"(.*?)\s*This issue was likely caused by a bug.*", "$1"),
+    // Whatever follows is Rust's output for debugging.
+    (r"(.*?)[ :,]*(got:? )?\[?(\b[A-Z]\w*\(\[?)*(\b[A-Z]\w* \{ \w+: |Span\(|Some\().*", "$1"),
+];
+
+static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
+    WORDINGS
+        .iter()
+        .map(|(pattern, _)| Regex::new(pattern).expect("the patterns are constants"))
+        .collect()
+});
+
+impl SqlError {
+    /// `text` is the query that the error's place refers to.
+    pub(crate) fn from_engine(error: &DataFusionError, text: &str) -> Self {
+        let error = error.iter().next().unwrap_or(error);
+        let mut span = error.diagnostic().and_then(|diagnostic| diagnostic.span);
+        let problem = match error.find_root() {
+            DataFusionError::SchemaError(problem, _) => match problem.as_ref() {
+                SchemaError::FieldNotFound {
+                    field,
+                    valid_fields,
+                } => {
+                    span = span.or(field.spans().first());
+                    let known = valid_fields.iter().map(|column| column.name.as_str());
+                    unknown("column", &field.flat_name(), &field.name, known.collect())
+                }
+                other => other.to_string(),
+            },
+            DataFusionError::ResourcesExhausted(_) => {
+                "the query needs more memory than a slot has: give the workers more --memory, or \
+                 fewer --slots"
+                    .to_owned()
+            }
+            DataFusionError::NotImplemented(what) => {
+                reworded(&format!("this is not supported: {what}"))
+            }
+            other => reworded(&other.message()),
+        };
+        let place = span.map(|span| Location::new(span.start.line, span.start.column));
+        Self::new(&problem).at(text, place.unwrap_or(Location::empty()))
+    }
+}
+
+fn reworded(message: &str) -> String {
+    PATTERNS.iter().zip(WORDINGS).fold(
+        message.replace('\n', " "),
+        |message, (pattern, (_, wording))| pattern.replace(&message, *wording).into_owned(),
+    )
+}

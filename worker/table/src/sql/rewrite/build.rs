@@ -1,0 +1,141 @@
+//! Builds syntax trees from templates of SQL, in which `$1`, `$2` and so on stand for expressions.
+
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Query, TableAlias,
+    Value, Visit, VisitMut, visit_expressions, visit_expressions_mut,
+};
+use datafusion::sql::sqlparser::dialect::GenericDialect;
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Tokenizer;
+
+/// The most nodes of an expression that a rewrite has made. Copies of copies grow exponentially.
+const NODES_MAX: usize = 20_000;
+const VALID: &str = "templates are constants of this crate, and tests use each";
+
+/// Its tokens have no place, so that messages never point into a template.
+fn parser(template: &str) -> Parser<'static> {
+    let tokens = Tokenizer::new(&GenericDialect, template)
+        .tokenize()
+        .expect(VALID);
+    Parser::new(&GenericDialect).with_tokens(tokens)
+}
+
+pub(in crate::sql) fn expr(template: &str, arguments: &[&Expr]) -> Expr {
+    let mut built = parser(template).parse_expr().expect(VALID);
+    fill(&mut built, arguments);
+    built
+}
+
+pub(in crate::sql) fn query(template: &str, arguments: &[&Expr]) -> Box<Query> {
+    let mut built = parser(template).parse_query().expect(VALID);
+    fill(&mut built, arguments);
+    built
+}
+
+pub(in crate::sql) fn call(function: &str, arguments: &[Expr]) -> Expr {
+    let numbers: Vec<_> = (1..=arguments.len())
+        .map(|number| format!("${number}"))
+        .collect();
+    expr(
+        &format!("{function}({})", numbers.join(", ")),
+        &arguments.iter().collect::<Vec<_>>(),
+    )
+}
+
+/// Puts the arguments in the place of their numbers.
+pub(in crate::sql) fn fill(template: &mut impl VisitMut, arguments: &[&Expr]) {
+    for_each_expr(template, |expr| {
+        if let Expr::Value(value) = expr
+            && let Value::Placeholder(name) = &value.value
+            && let Ok(number @ 1..) = name[1..].parse::<usize>()
+            && let Some(argument) = arguments.get(number - 1)
+        {
+            *expr = Expr::clone(argument);
+        }
+    });
+}
+
+/// Visits operands before their operators.
+pub(in crate::sql) fn for_each_expr(tree: &mut impl VisitMut, mut change: impl FnMut(&mut Expr)) {
+    let ControlFlow::Continue(()) = visit_expressions_mut(tree, |expr| {
+        change(expr);
+        ControlFlow::<Infallible>::Continue(())
+    });
+}
+
+pub(in crate::sql) fn has_expr(
+    tree: &impl Visit,
+    mut is_wanted: impl FnMut(&Expr) -> bool,
+) -> bool {
+    visit_expressions(tree, |expr| {
+        if is_wanted(expr) {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    })
+    .is_break()
+}
+
+pub(in crate::sql) fn is_too_large(expr: &Expr) -> bool {
+    let mut nodes = 0;
+    has_expr(expr, |_| {
+        nodes += 1;
+        nodes > NODES_MAX
+    })
+}
+
+pub(in crate::sql) fn text(value: impl Into<String>) -> Expr {
+    Expr::value(Value::SingleQuotedString(value.into()))
+}
+
+pub(in crate::sql) fn number(value: impl ToString) -> Expr {
+    Expr::value(Value::Number(value.to_string(), false))
+}
+
+pub(in crate::sql) fn name(value: impl Into<String>) -> Ident {
+    Ident::with_quote('"', value)
+}
+
+pub(in crate::sql) fn alias(name: Ident) -> TableAlias {
+    TableAlias {
+        explicit: true,
+        name,
+        columns: Vec::new(),
+        at: None,
+    }
+}
+
+/// Returns the text of a literal in quotes.
+pub(in crate::sql) fn as_text(expr: &Expr) -> Option<&str> {
+    match expr {
+        Expr::Value(literal) if let Value::SingleQuotedString(text) = &literal.value => Some(text),
+        Expr::Nested(inner) => as_text(inner),
+        _ => None,
+    }
+}
+
+/// Returns the name of a function in lower case.
+pub(in crate::sql) fn function_name(call: &Function) -> String {
+    call.name
+        .to_string()
+        .trim_matches(['"', '`'])
+        .to_lowercase()
+}
+
+/// Returns the arguments of a call, unless one has a name or is `*`.
+pub(in crate::sql) fn arguments(call: &Function) -> Option<Vec<&Expr>> {
+    let FunctionArguments::List(list) = &call.args else {
+        return None;
+    };
+    list.args
+        .iter()
+        .map(|argument| match argument {
+            FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
+            _ => None,
+        })
+        .collect()
+}

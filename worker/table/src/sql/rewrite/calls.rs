@@ -1,0 +1,199 @@
+//! Calls of functions, with their clauses.
+
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr,
+    FunctionArgumentClause, FunctionArgumentList, FunctionArguments, Ident, WindowFrame,
+    WindowSpec, WindowType,
+};
+
+use super::{Refusal, Result, build, macros, patterns, refuse_if};
+use crate::functions::{FunctionKind, KINDS};
+use crate::sql::{advice, error};
+
+/// Checks a call, and returns what replaces it.
+pub(super) fn call(call: &mut Function) -> Result<Option<Expr>> {
+    let typed = build::function_name(call);
+    let name = macros::resolve_alias(&typed);
+    if name != typed {
+        call.name = Ident::new(name).into();
+    }
+    let kind = kind_of(name).ok_or_else(|| unknown(name))?;
+    if kind == FunctionKind::HigherOrder {
+        return Err(Refusal::unsupported(name, advice::UNNEST));
+    }
+
+    check_clauses(call, name, kind)?;
+    if let Some(rewritten) = patterns::call(call, name)? {
+        return Ok(Some(rewritten));
+    }
+    macros::expand(call, name)
+}
+
+/// Returns the names of all functions that can be called, with their kinds.
+pub(super) fn all() -> impl Iterator<Item = (&'static str, FunctionKind)> {
+    KINDS
+        .keys()
+        .map(String::as_str)
+        .chain(macros::names())
+        .filter_map(|name| Some((name, kind_of(macros::resolve_alias(name))?)))
+        .filter(|(_, kind)| *kind != FunctionKind::HigherOrder)
+}
+
+fn kind_of(name: &str) -> Option<FunctionKind> {
+    KINDS.get(name).copied().or_else(|| macros::kind_of(name))
+}
+
+fn unknown(name: &str) -> Refusal {
+    let hint = if let Some(instead) = advice::for_function(name) {
+        instead.to_owned()
+    } else if let Some((operand, function)) = name.rsplit_once('.') {
+        format!("write {function}({operand})")
+    } else if let Some(near) = error::nearest(name, all().map(|(known, _)| known)) {
+        format!("did you mean `{near}`?")
+    } else {
+        "`show functions` lists them".to_owned()
+    };
+    Refusal::new(format!("there is no function `{name}`: {hint}"))
+}
+
+fn check_clauses(call: &mut Function, name: &str, kind: FunctionKind) -> Result {
+    let Function {
+        name: _,
+        uses_odbc_syntax: _,
+        parameters,
+        args,
+        within_group,
+        filter,
+        null_treatment,
+        over,
+    } = call;
+    let has_parameters = *parameters != FunctionArguments::None;
+    refuse_if(
+        has_parameters,
+        &format!("{name}(...)(...)"),
+        "write all arguments in one list",
+    )?;
+    match over {
+        Some(
+            WindowType::WindowSpec(WindowSpec {
+                window_name: _,
+                partition_by: _,
+                order_by: _,
+                window_frame:
+                    Some(WindowFrame {
+                        units: _,
+                        start_bound: _,
+                        end_bound: _,
+                    })
+                    | None,
+            })
+            | WindowType::NamedWindow(_),
+        ) => {}
+        None if kind == FunctionKind::Window => {
+            return Err(Refusal::new(format!(
+                "`{name}` needs a window: add over (order by x)"
+            )));
+        }
+        None => {}
+    }
+    let FunctionArgumentList {
+        duplicate_treatment,
+        args,
+        clauses,
+    } = match args {
+        FunctionArguments::List(list) => list,
+        FunctionArguments::None => return Ok(()),
+        FunctionArguments::Subquery(_) => {
+            return Err(Refusal::unsupported(
+                &format!("{name}(select ...)"),
+                "put the subquery in parentheses",
+            ));
+        }
+    };
+
+    let is_scalar = kind == FunctionKind::Scalar;
+    let is_aggregate = kind == FunctionKind::Aggregate;
+    let misplaced = [
+        (is_scalar && over.is_some(), "over"),
+        (is_scalar && null_treatment.is_some(), "ignore nulls"),
+        (!is_aggregate && filter.is_some(), "filter"),
+        (!is_aggregate && !within_group.is_empty(), "within group"),
+        (
+            !is_aggregate && *duplicate_treatment == Some(DuplicateTreatment::Distinct),
+            "distinct",
+        ),
+    ];
+    let clause = misplaced
+        .iter()
+        .find(|(is_present, _)| *is_present)
+        .map(|(_, clause)| clause.to_string());
+    let inner = clauses
+        .first()
+        .filter(|_| is_scalar)
+        .map(ToString::to_string);
+    if let Some(clause) = clause.or(inner) {
+        return Err(Refusal::new(format!(
+            "`{name}` is not an aggregate, so it takes no `{clause}`"
+        )));
+    }
+
+    // DataFusion refuses the other inner clauses by name.
+    if ["array_agg", "string_agg"].contains(&name) && !within_group.is_empty() {
+        clauses.push(FunctionArgumentClause::OrderBy(std::mem::take(
+            within_group,
+        )));
+    }
+    if name == "string_agg" && args.len() == 1 {
+        args.push(FunctionArg::Unnamed(FunctionArgExpr::Expr(take_separator(
+            clauses,
+        ))));
+    }
+    args.iter_mut().try_for_each(|own| argument(own, name))
+}
+
+fn take_separator(clauses: &mut Vec<FunctionArgumentClause>) -> Expr {
+    match clauses.pop_if(|clause| matches!(clause, FunctionArgumentClause::Separator(_))) {
+        Some(FunctionArgumentClause::Separator(value)) => Expr::Value(value),
+        Some(_) | None => build::text(","),
+    }
+}
+
+fn argument(argument: &mut FunctionArg, function: &str) -> Result {
+    let (FunctionArg::Unnamed(arg)
+    | FunctionArg::Named {
+        name: _,
+        arg,
+        operator: _,
+    }
+    | FunctionArg::ExprNamed {
+        name: _,
+        arg,
+        operator: _,
+    }) = argument;
+    match arg {
+        FunctionArgExpr::Expr(expr) if ["avg", "sum"].contains(&function) && is_condition(expr) => {
+            *expr = build::expr("cast($1 as bigint)", &[expr]);
+            Ok(())
+        }
+        FunctionArgExpr::Expr(_) | FunctionArgExpr::Wildcard => Ok(()),
+        FunctionArgExpr::QualifiedWildcard(_) | FunctionArgExpr::WildcardWithOptions(_) => Err(
+            Refusal::unsupported(&format!("{function}({arg})"), "name a column"),
+        ),
+    }
+}
+
+fn is_condition(expr: &Expr) -> bool {
+    use BinaryOperator::{And, Eq, Gt, GtEq, Lt, LtEq, NotEq, Or};
+    match expr {
+        Expr::Nested(inner) => is_condition(inner),
+        Expr::BinaryOp { op, .. } => matches!(op, And | Eq | Gt | GtEq | Lt | LtEq | NotEq | Or),
+        other => matches!(
+            other,
+            Expr::IsNull(_)
+                | Expr::IsNotNull(_)
+                | Expr::InList { .. }
+                | Expr::Between { .. }
+                | Expr::Like { .. }
+        ),
+    }
+}

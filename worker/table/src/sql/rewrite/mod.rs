@@ -1,0 +1,87 @@
+//! Rewrites the syntax tree to what DataFusion answers rightly.
+//!
+//! DataFusion ignores clauses that it does not know. So one pass takes every node apart without
+//! `..`: a field that the parser gains does not compile until it is honoured, rewritten or refused.
+//! A field that is bound to `_` is honoured by DataFusion, or is only a spelling.
+//!
+//! That pass needs no table, so clients run it too. `scopes` follows when the columns are known.
+
+pub(super) mod build;
+mod calls;
+mod expressions;
+mod from;
+mod macros;
+mod patterns;
+mod queries;
+pub(crate) mod scopes;
+pub(super) mod statements;
+pub(crate) mod summarize;
+mod using;
+pub(crate) mod volatile;
+
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{
+    Expr, OrderByExpr, Query, Select, Spanned, Statement, TableFactor, VisitMut, VisitorMut,
+};
+use datafusion::sql::sqlparser::tokenizer::Location;
+
+pub(super) use self::expressions::adapt_type;
+pub(super) use self::patterns::parsing_pattern;
+use super::error::Refusal;
+
+type Result<T = ()> = std::result::Result<T, Refusal>;
+
+/// Rewrites a statement. `materialized` are the ends of the common tables with that keyword.
+pub(super) fn rewrite(tree: &mut Statement, materialized: &[Location]) -> Result {
+    match tree.visit(&mut Pass { materialized }) {
+        ControlFlow::Continue(()) => Ok(()),
+        ControlFlow::Break(refusal) => Err(refusal),
+    }
+}
+
+/// Refuses a clause by name if the query has it. `instead` says what works.
+fn refuse_if(is_present: bool, clause: &str, instead: &str) -> Result {
+    if is_present {
+        Err(Refusal::unsupported(clause, instead))
+    } else {
+        Ok(())
+    }
+}
+
+/// Applies a rewrite to a node, and gives a refusal the node's place.
+fn apply<N: Spanned>(node: &mut N, rewrite: impl FnOnce(&mut N) -> Result) -> ControlFlow<Refusal> {
+    match rewrite(node) {
+        Ok(()) => ControlFlow::Continue(()),
+        Err(refusal) => ControlFlow::Break(refusal.at(node.span().start)),
+    }
+}
+
+struct Pass<'t> {
+    materialized: &'t [Location],
+}
+
+impl VisitorMut for Pass<'_> {
+    type Break = Refusal;
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Refusal> {
+        apply(query, |query| queries::query(query, self.materialized))
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Refusal> {
+        apply(select, queries::select)
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Refusal> {
+        apply(factor, from::factor)
+    }
+
+    fn pre_visit_order_by_expr(&mut self, key: &mut OrderByExpr) -> ControlFlow<Refusal> {
+        apply(key, |key| queries::sort_key(key))
+    }
+
+    // Operands come first, so that no rewrite sees the result of another.
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Refusal> {
+        apply(expr, expressions::expression)
+    }
+}

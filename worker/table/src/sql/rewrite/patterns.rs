@@ -1,0 +1,138 @@
+//! Patterns of dates. DataFusion has those of the crate chrono, and copies all else to its result.
+
+use chrono::format::{Item, StrftimeItems};
+use datafusion::sql::sqlparser::ast::{Expr, Function};
+
+use super::{Refusal, Result, build};
+
+/// DataFusion's patterns for durations.
+const OF_DURATIONS: [&str; 2] = ["ISO8601", "pretty"];
+
+/// The fields of PostgreSQL and Java, for advice. Longer ones come first.
+#[rustfmt::skip]
+const FOREIGN: &[(&str, &str)] = &[
+    ("yyyy", "%Y"), ("yy", "%y"), ("month", "%B"), ("mon", "%b"), ("mmmm", "%B"), ("mmm", "%b"),
+    (":mm", ":%M"), ("mm", "%m"), ("ddd", "%j"), ("dd", "%d"), ("day", "%A"), ("dy", "%a"),
+    ("hh24", "%H"), ("hh12", "%I"), ("hh", "%H"), ("mi", "%M"), ("ss", "%S"), ("am", "%p"),
+    ("pm", "%p"), ("iw", "%V"),
+];
+
+/// DuckDB's fields that chrono spells in another way.
+#[rustfmt::skip]
+const DUCKDB: &[(&str, &str)] = &[
+    ("%%", "%%"), ("%f", "%6f"), ("%g", "%3f"), ("%n", "%9f"), ("%c", "%F %T"), ("%x", "%F"),
+];
+
+/// Checks the patterns of a call, and returns what replaces it.
+pub(super) fn call(call: &Function, name: &str) -> Result<Option<Expr>> {
+    let arguments = build::arguments(call).unwrap_or_default();
+    match (name, arguments.as_slice()) {
+        ("strftime", [first, second]) => {
+            // DuckDB takes them in either order.
+            let is_swapped = build::as_text(first).is_some_and(|text| text.contains('%'));
+            let (time, pattern) = if is_swapped {
+                (second, first)
+            } else {
+                (first, second)
+            };
+            let pattern = from_duckdb(pattern, name)?.replace("%z", "%:::z");
+            let has_zone = pattern.contains("%:::z");
+            let template = if has_zone {
+                r#"to_char(arrow_cast($1, 'Timestamp(Microsecond, Some("+00:00"))'), $2)"#
+            } else {
+                "to_char($1, $2)"
+            };
+            Ok(Some(build::expr(template, &[time, &build::text(pattern)])))
+        }
+        ("strptime" | "try_strptime", [text, patterns]) => {
+            let patterns = match patterns {
+                Expr::Array(list) => list.elem.as_slice(),
+                one => std::slice::from_ref(*one),
+            };
+            let mut arguments = vec![Expr::clone(text)];
+            for pattern in patterns {
+                arguments.push(build::text(parsing_pattern(pattern, name)?));
+            }
+            Ok(Some(build::call(name, &arguments)))
+        }
+        (_, [_, patterns @ ..]) if takes_patterns(name) => {
+            patterns
+                .iter()
+                .filter_map(|pattern| build::as_text(pattern))
+                .filter(|pattern| !OF_DURATIONS.contains(pattern))
+                .try_for_each(|pattern| check(pattern, name))?;
+            Ok(None)
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Translates a pattern with which DuckDB reads times.
+pub(in crate::sql) fn parsing_pattern(pattern: &Expr, function: &str) -> Result<String> {
+    // A fraction may have fewer digits, and an offset may lack its minutes.
+    let lenient = [
+        ("%%", "%%"),
+        (".%3f", "%.f"),
+        (".%6f", "%.f"),
+        (".%9f", "%.f"),
+        ("%z", "%#z"),
+    ];
+    Ok(replace_all(&from_duckdb(pattern, function)?, &lenient))
+}
+
+fn takes_patterns(name: &str) -> bool {
+    ["date_format", "to_char", "to_date", "to_unixtime"].contains(&name)
+        || name.starts_with("to_time")
+}
+
+fn from_duckdb(pattern: &Expr, function: &str) -> Result<String> {
+    let pattern = build::as_text(pattern).ok_or_else(|| {
+        Refusal::new(format!(
+            "`{function}` takes a pattern in quotes, like '%Y-%m-%d'"
+        ))
+    })?;
+    check(pattern, function)?;
+    if pattern.replace("%%", "").contains("%Z") {
+        return Err(Refusal::unsupported(
+            "%Z",
+            "write %z for an offset, or the zone's name as plain text",
+        ));
+    }
+    Ok(replace_all(pattern, DUCKDB))
+}
+
+fn check(pattern: &str, function: &str) -> Result {
+    if !pattern.contains('%') {
+        let translated = replace_all(&pattern.to_lowercase(), FOREIGN);
+        let example = if translated.contains('%') {
+            &translated
+        } else {
+            "%Y-%m-%d"
+        };
+        return Err(Refusal::new(format!(
+            "`{function}` takes a pattern of a time like '{example}', not '{pattern}'"
+        )));
+    }
+    for field in pattern.replace("%%", "").split('%').skip(1) {
+        if StrftimeItems::new(&format!("%{field}")).any(|item| item == Item::Error) {
+            let letter: String = field.chars().take(1).collect();
+            return Err(Refusal::new(format!(
+                "`{function}` has no field `%{letter}`: a whole time is '%Y-%m-%d %H:%M:%S'"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Replaces in one pass, so that no replacement is replaced again.
+fn replace_all(mut rest: &str, pairs: &[(&str, &str)]) -> String {
+    let mut replaced = String::new();
+    while !rest.is_empty() {
+        let sign = &rest[..rest.ceil_char_boundary(1)];
+        let found = pairs.iter().copied().find(|(old, _)| rest.starts_with(old));
+        let (old, new) = found.unwrap_or((sign, sign));
+        replaced.push_str(new);
+        rest = &rest[old.len()..];
+    }
+    replaced
+}

@@ -1,0 +1,234 @@
+//! The rewrites that must know the columns of `from`: joins with `using`, `order by all`, and
+//! names that an earlier item of the same `select` has given.
+//!
+//! DataFusion tells the columns, by planning `select *` over the same tables. That is asked only
+//! where one of these rewrites may apply.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+
+use datafusion::common::{DFSchemaRef, DataFusionError, Result};
+use datafusion::sql::sqlparser::ast::{
+    AccessExpr, Cte, Expr, Ident, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr,
+    Statement, TableFactor, TableWithJoins, VisitMut, VisitorMut, With,
+};
+
+use super::{build, using, volatile};
+
+/// Returns the columns of a query.
+pub(crate) type Describe<'d> = &'d dyn Fn(Box<Query>) -> Result<DFSchemaRef>;
+
+/// Rewrites a statement whose names have their one spelling.
+pub(crate) fn resolve(tree: &mut Statement, describe: Describe<'_>) -> Result<()> {
+    let mut scopes = Scopes {
+        describe,
+        common: Vec::new(),
+        open_expressions: 0,
+    };
+    tree.visit(&mut scopes).break_value().map_or(Ok(()), Err)
+}
+
+struct Scopes<'d> {
+    describe: Describe<'d>,
+    /// The `with` of each enclosing query, as far as it has been rewritten.
+    common: Vec<Option<With>>,
+    /// Within an expression, a name may also be a column of an outer query.
+    open_expressions: usize,
+}
+
+impl VisitorMut for Scopes<'_> {
+    type Break = DataFusionError;
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
+        let mut with = query.with.take();
+        let is_recursive = with.as_ref().is_some_and(|with| with.recursive);
+        let tables = with
+            .as_mut()
+            .map(|with| std::mem::take(&mut with.cte_tables));
+        self.common.push(with);
+
+        for (number, mut table) in tables.into_iter().flatten().enumerate() {
+            // A recursive table has the columns of its first term.
+            if is_recursive && let SetExpr::SetOperation { left, .. } = table.query.body.as_ref() {
+                let mut first_term = table.clone();
+                first_term.query.body.clone_from(left);
+                self.declare(number, first_term);
+            }
+            table.query.visit(self)?;
+            self.declare(number, table);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
+        self.order_by_all(query);
+        let rewritten = self.body(&mut query.body, &mut query.order_by);
+        query.with = self.common.pop().flatten();
+        rewritten.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+    }
+
+    fn pre_visit_expr(&mut self, _: &mut Expr) -> ControlFlow<Self::Break> {
+        self.open_expressions += 1;
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, _: &mut Expr) -> ControlFlow<Self::Break> {
+        self.open_expressions -= 1;
+        ControlFlow::Continue(())
+    }
+}
+
+impl Scopes<'_> {
+    fn declare(&mut self, number: usize, table: Cte) {
+        if let Some(Some(with)) = self.common.last_mut() {
+            with.cte_tables.truncate(number);
+            with.cte_tables.push(table);
+        }
+    }
+
+    /// Returns the columns of a query that may read the enclosing common tables.
+    fn columns_of(&self, mut query: Box<Query>) -> Result<DFSchemaRef> {
+        for with in self.common.iter().rev().flatten() {
+            let mut outer = build::query("select 1", &[]);
+            outer.with = Some(with.clone());
+            *outer.body = SetExpr::Query(query);
+            query = outer;
+        }
+        (self.describe)(query)
+    }
+
+    fn columns_of_tables(&self, tables: Vec<TableWithJoins>) -> Result<DFSchemaRef> {
+        let mut query = build::query("select *", &[]);
+        if tables.is_empty() {
+            return Ok(datafusion::common::DFSchema::empty().into());
+        }
+        if let SetExpr::Select(select) = query.body.as_mut() {
+            select.from = tables;
+        }
+        self.columns_of(query)
+    }
+
+    /// The parser takes `all` for a column. It stays one if there is such a column.
+    fn order_by_all(&self, query: &mut Query) {
+        let Some(OrderBy {
+            kind: OrderByKind::Expressions(keys),
+            ..
+        }) = &query.order_by
+        else {
+            return;
+        };
+        if let [key] = keys.as_slice()
+            && key.expr.to_string().eq_ignore_ascii_case("all")
+            && self.columns_of(Box::new(query.clone())).is_err()
+        {
+            let kind = OrderByKind::All(key.options.clone());
+            query.order_by = Some(OrderBy {
+                kind,
+                interpolate: None,
+            });
+        }
+    }
+
+    fn body(&self, body: &mut SetExpr, order_by: &mut Option<OrderBy>) -> Result<()> {
+        match body {
+            SetExpr::Select(select) => {
+                let describe = |tables: Vec<TableFactor>| {
+                    let unjoined = |relation| TableWithJoins {
+                        relation,
+                        joins: Vec::new(),
+                    };
+                    self.columns_of_tables(tables.into_iter().map(unjoined).collect())
+                };
+                using::rewrite(select, order_by, &describe)?;
+                if self.open_expressions == 0 {
+                    self.inline_aliases(select);
+                }
+                Ok(())
+            }
+            SetExpr::SetOperation { left, right, .. } => {
+                self.body(left, &mut None)?;
+                self.body(right, &mut None)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Rewrites `select a + 1 as b, b * 2 where b > 0`. A column of that name wins.
+    fn inline_aliases(&self, select: &mut Select) {
+        let columns = std::cell::LazyCell::new(|| self.columns_of_tables(select.from.clone()));
+        let meaning = |aliases: &HashMap<String, Expr>, name: &Ident| {
+            let aliased = aliases.get(&name.value)?;
+            let is_column = columns
+                .as_ref()
+                .ok()?
+                .has_column_with_unqualified_name(&name.value);
+            (!is_column).then(|| aliased.clone())
+        };
+
+        let mut aliases = HashMap::new();
+        for item in &mut select.projection {
+            replace_names(item, &|name| meaning(&aliases, name));
+            if let SelectItem::ExprWithAlias { expr, alias } = item
+                && !volatile::calls_volatile(expr)
+                && !build::is_too_large(expr)
+            {
+                aliases.insert(alias.value.clone(), expr.clone());
+            }
+        }
+        replace_names(&mut select.selection, &|name| meaning(&aliases, name));
+    }
+}
+
+/// Replaces the unqualified names of columns, except in subqueries.
+pub(super) fn replace_names(tree: &mut impl VisitMut, meaning: &dyn Fn(&Ident) -> Option<Expr>) {
+    let mut replacer = Replacer {
+        meaning,
+        open_queries: 0,
+        fields: Vec::new(),
+    };
+    let ControlFlow::Continue(()) = tree.visit(&mut replacer);
+}
+
+struct Replacer<'m> {
+    meaning: &'m dyn Fn(&Ident) -> Option<Expr>,
+    open_queries: usize,
+    /// The places of names after a dot, which are not columns.
+    fields: Vec<datafusion::sql::sqlparser::tokenizer::Span>,
+}
+
+impl VisitorMut for Replacer<'_> {
+    type Break = Infallible;
+
+    fn pre_visit_query(&mut self, _: &mut Query) -> ControlFlow<Infallible> {
+        self.open_queries += 1;
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<Infallible> {
+        self.open_queries -= 1;
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+        if let Expr::CompoundFieldAccess { access_chain, .. } = expr {
+            for step in access_chain {
+                if let AccessExpr::Dot(Expr::Identifier(field)) = step {
+                    self.fields.push(field.span);
+                }
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+        if self.open_queries == 0
+            && let Expr::Identifier(name) = expr
+            && !self.fields.contains(&name.span)
+            && let Some(meaning) = (self.meaning)(name)
+        {
+            *expr = meaning;
+        }
+        ControlFlow::Continue(())
+    }
+}

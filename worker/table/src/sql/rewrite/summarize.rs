@@ -1,0 +1,90 @@
+//! Rewrites `summarize` to a query that reads its table once, with the columns that DuckDB gives.
+
+use datafusion::arrow::datatypes::Field;
+use datafusion::common::Result;
+use datafusion::sql::sqlparser::ast::{Array, Expr, Statement, TableAliasColumnDef};
+
+use super::build;
+use super::scopes::Describe;
+use crate::sql::names::distinct;
+
+/// The name of a statistic, whether it needs numbers, and its value for the column `$1`.
+#[rustfmt::skip]
+const STATISTICS: [(&str, bool, &str); 10] = [
+    ("min", false, "cast(min($1) as varchar)"),
+    ("max", false, "cast(max($1) as varchar)"),
+    ("approx_unique", false, "cast(approx_distinct(cast($1 as varchar)) as bigint)"),
+    ("avg", true, "avg(cast($1 as double))"),
+    ("std", true, "stddev(cast($1 as double))"),
+    ("q25", true, "approx_percentile_cont(cast($1 as double), 0.25)"),
+    ("q50", true, "approx_percentile_cont(cast($1 as double), 0.5)"),
+    ("q75", true, "approx_percentile_cont(cast($1 as double), 0.75)"),
+    ("count", false, "count(*)"),
+    ("null_percentage", false,
+        "cast(100 - 100 * cast(count($1) as double) / nullif(count(*), 0) as decimal(9, 2))"),
+];
+
+/// Replaces a query by its summary.
+pub(crate) fn summarize(tree: &mut Statement, describe: Describe<'_>) -> Result<()> {
+    let Statement::Query(query) = tree else {
+        return Ok(());
+    };
+    let schema = describe(query.clone())?;
+    let names = distinct(schema.fields().iter().map(|field| field.name().clone()));
+
+    // One row has a list for each statistic, with an element for each column.
+    let list = |element: &dyn Fn(&String, &Field) -> Expr| {
+        let columns = names.iter().zip(schema.fields());
+        let elem = columns.map(|(name, field)| element(name, field)).collect();
+        Expr::Array(Array { elem, named: false })
+    };
+    let mut lists = vec![
+        ("column_name", list(&|name, _| build::text(name))),
+        (
+            "column_type",
+            list(&|_, field| build::text(field.data_type().to_string())),
+        ),
+    ];
+    for (statistic, needs_numbers, template) in STATISTICS {
+        let element = |name: &String, field: &Field| {
+            let mut column = Expr::Identifier(build::name(name));
+            if needs_numbers && !field.data_type().is_numeric() {
+                return build::expr("cast(null as double)", &[]);
+            }
+            if field.data_type().is_nested() || field.data_type().is_binary() {
+                column = build::expr("to_json($1)", &[&column]);
+            }
+            build::expr(template, &[&column])
+        };
+        lists.push((statistic, list(&element)));
+    }
+
+    let (inner, outer): (Vec<_>, Vec<_>) = (1..)
+        .zip(&lists)
+        .map(|(number, (name, _))| {
+            (
+                format!("${number} as list{number}"),
+                format!("unnest(list{number}) as \"{name}\""),
+            )
+        })
+        .unzip();
+    let template = format!(
+        "with \"summarized rows\" as (select 1) select {} from (select {} from \"summarized rows\")",
+        outer.join(", "),
+        inner.join(", ")
+    );
+    let mut summary = build::query(
+        &template,
+        &lists.iter().map(|(_, list)| list).collect::<Vec<_>>(),
+    );
+    for table in summary
+        .with
+        .iter_mut()
+        .flat_map(|with| &mut with.cte_tables)
+    {
+        table.query.clone_from(query);
+        table.alias.columns = names.iter().map(TableAliasColumnDef::from_name).collect();
+    }
+    *query = summary;
+    Ok(())
+}

@@ -1,0 +1,24 @@
+"""Runs a statement for each line of JSON, and prints its rows as texts, or its error."""
+
+import json
+import sys
+
+import duckdb
+
+# The last two settings are differences that the manual lists.
+database = duckdb.connect(
+    config={
+        "autoinstall_known_extensions": False,
+        "threads": 1,
+        "default_null_order": "nulls_last_on_asc_first_on_desc",
+        "integer_division": True,
+    }
+)
+database.sql("set timezone = 'UTC'")
+for line in sys.stdin:
+    try:
+        result = database.sql(json.loads(line))
+        rows = [] if result is None else result.select("columns(*)::varchar").fetchall()
+        print(json.dumps({"Ok": rows}), flush=True)
+    except duckdb.Error as error:
+        print(json.dumps({"Err": str(error)}), flush=True)
