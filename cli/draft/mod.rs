@@ -86,7 +86,7 @@ impl Draft {
     }
 
     /// Combines flags and job file. A flag overrides the file, and the file overrides the default.
-    /// Only parameters and side files are taken from `args`, where a caller may have changed them.
+    /// Parameters, side files and the output come from `args`, which a caller may have changed.
     ///
     /// # Errors
     ///
@@ -104,6 +104,10 @@ impl Draft {
             None => JobFile::for_program(&what.program),
         };
         let mut settings = file.settings(given)?;
+        if settings.output.is_none() && args.output.is_some() {
+            settings.output.clone_from(&args.output);
+            settings.overwrite = args.overwrite;
+        }
         let params: Vec<Param> = args.params.iter().cloned().chain(module).collect();
         let typed_inputs = inputs::typed(what, &file);
         let steps = steps(&file.step, &params, &settings, given);

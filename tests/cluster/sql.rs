@@ -42,7 +42,8 @@ fn answer(cluster: &Cluster, args: &[&str]) -> String {
 #[test]
 fn examples_of_the_manual_run_as_they_stand() {
     let read = |page| fs::read_to_string(Path::new(ROOT).join(page)).expect("it is checked out");
-    let (page, readme) = (read("docs/sql.md"), read("README.md"));
+    let page = read("docs/sql.md") + &read("docs/sql-dialect.md");
+    let readme = read("README.md");
     let blocks = |language| {
         page.split(language)
             .skip(1)
@@ -251,4 +252,30 @@ fn prompt_shows_tables_and_outlives_mistakes_and_ctrl_c() {
     assert!(printed.contains("   1.10"), "{printed:?}");
     let job = parse(&cluster.vivat(&["job", "show", "job-2", "-o", "json"]));
     assert_eq!(job["state"], "cancelled");
+}
+
+#[test]
+fn copy_writes_and_refuses_as_output_does() {
+    let cluster = start(1, 1);
+    let written = |name| fs::read_to_string(cluster.path(name)).expect("it was copied");
+    answer(
+        &cluster,
+        &["copy (select 1 a) to 'one.csv'; copy 'one.csv' to 'one.json'"],
+    );
+    assert_eq!(written("one.json"), "{\"a\":1}\n");
+
+    let refused = cluster.ask(0, &["sql", "copy (select 2 a) to 'one.csv'"]);
+    assert_eq!(refused.status.code(), Some(4), "{}", describe(&refused));
+    assert_eq!(written("one.csv"), "a\n1\n");
+    answer(
+        &cluster,
+        &["copy (select 2 a) to 'one.csv' (header, overwrite)"],
+    );
+    assert_eq!(written("one.csv"), "a\n2\n");
+
+    for target in ["parts/", "vivat://copied"] {
+        let script =
+            format!("copy 'one.csv' to '{target}' (format parquet); from read_parquet('{target}')");
+        assert_eq!(answer(&cluster, &[&script]), "a\n2\n");
+    }
 }

@@ -12,12 +12,12 @@
 //! - `types/` unites the types of files, and converts values without changing them.
 //! - `plan/` has DataFusion plan a query, or what `group-by`, `join` and `sort` ask.
 //! - `stages/` cuts that plan, and carries batches from one stage to the next.
-//! - `task/` runs a part of a stage, and `sink/` encodes the result.
-//! - `program` makes a step of it all.
+//! - `task/` makes a step of it all, and runs its plan attempt and its tasks.
+//! - `sink/` encodes the result.
 
+mod errors;
 mod functions;
 mod plan;
-mod program;
 mod sink;
 mod source;
 mod sql;
@@ -27,8 +27,8 @@ mod task;
 mod tests;
 mod types;
 
-pub use program::{ENTRY, install};
 pub use sink::convert::convert;
 pub use sql::{
     Action, Catalog, CopyTarget, Query, SqlError, Statement, in_folder, is_complete, statements,
 };
+pub use task::program::{ENTRY, install};

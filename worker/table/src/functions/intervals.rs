@@ -1,8 +1,8 @@
-//! Multiplies an interval by a whole number.
+//! Multiplies intervals, and measures them.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use datafusion::arrow::array::{AsArray, IntervalMonthDayNanoArray};
+use datafusion::arrow::array::{AsArray, Decimal128Array, IntervalMonthDayNanoArray};
 use datafusion::arrow::compute::try_binary;
 use datafusion::arrow::datatypes::{
     DataType, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit,
@@ -14,7 +14,7 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, Volatility, cast,
 pub(crate) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
 /// Calls are equal only if they share the function, and `group by` compares them.
-static TIMES: std::sync::LazyLock<ScalarUDF> = std::sync::LazyLock::new(|| {
+static TIMES: LazyLock<ScalarUDF> = LazyLock::new(|| {
     let operands = vec![INTERVAL, DataType::Int64];
     create_udf(
         "interval_times",
@@ -51,4 +51,32 @@ fn product(interval: IntervalMonthDayNano, factor: i64) -> Option<IntervalMonthD
         narrow(interval.days)?,
         nanoseconds,
     ))
+}
+
+static LENGTH: LazyLock<ScalarUDF> = LazyLock::new(|| {
+    create_udf(
+        "interval_length",
+        vec![INTERVAL],
+        NANOSECONDS,
+        Volatility::Immutable,
+        Arc::new(measure),
+    )
+});
+const NANOSECONDS: DataType = DataType::Decimal128(38, 0);
+
+/// Returns the nanoseconds of an interval or a duration. A month has 30 days, as in PostgreSQL.
+pub(crate) fn length(interval: Expr) -> Expr {
+    LENGTH.call(vec![cast(interval, INTERVAL)])
+}
+
+fn measure(operands: &[ColumnarValue]) -> Result<ColumnarValue> {
+    let lengths: Decimal128Array = ColumnarValue::values_to_arrays(operands)?[0]
+        .as_primitive::<IntervalMonthDayNanoType>()
+        .unary(|interval| {
+            let days = i128::from(interval.months) * 30 + i128::from(interval.days);
+            days * 86_400_000_000_000 + i128::from(interval.nanoseconds)
+        });
+    Ok(ColumnarValue::Array(Arc::new(
+        lengths.with_data_type(NANOSECONDS),
+    )))
 }

@@ -15,7 +15,7 @@ use vivat_engine::json_object::{elements, members, text};
 use vivat_shared::shown::shown;
 
 use super::{LastParsed, texts_of};
-use crate::sink::texts::{as_json, texts};
+use crate::types::texts::{as_json, texts};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Operation {

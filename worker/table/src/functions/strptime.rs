@@ -110,8 +110,14 @@ pub(crate) fn parse(text: &str, pattern: &[Item<'_>]) -> Option<NaiveDateTime> {
     if fields.year_mod_100().or(fields.isoyear()).is_none() {
         let _kept = fields.set_year(DEFAULT_YEAR);
     }
+    // POSIX begins the years of two digits with 1969, and chrono with 1970.
+    if fields.year_mod_100() == Some(69) {
+        let _kept = fields.set_year_div_100(19);
+    }
     if fields.isoweek().or(fields.week_from_mon()).is_some() {
         let _kept = fields.set_weekday(chrono::Weekday::Mon);
+    } else if fields.week_from_sun().is_some() {
+        let _kept = fields.set_weekday(chrono::Weekday::Sun);
     } else if fields.to_naive_date().is_err() {
         let _kept = (fields.set_month(1), fields.set_day(1));
     }

@@ -1,6 +1,5 @@
 //! Makes DataFusion's plan of a query, or of a program over typed tables.
 
-pub(crate) mod attempt;
 pub(crate) mod question;
 pub(crate) mod rules;
 pub(crate) mod script;

@@ -1,5 +1,5 @@
-//! Has DataFusion plan the text of a query, or what a program asks. The same [`PlanInputs`] give the
-//! same plan on every worker.
+//! Has DataFusion plan the text of a query, or what a program asks. The same [`PlanInputs`] give
+//! the same plan on every worker.
 
 use std::sync::Arc;
 
@@ -18,6 +18,7 @@ use vivat_engine::{EngineError, StageSetting};
 use vivat_shared::reading::Reading;
 
 use crate::plan::question::ProgramQuery;
+use crate::plan::rules::grouping_sets::name_keys;
 use crate::plan::rules::join_keys::project_join_keys;
 use crate::plan::session::session;
 use crate::plan::text_values::TextValues;
@@ -74,7 +75,7 @@ pub(crate) struct Logical {
 impl Logical {
     /// Optimizes `plan`, which is this one or a part of it.
     pub(crate) async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        let optimized = project_join_keys(self.state.optimize(plan)?)?;
+        let optimized = project_join_keys(self.state.optimize(&name_keys(plan.clone())?)?)?;
         self.state
             .query_planner()
             .create_physical_plan(&optimized, &self.state)
@@ -212,7 +213,13 @@ impl Script {
             let has_filename =
                 named.any(|named| named.name == planned.name && named.reader.has_filename);
             let extra = if has_filename { Extra::Filename } else { extra };
-            Table::new(planned.clone(), settings, extra, plan_inputs.tuning)
+            let tuning = plan_inputs.tuning;
+            Table::new(
+                planned.clone(),
+                settings,
+                extra,
+                Arc::new(move |bytes| tuning.scan_tasks(bytes)),
+            )
         };
         plan_inputs.tables.iter().map(table).collect()
     }
@@ -239,7 +246,10 @@ impl Script {
             } else {
                 spellings.resolve(table.name())
             };
-            session.register_table(TableReference::bare(name), table.provider(&spellings)?)?;
+            session.register_table(
+                TableReference::bare(name),
+                table.provider(&|name| spellings.resolve(name))?,
+            )?;
         }
         Ok(spellings)
     }

@@ -9,6 +9,7 @@ use datafusion::prelude::{SessionConfig, SessionContext};
 
 use super::rules::floats::FloatsWin;
 use super::rules::integers::{CheckedArithmetic, CheckedSums};
+use super::rules::intervals::CompareLengths;
 use super::rules::joins;
 use super::rules::lateral::InlineLateral;
 use super::rules::multisets::CountCopies;
@@ -35,6 +36,7 @@ pub(super) fn session(tuning: Tuning) -> Result<SessionContext> {
     session.register_function_rewrite(Arc::new(FloatsWin))?;
     session.register_function_rewrite(Arc::new(CheckedArithmetic))?;
     session.register_function_rewrite(Arc::new(OneNan))?;
+    session.register_function_rewrite(Arc::new(CompareLengths))?;
     for function in functions::own() {
         FunctionRegistry::register_udf(&mut session, function)?;
     }
@@ -50,6 +52,8 @@ pub(crate) fn config(tuning: Tuning) -> Result<SessionConfig> {
     options.sql_parser.collect_spans = true;
     // `select * from (... order by x) limit 3` must give the first three.
     options.sql_parser.enable_subquery_sort_elimination = false;
+    // Logical and physical operators differ in their metadata, and in what they know of nulls.
+    options.execution.skip_physical_aggregate_schema_check = true;
     options.explain.physical_plan_only = true;
     // Each partition is in another process, so partitions can share nothing.
     options.execution.enable_file_stream_work_stealing = false;

@@ -13,9 +13,9 @@ use vivat_engine::{
 use vivat_shared::attempt::Counters;
 use vivat_shared::reading::Reading;
 
+use crate::errors::failed;
 use crate::sink::{Layout, Sink};
 use crate::source::OwnTable;
-use crate::task::runtime::failed;
 
 /// Converts the parts of a table to `jsonl` or `parquet`. The first part has the header. Returns
 /// the counters of what was corrected.

@@ -9,7 +9,7 @@ use parquet::basic::LogicalType;
 use parquet::schema::types::{SchemaDescriptor, Type};
 
 use super::precision::fits_microseconds;
-use super::texts::{NUMBERS, TRIMMED};
+use crate::types::texts::{NUMBERS, TRIMMED};
 use crate::types::{
     UUID, UUID_BYTES, common_decimal, in_microseconds, is_uuid, map_field, map_leaves,
     map_parquet_leaves,
@@ -20,7 +20,7 @@ use crate::types::{
 pub(crate) struct Layout {
     /// These replace the planned names.
     pub(crate) names: Vec<String>,
-    /// `None` for SQL. A program writes its [`texts`](super::texts::texts), and says for each column
+    /// `None` for SQL. A program writes its [`texts`](crate::types::texts::texts), and says for each column
     /// whether its decimals have as few places as they need, and not as many as their type.
     pub(crate) trimmed: Option<Vec<bool>>,
     /// The columns whose times lose nothing in microseconds.

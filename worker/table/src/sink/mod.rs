@@ -4,7 +4,6 @@ pub(crate) mod convert;
 mod layout;
 mod precision;
 pub(crate) mod preview;
-pub(crate) mod texts;
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::properties::WriterProperties;
 
-use crate::sink::texts::{JsonOfQuery, JsonOfTexts, TRIMMED, query_texts, texts, write_rows};
+use crate::types::texts::{JsonOfQuery, JsonOfTexts, TRIMMED, query_texts, texts, write_rows};
 use crate::types::{conform, strict_cast};
 
 pub(crate) use self::layout::Layout;

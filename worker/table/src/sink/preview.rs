@@ -9,7 +9,7 @@ use datafusion::common::Result;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use vivat_engine::typed::Preview;
 
-use super::texts::query_texts;
+use crate::types::texts::query_texts;
 
 /// Reads at most `rows_max` rows of a Parquet file.
 pub fn first_rows(file: File, rows_max: usize) -> io::Result<Preview> {

@@ -16,7 +16,7 @@ use super::inspect::{Columns, RecordCounter};
 use super::tags::tagged;
 use super::text::{Batches, NO_UTF_8};
 use super::values::arrow_type;
-use crate::sql::names::distinct;
+use crate::source::names::distinct;
 
 fn names_of(header: &[Vec<u8>]) -> Vec<String> {
     let names = header.iter().map(|name| name.trim_ascii());

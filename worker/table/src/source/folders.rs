@@ -13,7 +13,7 @@ use vivat_engine::scalar::Values;
 use super::column::Column;
 use super::values::arrow_type;
 use super::{FILE, PlannedFile};
-use crate::sql::names::FILENAME;
+use crate::source::names::FILENAME;
 
 /// The columns that a table has only if a query needs them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,17 +2,18 @@
 //! reads batches. A plan finds out what a table is (`inspect`), and every task scans it (`scan`).
 
 mod arrow;
-pub(crate) mod batches;
 mod column;
 mod csv;
 mod folders;
 mod inspect;
 mod json;
 mod lines;
+pub(crate) mod names;
 mod notes;
 mod options;
 mod own;
 mod parquet;
+mod refusal;
 mod scan;
 mod settings;
 mod sizes;
@@ -31,7 +32,7 @@ use datafusion::datasource::physical_plan::FileSource;
 use datafusion::datasource::table_schema::TableSchema;
 use serde::{Deserialize, Serialize};
 use vivat_engine::typed::{StoredBytes, TypedFile};
-use vivat_engine::{EngineError, InputOpener, InputProblem, ResultKind, WholeFile};
+use vivat_engine::{EngineError, InputOpener, ResultKind, WholeFile};
 use vivat_shared::attempt::{Counters, InputFile, counters};
 use vivat_shared::reading::TableFormat;
 
@@ -42,10 +43,12 @@ pub(crate) use self::inspect::{InspectedInput, Inspection};
 pub(crate) use self::notes::Notes;
 pub(crate) use self::options::ColumnOptions;
 pub(crate) use self::own::OwnTable;
+pub(crate) use self::refusal::Refusal;
 pub(crate) use self::scan::{Access, Scan, Table};
 pub(crate) use self::settings::Settings;
 pub(crate) use self::tags::{Conversion, TextTag, has_tags};
 pub(crate) use self::thread::on_thread;
+pub(crate) use crate::errors::no_table;
 
 /// The hidden columns that give the order of a table's rows: the number of the file, and a number
 /// that rises within it.
@@ -134,13 +137,6 @@ fn whole(file: &InputFile, opener: &Arc<dyn InputOpener + Send>) -> WholeFile {
 pub(crate) fn add_counters(sums: &mut Counters, counters: Counters) {
     for (name, count) in counters {
         *sums.entry(name).or_default() += count;
-    }
-}
-
-pub(crate) fn no_table(display: &str, detail: String) -> EngineError {
-    EngineError::BadInput {
-        display: display.to_owned(),
-        problem: InputProblem::NoTable { detail },
     }
 }
 

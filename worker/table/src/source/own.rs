@@ -10,7 +10,7 @@ use vivat_shared::attempt::Counters;
 use super::inspect::{Columns, RecordCounter, without_times};
 use super::text::Batches;
 use super::{add_counters, csv};
-use crate::sink::texts::NUMBERS;
+use crate::types::texts::NUMBERS;
 
 /// The parts of a result, and the types of their columns.
 pub(crate) struct OwnTable {

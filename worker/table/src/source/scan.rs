@@ -32,11 +32,12 @@ use super::parquet::Adapters;
 use super::{
     Extra, Notes, PlannedTable, ROW, Settings, csv, folders, json, lines, no_table, text, whole,
 };
-use crate::plan::tuning::Tuning;
-use crate::sql::names::Spellings;
+
+/// Returns how many tasks scan this many bytes.
+type ScanTasks = Arc<dyn Fn(u64) -> u64 + Send + Sync>;
 
 /// The files of one input as a table.
-#[derive(Debug, Clone)]
+#[derive(derive_more::Debug, Clone)]
 pub(crate) struct Table {
     planned: Arc<PlannedTable>,
     settings: Arc<Settings>,
@@ -46,7 +47,8 @@ pub(crate) struct Table {
     /// The columns of the files, with what the plan has noted about them for messages.
     united: SchemaRef,
     statistics: Statistics,
-    tuning: Tuning,
+    #[debug(skip)]
+    tasks: ScanTasks,
 }
 
 impl Table {
@@ -65,7 +67,7 @@ impl Table {
         planned: PlannedTable,
         settings: Settings,
         extra: Extra,
-        tuning: Tuning,
+        tasks: ScanTasks,
     ) -> Result<Self> {
         let (united, mut statistics) = planned.sizes.open()?;
         let own = Arc::new(Schema::new(united.fields().clone()));
@@ -95,7 +97,7 @@ impl Table {
             schema,
             united,
             statistics,
-            tuning,
+            tasks,
         })
     }
 
@@ -148,14 +150,17 @@ impl Table {
     }
 
     /// Returns the table for DataFusion, with its columns in the query's spelling.
-    pub(crate) fn provider(&self, spellings: &Spellings) -> Result<Arc<dyn TableProvider>> {
+    pub(crate) fn provider(
+        &self,
+        spelling: &dyn Fn(&str) -> String,
+    ) -> Result<Arc<dyn TableProvider>> {
         let table = Arc::new(self.clone());
         let names = self.columns().iter().map(|field| field.name());
-        if names.clone().all(|name| spellings.resolve(name) == *name) {
+        if names.clone().all(|name| spelling(name) == *name) {
             return Ok(table);
         }
         let column = |name: &String| Expr::Column(Column::from_name(name));
-        let renamed = names.map(|name| column(name).alias(spellings.resolve(name)));
+        let renamed = names.map(|name| column(name).alias(spelling(name)));
         let scan = LogicalPlanBuilder::scan("files", provider_as_source(table), None)?;
         let plan = scan.project(renamed)?.build()?;
         Ok(Arc::new(ViewTable::new(plan, None)))
@@ -212,7 +217,7 @@ impl Table {
             .enumerate()
             .filter(|(number, _)| wanted[*number]);
         let bytes: u64 = files.clone().map(|(_, planned)| planned.file.bytes).sum();
-        let task_bytes = bytes.div_ceil(self.tuning.scan_tasks(bytes)).max(1);
+        let task_bytes = bytes.div_ceil((self.tasks)(bytes)).max(1);
         let (mut splits, mut before) = (Vec::<(u64, usize, Range<u64>)>::new(), 0);
         for (number, file) in files {
             for range in file.splits() {

@@ -1,7 +1,7 @@
 //! Says in the metadata of a text column what its texts stand for, and converts them.
 //!
-//! DataFusion carries metadata through subqueries, views and joins. A union keeps the entries on
-//! which its parts agree. So each fact has its own key, and a tag makes do with those left.
+//! DataFusion carries metadata through subqueries, views and joins. A union has the entries of all
+//! its parts. So each fact is a key, with its value, and counts only if no other contradicts it.
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Metadata};
@@ -33,9 +33,11 @@ pub(super) fn tagged(field: Field, texts: TextColumn) -> Field {
         TextColumn::Ordinary => return field,
         TextColumn::Undecided => of_values.with(UNDECIDED, ""),
         TextColumn::Doubtful(remark) if remark.topic == Topic::Blanks => {
-            Metadata::new().with(REMARK, remark.counter())
+            Metadata::new().with(fact(REMARK, &remark.counter()), "")
         }
-        TextColumn::Doubtful(remark) => of_values.with(REMARK, remark.counter()),
+        TextColumn::Doubtful(remark) => of_values
+            .with(fact(NOTATION, "unclear"), "")
+            .with(fact(REMARK, &remark.counter()), ""),
         TextColumn::Readable {
             notation,
             column_type,
@@ -56,17 +58,24 @@ pub(super) fn tagged(field: Field, texts: TextColumn) -> Field {
                 column_type
             };
             let mut metadata = of_values
-                .with(NOTATION, json!((notation, unit, widest)).to_string())
-                .with(TYPE, json!(column_type).to_string())
-                .with(REMARK, remark.counter());
+                .with(
+                    fact(NOTATION, &json!((notation, unit, widest)).to_string()),
+                    "",
+                )
+                .with(fact(TYPE, &json!(column_type).to_string()), "")
+                .with(fact(REMARK, &remark.counter()), "");
             if let Some(word) = missing_word {
                 let remark = TableRemark::new(Topic::MissingWord, field.name(), [&word, ""]);
-                metadata.insert(MISSING, remark.counter());
+                metadata.insert(fact(MISSING, &remark.counter()), "");
             }
             metadata
         }
     };
     field.with_metadata(metadata)
+}
+
+fn fact(topic: &str, value: &str) -> String {
+    format!("{topic}{value}")
 }
 
 pub(crate) fn has_tags(fields: &Fields) -> bool {
@@ -84,12 +93,20 @@ impl TextTag {
         // A cast keeps the metadata, but has another type. A cast to text gives a string view.
         let is_tagged = [VALUES, REMARK]
             .iter()
-            .any(|key| field.metadata().contains_key(key));
+            .any(|topic| field.metadata().keys().any(|key| key.starts_with(topic)));
         (is_tagged && *field.data_type() == DataType::Utf8).then(|| Self(field.clone()))
     }
 
-    fn get(&self, key: &str) -> Option<&str> {
-        self.0.metadata().get(key).map(String::as_str)
+    fn all(&self, topic: &'static str) -> impl Iterator<Item = &str> {
+        self.0
+            .metadata()
+            .keys()
+            .filter_map(move |key| key.strip_prefix(topic))
+    }
+
+    fn get(&self, topic: &'static str) -> Option<&str> {
+        let mut values = self.all(topic);
+        values.next().filter(|_| values.next().is_none())
     }
 
     /// Returns false if the texts merely have blanks around them.
@@ -112,7 +129,8 @@ impl TextTag {
 
     /// Returns what the user must know if a query needs the values.
     pub(crate) fn remark(&self) -> Option<TableRemark> {
-        let topic = match (self.get(REMARK), self.get(NOTATION)) {
+        let topic = match (self.get(REMARK), self.conversion()) {
+            _ if self.all(NOTATION).count() > 1 => Topic::MixedForms,
             (Some(counter), _) => return TableRemark::from_counter(counter),
             (None, _) if self.get(UNDECIDED).is_some() => return None,
             (None, Some(_)) => Topic::ReadAs,
@@ -123,7 +141,7 @@ impl TextTag {
 
     /// Returns the remark about the column's word for a missing value, if it has one.
     pub(crate) fn missing_word(&self) -> Option<TableRemark> {
-        TableRemark::from_counter(self.get(MISSING)?)
+        TableRemark::from_counter(self.all(MISSING).min()?)
     }
 
     /// Returns the tag of a choice between the texts of both, as in `coalesce`. That is how
@@ -131,8 +149,9 @@ impl TextTag {
     pub(crate) fn or(self, other: &Self) -> Self {
         let mut metadata = self.0.metadata().clone();
         let is_alike = self.get(NOTATION) == other.get(NOTATION);
-        metadata.retain(|key, value| {
-            key != MISSING && (other.get(key) == Some(value.as_str()) || key == REMARK && is_alike)
+        metadata.retain(|key, _| {
+            !key.starts_with(MISSING)
+                && (other.metadata().contains_key(key) || key.starts_with(REMARK) && is_alike)
         });
         Self(self.0.with_metadata(metadata))
     }

@@ -8,7 +8,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Fields};
 use vivat_engine::typed::TypedFile;
 use vivat_engine::{RowGroup, ValueKind};
 
-use crate::sink::texts::{flat_columns, flattened, texts, write_rows};
+use crate::types::texts::{flat_columns, flattened, texts, write_rows};
 use crate::types::{conform, in_microseconds, map_field};
 
 /// The batches of a file, with the types that it stores.

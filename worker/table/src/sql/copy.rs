@@ -7,7 +7,7 @@ use super::error::Refusal;
 use super::tokens::{begin_with, closing_parenthesis};
 
 const USAGE: &str = "write it like copy (select ...) to 'result.csv' (format csv)";
-const OPTIONS: &str = "`copy` takes format, header, overwrite and per_thread_output";
+const OPTIONS: &str = "`copy` always writes commas and a header; it takes format and overwrite";
 const PACKED: &str = "--output FOLDER --parts-format csv.gz writes compressed parts";
 
 /// Where `copy` writes a result.

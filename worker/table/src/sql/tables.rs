@@ -11,9 +11,10 @@ use datafusion::sql::sqlparser::tokenizer::{Location, Token};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::error::Refusal;
-use super::names::{FILENAME, INPUT_QUOTE};
+use super::names::INPUT_QUOTE;
 use super::readers::Reader;
 use super::rewrite::{self, build};
+use crate::source::names::FILENAME;
 
 /// A table that a statement reads.
 #[derive(Debug, Clone, PartialEq, Eq)]

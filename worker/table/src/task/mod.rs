@@ -1,6 +1,9 @@
 //! Runs one task of a stage, and says when only another plan can help.
 
-pub(crate) mod runtime;
+mod batches;
+mod planning;
+pub(crate) mod program;
+mod runtime;
 
 use std::sync::Arc;
 
@@ -14,10 +17,11 @@ use vivat_engine::{EngineError, InputProblem, StageTask};
 use vivat_shared::attempt::Counters;
 use vivat_shared::stage::ReplanReason;
 
-use crate::plan::question::{Refusal, take_remarks};
+use crate::plan::question::take_remarks;
 use crate::plan::session;
 use crate::plan::tuning::MemoryStrategy;
 use crate::sink::{Layout, Pieces, Sink};
+use crate::source::Refusal;
 use crate::source::{Access, add_counters};
 use crate::stages::exchange::Writer;
 use crate::stages::{Answer, Local, ONE_TASK, Stages};

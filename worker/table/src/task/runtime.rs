@@ -8,9 +8,8 @@ use std::time::Duration;
 use datafusion::common::DataFusionError;
 use tokio::runtime::{Builder, Runtime};
 use vivat_engine::{EngineError, StageSetting, StorageUse};
-use vivat_mapreduce::ProgramError;
 
-use crate::plan::question::Refusal;
+use crate::source::Refusal;
 use crate::sql::{self, SqlError};
 
 /// How often an attempt checks whether it must stop.
@@ -89,10 +88,4 @@ fn spill_error(setting: StageSetting<'_>, source: io::Error) -> EngineError {
         path: setting.scratch.join("query"),
         source,
     }
-}
-
-/// Returns an error that is not the user's.
-pub(crate) fn failed(detail: String) -> EngineError {
-    let source = ProgramError::new(detail);
-    EngineError::Program { source }
 }

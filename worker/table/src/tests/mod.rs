@@ -157,7 +157,7 @@ impl Files {
                 Err(reason) => self.ran.borrow_mut().reasons.push(reason),
             }
             if self.ran.borrow().reasons.len() >= 4 {
-                return Err(crate::task::runtime::failed(format!(
+                return Err(crate::errors::failed(format!(
                     "too many plans: {:?}",
                     self.ran
                 )));

@@ -88,6 +88,7 @@ fn canonical(value: Option<String>) -> String {
         Ok(number) if text.parse::<i128>().is_err() => {
             (format!("{number:.9}").parse::<f64>().unwrap() + 0.0).to_string()
         }
-        Ok(_) | Err(_) => text.replace("null", "NULL"),
+        Err(_) if text.starts_with('[') => text.replace("null", "NULL"),
+        Ok(_) | Err(_) => text,
     }
 }

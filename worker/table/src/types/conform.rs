@@ -21,7 +21,7 @@ use datafusion::arrow::error::ArrowError;
 use super::stored::{STORED_BYTES, int96, interval, recount, unit_ns};
 use super::unite::digits;
 use super::{contains, counterpart, item_of, path_to};
-use crate::sink::texts::texts;
+use crate::types::texts::texts;
 
 /// A float gives back every number with at most this many digits.
 const FLOAT_DIGITS: i16 = 15;

@@ -3,6 +3,7 @@
 
 mod conform;
 mod stored;
+pub(crate) mod texts;
 mod unite;
 
 use std::sync::Arc;

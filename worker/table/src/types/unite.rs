@@ -16,7 +16,7 @@ use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
 use vivat_engine::EngineError;
 
 use super::{item_of, path_to};
-use crate::source::no_table;
+use crate::errors::no_table;
 
 /// The columns of the files of a table.
 #[derive(Debug, Default)]

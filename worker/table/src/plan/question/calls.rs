@@ -21,8 +21,9 @@ use vivat_shared::attempt::Counters;
 use vivat_shared::passed_over::PassedOver;
 
 use super::expression::Typed;
-use crate::sink::texts::{texts, write_row};
+use crate::source::Refusal;
 use crate::source::{Table, add_counters, no_table};
+use crate::types::texts::{texts, write_row};
 
 thread_local! {
     /// The tasks of a worker share one plan, but each runs on a thread of its own.
@@ -36,46 +37,6 @@ pub(crate) fn take_remarks() -> Counters {
 
 fn remark(counters: Counters) {
     REMARKS.with_borrow_mut(|sums| add_counters(sums, counters));
-}
-
-/// What a program says about its input.
-#[derive(Debug, thiserror::Error)]
-#[error("{detail}")]
-pub(crate) struct Refusal {
-    display: String,
-    detail: String,
-    /// The table and the hidden columns of the row, if the row is one of a file.
-    row: Option<(Arc<Table>, (usize, u64))>,
-}
-
-impl Refusal {
-    pub(crate) fn of_table(display: &str, detail: String) -> DataFusionError {
-        let (display, row) = (display.to_owned(), None);
-        DataFusionError::External(Box::new(Self {
-            display,
-            detail,
-            row,
-        }))
-    }
-
-    /// Returns the refusal behind an error. With an opener, it names the line.
-    pub(crate) fn behind(
-        error: &DataFusionError,
-        opener: Option<&Arc<dyn InputOpener + Send>>,
-    ) -> Option<EngineError> {
-        let DataFusionError::External(error) = error.find_root() else {
-            return None;
-        };
-        let Self {
-            display,
-            detail,
-            row,
-        } = error.downcast_ref()?;
-        Some(match row.as_ref().zip(opener) {
-            Some(((table, row), opener)) => table.bad_row(*row, detail.clone(), opener),
-            None => no_table(display, detail.clone()),
-        })
-    }
 }
 
 /// Makes the calls of one table.

@@ -11,8 +11,9 @@ use datafusion::functions::math::expr_fn::nanvl;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, cast, lit, when};
 use vivat_programs::tables::question::{Bound, Function, Node, Relation, Sign};
 
-use super::calls::{Arguments, Refusal};
+use super::calls::Arguments;
 use super::scope::Scope;
+use crate::source::Refusal;
 
 /// Holds exact results whose places are not known in advance.
 pub(super) const WIDE: DataType = DataType::Decimal256(76, 30);

@@ -20,7 +20,7 @@ use self::scope::{Rows, Scope};
 use crate::sink::Layout;
 use crate::source::Table;
 
-pub(crate) use self::calls::{Refusal, take_remarks};
+pub(crate) use self::calls::take_remarks;
 
 /// A program with its parameters, and how its result is written.
 #[derive(Debug, Clone)]

@@ -12,10 +12,11 @@ use vivat_mapreduce::{CsvHeader, ProgramError};
 use vivat_programs::tables::question::Bound;
 
 use super::ProgramQuery;
-use super::calls::{self, Calls, Refusal};
+use super::calls::{self, Calls};
 use super::expression::{Translator, Typed};
-use crate::sink::texts::flattened;
+use crate::source::Refusal;
 use crate::source::{FILE, HAS_JSON, ROW, Table};
+use crate::types::texts::flattened;
 
 /// Where the values of a column come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,7 +1,9 @@
 //! Our rules for DataFusion's analyzer and optimizers.
 
 pub(crate) mod floats;
+pub(crate) mod grouping_sets;
 pub(crate) mod integers;
+pub(crate) mod intervals;
 pub(crate) mod join_keys;
 pub(crate) mod joins;
 pub(crate) mod lateral;

@@ -17,6 +17,8 @@ use crate::functions::intervals::{self, INTERVAL};
 
 /// Holds every unsigned 64-bit integer.
 const SIGNED: DataType = DataType::Decimal128(20, 0);
+/// A decimal with so many places may have no digits to spare.
+const PLACES_ENOUGH: i8 = 16;
 const TIMESTAMP: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
 
 #[derive(Debug)]
@@ -61,10 +63,12 @@ impl ExprPlanner for OperandTypes {
                 left = cast(left, DataType::Utf8);
             }
             // A date would drop the hours.
-            (Plus | Minus, DataType::Date32, DataType::Interval(_)) if has_hours(&right)? => {
+            (Plus | Minus, DataType::Date32, DataType::Interval(_))
+                if may_have_hours(&right, schema)? =>
+            {
                 left = cast(left, TIMESTAMP)
             }
-            (Plus, DataType::Interval(_), DataType::Date32) if has_hours(&left)? => {
+            (Plus, DataType::Interval(_), DataType::Date32) if may_have_hours(&left, schema)? => {
                 right = cast(right, TIMESTAMP)
             }
             // DataFusion would compare nanoseconds, which end in the year 2262.
@@ -108,9 +112,16 @@ impl ExprPlanner for OperandTypes {
     }
 }
 
-fn has_hours(interval: &Expr) -> Result<bool> {
+fn may_have_hours(interval: &Expr, schema: &DFSchema) -> Result<bool> {
     interval.exists(|part| {
-        Ok(matches!(part, Expr::Literal(ScalarValue::IntervalMonthDayNano(Some(own)), _) if own.nanoseconds != 0))
+        Ok(match part {
+            Expr::Literal(ScalarValue::IntervalMonthDayNano(Some(own)), _) => own.nanoseconds != 0,
+            Expr::Literal(ScalarValue::Utf8(Some(text)), _) => ["hour", "min", "sec", ":"]
+                .iter()
+                .any(|unit| text.to_lowercase().contains(unit)),
+            Expr::Column(_) => !part.get_type(schema)?.is_numeric(),
+            _ => false,
+        })
     })
 }
 
@@ -156,10 +167,10 @@ impl ScalarUDFImpl for MorePlaces {
         Ok(match given[0] {
             DataType::Decimal32(digits, places)
             | DataType::Decimal64(digits, places)
-            | DataType::Decimal128(digits, places) => {
-                let places = places
-                    .saturating_add_unsigned(self.places)
-                    .min(DECIMAL128_MAX_PRECISION.cast_signed());
+            | DataType::Decimal128(digits, places)
+                if places < PLACES_ENOUGH =>
+            {
+                let places = places.saturating_add_unsigned(self.places);
                 DataType::Decimal128((digits + self.places).min(DECIMAL128_MAX_PRECISION), places)
             }
             ref other => other.clone(),

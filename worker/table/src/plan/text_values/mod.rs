@@ -27,7 +27,7 @@ use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawScalarExp
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Volatility, create_udf};
 use datafusion::sql::parser::Statement;
 use parking_lot::Mutex;
-use vivat_shared::table_remark::TableRemark;
+use vivat_shared::table_remark::{TableRemark, Topic};
 
 use self::markers::{MARKER, VALUE_MARKER, mark};
 use crate::source::{PlannedTable, TextTag};
@@ -71,6 +71,7 @@ impl TextValues {
         let (Statement::Statement(tree), true) = (&mut statement, has_tags) else {
             return state.statement_to_plan(statement).await;
         };
+        let unmarked = Statement::Statement(tree.clone());
         mark(tree);
 
         for name in [MARKER, VALUE_MARKER] {
@@ -85,15 +86,20 @@ impl TextValues {
             state.register_udf(Arc::new(marker))?;
         }
         state.register_expr_planner(Arc::new(self.clone()))?;
-        // Logical and physical operators do not pass on the same metadata.
-        state
-            .config_mut()
-            .options_mut()
-            .execution
-            .skip_physical_aggregate_schema_check = true;
 
-        let plan = state.statement_to_plan(statement).await?;
-        operators::rewrite(plan, &mut self.0.lock())
+        let error = match state.statement_to_plan(statement).await {
+            Ok(plan) => return operators::rewrite(plan, &mut self.0.lock()),
+            Err(error) => error,
+        };
+
+        // A query like `replace(max(price), '$', '')` counts on texts throughout.
+        let plan = state.statement_to_plan(unmarked).await.map_err(|_| error)?;
+        let remarks = &mut self.0.lock().remarks;
+        *remarks = remarks
+            .iter()
+            .map(|remark| TableRemark::new(Topic::ComparedAsText, &remark.column, ["", ""]))
+            .collect();
+        Ok(plan)
     }
 }
 

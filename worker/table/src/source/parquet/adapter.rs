@@ -26,7 +26,7 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapterFactory};
 
 use super::footer::DISPLAY;
-use crate::plan::question::Refusal;
+use crate::source::Refusal;
 use crate::types::{conform, contains, counterpart, path_to};
 
 type ExprRef = Arc<dyn PhysicalExpr>;

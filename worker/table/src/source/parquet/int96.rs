@@ -16,7 +16,7 @@ use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 use parquet::file::serialized_reader::SerializedPageReader;
 use vivat_engine::{CancelFlag, EngineError, WholeFile};
 
-use crate::source::no_table;
+use crate::errors::no_table;
 use crate::types::{in_microseconds, map_leaves};
 
 const ROWS_AT_ONCE: usize = 8_192;

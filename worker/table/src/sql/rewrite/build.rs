@@ -11,8 +11,8 @@ use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Tokenizer;
 
-/// The most nodes of an expression that a rewrite has made. Copies of copies grow exponentially.
-const NODES_MAX: usize = 20_000;
+/// The most nodes that rewrites add to a statement. Copies of copies grow exponentially.
+pub(super) const ADDED_NODES_MAX: usize = 20_000;
 const VALID: &str = "templates are constants of this crate, and tests use each";
 
 /// Its tokens have no place, so that messages never point into a template.
@@ -43,6 +43,14 @@ pub(in crate::sql) fn call(function: &str, arguments: &[Expr]) -> Expr {
         &format!("{function}({})", numbers.join(", ")),
         &arguments.iter().collect::<Vec<_>>(),
     )
+}
+
+/// Lets an aggregate take only the rows that also pass this condition.
+pub(in crate::sql) fn add_filter(call: &mut Function, condition: Expr) {
+    call.filter = Some(Box::new(match &call.filter {
+        Some(own) => expr("$1 and $2", &[own, &condition]),
+        None => condition,
+    }));
 }
 
 /// Puts the arguments in the place of their numbers.
@@ -80,12 +88,13 @@ pub(in crate::sql) fn has_expr(
     .is_break()
 }
 
-pub(in crate::sql) fn is_too_large(expr: &Expr) -> bool {
+pub(in crate::sql) fn count_nodes(expr: &Expr) -> usize {
     let mut nodes = 0;
     has_expr(expr, |_| {
         nodes += 1;
-        nodes > NODES_MAX
-    })
+        false
+    });
+    nodes
 }
 
 pub(in crate::sql) fn text(value: impl Into<String>) -> Expr {

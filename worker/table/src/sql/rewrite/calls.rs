@@ -26,6 +26,23 @@ pub(super) fn call(call: &mut Function) -> Result<Option<Expr>> {
     if let Some(rewritten) = patterns::call(call, name)? {
         return Ok(Some(rewritten));
     }
+    // DataFusion's `any_value` ignores its order.
+    if name == "any_value"
+        && matches!(&call.args, FunctionArguments::List(list) if !list.clauses.is_empty())
+        && let Some(&[value]) = build::arguments(call).as_deref()
+    {
+        let has_value = build::expr("$1 is not null", &[value]);
+        build::add_filter(call, has_value);
+        call.name = Ident::new("first_value").into();
+    }
+    if name.starts_with("regexp_extract")
+        && let Some(arguments @ [_, _, _, _]) = build::arguments(call).as_deref()
+    {
+        return Ok(Some(build::expr(
+            &format!("{name}($1, '(?' || $4 || ')' || $2, $3)"),
+            arguments,
+        )));
+    }
     macros::expand(call, name)
 }
 
@@ -37,6 +54,15 @@ pub(super) fn all() -> impl Iterator<Item = (&'static str, FunctionKind)> {
         .chain(macros::names())
         .filter_map(|name| Some((name, kind_of(macros::resolve_alias(name))?)))
         .filter(|(_, kind)| *kind != FunctionKind::HigherOrder)
+}
+
+pub(super) fn is_aggregate(expr: &Expr) -> bool {
+    let Expr::Function(call) = expr else {
+        return false;
+    };
+    call.over.is_none()
+        && kind_of(macros::resolve_alias(&build::function_name(call)))
+            == Some(FunctionKind::Aggregate)
 }
 
 fn kind_of(name: &str) -> Option<FunctionKind> {

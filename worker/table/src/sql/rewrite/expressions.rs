@@ -14,7 +14,7 @@ use crate::sql::advice;
 const NANOSECOND_YEARS: RangeInclusive<u32> = 1678..=2261;
 const MICROSECONDS: Option<u64> = Some(6);
 
-pub(super) fn expression(expr: &mut Expr) -> Result {
+pub(super) fn expression(expr: &mut Expr, added_nodes: &mut usize) -> Result {
     let rewritten = match &mut *expr {
         Expr::Function(call) => calls::call(call)?,
         Expr::BinaryOp { left, op, right } => binary(left, op, right)?,
@@ -65,11 +65,20 @@ pub(super) fn expression(expr: &mut Expr) -> Result {
             };
             Some(build::expr(template, &[expr, array_expr]))
         }
+        // DataFusion gives these no zone, and would take their UTC for the local time there.
+        Expr::AtTimeZone {
+            timestamp,
+            time_zone,
+        } if is_instant(timestamp) => Some(build::expr(
+            "($1 at time zone 'UTC') at time zone $2",
+            &[timestamp, time_zone],
+        )),
         other if is_honoured(other) => None,
         other => return Err(unsupported(other)),
     };
     if let Some(rewritten) = rewritten {
-        if build::is_too_large(&rewritten) {
+        *added_nodes += build::count_nodes(&rewritten).saturating_sub(build::count_nodes(expr));
+        if *added_nodes > build::ADDED_NODES_MAX {
             return Err(Refusal::new(
                 "the calls are nested too deeply: compute a part in a subquery",
             ));
@@ -130,6 +139,22 @@ fn unsupported(expr: &Expr) -> Refusal {
     Refusal::unsupported(name, instead)
 }
 
+fn is_instant(expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(inner) => is_instant(inner),
+        Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => {
+            matches!(
+                data_type,
+                DataType::Timestamp(_, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone)
+            )
+        }
+        Expr::Function(call) => {
+            ["now", "current_timestamp"].contains(&build::function_name(call).as_str())
+        }
+        _ => false,
+    }
+}
+
 fn digits(expr: &Expr) -> Option<&str> {
     match expr {
         Expr::Value(literal) if let Value::Number(digits, _) = &literal.value => Some(digits),
@@ -171,11 +196,16 @@ fn interval(interval: &Interval) -> Option<Expr> {
         last_field: _,
         fractional_seconds_precision: _,
     } = interval;
+    let mut unit = interval.clone();
+    // In the frame of a window, it takes only one in quotes.
+    if let Some(digits) = digits(value) {
+        *unit.value = build::text(digits);
+        return Some(Expr::Interval(unit));
+    }
     let is_literal = matches!(**value, Expr::Value(_) | Expr::UnaryOp { op: _, expr: _ });
     if is_literal || leading_field.is_none() {
         return None;
     }
-    let mut unit = interval.clone();
     *unit.value = build::number(1);
     Some(build::expr("$1 * $2", &[&Expr::Interval(unit), value]))
 }

@@ -180,7 +180,7 @@ fn unsupported(factor: &TableFactor) -> Refusal {
     Refusal::unsupported(name, instead)
 }
 
-/// Returns `lateral (select unnest(list))`, whose column is named as in DuckDB.
+/// Returns `lateral (select unnest(list))`, whose column has the table's name unless it gets one.
 fn lateral_unnest(list: &Expr, alias: Option<TableAlias>, has_ordinality: bool) -> TableFactor {
     let mut alias = alias.unwrap_or_else(|| build::alias(build::name("unnest")));
     let mut names = vec![alias.name.clone()];

@@ -136,6 +136,13 @@ pub(super) fn expand(call: &Function, name: &str) -> Result<Option<Expr>> {
     let arguments = build::arguments(call)
         .filter(|arguments| arguments.len() == parameters.split(',').count())
         .ok_or_else(|| Refusal::new(format!("write it like {name}({parameters})")))?;
+    let repeats_argument =
+        name == "date_diff" || find(SCALARS, name).is_some() && template.matches("$1").count() > 1;
+    if repeats_argument && super::volatile::calls_volatile(call) {
+        return Err(Refusal::new(format!(
+            "`{name}` cannot take a random value: compute that in a subquery"
+        )));
+    }
     if let ("date_diff", [unit, start, end]) = (name, arguments.as_slice()) {
         return date_diff(unit, [start, end]).map(Some);
     }
@@ -157,12 +164,9 @@ pub(super) fn expand(call: &Function, name: &str) -> Result<Option<Expr>> {
         {
             inner.over.clone_from(&call.over);
             inner.null_treatment = call.null_treatment;
-            inner.filter = match (inner.filter.take(), call.filter.clone()) {
-                (Some(own), Some(typed)) => {
-                    Some(Box::new(build::expr("$1 and $2", &[&own, &typed])))
-                }
-                (own, typed) => own.or(typed),
-            };
+            if let Some(typed) = &call.filter {
+                build::add_filter(inner, Expr::clone(typed));
+            }
         }
     });
     build::fill(&mut meaning, &arguments);

@@ -11,9 +11,11 @@ mod calls;
 mod expressions;
 mod from;
 mod macros;
+mod naming;
 mod patterns;
 mod queries;
 pub(crate) mod scopes;
+mod select;
 pub(super) mod statements;
 pub(crate) mod summarize;
 mod using;
@@ -34,7 +36,10 @@ type Result<T = ()> = std::result::Result<T, Refusal>;
 
 /// Rewrites a statement. `materialized` are the ends of the common tables with that keyword.
 pub(super) fn rewrite(tree: &mut Statement, materialized: &[Location]) -> Result {
-    match tree.visit(&mut Pass { materialized }) {
+    match tree.visit(&mut Pass {
+        materialized,
+        added_nodes: 0,
+    }) {
         ControlFlow::Continue(()) => Ok(()),
         ControlFlow::Break(refusal) => Err(refusal),
     }
@@ -59,6 +64,7 @@ fn apply<N: Spanned>(node: &mut N, rewrite: impl FnOnce(&mut N) -> Result) -> Co
 
 struct Pass<'t> {
     materialized: &'t [Location],
+    added_nodes: usize,
 }
 
 impl VisitorMut for Pass<'_> {
@@ -69,7 +75,7 @@ impl VisitorMut for Pass<'_> {
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Refusal> {
-        apply(select, queries::select)
+        apply(select, select::select)
     }
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Refusal> {
@@ -82,6 +88,8 @@ impl VisitorMut for Pass<'_> {
 
     // Operands come first, so that no rewrite sees the result of another.
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Refusal> {
-        apply(expr, expressions::expression)
+        apply(expr, |expr| {
+            expressions::expression(expr, &mut self.added_nodes)
+        })
     }
 }

@@ -55,6 +55,9 @@ pub(super) fn call(call: &Function, name: &str) -> Result<Option<Expr>> {
             }
             Ok(Some(build::call(name, &arguments)))
         }
+        ("strptime" | "try_strptime", _) => Err(Refusal::new(format!(
+            "write it like {name}(text, '%d.%m.%Y')"
+        ))),
         (_, [_, patterns @ ..]) if takes_patterns(name) => {
             patterns
                 .iter()

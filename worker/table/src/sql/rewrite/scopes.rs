@@ -4,6 +4,7 @@
 //! DataFusion tells the columns, by planning `select *` over the same tables. That is asked only
 //! where one of these rewrites may apply.
 
+use std::cell::{Cell, LazyCell};
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -25,6 +26,7 @@ pub(crate) fn resolve(tree: &mut Statement, describe: Describe<'_>) -> Result<()
         describe,
         common: Vec::new(),
         open_expressions: 0,
+        added_nodes: Cell::new(0),
     };
     tree.visit(&mut scopes).break_value().map_or(Ok(()), Err)
 }
@@ -35,6 +37,7 @@ struct Scopes<'d> {
     common: Vec<Option<With>>,
     /// Within an expression, a name may also be a column of an outer query.
     open_expressions: usize,
+    added_nodes: Cell<usize>,
 }
 
 impl VisitorMut for Scopes<'_> {
@@ -156,14 +159,19 @@ impl Scopes<'_> {
 
     /// Rewrites `select a + 1 as b, b * 2 where b > 0`. A column of that name wins.
     fn inline_aliases(&self, select: &mut Select) {
-        let columns = std::cell::LazyCell::new(|| self.columns_of_tables(select.from.clone()));
+        let columns = LazyCell::new(|| self.columns_of_tables(select.from.clone()));
         let meaning = |aliases: &HashMap<String, Expr>, name: &Ident| {
             let aliased = aliases.get(&name.value)?;
             let is_column = columns
                 .as_ref()
                 .ok()?
                 .has_column_with_unqualified_name(&name.value);
-            (!is_column).then(|| aliased.clone())
+            if is_column {
+                return None;
+            }
+            self.added_nodes
+                .update(|nodes| nodes + build::count_nodes(aliased));
+            (self.added_nodes.get() <= build::ADDED_NODES_MAX).then(|| aliased.clone())
         };
 
         let mut aliases = HashMap::new();
@@ -171,7 +179,6 @@ impl Scopes<'_> {
             replace_names(item, &|name| meaning(&aliases, name));
             if let SelectItem::ExprWithAlias { expr, alias } = item
                 && !volatile::calls_volatile(expr)
-                && !build::is_too_large(expr)
             {
                 aliases.insert(alias.value.clone(), expr.clone());
             }

@@ -6,7 +6,8 @@ use datafusion::sql::sqlparser::ast::{Array, Expr, Statement, TableAliasColumnDe
 
 use super::build;
 use super::scopes::Describe;
-use crate::sql::names::distinct;
+use crate::source::TextTag;
+use crate::source::names::distinct;
 
 /// The name of a statistic, whether it needs numbers, and its value for the column `$1`.
 #[rustfmt::skip]
@@ -48,7 +49,11 @@ pub(crate) fn summarize(tree: &mut Statement, describe: Describe<'_>) -> Result<
     for (statistic, needs_numbers, template) in STATISTICS {
         let element = |name: &String, field: &Field| {
             let mut column = Expr::Identifier(build::name(name));
-            if needs_numbers && !field.data_type().is_numeric() {
+            let of_texts = TextTag::from_field(field).and_then(|tag| tag.conversion());
+            let of_values = of_texts
+                .as_ref()
+                .map_or(field.data_type(), |texts| &texts.data_type);
+            if needs_numbers && !of_values.is_numeric() {
                 return build::expr("cast(null as double)", &[]);
             }
             if field.data_type().is_nested() || field.data_type().is_binary() {

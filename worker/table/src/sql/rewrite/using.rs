@@ -18,7 +18,7 @@ use datafusion::sql::sqlparser::ast::{
 
 use super::build;
 use super::scopes::replace_names;
-use crate::sql::names::unused;
+use crate::source::names::unused;
 
 /// A column that `*` stands for.
 #[derive(Clone)]
@@ -108,7 +108,8 @@ pub(super) fn rewrite(
     for joined in &mut select.from {
         columns.extend(join_all(joined, &schema)?);
     }
-    select.projection = items(&select.projection, &columns, &schema)?;
+    let typed = std::mem::take(&mut select.projection);
+    select.projection = items(&typed, &columns, &schema)?;
     let from = std::mem::take(&mut select.from);
     replace_names(select, &|name| key(&columns, name));
     select.from = from;
@@ -120,8 +121,11 @@ pub(super) fn rewrite(
     {
         for sort in keys {
             // Here a name of the result comes before a column.
-            let names_result = select.projection.iter().any(|item| {
-                matches!((item, &sort.expr), (SelectItem::ExprWithAlias { alias, .. }, Expr::Identifier(name)) if alias.value == name.value)
+            let names_result = typed.iter().any(|item| match (item, &sort.expr) {
+                (SelectItem::ExprWithAlias { alias, .. }, Expr::Identifier(name)) => {
+                    alias.value == name.value
+                }
+                _ => false,
             });
             if !names_result {
                 replace_names(sort, &|name| key(&columns, name));
@@ -251,9 +255,7 @@ fn join_all(joined: &mut TableWithJoins, schema: &DFSchema) -> Result<Vec<Column
             match side {
                 KeySide::Left | KeySide::OnlyLeft | KeySide::OnlyRight => {}
                 KeySide::Right => shared.value = other.clone(),
-                KeySide::Either => {
-                    shared.value = build::expr("coalesce($1, $2)", &[&shared.value, other])
-                }
+                KeySide::Either => shared.value = coalesce(&shared.value, other),
             }
         }
         if let Some(all) = equalities
@@ -272,6 +274,22 @@ fn join_all(joined: &mut TableWithJoins, schema: &DFSchema) -> Result<Vec<Column
         }
     }
     Ok(left)
+}
+
+/// Keeps one call for a chain of joins, because DataFusion doubles each nested one.
+fn coalesce(first: &Expr, next: &Expr) -> Expr {
+    let earlier = match first {
+        Expr::Function(call) => build::arguments(call).unwrap_or_default(),
+        column => vec![column],
+    };
+    build::call(
+        "coalesce",
+        &earlier
+            .into_iter()
+            .chain([next])
+            .cloned()
+            .collect::<Vec<_>>(),
+    )
 }
 
 /// Expands each `*`, and lets the keys keep their names.

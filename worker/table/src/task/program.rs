@@ -24,14 +24,15 @@ use vivat_shared::query::{
 use vivat_shared::stage::{PART_SUFFIX, ReplanReason, is_suffix};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::plan::attempt::{self, PlanRequest, StoredPlan};
+use crate::errors::failed;
 use crate::plan::question::ProgramQuery;
 use crate::plan::script::{Request, Script};
 use crate::plan::tuning::TASKS_MAX;
 use crate::sink::Pieces;
 use crate::sql::{self, SqlError};
 use crate::stages::{Parts, Stages};
-use crate::task::runtime::{TaskRuntime, failed, joined};
+use crate::task::planning::{self, PlanRequest, StoredPlan};
+use crate::task::runtime::{TaskRuntime, joined};
 use crate::task::{Ended, Task};
 
 /// The name of the table of all inputs, if they have no names of their own.
@@ -82,7 +83,7 @@ pub fn install() {
         preview: crate::sink::preview::first_rows,
     });
     vivat_programs::tables::question::install(build_question);
-    crate::source::batches::READER.install();
+    crate::task::batches::READER.install();
 }
 
 /// Makes a query of a step that names a program over tables.
@@ -255,7 +256,7 @@ impl StagedProgram for Sql {
         };
         let work = |runtime: &TaskRuntime<'_>| {
             let script = Script::new(&self.request, task.setting)?;
-            let (report, stages) = attempt::plan(&script, wanted, &task, runtime)?;
+            let (report, stages) = planning::plan(&script, wanted, &task, runtime)?;
             *self.planned.lock() = Some((xxh3_64(&report.plan), Arc::new(stages)));
             Ok(report)
         };

@@ -20,12 +20,12 @@ use vivat_engine::{
 use vivat_exec::{BatchReader, ReadBatches};
 use vivat_shared::reading::Reading;
 
-use crate::plan::question::Refusal;
-use crate::plan::tuning::{PlanContext, Tuning};
+use crate::errors::failed;
+use crate::source::Refusal;
 use crate::source::{
     Access, Extra, InspectedInput, Inspection, PlannedTable, Settings, Table, no_table,
 };
-use crate::task::runtime::{TaskRuntime, failed, joined};
+use crate::task::runtime::{TaskRuntime, joined};
 use crate::types::map_field;
 
 pub(crate) const READER: BatchReader = BatchReader { plan, open };
@@ -107,15 +107,7 @@ fn table(plan: &[u8], setting: StageSetting<'_>) -> Result<Table, EngineError> {
     let (mut planned, rest) = postcard::take_from_bytes::<PlannedTable>(plan).map_err(internal)?;
     // A plan of release 0.3.0 has no samples.
     planned.set_samples(postcard::from_bytes(rest).unwrap_or_default());
-    let tuning = Tuning::new(PlanContext {
-        input_bytes: planned.bytes(),
-        split_bytes: planned.bytes().max(1),
-        memory_bytes: setting.memory_bytes as u64,
-        slots: 1,
-        partitions: None,
-        reasons: &[],
-    });
-    Table::new(planned, settings(setting)?, Extra::None, tuning).map_err(internal)
+    Table::new(planned, settings(setting)?, Extra::None, Arc::new(|_| 1)).map_err(internal)
 }
 
 fn open(plan: &[u8], setting: StageSetting<'_>) -> Result<ReadBatches, EngineError> {

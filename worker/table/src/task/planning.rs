@@ -13,13 +13,14 @@ use vivat_shared::attempt::Counters;
 use vivat_shared::stage::ReplanReason;
 use vivat_shared::table_remark::Topic;
 
+use crate::errors::failed;
 use crate::plan::script::{PlanInputs, Script};
 use crate::plan::text_values::TextUses;
 use crate::plan::tuning::{PlanContext, Tuning};
 use crate::source::{InspectedInput, Inspection, Scan, add_counters};
 use crate::sql::SqlError;
 use crate::stages::{Parts, Stages};
-use crate::task::runtime::{TaskRuntime, failed};
+use crate::task::runtime::TaskRuntime;
 
 /// A stored plan begins with this. Other versions may plan otherwise, or encode batches otherwise.
 const PLANNER: [&str; 2] = [env!("CARGO_PKG_VERSION"), datafusion::DATAFUSION_VERSION];
