@@ -128,6 +128,13 @@ impl Vivat {
             let failure = Failure::usage(format!("this binary's own programs: {error}"));
             return report(&failure, false, false);
         }
+        if std::env::args_os()
+            .nth(1)
+            .is_some_and(|first| first == vivat_table::QUERY_PROCESS_ARGUMENT)
+        {
+            process::system::allow_huge_pages(std::env::var_os("HUGE_TRIAL").is_some());
+            return vivat_table::serve_queries();
+        }
         run_command()
     }
 }

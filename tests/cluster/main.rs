@@ -82,6 +82,7 @@ mod sharing;
 mod skipping;
 mod sort_jobs;
 mod sql;
+mod sql_greedy;
 mod sql_stages;
 mod surface;
 mod table_files;

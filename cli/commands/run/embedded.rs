@@ -184,6 +184,8 @@ fn start_worker(
         // What passes between stages crosses no network, and is deleted soon.
         config.segment_compression = SegmentCompression::None;
     }
+    // Nobody can give this worker a `--disk`, so only the file system limits it.
+    config.disk_bytes = Some(u64::MAX);
     config.slots = slots;
     config.slot_memory_bytes = (memory_bytes / slots).max(SLOT_MEMORY_BYTES_MIN) as usize;
     config.commands = commands(directory);

@@ -204,6 +204,8 @@ async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
     }
     config.slots = slots;
     config.slot_memory_bytes = usize::try_from(slot_bytes).unwrap_or(usize::MAX);
+    vivat_table::isolate_queries(slot_bytes * u64::from(slots))
+        .map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?;
     config.segment_compression = args.segment_compression;
     config.disk_bytes = args.disk.map(|disk| disk.0);
     config.listen = Listen::Address(listen);

@@ -1,5 +1,6 @@
 //! What a running task shares with its worker: its progress, and the request to stop.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use vivat_mapreduce::StopSignal;
@@ -40,8 +41,9 @@ impl Progress {
 }
 
 /// Tells a running task to stop. The task notices after a few thousand records at most.
-#[derive(Debug, Default)]
-pub struct CancelFlag(AtomicBool);
+/// Clones are the same flag.
+#[derive(Debug, Clone, Default)]
+pub struct CancelFlag(Arc<AtomicBool>);
 
 impl CancelFlag {
     /// Asks the task to stop.

@@ -21,6 +21,9 @@ pub enum EngineError {
     /// The task was told to stop.
     #[error("cancelled")]
     Cancelled,
+    /// The cause is known already, as when a child process has reported it.
+    #[error(transparent)]
+    Reported(FailureCause),
     /// The input file could not be opened or read.
     #[error("cannot read input {display}")]
     Input {
@@ -336,6 +339,7 @@ impl EngineError {
             Self::Cancelled => FailureCause::Internal {
                 detail: "a cancelled attempt was reported as failed".to_owned(),
             },
+            Self::Reported(cause) => cause.clone(),
             Self::Input { display, source } => input_cause(display, source),
             Self::BadInput { display, problem } => problem_cause(display, problem),
             Self::InputUnreachable { display, detail } => FailureCause::InputUnreachable {

@@ -41,8 +41,8 @@ pub use input::{
     ResultKind, RowGroup, Rows, TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind, WholeFile,
     WholeInput, check_log_pattern, columns_of_table, csv_cuts, csv_cuts_behind, csv_header,
     csv_header_line, csv_line_of, describe, find_json_columns, folders, header_of_another_file,
-    is_indivisible, json_object, knows_encoding, plan_table, table_format_of, table_header, typed,
-    write_as_read, written_row,
+    is_indivisible, json_object, knows_encoding, of_input, plan_table, table_format_of,
+    table_header, typed, write_as_read, written_row,
 };
 pub use map::free_spare_memory;
 pub use per_file::{FileProgram, FileTask, Results, TableFacts, TakeBytes, read_stored};
@@ -50,7 +50,9 @@ pub use runner::Runner;
 pub use segment::{
     SegmentCompression, SegmentError, SegmentFile, SegmentReader, SegmentWriter, verify,
 };
-pub use staged::{PlanReport, PlanTask, StageEnd, StageSetting, StageTask, StagedProgram};
+pub use staged::{
+    PlanReport, PlanTask, SpillSpace, StageEnd, StageSetting, StageTask, StagedProgram,
+};
 pub use task::{
     ClosePart, CloseReport, CloseTask, MapReport, MapTask, OpenPart, ReduceReport, ReduceTask,
     SegmentData, SegmentSource,

@@ -66,7 +66,7 @@ pub struct PlanTask<'t> {
 }
 
 /// What a plan attempt has decided.
-#[derive(Debug)]
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub struct PlanReport {
     /// The stages, in the order in which they run.
     pub stages: Vec<StageSpec>,
@@ -94,8 +94,16 @@ pub struct StageTask<'t> {
     pub written: BTreeMap<u32, Vec<InputFile>>,
     /// Opens those parts, and the files of the step's inputs.
     pub opener: Arc<dyn InputOpener + Send>,
+    /// Counts its spills.
+    pub spills: Arc<dyn SpillSpace>,
     /// How the worker wants data compressed that only later tasks read.
     pub compression: SegmentCompression,
+}
+
+/// The part of a worker's disk that the spills of one task take.
+pub trait SpillSpace: std::fmt::Debug + Send + Sync {
+    /// Notes their size. Returns the size that they may reach, or `None` if they are too large.
+    fn resize(&self, bytes: u64) -> Option<u64>;
 }
 
 /// How a task of a stage has ended.

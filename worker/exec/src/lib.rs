@@ -68,7 +68,7 @@ pub use oracle::run_alone;
 pub use sandbox::missing_parts;
 pub use supervisor::supervise;
 pub use supervisors::set_supervisor;
-pub use system::delegated as delegated_groups;
+pub use system::{delegated as delegated_groups, own_binary};
 #[cfg(feature = "wasm")]
 pub use wasm::ENTRY as MODULE_ENTRY;
 

@@ -26,7 +26,8 @@ const WHY: &str = "not on this system";
 
 /// Returns the path of the binary that is running. If that is unknown, returns an empty path, which
 /// cannot be started.
-pub(super) fn own_binary() -> PathBuf {
+#[must_use]
+pub fn own_binary() -> PathBuf {
     std::env::current_exe().unwrap_or_default()
 }
 

@@ -122,7 +122,12 @@ impl<'t> DatasetPart<'t> {
         let next = order
             .blocks
             .wait(
-                next_hops(order.leader, order.output, order.worker, bytes_max),
+                next_hops(
+                    order.leader,
+                    order.output,
+                    order.worker,
+                    vivat_store::FIRST_RESERVATION_BYTES,
+                ),
                 order.stopped,
             )
             .ok_or_else(stopped)?;

@@ -5,8 +5,10 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use vivat_engine::{
-    EngineError, PlanTask, ReduceReport, StageEnd, StageSetting, StageTask, StagedProgram,
+    EngineError, PlanTask, ReduceReport, SpillSpace, StageEnd, StageSetting, StageTask,
+    StagedProgram,
 };
 use vivat_failpoint::point;
 use vivat_files::output::Prepared;
@@ -14,6 +16,7 @@ use vivat_shared::attempt::{Outcome, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::stage::{PlanWork, ReplanReason, StageWork, StagedPlan};
 use vivat_shared::task_settings::is_map_only;
+use vivat_store::Spills;
 
 use super::inputs::{LeftOut, all_files};
 use super::programs::BuiltProgram;
@@ -105,6 +108,9 @@ impl Runner {
             tasks: work.tasks,
             written,
             opener,
+            spills: Arc::new(TaskSpills(Mutex::new(Spills::new(
+                self.blocks.store().clone(),
+            )))),
             compression: self.segment_compression,
         };
         match staged(&program)?.run(task, output) {
@@ -144,4 +150,13 @@ fn staged(program: &BuiltProgram) -> Result<&dyn StagedProgram, FailureCause> {
     let detail = "a program without stages was built for a step that has them".to_owned();
     let staged = program.executable.as_staged();
     staged.ok_or(FailureCause::Internal { detail })
+}
+
+#[derive(Debug)]
+struct TaskSpills(Mutex<Spills>);
+
+impl SpillSpace for TaskSpills {
+    fn resize(&self, bytes: u64) -> Option<u64> {
+        self.0.lock().resize(bytes).ok()
+    }
 }

@@ -14,6 +14,19 @@ pub enum Limit {
     FileSystem,
 }
 
+impl Limit {
+    fn advice(self, budget: u64) -> String {
+        match self {
+            Self::Budget => format!(
+                ", and the budget is {budget} bytes; delete datasets, add workers, or raise `--disk`"
+            ),
+            Self::FileSystem => {
+                "; free some, or without a cluster set TMPDIR to a larger disk".to_owned()
+            }
+        }
+    }
+}
+
 impl std::fmt::Display for Limit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
@@ -110,9 +123,7 @@ pub enum StoreError {
     },
     /// There is no space. Use another worker, or give this one more.
     #[error(
-        "no room for {needed} bytes: {free} are free in {limit}, and the budget is {budget} bytes; \
-         delete datasets, add workers, or raise `--disk`"
-    )]
+        "no room for {needed} bytes: {free} are free in {limit}{}", limit.advice(*budget))]
     Full {
         /// Bytes that the block would take.
         needed: u64,

@@ -1,10 +1,11 @@
 //! Counts how much of the disk blocks use.
 //!
-//! Space for a block is reserved before its first byte is written. So if two blocks together would
-//! not fit, one is refused at once. A block counts as the size of its file, rounded up to 4 KiB.
+//! Space is reserved before it is written: a small block's at once, and a large one's as it grows,
+//! because most stay far below their limit. What grows must leave room for small blocks, so that it
+//! fails alone. A block counts as the size of its file, rounded up to 4 KiB.
 //! That depends only on its length, so the sum is the same after a restart.
 //!
-//! The file system has other users too: spills, segments, other programs. So its free space is also
+//! The file system has other users too: logs, segments, other programs. So its free space is also
 //! checked before each block. Space that is reserved but not yet written counts as used, and 1 % of
 //! the file system always stays free for writers that cannot wait.
 
@@ -20,6 +21,11 @@ use crate::format;
 const UNIT_BYTES: u64 = 4096;
 /// The part of the file system that blocks leave free.
 const KEPT_FREE_PERCENT: u64 = 1;
+
+/// A block reserves at most this much before its bytes arrive.
+pub const FIRST_RESERVATION_BYTES: u64 = 2 << 20;
+/// What grows leaves this part of the budget free, and at most this many bytes.
+const HEADROOM: (u64, u64) = (8, 16 << 20);
 
 /// Returns the space that a file of this size counts as.
 pub(crate) fn charge(file_bytes: u64) -> u64 {
@@ -38,7 +44,7 @@ pub struct Usage {
     pub budget: u64,
     /// Space of finished blocks, and of damaged files that were moved aside.
     pub used: u64,
-    /// Space reserved for blocks that are being written.
+    /// Space reserved for blocks that are being written, and for spills.
     pub reserved: u64,
 }
 
@@ -97,23 +103,30 @@ impl Space {
         sums.used = sums.used.saturating_sub(charge);
     }
 
-    /// Reserves space, or returns an error that says what is full.
-    pub(crate) fn reserve(&self, needed: u64) -> Result<(), StoreError> {
+    /// Returns the space that growing blocks and spills leave free.
+    pub(crate) fn headroom(&self) -> u64 {
+        (self.budget() / HEADROOM.0).min(HEADROOM.1)
+    }
+
+    /// Reserves space if `headroom` stays free. Returns how much more could be reserved, or an error
+    /// that says what is full.
+    pub(crate) fn reserve(&self, needed: u64, headroom: u64) -> Result<u64, StoreError> {
         let mut sums = self.sums.lock();
+        let left = |free: u64, limit| {
+            let free = free.saturating_sub(headroom);
+            free.checked_sub(needed)
+                .ok_or_else(|| self.full(needed, free, limit))
+        };
         let taken = sums.used.saturating_add(sums.reserved);
-        let free = self.budget().saturating_sub(taken);
-        if needed > free {
-            return Err(self.full(needed, free, Limit::Budget));
-        }
+        let of_budget = left(self.budget().saturating_sub(taken), Limit::Budget)?;
         // The lock must be held here, or two writers would count the same free bytes.
-        let available = self.available()?;
         let promised = sums.reserved.saturating_sub(sums.written);
-        let free = available.saturating_sub(promised);
-        if needed > free {
-            return Err(self.full(needed, free, Limit::FileSystem));
-        }
+        let of_disk = left(
+            self.available()?.saturating_sub(promised),
+            Limit::FileSystem,
+        )?;
         sums.reserved += needed;
-        Ok(())
+        Ok(of_budget.min(of_disk))
     }
 
     /// Records that a part of the reserved bytes is written.

@@ -5,6 +5,7 @@
 //! can sync that directory again and wrongly conclude that it is durable.
 
 pub(crate) mod reader;
+pub(crate) mod spills;
 pub(crate) mod writer;
 
 use std::collections::BTreeMap;
@@ -24,7 +25,7 @@ use vivat_shared::ids::{BlockId, DatasetId};
 use crate::error::{Damage, StoreError};
 use crate::layout::{Layout, shard_of};
 use crate::quarantine::Quarantine;
-use crate::space::{Space, Usage, block_charge};
+use crate::space::{FIRST_RESERVATION_BYTES, Space, Usage, block_charge};
 use reader::BlockReader;
 use writer::{BlockWriter, Created};
 
@@ -110,8 +111,8 @@ impl Store {
             return Ok(Created::Already(here));
         }
         self.check_running()?;
-        let charge = block_charge(bytes_max);
-        self.reserve(charge)?;
+        let charge = block_charge(bytes_max.min(FIRST_RESERVATION_BYTES));
+        self.reserve(charge, 0)?;
         BlockWriter::begin(self.clone(), id, bytes_max, charge).map(Created::Writer)
     }
 
@@ -306,10 +307,12 @@ impl Store {
     }
 
     /// Reserves space. Deletes the damaged files that were moved aside if they are in the way.
-    fn reserve(&self, charge: u64) -> Result<(), StoreError> {
+    fn reserve(&self, charge: u64, headroom: u64) -> Result<u64, StoreError> {
         let space = &self.inner.space;
-        match space.reserve(charge) {
-            Err(StoreError::Full { .. }) if self.lock_aside().clear(space) => space.reserve(charge),
+        match space.reserve(charge, headroom) {
+            Err(StoreError::Full { .. }) if self.lock_aside().clear(space) => {
+                space.reserve(charge, headroom)
+            }
             outcome => outcome,
         }
     }

@@ -31,4 +31,5 @@ pub use sink::convert::convert;
 pub use sql::{
     Action, Catalog, CopyTarget, Query, SqlError, Statement, in_folder, is_complete, statements,
 };
+pub use task::process::{QUERY_PROCESS_ARGUMENT, isolate_queries, serve_queries};
 pub use task::program::{ENTRY, install};

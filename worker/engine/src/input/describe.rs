@@ -28,7 +28,7 @@ pub const UNKNOWN_ENCODING: &str = "unknown";
 
 /// The kind of a job's result, found from all of its parts. A part alone may be too short to tell,
 /// and only the first part of a table has a header.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum ResultKind {
     /// CSV with a header.
     Table,

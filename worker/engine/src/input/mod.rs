@@ -483,7 +483,9 @@ fn name_of(file: &InputFile) -> &str {
     }
 }
 
-pub(crate) fn of_input(display: &str, error: InputError) -> EngineError {
+/// Adds an input's name to its error.
+#[must_use]
+pub fn of_input(display: &str, error: InputError) -> EngineError {
     let display = display.to_owned();
     match error {
         InputError::Io(source) => EngineError::Input { display, source },

@@ -17,7 +17,7 @@ use super::BLOCK_RAW_BYTES;
 use super::block::{BlockKind, is_believed};
 
 /// How a worker compresses the segments that it writes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
 pub enum SegmentCompression {
     /// Without compression.
     None,

@@ -42,7 +42,8 @@ const PIPE_BYTES: usize = 1024 * 1024;
 const OOM_SCORE: &str = "500";
 
 /// Returns the binary that is running, even if the file at its path was replaced.
-pub(super) fn own_binary() -> PathBuf {
+#[must_use]
+pub fn own_binary() -> PathBuf {
     PathBuf::from("/proc/self/exe")
 }
 

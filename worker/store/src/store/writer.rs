@@ -124,6 +124,8 @@ impl BlockWriter {
                 bytes_max: self.bytes_max,
             });
         }
+        self.reserve(self.received.bytes + bytes.len() as u64)
+            .inspect_err(|_| self.abandon())?;
         self.append(bytes)?;
         self.count(bytes);
         Ok(())
@@ -159,6 +161,17 @@ impl BlockWriter {
         }
         drop(file);
         self.publish()
+    }
+
+    /// Extends the reservation to a block of this size.
+    fn reserve(&mut self, bytes: u64) -> Result<(), StoreError> {
+        let lacking = block_charge(bytes).saturating_sub(self.reserved);
+        if lacking > 0 {
+            self.store
+                .reserve(lacking, self.store.inner.space.headroom())?;
+            self.reserved += lacking;
+        }
+        Ok(())
     }
 
     fn append(&mut self, bytes: &[u8]) -> Result<(), StoreError> {

@@ -20,6 +20,7 @@ use crate::functions;
 
 /// The rows of a batch when memory is short.
 const SMALL_BATCH_ROWS: usize = 1_024;
+const TINY_BATCH_ROWS: usize = 16;
 /// A guess, for tables of which only the rows are estimated.
 const ROW_BYTES: usize = 64;
 
@@ -73,9 +74,12 @@ pub(crate) fn config(tuning: Tuning) -> Result<SessionConfig> {
     let broadcast_bytes = usize::try_from(tuning.broadcast_bytes).unwrap_or(usize::MAX);
     optimizer.hash_join_single_partition_threshold = broadcast_bytes;
     optimizer.hash_join_single_partition_threshold_rows = broadcast_bytes / ROW_BYTES;
-    if tuning.strategy == MemoryStrategy::MergedJoins {
+    if tuning.strategy >= MemoryStrategy::MergedJoins {
         optimizer.prefer_hash_join = false;
         options.execution.batch_size = ConfigNonZeroUsize::try_new(SMALL_BATCH_ROWS)?;
+    }
+    if tuning.strategy == MemoryStrategy::TinyBatches {
+        options.execution.batch_size = ConfigNonZeroUsize::try_new(TINY_BATCH_ROWS)?;
     }
     Ok(config)
 }

@@ -26,6 +26,8 @@ pub(crate) enum MemoryStrategy {
     SmallPartitions,
     /// Joins merge sorted tables. Sorts can spill, and hash tables cannot.
     MergedJoins,
+    /// The same with a few rows in each batch, because values are long.
+    TinyBatches,
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -61,7 +63,8 @@ impl Tuning {
         {
             0 => MemoryStrategy::Broadcast,
             1 => MemoryStrategy::SmallPartitions,
-            _ => MemoryStrategy::MergedJoins,
+            2 => MemoryStrategy::MergedJoins,
+            _ => MemoryStrategy::TinyBatches,
         };
         let is_short = strategy > MemoryStrategy::Broadcast;
         let shrinking = if is_short { SHRINKING } else { 1 };

@@ -67,11 +67,6 @@ impl SqlError {
                 }
                 other => other.to_string(),
             },
-            DataFusionError::ResourcesExhausted(_) => {
-                "the query needs more memory than a slot has: give the workers more --memory, or \
-                 fewer --slots"
-                    .to_owned()
-            }
             DataFusionError::NotImplemented(what) => {
                 reworded(&format!("this is not supported: {what}"))
             }

@@ -28,6 +28,8 @@ pub(crate) struct Local<'t> {
     pub(crate) access: Access,
     /// The parts of earlier stages.
     pub(crate) written: &'t BTreeMap<u32, Vec<InputFile>>,
+    /// Wraps each operator.
+    pub(crate) watch: &'t dyn Fn(Plan) -> Plan,
 }
 
 impl Local<'_> {
@@ -76,7 +78,7 @@ impl Local<'_> {
                 .map(|(number, child)| self.node(child, partitions(number)))
                 .collect::<Result<Vec<_>>>()
         };
-        Ok(match node.role {
+        let operator = match node.role {
             Role::Each => with_children(plan, each(&|_| own.clone())?)?,
             Role::Broadcast => with_children(
                 plan,
@@ -121,7 +123,8 @@ impl Local<'_> {
             }
             Role::Merge(stage) => self.merge(plan, stage)?,
             Role::Undivided => self.undivided(plan)?,
-        })
+        };
+        Ok((self.watch)(operator))
     }
 
     /// Returns those tables of a union that have some of its partitions `own`.
@@ -164,6 +167,8 @@ impl Local<'_> {
     }
 
     fn undivided(&self, plan: &Plan) -> Result<Plan> {
+        // `explain analyze` would show the wrappers.
+        let is_shown = plan.name() == "AnalyzeExec";
         let mut counted = std::collections::BTreeSet::new();
         let opened = plan.clone().transform_up(|plan| {
             let opened = Scan::from_plan(&plan).map(|scan| {
@@ -172,7 +177,12 @@ impl Local<'_> {
                     .is_some_and(|table| counted.insert(table.name.clone()));
                 scan.for_task(0..1, &self.access, is_counted)
             });
-            Ok(opened.map_or(Transformed::no(plan), Transformed::yes))
+            let operator = opened.unwrap_or(plan);
+            Ok(Transformed::yes(if is_shown {
+                operator
+            } else {
+                (self.watch)(operator)
+            }))
         });
         let opened = opened?.data;
         let partitions = 0..opened.output_partitioning().partition_count();

@@ -1,7 +1,9 @@
 //! Runs one task of a stage, and says when only another plan can help.
 
 mod batches;
+mod monitor;
 mod planning;
+pub(crate) mod process;
 pub(crate) mod program;
 mod runtime;
 
@@ -17,6 +19,7 @@ use vivat_engine::{EngineError, InputProblem, StageTask};
 use vivat_shared::attempt::Counters;
 use vivat_shared::stage::ReplanReason;
 
+use self::monitor::{Activity, Consumer, Monitor};
 use crate::plan::question::take_remarks;
 use crate::plan::session;
 use crate::plan::tuning::MemoryStrategy;
@@ -72,9 +75,15 @@ impl Task<'_> {
             }
             Err(error) => error,
         };
-        let is_full = matches!(error.find_root(), DataFusionError::ResourcesExhausted(_));
-        if is_full && self.stages.tuning.strategy < MemoryStrategy::MergedJoins {
-            return Ok(Ended::Outdated(ReplanReason::OutOfMemory));
+        if let DataFusionError::ResourcesExhausted(message) = error.find_root() {
+            let activity = Activity {
+                consumer: Consumer::from_operator(message).unwrap_or_default(),
+                can_replan: self.stages.tuning.strategy < MemoryStrategy::TinyBatches,
+            };
+            return activity.out_of_memory().map(Ended::Outdated);
+        }
+        if self.given.setting.cancel.is_cancelled() {
+            return Err(EngineError::Cancelled);
         }
         if let Some(refusal) = Refusal::behind(&error, Some(&access.opener)) {
             return Err(refusal);
@@ -90,7 +99,7 @@ impl Task<'_> {
                     ..
                 }
         );
-        if may_be_of_types && self.stages.has_samples && !is_full {
+        if may_be_of_types && self.stages.has_samples {
             Ok(Ended::Outdated(ReplanReason::WrongTypes(error.to_string())))
         } else {
             Err(error)
@@ -106,7 +115,12 @@ impl Task<'_> {
             return self.write_lines(text.lines());
         }
         let written = &given.written;
-        let local = Local { access, written };
+        let monitor = Monitor::new(given, self.stages.tuning.strategy);
+        let local = Local {
+            access,
+            written,
+            watch: &|operator| monitor.watch(operator),
+        };
         let plan = local.plan(stage, given.task, given.tasks).await?;
         let batches = plan.execute(0, self.context()?)?;
         if !is_last {
@@ -150,11 +164,14 @@ impl Task<'_> {
                 Arc::new(GreedyMemoryPool::new(memory_bytes))
             }
             // Several sorts run at once, and the first must not take all.
-            MemoryStrategy::MergedJoins => Arc::new(FairSpillPool::new(memory_bytes)),
+            MemoryStrategy::MergedJoins | MemoryStrategy::TinyBatches => {
+                Arc::new(FairSpillPool::new(memory_bytes))
+            }
         };
         let runtime = RuntimeEnvBuilder::new()
             .with_memory_pool(memory)
-            .with_temp_file_path(setting.scratch);
+            .with_temp_file_path(setting.scratch)
+            .with_max_temp_directory_size(self.given.spills.resize(0).unwrap_or(0));
         let mut config = session::config(tuning)?;
         config.options_mut().execution.sort_spill_reservation_bytes = memory_bytes / MERGE_PART;
         let context = TaskContext::default().with_session_config(config);

@@ -121,7 +121,7 @@ pub(crate) fn plan(
             }
         }
         let plan_inputs = plan_inputs(&tables, tuning)?;
-        let planned = runtime.wait(Stages::plan(script, &plan_inputs, wanted.parts))?;
+        let planned = runtime.plan(Stages::plan(script, &plan_inputs, wanted.parts))?;
         let is_certain = tables.iter().all(InspectedInput::is_complete);
         // A table that was read to its end may have new tags, and so lead to uses of others.
         let uses = script.text_values.uses();
@@ -205,7 +205,7 @@ fn may_trust_samples(
     if tables.iter().all(InspectedInput::is_complete) {
         return Ok(true);
     }
-    match runtime.wait(script.logical(&plan_inputs(tables, tuning)?))? {
+    match runtime.plan(script.logical(&plan_inputs(tables, tuning)?))? {
         Ok(_) => Ok(!script.describes()),
         Err(error) if is_wrong_name(&error, tables.iter().all(InspectedInput::has_all_columns)) => {
             Err(runtime.error(&error))

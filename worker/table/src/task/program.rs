@@ -32,6 +32,7 @@ use crate::sink::Pieces;
 use crate::sql::{self, SqlError};
 use crate::stages::{Parts, Stages};
 use crate::task::planning::{self, PlanRequest, StoredPlan};
+use crate::task::process::Isolated;
 use crate::task::runtime::{TaskRuntime, joined};
 use crate::task::{Ended, Task};
 
@@ -88,6 +89,47 @@ pub fn install() {
 
 /// Makes a query of a step that names a program over tables.
 fn build_question(entry: &ProgramEntry, given: &BTreeMap<String, String>) -> Built {
+    Definition {
+        program: entry.name.to_owned(),
+        parameters: given.clone(),
+    }
+    .executable()
+}
+
+fn build(parameters: &Parameters) -> Built {
+    Definition {
+        program: PROGRAM.to_owned(),
+        parameters: parameters.to_map(),
+    }
+    .executable()
+}
+
+/// All that a query is built from.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(super) struct Definition {
+    program: String,
+    parameters: BTreeMap<String, String>,
+}
+
+impl Definition {
+    pub(super) fn build(&self) -> Result<Sql, ParameterError> {
+        match vivat_programs::find(&self.program).filter(|entry| entry.name != PROGRAM) {
+            Some(entry) => from_question(entry, &self.parameters),
+            None => from_text(&validate_parameters(&ENTRY, &self.parameters)?),
+        }
+    }
+
+    fn executable(self) -> Built {
+        let mut query = self.build()?;
+        query.isolated = Isolated::new(self);
+        Ok(Box::new(query))
+    }
+}
+
+fn from_question(
+    entry: &ProgramEntry,
+    given: &BTreeMap<String, String>,
+) -> Result<Sql, ParameterError> {
     let mut given = given.clone();
     let (format, key_order) = (given.remove(PARTS_FORMAT), given.remove(KEY_ORDER));
     let parameters = validate_parameters(entry, &given)?;
@@ -98,7 +140,8 @@ fn build_question(entry: &ProgramEntry, given: &BTreeMap<String, String>) -> Bui
     if !["csv", "jsonl", "parquet"].contains(&parts_format.as_str()) {
         return Err(refused(PARTS_FORMAT, "it takes csv, jsonl or parquet"));
     }
-    Ok(Box::new(Sql {
+    Ok(Sql {
+        isolated: None,
         parts: if parts_format == "parquet" {
             Parts::One
         } else {
@@ -113,7 +156,7 @@ fn build_question(entry: &ProgramEntry, given: &BTreeMap<String, String>) -> Bui
         parts_format,
         partitions: None,
         planned: Mutex::default(),
-    }))
+    })
 }
 
 fn with_stages(step: &StepSpec, _: InputFormat) -> StepSpec {
@@ -123,7 +166,7 @@ fn with_stages(step: &StepSpec, _: InputFormat) -> StepSpec {
     }
 }
 
-fn build(parameters: &Parameters) -> Built {
+fn from_text(parameters: &Parameters) -> Result<Sql, ParameterError> {
     let refused = |parameter: &str, detail: String| ParameterError {
         program: ENTRY.name.to_owned(),
         parameter: parameter.to_owned(),
@@ -147,17 +190,20 @@ fn build(parameters: &Parameters) -> Built {
         }
     };
     let partitions = u32::try_from(parameters.integer(PARTITIONS)).ok();
-    Ok(Box::new(Sql {
+    Ok(Sql {
+        isolated: None,
         parts,
         partitions: partitions.filter(|count| *count > 0),
         planned: Mutex::default(),
         request: Request::Sql(query.to_owned()),
         tables: tables.map_err(|error| refused(TABLES, expected(error)))?,
         parts_format: parameters.text(PARTS_FORMAT).to_owned(),
-    }))
+    })
 }
 
-struct Sql {
+pub(super) struct Sql {
+    /// It runs the attempts instead, on a worker that has query processes.
+    isolated: Option<Isolated>,
     request: Request,
     tables: Option<Vec<String>>,
     parts_format: String,
@@ -226,7 +272,7 @@ impl Sql {
                     return Ok(None);
                 };
                 let script = Script::new(&self.request, runtime.setting)?;
-                let stages = runtime.wait(Stages::plan(&script, &plan_inputs, self.parts))?;
+                let stages = runtime.plan(Stages::plan(&script, &plan_inputs, self.parts))?;
                 match stages.map_err(|error| runtime.error(&error))? {
                     stages if stages.digest() == digest => Arc::new(stages),
                     _ => return Ok(None),
@@ -336,7 +382,7 @@ impl Executable for Sql {
     }
 
     fn as_staged(&self) -> Option<&dyn StagedProgram> {
-        Some(self)
+        Some(self.isolated.as_ref().map_or(self, |isolated| isolated))
     }
 }
 

@@ -9,6 +9,7 @@ use datafusion::common::DataFusionError;
 use tokio::runtime::{Builder, Runtime};
 use vivat_engine::{EngineError, StageSetting, StorageUse};
 
+use super::monitor::{self, Activity, Consumer};
 use crate::source::Refusal;
 use crate::sql::{self, SqlError};
 
@@ -62,12 +63,33 @@ impl<'t> TaskRuntime<'t> {
         })
     }
 
+    /// Does the same for DataFusion's planning, which a query process gives a limited time.
+    pub(crate) fn plan<T>(&self, work: impl Future<Output = T>) -> Result<T, EngineError> {
+        monitor::publish(Activity {
+            consumer: Consumer::Planning,
+            can_replan: false,
+        });
+        let planned = self.wait(work);
+        monitor::publish(Activity::default());
+        planned
+    }
+
     /// Converts an error that no input has caused.
     pub(crate) fn error(&self, error: &DataFusionError) -> EngineError {
         if let Some(refusal) = Refusal::behind(error, None) {
             return refusal;
         }
+        // DataFusion has only a text for this.
+        if error
+            .to_string()
+            .contains("during the spilling process has exceeded")
+        {
+            return spills_too_large(self.setting);
+        }
         match error.find_root() {
+            DataFusionError::IoError(error) if error.kind() == io::ErrorKind::StorageFull => {
+                spills_too_large(self.setting)
+            }
             DataFusionError::IoError(error) => spill_error(
                 self.setting,
                 io::Error::new(error.kind(), error.to_string()),
@@ -80,6 +102,15 @@ impl<'t> TaskRuntime<'t> {
 /// Waits for a thread, and passes its panic on.
 pub(crate) fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
     thread.join().unwrap_or_else(|panic| resume_unwind(panic))
+}
+
+fn spills_too_large(setting: StageSetting<'_>) -> EngineError {
+    let place = vivat_engine::disk::describe(setting.scratch);
+    let what = format!(
+        "a spill in {place}; a worker's --disk limits spills, and without a cluster they \
+         go to TMPDIR"
+    );
+    EngineError::Reported(vivat_shared::cause::FailureCause::DiskFull { what })
 }
 
 fn spill_error(setting: StageSetting<'_>, source: io::Error) -> EngineError {

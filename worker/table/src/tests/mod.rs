@@ -36,6 +36,15 @@ const ONE_TASK: u64 = 1 << 40;
 const TINY_SPLITS: u64 = 64;
 const SLOTS: u32 = 3;
 
+#[derive(Debug)]
+struct AnySize;
+
+impl vivat_engine::SpillSpace for AnySize {
+    fn resize(&self, _: u64) -> Option<u64> {
+        Some(u64::MAX)
+    }
+}
+
 struct Files {
     dir: TempDir,
     memory_bytes: usize,
@@ -195,6 +204,7 @@ impl Files {
                     tasks,
                     written: read.collect(),
                     opener: Arc::new(LocalFiles),
+                    spills: Arc::new(AnySize),
                     compression: SegmentCompression::ALL[task as usize % 3],
                 };
                 let mut part = Vec::new();

@@ -15,14 +15,14 @@ use datafusion::common::{DataFusionError, Result};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use vivat_engine::{EngineError, InputOpener, json_object};
+use vivat_engine::json_object;
 use vivat_programs::tables::question::{Bound, Cell, OrderKeys};
 use vivat_shared::attempt::Counters;
 use vivat_shared::passed_over::PassedOver;
 
 use super::expression::Typed;
 use crate::source::Refusal;
-use crate::source::{Table, add_counters, no_table};
+use crate::source::{Table, add_counters};
 use crate::types::texts::{texts, write_row};
 
 thread_local! {

@@ -1,0 +1,318 @@
+//! Watches the batches between the operators of a task: to name the one that has filled the
+//! memory, to cut large batches, and to count spills. The limit itself is that of `process`.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::{fmt, io};
+
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{Result, exec_err};
+use datafusion::execution::{RecordBatchStream, SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PhysicalExpr, PlanProperties,
+};
+use futures_util::{Stream, StreamExt};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use vivat_engine::{CancelFlag, EngineError, SpillSpace, StageTask};
+use vivat_shared::stage::ReplanReason;
+
+use crate::plan::tuning::MemoryStrategy;
+use crate::sql::SqlError;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// An operator is blamed if it has taken this part of a slot's memory since its last output.
+const HOARDED_PART: usize = 4;
+/// Spills are counted in these units.
+const SPILL_UNIT_BYTES: u64 = 1 << 20;
+
+/// What needs memory, in the words of a query.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, derive_more::Display,
+)]
+pub(crate) enum Consumer {
+    #[default]
+    #[display("reading or writing rows")]
+    Rows,
+    #[display("planning")]
+    Planning,
+    #[display("an expression")]
+    Expression,
+    #[display("`unnest`")]
+    Unnest,
+    #[display("an aggregate")]
+    Aggregate,
+    #[display("a window")]
+    Window,
+    #[display("a join")]
+    Join,
+    #[display("a sort")]
+    Sort,
+    #[display("`with recursive`")]
+    Recursion,
+}
+
+impl Consumer {
+    /// Finds it in the name of an operator, or in DataFusion's message about one.
+    pub(crate) fn from_operator(name: &str) -> Option<Self> {
+        [
+            ("Projection", Self::Expression),
+            ("Filter", Self::Expression),
+            ("Unnest", Self::Unnest),
+            ("Window", Self::Window),
+            ("Aggregate", Self::Aggregate),
+            ("Join", Self::Join),
+            ("SMJ", Self::Join),
+            ("Sort", Self::Sort),
+            ("TopK", Self::Sort),
+            ("Recursive", Self::Recursion),
+            // A scan also computes the expressions over its columns.
+            ("DataSource", Self::Expression),
+        ]
+        .into_iter()
+        .find_map(|(word, consumer)| name.contains(word).then_some(consumer))
+    }
+
+    pub(crate) fn advice(self) -> &'static str {
+        match self {
+            Self::Rows => "select fewer columns or shorter values",
+            Self::Planning => {
+                "use smaller constants, `from range(n)` for many rows, or `as materialized`"
+            }
+            Self::Expression | Self::Unnest => "make shorter texts and lists",
+            Self::Aggregate => {
+                "make smaller groups or shorter values, or estimate, as approx_median does"
+            }
+            Self::Window => "add `partition by`, or join with a `group by`",
+            Self::Join => "join on keys with fewer equal values, or filter first",
+            Self::Sort => "sort fewer columns or shorter values",
+            Self::Recursion => "make fewer rows in each round",
+        }
+    }
+}
+
+/// What an attempt is busy with.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Activity {
+    pub(crate) consumer: Consumer,
+    /// Another plan may need less memory.
+    pub(crate) can_replan: bool,
+}
+
+impl Activity {
+    /// Returns what follows from too little memory: a new plan, or an error.
+    pub(crate) fn out_of_memory(self) -> Result<ReplanReason, EngineError> {
+        if self.can_replan {
+            return Ok(ReplanReason::OutOfMemory);
+        }
+        let (consumer, advice) = (self.consumer, self.consumer.advice());
+        Err(SqlError::new(&format!(
+            "{consumer} needs more memory than a slot has: {advice}; or give the workers more --memory, or fewer --slots"
+        ))
+        .into())
+    }
+}
+
+/// Only a query process reads this, and it runs one attempt at a time.
+static PUBLISHED: Mutex<Option<Activity>> = Mutex::new(None);
+
+pub(crate) fn publish(activity: Activity) {
+    *PUBLISHED.lock() = Some(activity);
+}
+
+pub(crate) fn published() -> Activity {
+    PUBLISHED.lock().unwrap_or_default()
+}
+
+/// What the streams of one task share.
+#[derive(Debug)]
+pub(crate) struct Monitor {
+    strategy: MemoryStrategy,
+    memory_bytes: usize,
+    cancel: CancelFlag,
+    spills: Arc<dyn SpillSpace>,
+    spilled_bytes: Mutex<u64>,
+    /// The operators that are being polled, from the outermost in.
+    polled: Mutex<Vec<Operator>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Operator {
+    consumer: Consumer,
+    /// Its input since its last output.
+    taken_bytes: usize,
+}
+
+impl Monitor {
+    pub(crate) fn new(task: &StageTask<'_>, strategy: MemoryStrategy) -> Arc<Self> {
+        let monitor = Self {
+            strategy,
+            memory_bytes: task.setting.memory_bytes,
+            cancel: task.setting.cancel.clone(),
+            spills: task.spills.clone(),
+            spilled_bytes: Mutex::new(0),
+            polled: Mutex::default(),
+        };
+        monitor.blame(&[]);
+        Arc::new(monitor)
+    }
+
+    /// Watches the output of one operator.
+    pub(crate) fn watch(self: &Arc<Self>, input: Plan) -> Plan {
+        Arc::new(MonitorExec {
+            input,
+            monitor: self.clone(),
+        })
+    }
+
+    /// Publishes the innermost operator that hoards its input, or else the one that runs.
+    fn blame(&self, polled: &[Operator]) {
+        let hoarder = polled.iter().rfind(|operator| {
+            operator.consumer != Consumer::Expression
+                && operator.taken_bytes > self.memory_bytes / HOARDED_PART
+        });
+        publish(Activity {
+            consumer: hoarder
+                .or(polled.last())
+                .map(|operator| operator.consumer)
+                .unwrap_or_default(),
+            can_replan: self.strategy < MemoryStrategy::TinyBatches,
+        });
+    }
+
+    fn check(&self, task: &TaskContext) -> Result<()> {
+        // Without a cluster there is no process to kill.
+        if self.cancel.is_cancelled() {
+            return exec_err!("the query was cancelled");
+        }
+        let spilled = task
+            .runtime_env()
+            .disk_manager
+            .used_disk_space()
+            .next_multiple_of(SPILL_UNIT_BYTES);
+        if std::mem::replace(&mut *self.spilled_bytes.lock(), spilled) != spilled
+            && self.spills.resize(spilled).is_none()
+        {
+            return Err(io::Error::from(io::ErrorKind::StorageFull).into());
+        }
+        Ok(())
+    }
+}
+
+#[derive(Debug)]
+struct MonitorExec {
+    input: Plan,
+    monitor: Arc<Monitor>,
+}
+
+impl DisplayAs for MonitorExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for MonitorExec {
+    fn name(&self) -> &str {
+        "MonitorExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.input.properties()
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        vec![&self.input]
+    }
+
+    fn with_new_children(self: Arc<Self>, mut children: Vec<Plan>) -> Result<Plan> {
+        Ok(self.monitor.watch(children.swap_remove(0)))
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(
+        &self,
+        partition: usize,
+        task: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
+        let consumer = Consumer::from_operator(self.input.name()).unwrap_or_default();
+        Ok(Box::pin(MonitorStream {
+            input: self.input.execute(partition, task.clone())?,
+            operator: Operator {
+                consumer,
+                taken_bytes: 0,
+            },
+            monitor: self.monitor.clone(),
+            task,
+            rest: None,
+        }))
+    }
+}
+
+struct MonitorStream {
+    input: SendableRecordBatchStream,
+    operator: Operator,
+    monitor: Arc<Monitor>,
+    task: Arc<TaskContext>,
+    /// The rows of a large batch that were not passed on yet.
+    rest: Option<RecordBatch>,
+}
+
+impl MonitorStream {
+    fn poll_input(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<RecordBatch>>> {
+        let mut polled = self.monitor.polled.lock();
+        polled.push(self.operator);
+        self.monitor.blame(&polled);
+        drop(polled);
+
+        let next = self.input.poll_next_unpin(context);
+
+        let mut polled = self.monitor.polled.lock();
+        self.operator = polled.pop().unwrap_or(self.operator);
+        if let Poll::Ready(Some(Ok(batch))) = &next {
+            self.operator.taken_bytes = 0;
+            if let Some(taker) = polled.last_mut() {
+                taker.taken_bytes += batch.get_array_memory_size();
+            }
+            self.monitor.blame(&polled);
+        }
+        next
+    }
+}
+
+impl Stream for MonitorStream {
+    type Item = Result<RecordBatch>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.monitor.check(&self.task)?;
+        let batch = match self.rest.take() {
+            Some(rest) => rest,
+            None => match self.poll_input(context) {
+                Poll::Ready(Some(Ok(batch))) => batch,
+                other => return other,
+            },
+        };
+
+        let rows_max = self.task.session_config().batch_size();
+        if self.monitor.strategy < MemoryStrategy::TinyBatches || batch.num_rows() <= rows_max {
+            return Poll::Ready(Some(Ok(batch)));
+        }
+        self.rest = Some(batch.slice(rows_max, batch.num_rows() - rows_max));
+        Poll::Ready(Some(Ok(batch.slice(0, rows_max))))
+    }
+}
+
+impl RecordBatchStream for MonitorStream {
+    fn schema(&self) -> SchemaRef {
+        self.input.schema()
+    }
+}

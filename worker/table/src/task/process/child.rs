@@ -1,0 +1,238 @@
+//! A query process. It runs one attempt after another, and ends when its worker does.
+
+use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::process::ExitCode;
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use vivat_engine::{
+    CancelFlag, EngineError, PlanTask, StageEnd, StageSetting, StageTask, StagedProgram, WholeFile,
+    WholeInput,
+};
+use vivat_shared::stage::ReplanReason;
+
+use super::inputs::Client;
+use super::wire::{self, Ending, Event, Failure, Order, SentInput, Work};
+use crate::errors::failed;
+use crate::sql::SqlError;
+use crate::task::monitor::{self, Activity, Consumer};
+use crate::task::program::{Definition, Sql};
+
+/// Filling the memory of a slot takes several times as long.
+const REPORT_INTERVAL: Duration = Duration::from_millis(15);
+/// The time for planning, without that for reading files. Constants are computed in it.
+const PLANNING_TIME_MAX: Duration = Duration::from_secs(30);
+/// The worker holds one piece of the output at a time.
+const PIECE_BYTES_MAX: usize = 1 << 20;
+/// The same as that of the worker's slots.
+const NICENESS: i32 = 10;
+
+/// Runs the attempts that arrive on standard input, which is a socket.
+#[must_use]
+pub fn serve_queries() -> ExitCode {
+    let _has_a_lower_one = rustix::process::setpriority_process(None, NICENESS);
+    // If the kernel must kill for memory, it should spare the worker.
+    let _only_on_linux = std::fs::write("/proc/self/oom_score_adj", "1000");
+    let Err(error) = serve();
+    if error.kind() == io::ErrorKind::UnexpectedEof {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}
+
+fn serve() -> io::Result<std::convert::Infallible> {
+    let socket = Arc::new(UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?));
+    // The last query keeps its plan for further tasks.
+    let mut last: Option<(Definition, Arc<Sql>)> = None;
+    loop {
+        let order: Order = wire::receive(&socket)?;
+        let query = match last.take() {
+            Some((definition, query)) if definition == order.definition => query,
+            Some(_) | None => Arc::new(order.definition.build().map_err(io::Error::other)?),
+        };
+        last = Some((order.definition.clone(), query.clone()));
+
+        let channel = Channel(Arc::new(Mutex::new(Some(socket.clone()))));
+        let ended = supervise(query, order, &channel)?.map_err(|error| match error {
+            EngineError::InputUnreachable { display, detail } => Failure::Input { display, detail },
+            other => Failure::Other(other.cause()),
+        });
+        channel.0.lock().take();
+        wire::send(&socket, &Event::Ended(ended))?;
+    }
+}
+
+/// Runs an attempt on another thread, and tells the worker what it is busy with.
+fn supervise(
+    query: Arc<Sql>,
+    order: Order,
+    channel: &Channel,
+) -> io::Result<Result<Ending, EngineError>> {
+    let worker = rustix::process::getppid();
+    let (sender, ended) = mpsc::channel();
+    let own_channel = channel.clone();
+    monitor::publish(Activity::default());
+    let running = thread::Builder::new()
+        .spawn(move || drop(sender.send(attempt(&query, order, own_channel))))?;
+
+    let (mut reported, mut since) = (None, Instant::now());
+    loop {
+        match ended.recv_timeout(REPORT_INTERVAL) {
+            Ok(ended) => return Ok(ended),
+            Err(mpsc::RecvTimeoutError::Timeout) => {}
+            Err(mpsc::RecvTimeoutError::Disconnected) => {
+                let panic = running
+                    .join()
+                    .err()
+                    .and_then(|panic| panic.downcast::<String>().ok());
+                let message =
+                    panic.map_or_else(|| "see the worker's log".to_owned(), |message| *message);
+                return Ok(Err(failed(format!("the query has panicked: {message}"))));
+            }
+        }
+        if rustix::process::getppid() != worker {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+
+        let activity = monitor::published();
+        if reported.replace(activity) != Some(activity) {
+            channel.with(|socket| wire::send(socket, &Event::Busy(activity)))?;
+            since = Instant::now();
+        }
+        if activity.consumer == Consumer::Planning && since.elapsed() > PLANNING_TIME_MAX {
+            let seconds = PLANNING_TIME_MAX.as_secs();
+            let problem = format!(
+                "planning takes more than {seconds} s: {}",
+                Consumer::Planning.advice()
+            );
+            return Ok(Err(SqlError::new(&problem).into()));
+        }
+    }
+}
+
+fn attempt(query: &Sql, order: Order, mut channel: Channel) -> Result<Ending, EngineError> {
+    let setting = StageSetting {
+        format: order.format,
+        parameters: &order.parameters,
+        scratch: &order.scratch,
+        memory_bytes: order.memory_bytes,
+        // The worker kills the process instead.
+        cancel: &CancelFlag::default(),
+    };
+    let connecting = channel.clone();
+    let client = Arc::new(Client {
+        connect: Arc::new(move || connecting.connect()),
+        idle: Arc::default(),
+    });
+
+    match order.work {
+        Work::Plan {
+            inputs,
+            split_bytes,
+            slots,
+            threads,
+            reasons,
+        } => {
+            let inputs = inputs
+                .into_iter()
+                .map(|input| whole_input(input, &client))
+                .collect();
+            let reasons: Vec<_> = reasons
+                .iter()
+                .filter_map(|reason| ReplanReason::from_stored(reason))
+                .collect();
+            let reasons = reasons.as_slice();
+            query
+                .plan(PlanTask {
+                    setting,
+                    inputs,
+                    split_bytes,
+                    slots,
+                    threads,
+                    reasons,
+                })
+                .map(Ending::Planned)
+        }
+        Work::Stage {
+            ref plan,
+            stage,
+            task,
+            tasks,
+            written,
+            compression,
+        } => {
+            let (opener, spills) = (client.clone(), client);
+            let task = StageTask {
+                setting,
+                plan,
+                stage,
+                task,
+                tasks,
+                written,
+                opener,
+                spills,
+                compression,
+            };
+            query.run(task, &mut channel).map(ending)
+        }
+    }
+}
+
+fn whole_input(SentInput { display, files }: SentInput, client: &Arc<Client>) -> WholeInput {
+    let files = files
+        .into_iter()
+        .map(|(file, result)| WholeFile {
+            file: file.into(),
+            opener: client.clone(),
+            result,
+        })
+        .collect();
+    WholeInput { display, files }
+}
+
+fn ending(end: StageEnd) -> Ending {
+    match end {
+        StageEnd::Done(report) => Ending::Done {
+            output: report.output,
+            counters: report.counters,
+        },
+        StageEnd::Outdated(reason) => Ending::Outdated(reason.to_string()),
+    }
+}
+
+/// The socket to the worker, until the attempt has ended. A reader that outlives its attempt must
+/// not speak in the next one.
+#[derive(Clone)]
+struct Channel(Arc<Mutex<Option<Arc<UnixStream>>>>);
+
+impl Channel {
+    fn with<T>(&self, exchange: impl FnOnce(&UnixStream) -> io::Result<T>) -> io::Result<T> {
+        exchange(self.0.lock().as_ref().ok_or(io::ErrorKind::BrokenPipe)?)
+    }
+
+    fn connect(&self) -> io::Result<UnixStream> {
+        self.with(|socket| {
+            wire::send(socket, &Event::Connect)?;
+            wire::receive_socket(socket)
+        })
+    }
+}
+
+impl Write for Channel {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let piece = &bytes[..bytes.len().min(PIECE_BYTES_MAX)];
+        self.with(|mut socket| {
+            wire::send(socket, &Event::Output(piece.len()))?;
+            socket.write_all(piece).map(|()| piece.len())
+        })
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,194 @@
+//! Lets a query process read its inputs, and count its spills, through the worker.
+//!
+//! Each open input has a socket, and a thread of the worker that answers on it. The process reads
+//! a local file by itself, once the worker has agreed to open it.
+
+use std::collections::HashMap;
+use std::io::{self, Read, Write};
+use std::ops::Range;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use vivat_engine::{InputError, InputOpener, InputReader, LocalFiles, SpillSpace};
+use vivat_shared::attempt::{InputFile, InputOrigin};
+
+use super::wire::{SentFile, receive, send};
+
+/// The worker's buffer for each socket.
+const READ_BYTES_MAX: usize = 1 << 20;
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Request {
+    Open(SentFile),
+    /// It gets no answer.
+    Expect(Range<u64>),
+    /// The bytes follow the answer.
+    Read {
+        offset: u64,
+        bytes_max: usize,
+    },
+    Check,
+    /// It gets no answer.
+    Close,
+    Spilled(u64),
+}
+
+/// A number of bytes, or the text of an error.
+type Answer = Result<Option<u64>, String>;
+
+/// The worker's end.
+pub(super) struct Server {
+    pub(super) opener: Option<Arc<dyn InputOpener + Send>>,
+    pub(super) spills: Option<Arc<dyn SpillSpace>>,
+    /// The errors that the process has got, by their text.
+    pub(super) errors: Mutex<HashMap<String, InputError>>,
+}
+
+impl Server {
+    /// Answers until the process closes the socket.
+    pub(super) fn serve(&self, mut socket: &UnixStream) -> io::Result<()> {
+        let mut reader: Option<Box<dyn InputReader>> = None;
+        let mut buffer = Vec::new();
+        loop {
+            let mut filled = 0;
+            let answer = match (receive(socket)?, &mut reader, &self.opener) {
+                (Request::Open(file), reader, Some(opener)) => opener
+                    .open(&file.into())
+                    .map(|opened| reader.insert(opened).length()),
+                (Request::Expect(range), Some(reader), _) => {
+                    reader.expect(range);
+                    continue;
+                }
+                (Request::Read { offset, bytes_max }, Some(reader), _) => {
+                    let wanted = bytes_max.min(READ_BYTES_MAX);
+                    buffer.resize(buffer.len().max(wanted), 0);
+                    reader
+                        .read_at(&mut buffer[..wanted], offset)
+                        .inspect(|bytes| filled = *bytes)
+                        .map(|bytes| Some(bytes as u64))
+                }
+                (Request::Check, Some(reader), _) => reader.check().map(|()| None),
+                (Request::Close, reader, _) => {
+                    *reader = None;
+                    continue;
+                }
+                (Request::Spilled(bytes), ..) => {
+                    Ok(self.spills.as_ref().and_then(|spills| spills.resize(bytes)))
+                }
+                (
+                    Request::Open(_) | Request::Expect(_) | Request::Read { .. } | Request::Check,
+                    ..,
+                ) => {
+                    return Err(io::ErrorKind::InvalidInput.into());
+                }
+            };
+            let answer: Answer = answer.map_err(|error| self.keep(error));
+            send(socket, &answer)?;
+            socket.write_all(&buffer[..filled])?;
+        }
+    }
+
+    fn keep(&self, error: InputError) -> String {
+        let text = error.to_string();
+        self.errors.lock().insert(text.clone(), error);
+        text
+    }
+}
+
+/// The process's end, for one attempt.
+#[derive(Clone, derive_more::Debug)]
+pub(super) struct Client {
+    #[debug(skip)]
+    pub(super) connect: Arc<dyn Fn() -> io::Result<UnixStream> + Send + Sync>,
+    pub(super) idle: Arc<Mutex<Vec<Arc<UnixStream>>>>,
+}
+
+impl Client {
+    fn connection(&self) -> Result<Connection, InputError> {
+        let idle = self.idle.lock().pop();
+        let socket = idle
+            .map_or_else(|| (self.connect)().map(Arc::new), Ok)
+            .map_err(InputError::Io)?;
+        Ok(Connection {
+            socket,
+            client: self.clone(),
+            length: None,
+            is_open: false,
+        })
+    }
+}
+
+impl InputOpener for Client {
+    fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
+        let mut connection = self.connection()?;
+        connection.length = connection.ask(&Request::Open(file.into()))?;
+        if matches!(file.origin, InputOrigin::FileSystem { .. }) {
+            return LocalFiles.open(file);
+        }
+        connection.is_open = true;
+        Ok(Box::new(connection))
+    }
+}
+
+impl SpillSpace for Client {
+    fn resize(&self, bytes: u64) -> Option<u64> {
+        self.connection().ok()?.ask(&Request::Spilled(bytes)).ok()?
+    }
+}
+
+#[derive(Debug)]
+struct Connection {
+    socket: Arc<UnixStream>,
+    client: Client,
+    length: Option<u64>,
+    /// The worker has a reader for it, which may be fetching ahead.
+    is_open: bool,
+}
+
+impl Connection {
+    fn ask(&self, request: &Request) -> Result<Option<u64>, InputError> {
+        send(&self.socket, request)
+            .and_then(|()| receive::<Answer>(&self.socket))
+            .map_err(InputError::Io)?
+            .map_err(|detail| InputError::Unreachable { detail })
+    }
+}
+
+impl InputReader for Connection {
+    fn length(&self) -> Option<u64> {
+        self.length
+    }
+
+    fn check(&mut self) -> Result<(), InputError> {
+        self.ask(&Request::Check).map(drop)
+    }
+
+    fn expect(&mut self, range: Range<u64>) {
+        let _the_next_read_fails_too = send(&self.socket, &Request::Expect(range));
+    }
+
+    fn read_at(&mut self, buffer: &mut [u8], offset: u64) -> Result<usize, InputError> {
+        let bytes = self.ask(&Request::Read {
+            offset,
+            bytes_max: buffer.len(),
+        })?;
+        let bytes = bytes
+            .and_then(|bytes| usize::try_from(bytes).ok())
+            .unwrap_or(0);
+        self.socket
+            .as_ref()
+            .read_exact(&mut buffer[..bytes])
+            .map_err(InputError::Io)?;
+        Ok(bytes)
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if !self.is_open || send(&self.socket, &Request::Close).is_ok() {
+            self.client.idle.lock().push(self.socket.clone());
+        }
+    }
+}

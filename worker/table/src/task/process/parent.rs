@@ -1,0 +1,240 @@
+//! The worker's end of an attempt that runs in a query process.
+
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::sync::Arc;
+use std::thread;
+
+use parking_lot::Mutex;
+use rustix::process::Signal;
+use vivat_engine::{
+    EngineError, InputError, PlanReport, PlanTask, ReduceReport, StageEnd, StageSetting, StageTask,
+    StagedProgram, of_input,
+};
+use vivat_shared::stage::ReplanReason;
+
+use super::inputs::Server;
+use super::pool::{POOL, Pool};
+use super::wire::{self, Ending, Event, Failure, Order, SentInput, Work};
+use crate::errors::failed;
+use crate::task::monitor::Activity;
+use crate::task::program::Definition;
+
+/// A query whose attempts run in query processes.
+pub(in crate::task) struct Isolated {
+    definition: Definition,
+    pool: &'static Pool,
+}
+
+impl Isolated {
+    /// Returns `None` unless this process isolates its queries.
+    pub(in crate::task) fn new(definition: Definition) -> Option<Self> {
+        Some(Self {
+            definition,
+            pool: POOL.get()?,
+        })
+    }
+
+    fn attempt(
+        &self,
+        setting: StageSetting<'_>,
+        work: Work,
+        server: Server,
+        output: &mut dyn Write,
+    ) -> Result<Ending, EngineError> {
+        let order = Order {
+            definition: self.definition.clone(),
+            format: setting.format,
+            parameters: setting.parameters.clone(),
+            scratch: setting.scratch.to_owned(),
+            memory_bytes: setting.memory_bytes,
+            work,
+        };
+        let socket = self
+            .pool
+            .take(setting.cancel)
+            .map_err(|error| failed(format!("cannot start a process for the query: {error}")))?;
+        let mut attempt = Attempt {
+            socket: &socket,
+            server: Arc::new(server),
+            activity: Activity::default(),
+        };
+        let ended = wire::send(&socket, &order).and_then(|()| attempt.follow(output));
+        if let Ok(Ok(ending)) = ended {
+            self.pool.give_back(&socket);
+            return Ok(ending);
+        }
+
+        // A process that has failed may still be working, and leaves its spills behind.
+        let status = self.pool.remove(&socket);
+        for entry in std::fs::read_dir(setting.scratch)
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
+            let _removed_before_the_next_attempt = std::fs::remove_dir_all(entry.path());
+        }
+        if setting.cancel.is_cancelled() {
+            return Err(EngineError::Cancelled);
+        }
+        ended.unwrap_or_else(|error| attempt.after_death(&error, status))
+    }
+}
+
+struct Attempt<'t> {
+    socket: &'t UnixStream,
+    server: Arc<Server>,
+    activity: Activity,
+}
+
+impl Attempt<'_> {
+    /// Serves the process until it has a result. The outer error is that of the socket.
+    fn follow(&mut self, output: &mut dyn Write) -> io::Result<Result<Ending, EngineError>> {
+        let mut piece = Vec::new();
+        loop {
+            match wire::receive(self.socket)? {
+                Event::Connect => {
+                    let (socket, other_end) = UnixStream::pair()?;
+                    let server = self.server.clone();
+                    // The thread ends with its socket, or with the attempt's wait for an input.
+                    thread::Builder::new()
+                        .name("query-input".to_owned())
+                        .spawn(move || server.serve(&socket))?;
+                    wire::send_socket(self.socket, &other_end)?;
+                }
+                Event::Output(bytes) => {
+                    piece.resize(bytes, 0);
+                    self.socket.read_exact(&mut piece)?;
+                    if let Err(source) = output.write_all(&piece) {
+                        return Ok(Err(EngineError::Output { source }));
+                    }
+                }
+                Event::Busy(activity) => self.activity = activity,
+                Event::Ended(ended) => return Ok(ended.map_err(|failure| self.error(failure))),
+            }
+        }
+    }
+
+    fn error(&self, failure: Failure) -> EngineError {
+        match failure {
+            Failure::Input { display, detail } => {
+                let kept = self.server.errors.lock().remove(&detail);
+                of_input(&display, kept.unwrap_or(InputError::Unreachable { detail }))
+            }
+            Failure::Other(cause) => EngineError::Reported(cause),
+        }
+    }
+
+    fn after_death(
+        &self,
+        error: &io::Error,
+        status: Option<ExitStatus>,
+    ) -> Result<Ending, EngineError> {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+        let Some(status) =
+            status.filter(|_| matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof))
+        else {
+            return Err(failed(format!("cannot serve the query's process: {error}")));
+        };
+        // The pool and the kernel kill for memory, and an allocation that fails aborts.
+        if [Signal::KILL, Signal::ABORT]
+            .iter()
+            .any(|signal| status.signal() == Some(signal.as_raw()))
+        {
+            return self
+                .activity
+                .out_of_memory()
+                .map(|reason| Ending::Outdated(reason.to_string()));
+        }
+        Err(failed(format!(
+            "the query's process has ended with {status}"
+        )))
+    }
+}
+
+impl StagedProgram for Isolated {
+    fn plan(&self, task: PlanTask<'_>) -> Result<PlanReport, EngineError> {
+        // All openers of one attempt are alike.
+        let opener = task
+            .inputs
+            .iter()
+            .find_map(|input| Some(input.files.first()?.opener.clone()));
+        let inputs = task.inputs.into_iter().map(|input| SentInput {
+            files: input
+                .files
+                .iter()
+                .map(|whole| ((&whole.file).into(), whole.result))
+                .collect(),
+            display: input.display,
+        });
+        let work = Work::Plan {
+            inputs: inputs.collect(),
+            split_bytes: task.split_bytes,
+            slots: task.slots,
+            threads: task.threads,
+            reasons: task.reasons.iter().map(ToString::to_string).collect(),
+        };
+        let server = Server {
+            opener,
+            spills: None,
+            errors: Mutex::default(),
+        };
+
+        match self.attempt(task.setting, work, server, &mut io::sink())? {
+            Ending::Planned(report) => Ok(report),
+            Ending::Done { .. } | Ending::Outdated(_) => Err(unexpected()),
+        }
+    }
+
+    fn run(&self, given: StageTask<'_>, output: &mut dyn Write) -> Result<StageEnd, EngineError> {
+        let StageTask {
+            setting,
+            plan,
+            stage,
+            task,
+            tasks,
+            written,
+            opener,
+            spills,
+            compression,
+        } = given;
+        let work = Work::Stage {
+            plan: plan.to_vec(),
+            stage,
+            task,
+            tasks,
+            written,
+            compression,
+        };
+        let server = Server {
+            opener: Some(opener),
+            spills: Some(spills),
+            errors: Mutex::default(),
+        };
+
+        match self.attempt(setting, work, server, output)? {
+            Ending::Done {
+                output: part,
+                counters,
+            } => {
+                output
+                    .flush()
+                    .map_err(|source| EngineError::Output { source })?;
+                Ok(StageEnd::Done(ReduceReport {
+                    output: part,
+                    counters,
+                }))
+            }
+            Ending::Outdated(reason) => ReplanReason::from_stored(&reason)
+                .map(StageEnd::Outdated)
+                .ok_or_else(unexpected),
+            Ending::Planned(_) => Err(unexpected()),
+        }
+    }
+}
+
+fn unexpected() -> EngineError {
+    failed("the query's process has answered another kind of attempt".to_owned())
+}

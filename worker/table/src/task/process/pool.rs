@@ -1,0 +1,242 @@
+//! Keeps the query processes of a worker, and kills those that must stop.
+//!
+//! The limit is on the memory of the worker and all these processes together. So a task may use
+//! what other slots leave free, and the largest process pays when there is too little.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::FileExt;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::{Arc, OnceLock};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
+use vivat_engine::CancelFlag;
+
+use super::QUERY_PROCESS_ARGUMENT;
+
+/// What all processes may use beyond `--memory`. Deployments allow 256 MiB; the rest of that is for
+/// the binary's code, and for what is allocated between two checks.
+const OVERHEAD_BYTES: u64 = 144 << 20;
+/// A smaller process is not the cause of a shortage.
+const INNOCENT_BYTES_MAX: u64 = 48 << 20;
+/// No process fills new pages faster.
+const GROWTH_BYTES_PER_MS: u64 = 8 << 20;
+const CHECK_INTERVAL_MS: (u64, u64) = (2, 50);
+const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
+
+pub(super) static POOL: OnceLock<Pool> = OnceLock::new();
+
+/// Lets this process run queries in child processes, within `memory_bytes` in all.
+///
+/// # Errors
+///
+/// The thread that watches them cannot start.
+pub fn isolate_queries(memory_bytes: u64) -> io::Result<()> {
+    let pool = POOL.get_or_init(|| Pool {
+        memory_bytes_max: memory_bytes.saturating_add(OVERHEAD_BYTES),
+        processes: Mutex::default(),
+        has_work: Condvar::new(),
+    });
+    // The thread ends with the worker. It starts here, because slots have a lower priority.
+    thread::Builder::new()
+        .name("query-watch".to_owned())
+        .spawn(|| pool.watch())
+        .map(drop)
+}
+
+pub(super) struct Pool {
+    memory_bytes_max: u64,
+    processes: Mutex<Vec<Process>>,
+    has_work: Condvar,
+}
+
+struct Process {
+    child: Child,
+    socket: Arc<UnixStream>,
+    memory: MemoryGauge,
+    state: State,
+}
+
+enum State {
+    Idle {
+        since: Instant,
+    },
+    Busy {
+        cancel: CancelFlag,
+    },
+    /// Its attempt has yet to notice.
+    Killed,
+}
+
+impl Pool {
+    /// Returns the socket of a process for one attempt, which must call [`Self::give_back`] or
+    /// [`Self::remove`].
+    pub(super) fn take(&self, cancel: &CancelFlag) -> io::Result<Arc<UnixStream>> {
+        let mut processes = self.processes.lock();
+        processes.retain_mut(|process| {
+            process.idle_since().is_none() || matches!(process.child.try_wait(), Ok(None))
+        });
+        // The one that was used last most likely has the query's plan.
+        let latest = (0..processes.len())
+            .filter_map(|position| Some((processes[position].idle_since()?, position)))
+            .max();
+        let idle = latest.map(|(_, position)| processes.swap_remove(position));
+        drop(processes);
+
+        let mut process = idle.map_or_else(Process::start, Ok)?;
+        process.state = State::Busy {
+            cancel: cancel.clone(),
+        };
+        let socket = process.socket.clone();
+        self.processes.lock().push(process);
+        self.has_work.notify_one();
+        Ok(socket)
+    }
+
+    pub(super) fn give_back(&self, socket: &Arc<UnixStream>) {
+        if let Some(mut process) = self.extract(socket)
+            && matches!(process.state, State::Busy { .. })
+        {
+            process.state = State::Idle {
+                since: Instant::now(),
+            };
+            self.processes.lock().push(process);
+            self.has_work.notify_one();
+        }
+    }
+
+    /// Kills a process unless it has ended, and returns how it has ended.
+    pub(super) fn remove(&self, socket: &Arc<UnixStream>) -> Option<ExitStatus> {
+        let mut process = self.extract(socket)?;
+        process.kill();
+        process.child.wait().ok()
+    }
+
+    fn extract(&self, socket: &Arc<UnixStream>) -> Option<Process> {
+        self.processes
+            .lock()
+            .extract_if(.., |process| Arc::ptr_eq(&process.socket, socket))
+            .next()
+    }
+
+    fn watch(&self) {
+        let own = MemoryGauge::new(std::process::id());
+        let mut processes = self.processes.lock();
+        loop {
+            self.has_work
+                .wait_while(&mut processes, |processes| processes.is_empty());
+            for process in processes.iter_mut() {
+                if matches!(&process.state, State::Busy { cancel } if cancel.is_cancelled()) {
+                    process.kill();
+                }
+            }
+            processes.retain(|process| {
+                process
+                    .idle_since()
+                    .is_none_or(|since| since.elapsed() < IDLE_TIME_MAX)
+            });
+
+            let used = own.bytes() + processes.iter().map(Process::bytes).sum::<u64>();
+            if used > self.memory_bytes_max {
+                free_memory(&mut processes);
+            }
+            let growth = GROWTH_BYTES_PER_MS * processes.len().max(1) as u64;
+            let safe_ms = self.memory_bytes_max.saturating_sub(used) / growth;
+            let interval =
+                Duration::from_millis(safe_ms.clamp(CHECK_INTERVAL_MS.0, CHECK_INTERVAL_MS.1));
+            self.has_work.wait_for(&mut processes, interval);
+        }
+    }
+}
+
+/// Ends the idle processes, or else the largest.
+fn free_memory(processes: &mut Vec<Process>) {
+    if processes
+        .extract_if(.., |process| process.idle_since().is_some())
+        .count()
+        == 0
+        && let Some(largest) = processes.iter_mut().max_by_key(|process| process.bytes())
+        && largest.bytes() > INNOCENT_BYTES_MAX
+    {
+        largest.kill();
+    }
+}
+
+impl Process {
+    fn start() -> io::Result<Self> {
+        let (socket, other_end) = UnixStream::pair()?;
+        let child = Command::new(vivat_exec::own_binary())
+            .arg0("vivat")
+            .arg(QUERY_PROCESS_ARGUMENT)
+            .stdin(OwnedFd::from(other_end))
+            .stdout(Stdio::null())
+            // Ctrl-C is for the worker, which may let its tasks finish.
+            .process_group(0)
+            .spawn()?;
+        Ok(Self {
+            memory: MemoryGauge::new(child.id()),
+            child,
+            socket: Arc::new(socket),
+            state: State::Idle {
+                since: Instant::now(),
+            },
+        })
+    }
+
+    fn idle_since(&self) -> Option<Instant> {
+        match self.state {
+            State::Idle { since } => Some(since),
+            State::Busy { .. } | State::Killed => None,
+        }
+    }
+
+    fn bytes(&self) -> u64 {
+        match self.state {
+            State::Idle { .. } | State::Busy { .. } => self.memory.bytes(),
+            // Its memory is about to be free, so no other process must pay for it.
+            State::Killed => 0,
+        }
+    }
+
+    fn kill(&mut self) {
+        let _has_ended = self.child.kill();
+        self.state = State::Killed;
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill();
+        let _nobody_asks_how = self.child.wait();
+    }
+}
+
+/// Tells the resident memory of a process, without the files that it has mapped. That is 0 on
+/// systems other than Linux.
+struct MemoryGauge(Option<File>);
+
+impl MemoryGauge {
+    fn new(pid: u32) -> Self {
+        Self(File::open(format!("/proc/{pid}/statm")).ok())
+    }
+
+    fn bytes(&self) -> u64 {
+        self.pages().unwrap_or(0) * rustix::param::page_size() as u64
+    }
+
+    fn pages(&self) -> Option<u64> {
+        let mut line = [0; 128];
+        let length = self.0.as_ref()?.read_at(&mut line, 0).ok()?;
+        let mut counts = str::from_utf8(&line[..length])
+            .ok()?
+            .split(' ')
+            .map_while(|count| count.parse::<u64>().ok());
+        let (resident, of_files) = (counts.nth(1)?, counts.next()?);
+        resident.checked_sub(of_files)
+    }
+}
