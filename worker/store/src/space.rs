@@ -108,8 +108,8 @@ impl Space {
         (self.budget() / HEADROOM.0).min(HEADROOM.1)
     }
 
-    /// Reserves space if `headroom` stays free. Returns how much more could be reserved, or an error
-    /// that says what is full.
+    /// Reserves space if `headroom` stays free. Returns how much more could be reserved, or an
+    /// error that says what is full.
     pub(crate) fn reserve(&self, needed: u64, headroom: u64) -> Result<u64, StoreError> {
         let mut sums = self.sums.lock();
         let left = |free: u64, limit| {

@@ -18,8 +18,7 @@ use vivat_engine::{EngineError, StageSetting};
 use vivat_shared::reading::Reading;
 
 use crate::plan::question::ProgramQuery;
-use crate::plan::rules::grouping_sets::name_keys;
-use crate::plan::rules::join_keys::project_join_keys;
+use crate::plan::rules::{grouping_sets, join_keys};
 use crate::plan::session::session;
 use crate::plan::text_values::TextValues;
 use crate::plan::tuning::Tuning;
@@ -75,7 +74,8 @@ pub(crate) struct Logical {
 impl Logical {
     /// Optimizes `plan`, which is this one or a part of it.
     pub(crate) async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        let optimized = project_join_keys(self.state.optimize(&name_keys(plan.clone())?)?)?;
+        let named = grouping_sets::name_keys(plan.clone())?;
+        let optimized = join_keys::project_join_keys(self.state.optimize(&named)?)?;
         self.state
             .query_planner()
             .create_physical_plan(&optimized, &self.state)

@@ -20,8 +20,9 @@ use crate::types::{
 pub(crate) struct Layout {
     /// These replace the planned names.
     pub(crate) names: Vec<String>,
-    /// `None` for SQL. A program writes its [`texts`](crate::types::texts::texts), and says for each column
-    /// whether its decimals have as few places as they need, and not as many as their type.
+    /// `None` for SQL. A program writes its [`texts`](crate::types::texts::texts), and says for
+    /// each column whether its decimals have as few places as they need, and not as many as their
+    /// type.
     pub(crate) trimmed: Option<Vec<bool>>,
     /// The columns whose times lose nothing in microseconds.
     coarse: HashSet<usize>,

@@ -7,7 +7,7 @@ use datafusion::common::stats::Precision;
 use datafusion::common::{ColumnStatistics, Result, ScalarValue, Statistics};
 use serde::{Deserialize, Serialize};
 
-use crate::stages::ipc::{decode, encode};
+use crate::types::ipc::{decode, encode};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Sizes {

@@ -7,7 +7,6 @@
 
 mod cut;
 pub(crate) mod exchange;
-pub(crate) mod ipc;
 mod leaf;
 mod local;
 

@@ -111,7 +111,8 @@ impl Activity {
         }
         let (consumer, advice) = (self.consumer, self.consumer.advice());
         Err(SqlError::new(&format!(
-            "{consumer} needs more memory than a slot has: {advice}; or give the workers more --memory, or fewer --slots"
+            "{consumer} needs more memory than a slot has: {advice}; or give the workers more \
+             --memory, or fewer --slots"
         ))
         .into())
     }

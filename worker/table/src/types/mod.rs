@@ -2,6 +2,7 @@
 //! values of all files, and `conform` gives values a type without changing one of them.
 
 mod conform;
+pub(crate) mod ipc;
 mod stored;
 pub(crate) mod texts;
 mod unite;

@@ -1,5 +1,6 @@
 //! How files store times: as counts of a unit, or in the twelve bytes of Parquet's `INT96` and
-//! `INTERVAL`. The library's own decoders wrap the years of the one and drop the months of the other.
+//! `INTERVAL`. The library's own decoders wrap the years of the one and drop the months of the
+//! other.
 
 use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNano, TimeUnit};
 

@@ -194,7 +194,8 @@ fn date_diff(unit: &Expr, times: [&Expr; 2]) -> Result<Expr> {
         "microsecond" => micros.to_owned(),
         _ => {
             return Err(Refusal::new(
-                "`date_diff` takes a unit in quotes, from 'century' to 'microsecond': date_diff('day', start, end)",
+                "`date_diff` takes a unit in quotes, from 'century' to 'microsecond': \
+                 date_diff('day', start, end)",
             ));
         }
     };

@@ -61,7 +61,10 @@ fn inline_aggregates(condition: &mut Expr, select: &Select) {
         }
         Expr::Nested(expr) | Expr::Between { expr, .. } => inline_aggregates(expr, select),
         Expr::Identifier(name) => {
-            let is_name = |expr: &Expr| matches!(expr, Expr::Identifier(other) if other.value.eq_ignore_ascii_case(&name.value));
+            let is_name = |expr: &Expr| match expr {
+                Expr::Identifier(other) => other.value.eq_ignore_ascii_case(&name.value),
+                _ => false,
+            };
             let aggregate = select.projection.iter().find_map(|item| match item {
                 SelectItem::ExprWithAlias { expr, alias }
                     if alias.value.eq_ignore_ascii_case(&name.value) =>

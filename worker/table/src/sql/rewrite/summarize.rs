@@ -74,7 +74,8 @@ pub(crate) fn summarize(tree: &mut Statement, describe: Describe<'_>) -> Result<
         })
         .unzip();
     let template = format!(
-        "with \"summarized rows\" as (select 1) select {} from (select {} from \"summarized rows\")",
+        "with \"summarized rows\" as (select 1) \
+         select {} from (select {} from \"summarized rows\")",
         outer.join(", "),
         inner.join(", ")
     );

@@ -57,10 +57,10 @@ impl VisitorMut for VolatileTables {
 }
 
 pub(super) fn calls_volatile(tree: &impl Visit) -> bool {
-    build::has_expr(
-        tree,
-        |expr| matches!(expr, Expr::Function(call) if VOLATILE.contains(&build::function_name(call))),
-    )
+    build::has_expr(tree, |expr| match expr {
+        Expr::Function(call) => VOLATILE.contains(&build::function_name(call)),
+        _ => false,
+    })
 }
 
 fn plain_name(name: &ObjectName) -> Option<String> {

@@ -13,7 +13,7 @@ use vivat_shared::attempt::InputFile;
 
 use super::{ENTRY_BYTES, LZ4, PLAIN, ZSTD, damaged};
 use crate::source::{Access, on_thread};
-use crate::stages::ipc::decode;
+use crate::types::ipc::decode;
 
 /// The first read of a part. It gets the index, and all of a small part.
 const TAIL_BYTES: u64 = 64 << 10;

@@ -12,7 +12,7 @@ use datafusion::physical_plan::repartition::BatchPartitioner;
 use vivat_engine::SegmentCompression;
 
 use super::{LZ4, PLAIN, ZSTD};
-use crate::stages::ipc::encode_into;
+use crate::types::ipc::encode_into;
 
 /// The rows that wait for their batches to fill, in all partitions, and in each at least and most.
 const WAITING_ROWS: usize = 128 * 1_024;
