@@ -36,8 +36,8 @@ pub use control::{CancelFlag, Progress};
 pub use error::{EngineError, InputProblem, StorageUse};
 pub use executable::Executable;
 pub use input::{
-    CSV_HEADER_BYTES_MAX, ColumnDescription, ColumnSearch, Count, Description, FileSplit,
-    InputError, InputOpener, InputOptions, InputReader, JsonTable, KeptFile, LocalFiles,
+    CSV_HEADER_BYTES_MAX, ColumnDescription, ColumnSearch, Count, Description, FRONT_BYTES,
+    FileSplit, InputError, InputOpener, InputOptions, InputReader, JsonTable, KeptFile, LocalFiles,
     ResultKind, RowGroup, Rows, TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind, WholeFile,
     WholeInput, check_log_pattern, columns_of_table, csv_cuts, csv_cuts_behind, csv_header,
     csv_header_line, csv_line_of, describe, find_json_columns, folders, header_of_another_file,

@@ -38,6 +38,8 @@ pub(crate) struct Grant {
     pub(crate) progress: Progress,
     pub(crate) status: Arc<StatusLine>,
     pub(crate) log_end: Arc<LogEnd>,
+    /// The objects that its openers have fetched ahead. They go with the last opener.
+    pub(crate) read_ahead: Mutex<std::sync::Weak<vivat_files::remote::ReadAhead>>,
     /// What the attempt reads, if masters cannot know that.
     pub(crate) input: StatusLine,
     /// Stops the thread that runs it.

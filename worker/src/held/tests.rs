@@ -77,6 +77,7 @@ fn grant(text: &str) -> Arc<Grant> {
         progress: Progress::default(),
         status: Arc::default(),
         log_end: Arc::default(),
+        read_ahead: Default::default(),
         input: Default::default(),
         cancel: CancelFlag::default(),
         stopped: CancellationToken::new(),

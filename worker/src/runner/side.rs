@@ -145,6 +145,7 @@ impl Runner {
         let display = file.location.display.as_str();
         let planned = self.describe_url(grant, file)?;
         let opener = RemoteOpener {
+            ahead: None,
             stores: &self.stores,
             waiting: self.waiting(grant),
         };

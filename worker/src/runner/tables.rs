@@ -10,7 +10,7 @@ use vivat_engine::{
     folders, table_header,
 };
 use vivat_files::datasets::{PlannedFile, located};
-use vivat_files::source::{CutOptions, Parts, RemoteOpener, divided};
+use vivat_files::source::{CutOptions, Parts, divided};
 use vivat_mapreduce::CsvHeader;
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
@@ -71,6 +71,11 @@ impl Runner {
         let program = self.programs.get(grant)?;
         let program = program.executable.as_ref();
         let mut parts = Parts::within(&self.rules);
+        let mut headers = files
+            .iter()
+            .map(|planned| (&planned.file, 0..vivat_engine::FRONT_BYTES));
+        let remote = self.remote_opener(grant);
+        remote.announce(&mut headers);
         for (number, planned) in files.iter().enumerate() {
             if grant.cancel.is_cancelled() {
                 return Err(Fault::Stopped);
@@ -159,10 +164,7 @@ impl Runner {
         run: impl FnOnce(&dyn InputOpener) -> T,
     ) -> T {
         let dataset = self.dataset_opener(grant, located, start);
-        let remote = RemoteOpener {
-            stores: &self.stores,
-            waiting: self.waiting(grant),
-        };
+        let remote = self.remote_opener(grant);
         let opener: &dyn InputOpener = match origin {
             InputOrigin::FileSystem { .. } => &LocalFiles,
             InputOrigin::Remote { .. } => &remote,

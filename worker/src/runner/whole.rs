@@ -8,7 +8,7 @@ use vivat_engine::{
     InputError, InputOpener, InputReader, LocalFiles, ResultKind, WholeFile, WholeInput,
     table_format_of,
 };
-use vivat_files::remote::{Stores, Waiting};
+use vivat_files::remote::{ReadAhead, Stores, Waiting};
 use vivat_files::rules::Rules;
 use vivat_files::source::{Parts, RemoteOpener, history, list_remote, part_of};
 use vivat_shared::attempt::{InputFile, InputOrigin};
@@ -25,6 +25,10 @@ use crate::blocks::Blocks;
 use crate::datasets::{BlockList, BlockLists, DatasetOpener};
 use crate::held::Grant;
 
+/// The part of a slot's memory for objects that are fetched ahead, and the most that is of use.
+const READ_AHEAD_PART: u64 = 8;
+const READ_AHEAD_BYTES_MAX: u64 = 96 << 20;
+
 /// Opens the files of one attempt. It borrows nothing, so that other threads can use it.
 #[derive(Debug)]
 pub(super) struct Opener {
@@ -33,10 +37,19 @@ pub(super) struct Opener {
     blocks: Blocks,
     stores: Arc<Stores>,
     waiting: Waiting,
+    ahead: Arc<ReadAhead>,
     lists: Arc<BlockLists>,
 }
 
 impl Opener {
+    fn remote(&self) -> RemoteOpener<'_> {
+        RemoteOpener {
+            stores: &self.stores,
+            waiting: self.waiting.clone(),
+            ahead: Some(self.ahead.clone()),
+        }
+    }
+
     /// Returns the parts of an earlier stage or step that are not empty.
     pub(super) fn parts(&self, dataset: DatasetId, display: &str) -> Result<Vec<InputFile>, Fault> {
         let list = self.list(dataset, &(0..u64::MAX), display);
@@ -66,6 +79,10 @@ impl Opener {
 }
 
 impl InputOpener for Opener {
+    fn announce(&self, reads: &mut dyn Iterator<Item = (&InputFile, Range<u64>)>) {
+        self.remote().announce(reads);
+    }
+
     fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
         match file.origin {
             InputOrigin::FileSystem { .. } => {
@@ -74,10 +91,7 @@ impl InputOpener for Opener {
                 allowed.map_err(|cause| InputError::Io(std::io::Error::other(cause)))?;
                 LocalFiles.open(file)
             }
-            InputOrigin::Remote { .. } => {
-                let (stores, waiting) = (&self.stores, self.waiting.clone());
-                RemoteOpener { stores, waiting }.open(file)
-            }
+            InputOrigin::Remote { .. } => self.remote().open(file),
             InputOrigin::Dataset { dataset, start } => {
                 let range = start..start.saturating_add(file.bytes);
                 let list = self.list(dataset, &range, &file.display)?;
@@ -97,6 +111,25 @@ impl InputOpener for Opener {
 }
 
 impl Runner {
+    fn read_ahead(&self, grant: &Grant) -> Arc<ReadAhead> {
+        let mut shared = grant.read_ahead.lock();
+        shared.upgrade().unwrap_or_else(|| {
+            let bytes_max =
+                (self.slot_memory_bytes as u64 / READ_AHEAD_PART).min(READ_AHEAD_BYTES_MAX);
+            let ahead = Arc::new(ReadAhead::new(self.waiting(grant), bytes_max));
+            *shared = Arc::downgrade(&ahead);
+            ahead
+        })
+    }
+
+    pub(super) fn remote_opener(&self, grant: &Grant) -> RemoteOpener<'_> {
+        RemoteOpener {
+            stores: &self.stores,
+            waiting: self.waiting(grant),
+            ahead: Some(self.read_ahead(grant)),
+        }
+    }
+
     pub(super) fn opener(&self, grant: &Arc<Grant>) -> Arc<Opener> {
         Arc::new(Opener {
             grant: Arc::clone(grant),
@@ -104,6 +137,7 @@ impl Runner {
             blocks: self.blocks.clone(),
             stores: Arc::clone(&self.stores),
             waiting: self.waiting(grant),
+            ahead: self.read_ahead(grant),
             lists: Arc::clone(&self.block_lists),
         })
     }

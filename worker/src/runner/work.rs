@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use vivat_engine::{EngineError, InputOpener, MapTask, ReduceReport, ReduceTask};
 use vivat_failpoint::point;
-use vivat_files::source::RemoteOpener;
 use vivat_shared::attempt::{
     Broadcast, CombinedFiles, Counters, InputFile, InputOrigin, Outcome, PartOutput, SplitRange,
     Work, counters,
@@ -48,13 +47,20 @@ impl Runner {
         slot: &SlotContext,
     ) -> Result<Outcome, Fault> {
         let dataset = self.dataset_opener(grant, slice.blocks, slice.blocks_start);
-        let remote = RemoteOpener {
-            stores: &self.stores,
-            waiting: self.waiting(grant),
-        };
+        let remote = self.remote_opener(grant);
         let input: &dyn InputOpener = match slice.file.origin {
             InputOrigin::FileSystem { .. } => &slot.kept.file,
-            InputOrigin::Remote { .. } => &remote,
+            InputOrigin::Remote { .. } => {
+                if !slice.combined.more.is_empty() {
+                    remote.announce(
+                        &mut slice
+                            .combined
+                            .after(slice.file)
+                            .map(|file| (file, 0..file.bytes)),
+                    );
+                }
+                &remote
+            }
             InputOrigin::Dataset { .. } => &dataset,
         };
         let attempt = grant.attempt;

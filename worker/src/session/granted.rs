@@ -135,6 +135,7 @@ impl PullContext {
             progress: Progress::default(),
             status: Arc::default(),
             log_end: Arc::default(),
+            read_ahead: Default::default(),
             input: Default::default(),
             cancel: CancelFlag::default(),
             stopped: CancellationToken::new(),

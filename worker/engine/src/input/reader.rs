@@ -8,6 +8,9 @@ use vivat_shared::attempt::{InputFile, SkippedRecord};
 
 use crate::error::InputProblem;
 
+/// The first bytes of a file, which plans read for its format, its header and a sample.
+pub const FRONT_BYTES: u64 = 256 << 10;
+
 /// Opens the input of a task. The worker implements it, because it knows where the bytes are.
 pub trait InputOpener: fmt::Debug + Sync {
     /// Opens a file of the plan.
@@ -16,6 +19,12 @@ pub trait InputOpener: fmt::Debug + Sync {
     ///
     /// The file does not exist, cannot be read, or is not the one that was planned.
     fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError>;
+
+    /// Announces reads in the order in which they will come, so that distant bytes are on their way
+    /// before they are needed. Some of them may never come.
+    fn announce(&self, reads: &mut dyn Iterator<Item = (&InputFile, Range<u64>)>) {
+        let _near_bytes_need_no_notice = reads;
+    }
 }
 
 /// An open input. It is read from start to end, except for what a split skips. Each call reads

@@ -3,12 +3,17 @@
 //! Files that a journal lists outlive a job without a result, so that a later job can reuse them.
 //! All others are deleted here, or a job that has filled the disk would keep it full.
 
+use std::collections::{HashMap, VecDeque};
 use std::io::{self, Write};
 
 use vivat_shared::ids::AttemptId;
 
+use super::store::{AwaitStamp, Finishing};
 use super::{Output, StagedFile};
 use crate::results::{Journal, ResultFile, Source};
+
+/// How many files may be on their way to an object store.
+const SENDING_MAX: usize = 16;
 
 /// The files of one attempt. Bytes go to the file that was begun last.
 pub struct PendingFiles {
@@ -20,6 +25,11 @@ pub struct PendingFiles {
     current: Vec<ResultFile>,
     /// The keys of the kept files that no written journal lists yet.
     unlisted: Vec<String>,
+    /// The files that are still being sent, and the stamps of those that were, by their keys.
+    sending: VecDeque<(String, AwaitStamp)>,
+    stamps: HashMap<String, Option<String>>,
+    /// A kept file has not arrived, so no journal may be written.
+    has_lost_file: bool,
 }
 
 impl PendingFiles {
@@ -32,6 +42,9 @@ impl PendingFiles {
             open: None,
             current: Vec::new(),
             unlisted: Vec::new(),
+            sending: VecDeque::new(),
+            stamps: HashMap::new(),
+            has_lost_file: false,
         }
     }
 
@@ -54,9 +67,27 @@ impl PendingFiles {
 
     fn finish_file(&mut self) -> io::Result<()> {
         if let Some((open, file)) = self.open.take().zip(self.current.last_mut()) {
-            file.stamp = open.finish()?;
+            match open.start_finish()? {
+                Finishing::Done(stamp) => file.stamp = stamp,
+                Finishing::Sending(wait) => self
+                    .sending
+                    .extend(file.staged_at().map(|key| (key.to_owned(), wait))),
+            }
         }
-        Ok(())
+        self.await_sent(SENDING_MAX)
+    }
+
+    /// Waits until at most this many files are on their way.
+    fn await_sent(&mut self, remaining: usize) -> io::Result<()> {
+        let mut outcome = Ok(());
+        for (key, wait) in self
+            .sending
+            .drain(..self.sending.len().saturating_sub(remaining))
+        {
+            outcome = outcome.and(wait().map(|stamp| drop(self.stamps.insert(key, stamp))));
+        }
+        self.has_lost_file |= outcome.is_err();
+        outcome
     }
 
     /// Returns the current files, for a record of the journal.
@@ -70,14 +101,33 @@ impl PendingFiles {
     /// Deletes the current files.
     pub fn discard(&mut self) {
         self.open = None;
+        if !self.current.is_empty() {
+            // A file must not arrive after it was deleted.
+            let _fails_the_journal = self.await_sent(0);
+        }
         for key in self.current.iter().filter_map(ResultFile::staged_at) {
             self.output.store.discard(key);
         }
         self.current.clear();
     }
 
-    /// Makes the kept files durable, and writes or replaces the attempt's journal.
-    pub fn write_journal(&mut self, journal: &Journal) -> io::Result<()> {
+    /// Makes the kept files durable, and writes or replaces the attempt's journal. It adds the
+    /// stamps that were not known yet.
+    pub fn write_journal(&mut self, journal: &mut Journal) -> io::Result<()> {
+        self.await_sent(0)?;
+        if self.has_lost_file {
+            return Err(io::Error::other("the store has not taken a result"));
+        }
+        for file in journal
+            .inputs
+            .iter_mut()
+            .flat_map(|record| &mut record.files)
+        {
+            if let Some(stamp) = file.staged_at().and_then(|key| self.stamps.remove(key)) {
+                file.stamp = stamp;
+            }
+        }
+
         let key = self.output.owner.journal_key(self.attempt);
         self.output
             .store
@@ -104,6 +154,7 @@ impl Write for PendingFiles {
 
 impl Drop for PendingFiles {
     fn drop(&mut self) {
+        let _deleted_anyway = self.await_sent(0);
         self.discard();
         for key in &self.unlisted {
             self.output.store.discard(key);

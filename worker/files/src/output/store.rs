@@ -48,7 +48,22 @@ impl Layout {
 pub trait StagedFile: Write {
     /// Ends the file after its last byte, and returns its stamp.
     fn finish(self: Box<Self>) -> io::Result<Option<String>>;
+
+    /// Does the same, but may go on in the background.
+    fn start_finish(self: Box<Self>) -> io::Result<Finishing> {
+        self.finish().map(Finishing::Done)
+    }
 }
+
+/// The stamp of a staged file, now or later.
+pub enum Finishing {
+    /// The file is complete.
+    Done(Option<String>),
+    /// Calling this waits until it is.
+    Sending(AwaitStamp),
+}
+
+pub(super) type AwaitStamp = Box<dyn FnOnce() -> io::Result<Option<String>>>;
 
 /// What a listing says of a file.
 #[derive(Debug, Clone)]

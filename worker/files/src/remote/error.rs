@@ -79,6 +79,11 @@ impl From<object_store::Error> for RemoteError {
             Of::UnknownConfigurationKey { .. } => Self::Refused {
                 detail: "the worker's settings for this store cannot be used".to_owned(),
             },
+            _ if let Some(region) = told_by::<super::throttle::WrongRegion>(&error) => {
+                Self::Refused {
+                    detail: region.to_string(),
+                }
+            }
             _ => match (told_by::<Closed>(&error), transport(&error)) {
                 (Some(closed), _) => closed.into(),
                 (None, Some(what)) => Self::Temporary {

@@ -32,19 +32,13 @@ impl Store {
         is_deep: bool,
         most: usize,
     ) -> Result<Vec<ObjectMeta>, RemoteError> {
-        let listed = match is_deep {
-            true => everything(self.objects.as_ref(), below, most).await,
-            false => soon(self.objects.list_with_delimiter(Some(below)))
-                .await
-                .map(|listed| listed.objects),
-        };
-        match (listed, &self.pages) {
-            // Either a listed name or the prefix itself is bad. With a bad prefix, the fallback
-            // fails too.
-            (Err(RemoteError::Refused { .. }), Some(pages)) => {
-                around_odd_keys(pages, below, is_deep, most).await
-            }
-            (listed, _) => listed,
+        match &self.pages {
+            // Each page has its own timeout.
+            Some(pages) => around_odd_keys(pages, below, is_deep, most).await,
+            None if is_deep => everything(self.objects.as_ref(), below, most).await,
+            None => Ok(soon(self.objects.list_with_delimiter(Some(below)))
+                .await?
+                .objects),
         }
     }
 }

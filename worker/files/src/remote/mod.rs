@@ -6,18 +6,21 @@
 //! errors are retried a limited number of times. The library's own retries are off, because it logs
 //! what it retries.
 
+mod ahead;
 mod error;
 mod listing;
 mod location;
 mod object;
 mod reader;
 mod stores;
+mod throttle;
 mod waiting;
 mod web;
 
+pub use ahead::{Announced, ReadAhead};
 pub use error::{RemoteError, retry_for, stopped};
 pub use location::{Location, Scheme, shown};
-pub use object::{ObjectStat, RemoteObject, soon};
+pub use object::{ObjectStat, RemoteObject, soon, upload};
 pub use reader::RemoteFile;
 pub use stores::Stores;
 pub use waiting::{Waiting, off_runtime};

@@ -19,6 +19,8 @@ pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a stream may pause between two pieces.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A connection that sends less counts as broken.
+const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 /// Version prefix for a page whose server sends no size. Such a page is read once to count its
 /// bytes, and later reads expect no size.
 const COUNTED: &str = "counted ";
@@ -173,8 +175,11 @@ impl RemoteObject {
             });
         }
         let meta = answer.meta.clone();
-        let bytes = soon(answer.bytes()).await?;
-        Ok((bytes.into(), meta))
+        let (mut pieces, mut bytes) = (answer.into_stream(), Vec::new());
+        while let Some(piece) = soon(futures_util::TryStreamExt::try_next(&mut pieces)).await? {
+            bytes.extend_from_slice(&piece);
+        }
+        Ok((bytes, meta))
     }
 }
 
@@ -182,7 +187,17 @@ impl RemoteObject {
 pub async fn soon<T>(
     call: impl Future<Output = object_store::Result<T>>,
 ) -> Result<T, RemoteError> {
-    match tokio::time::timeout(ANSWER_TIMEOUT, call).await {
+    upload(0, call).await
+}
+
+/// Waits for the answer to a request that sends this many bytes. The library does not tell how far
+/// they have got, so the timeout grows with them.
+pub async fn upload<T>(
+    bytes: usize,
+    call: impl Future<Output = object_store::Result<T>>,
+) -> Result<T, RemoteError> {
+    let sending = Duration::from_secs(bytes as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
+    match tokio::time::timeout(ANSWER_TIMEOUT + sending, call).await {
         Ok(answer) => answer.map_err(RemoteError::from),
         Err(_elapsed) => Err(RemoteError::late()),
     }

@@ -16,6 +16,7 @@ use tokio::task::JoinHandle;
 use vivat_client::Backoff;
 use vivat_engine::{InputError, InputProblem, InputReader};
 
+use super::ahead::ReadAhead;
 use super::error::RemoteError;
 use super::object::{ObjectStat, Pieces, RemoteObject};
 use super::waiting::Waiting;
@@ -39,13 +40,15 @@ pub struct RemoteFile {
     waiting: Waiting,
     expected: Range<u64>,
     flow: Option<Flow>,
+    /// What its attempt has fetched ahead, and its URL there.
+    ahead: Option<(Arc<ReadAhead>, String)>,
 }
 
 /// An object that must still have the version that the plan saw.
 #[derive(Debug)]
-struct Versioned {
-    object: RemoteObject,
-    planned: ObjectStat,
+pub(super) struct Versioned {
+    pub(super) object: RemoteObject,
+    pub(super) planned: ObjectStat,
 }
 
 /// A range that is being streamed.
@@ -76,7 +79,15 @@ impl RemoteFile {
             object: Arc::new(Versioned { object, planned }),
             waiting,
             flow: None,
+            ahead: None,
         }
+    }
+
+    /// Takes the bytes from `ahead` where that has them.
+    #[must_use]
+    pub fn with_read_ahead(mut self, ahead: Arc<ReadAhead>, url: &str) -> Self {
+        self.ahead = Some((ahead, url.to_owned()));
+        self
     }
 
     /// Starts to stream at this offset.
@@ -131,6 +142,14 @@ impl InputReader for RemoteFile {
             return Err(InputError::Io(std::io::ErrorKind::Unsupported.into()));
         }
         let goes_on = |flow: &Flow| flow.position == offset && offset < flow.end;
+        if !self.flow.as_ref().is_some_and(goes_on)
+            && let Some((ahead, url)) = &self.ahead
+            && let Some(bytes) = ahead.read(url, &self.object, offset)?
+        {
+            let taken = bytes.len().min(buffer.len());
+            buffer[..taken].copy_from_slice(&bytes[..taken]);
+            return Ok(taken);
+        }
         let mut flow = match self.flow.take() {
             Some(flow) if goes_on(&flow) => flow,
             Some(_) | None => self.begin(offset),
@@ -239,6 +258,21 @@ enum Open {
 }
 
 impl Versioned {
+    /// Reads a range into memory.
+    pub(super) async fn fetch(&self, range: Range<u64>) -> Result<Bytes, InputError> {
+        let mut all = Vec::with_capacity(usize::try_from(range.end - range.start).unwrap_or(0));
+        let (tell, mut pieces) = mpsc::unbounded_channel();
+        let send = async move { stream(self, range, &tell).await };
+        let receive = async {
+            while let Some(piece) = pieces.recv().await {
+                all.extend_from_slice(&piece?.0);
+            }
+            Ok(())
+        };
+        tokio::try_join!(send, receive)?;
+        Ok(all.into())
+    }
+
     /// Opens a stream of a range, if the object still has the version that the plan saw. If the
     /// server supports no ranges and all of the object is wanted, the whole object is read again
     /// and its beginning is skipped.

@@ -19,6 +19,7 @@ use vivat_shared::networks::Networks;
 use super::error::RemoteError;
 use super::location::{Location, Scheme};
 use super::object::RemoteObject;
+use super::throttle::Throttled;
 use super::web::{Connector, Page, check_url};
 
 /// Maximum number of cached clients. Each web URL needs its own; dropped ones are recreated on
@@ -141,6 +142,7 @@ fn make(location: &Location, open: &Networks) -> Result<Store, RemoteError> {
                 .fold(builder, |builder, (key, value)| {
                     builder.with_config(AmazonS3ConfigKey::Client(key), value)
                 })
+                .with_http_connector(Throttled)
                 .with_retry(no_retries());
             Store::with_pages(builder.with_bucket_name(bucket).build()?)
         }
@@ -152,6 +154,7 @@ fn make(location: &Location, open: &Networks) -> Result<Store, RemoteError> {
                         builder.with_config(GoogleConfigKey::Client(key), value)
                     },
                 )
+                .with_http_connector(Throttled)
                 .with_retry(no_retries());
             Store::with_pages(builder.with_bucket_name(bucket).build()?)
         }
@@ -161,6 +164,7 @@ fn make(location: &Location, open: &Networks) -> Result<Store, RemoteError> {
                     MicrosoftAzureBuilder::from_env(),
                     |builder, (key, value)| builder.with_config(AzureConfigKey::Client(key), value),
                 )
+                .with_http_connector(Throttled)
                 .with_retry(no_retries());
             Store::wrap(builder.with_container_name(bucket).build()?)
         }

@@ -92,6 +92,7 @@ pub fn describe_url(
         let mut planned = list_remote(&stores, &pattern, &waiting)?;
         leave_empty_tables(&mut planned);
         let opener = RemoteOpener {
+            ahead: None,
             stores: &stores,
             waiting,
         };

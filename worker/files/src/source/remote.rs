@@ -7,6 +7,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use object_store::ObjectMeta;
@@ -23,8 +24,8 @@ use super::pattern::Pattern;
 use crate::datasets::PlannedFile;
 use crate::output::objects;
 use crate::remote::{
-    Location, ObjectStat, RemoteError, RemoteFile, RemoteObject, Scheme, Stores, Waiting,
-    retry_for, shown,
+    Announced, Location, ObjectStat, ReadAhead, RemoteError, RemoteFile, RemoteObject, Scheme,
+    Stores, Waiting, retry_for, shown,
 };
 use crate::results::{MANIFEST, SUCCESS};
 
@@ -35,10 +36,12 @@ pub struct RemoteOpener<'w> {
     pub stores: &'w Stores,
     /// How requests are awaited.
     pub waiting: Waiting,
+    /// Takes the announcements.
+    pub ahead: Option<Arc<ReadAhead>>,
 }
 
-impl InputOpener for RemoteOpener<'_> {
-    fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
+impl RemoteOpener<'_> {
+    fn locate(&self, file: &InputFile) -> Result<(RemoteObject, ObjectStat), InputError> {
         let InputOrigin::Remote { version } = &file.origin else {
             return Err(InputError::Io(std::io::ErrorKind::Unsupported.into()));
         };
@@ -50,12 +53,33 @@ impl InputOpener for RemoteOpener<'_> {
             bytes: file.bytes,
             version: version.clone(),
         };
-        let object = self.stores.object(&location)?;
-        Ok(Box::new(RemoteFile::new(
-            object,
-            planned,
-            self.waiting.clone(),
-        )))
+        Ok((self.stores.object(&location)?, planned))
+    }
+}
+
+impl InputOpener for RemoteOpener<'_> {
+    fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
+        let (object, planned) = self.locate(file)?;
+        let reader = RemoteFile::new(object, planned, self.waiting.clone());
+        Ok(Box::new(match &self.ahead {
+            Some(ahead) => reader.with_read_ahead(ahead.clone(), &file.path),
+            None => reader,
+        }))
+    }
+
+    fn announce(&self, reads: &mut dyn Iterator<Item = (&InputFile, Range<u64>)>) {
+        let remote = reads.filter_map(|(file, range)| {
+            let (object, planned) = self.locate(file).ok()?;
+            Some(Announced {
+                url: file.path.clone(),
+                object,
+                planned,
+                range,
+            })
+        });
+        if let Some(ahead) = &self.ahead {
+            ahead.announce(remote);
+        }
     }
 }
 

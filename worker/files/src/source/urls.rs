@@ -100,6 +100,7 @@ impl UrlFile {
 
     fn bring(&self, waiting: Waiting, sender: &SyncSender<io::Result<Vec<u8>>>) {
         let opener = RemoteOpener {
+            ahead: None,
             stores: &self.stores,
             waiting,
         };

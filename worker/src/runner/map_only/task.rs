@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use lz4_flex::decompress_size_prepended;
-use vivat_engine::{EngineError, FileTask, ReduceReport, StageSetting, WholeFile, disk};
+use vivat_engine::{
+    EngineError, FileTask, InputOpener, ReduceReport, StageSetting, WholeFile, disk,
+};
 use vivat_failpoint::point;
 use vivat_files::output::{PartWriter, PendingFiles};
 use vivat_files::results::Journal;
@@ -133,6 +135,11 @@ impl Task<'_> {
             // The plan has counted them. With this counter, masters keep the log that lists them.
             counters.insert(INPUTS_FAILED.to_owned(), 0);
         }
+        let whole = items
+            .iter()
+            .filter(|item| item.bytes() == item.input.file.bytes);
+        self.opener
+            .announce(&mut whole.map(|item| (&item.input.file, 0..item.bytes())));
         let ran = items.iter().try_for_each(|item| {
             if writer.is_journal_due() {
                 writer.write_journal().map_err(unwritten)?;

@@ -96,7 +96,7 @@ impl<'t> Writer<'t> {
             return Ok(());
         };
         let began = Instant::now();
-        pending.write_journal(&self.journal)?;
+        pending.write_journal(&mut self.journal)?;
         self.pending = Some(pending);
         self.journal_due = Instant::now() + JOURNAL_INTERVAL.max(began.elapsed() * JOURNAL_SHARE);
         Ok(())

@@ -250,6 +250,14 @@ impl InspectedInput {
         records_max: u64,
         inspection: Inspection<'_>,
     ) -> Result<Inferred, EngineError> {
+        let is_sample = records_max == SAMPLE_RECORDS;
+        super::announce(&self.files, |bytes| {
+            0..if is_sample {
+                vivat_engine::FRONT_BYTES
+            } else {
+                bytes
+            }
+        });
         let files = self.files.iter().zip(self.planned_files());
         let mut splits = files.flat_map(|(whole, planned)| {
             let ranges: Vec<_> = planned.splits().collect();

@@ -133,6 +133,17 @@ fn whole(file: &InputFile, opener: &Arc<dyn InputOpener + Send>) -> WholeFile {
     }
 }
 
+/// Announces that a range of each file will be read. `range` gets the file's size.
+fn announce(files: &[WholeFile], range: impl Fn(u64) -> Range<u64>) {
+    if let Some(first) = files.first() {
+        first.opener.announce(
+            &mut files
+                .iter()
+                .map(|whole| (&whole.file, range(whole.file.bytes))),
+        );
+    }
+}
+
 /// Adds counters to sums.
 pub(crate) fn add_counters(sums: &mut Counters, counters: Counters) {
     for (name, count) in counters {

@@ -320,6 +320,18 @@ struct Named {
     range: Range<u64>,
 }
 
+impl Named {
+    /// Returns the bytes that its scan begins with.
+    fn first_read(&self) -> (&vivat_shared::attempt::InputFile, Range<u64>) {
+        let file = &self.table.files[self.number].file;
+        if self.table.format == Some(TableFormat::Parquet) {
+            (file, super::parquet::first_read(file.bytes))
+        } else {
+            (file, self.range.clone())
+        }
+    }
+}
+
 /// A split in a task.
 #[derive(Debug, Clone)]
 pub(super) struct Opened {
@@ -390,6 +402,11 @@ impl<'p> Scan<'p> {
             })
         };
         let groups = self.0.file_groups.get(partitions).unwrap_or_default();
+        let splits = groups
+            .iter()
+            .flat_map(FileGroup::iter)
+            .filter_map(PartitionedFile::extension::<Named>);
+        access.opener.announce(&mut splits.map(Named::first_read));
         let entries = groups.iter().flat_map(FileGroup::iter).map(open);
         let scan = FileScanConfigBuilder::from(self.0.clone())
             .with_file_groups(vec![FileGroup::new(entries.collect())]);

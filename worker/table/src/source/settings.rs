@@ -144,6 +144,9 @@ impl Settings {
         cancel: &CancelFlag,
     ) -> Result<Option<TableFormat>, EngineError> {
         let mut first: Option<(&str, Option<TableFormat>)> = None;
+        if matches!(self.format, Named::Nothing | Named::AnyTable(_)) {
+            super::announce(files, |_| 0..vivat_engine::FRONT_BYTES);
+        }
         for file in files {
             if cancel.is_cancelled() {
                 return Err(EngineError::Cancelled);

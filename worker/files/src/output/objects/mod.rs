@@ -39,7 +39,7 @@ pub const MANIFEST_BYTES_MAX: u64 = 2048 * INPUT_FILES_MAX as u64;
 const LISTED_MAX: usize = 16_000_000;
 /// The limit of all three kinds of stores.
 const KEY_BYTES_MAX: usize = 1024;
-const CALLS_AT_ONCE: usize = 16;
+const CALLS_AT_ONCE: usize = 48;
 
 /// The prefix of one job's output.
 #[derive(Debug, Clone)]

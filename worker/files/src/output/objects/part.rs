@@ -10,7 +10,8 @@ use tokio::task::JoinHandle;
 use super::stamp;
 use crate::output::StagedFile;
 use crate::output::faults::step;
-use crate::remote::{RemoteError, RemoteObject, Waiting, retry_for, soon};
+use crate::output::store::Finishing;
+use crate::remote::{self, RemoteError, RemoteObject, Waiting, retry_for, soon};
 
 /// Size of the first pieces: above the 5 MiB that stores require.
 const PIECE_BYTES: usize = 8 * 1024 * 1024;
@@ -20,6 +21,9 @@ const PIECES_OF_A_SIZE: usize = 1_000;
 const PIECE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Number of pieces that are being sent at once.
 const UNDER_WAY_MAX: usize = 2;
+
+/// A larger object takes its time for the bytes, and too much memory to be sent beside others.
+const BACKGROUND_BYTES_MAX: u64 = 1 << 20;
 
 type Sent = Result<PartId, RemoteError>;
 
@@ -57,13 +61,8 @@ impl ObjectPart {
     /// Completes the object, which makes it visible and durable. Returns its entity tag.
     fn complete(&mut self) -> Result<Option<String>, RemoteError> {
         let Some(mut upload) = self.upload.take() else {
-            let payload = PutPayload::from(std::mem::take(&mut self.buffer));
-            let object = &self.object;
-            let put = || async {
-                let put = object.store.objects.put(&object.path, payload.clone());
-                soon(put).await.map(|put| put.e_tag)
-            };
-            return self.waiting.wait(retry_for(put))?;
+            let bytes = std::mem::take(&mut self.buffer);
+            return self.waiting.wait(put(self.object.clone(), bytes))?;
         };
         let ended = self.end(&mut upload);
         if ended.is_err() {
@@ -114,10 +113,15 @@ impl ObjectPart {
             let Some(multipart) = &object.store.multipart else {
                 return Err(RemoteError::Unsupported);
             };
-            let put = || soon(multipart.put_part(&object.path, &id, number, payload.clone()));
+            let put = || {
+                remote::upload(
+                    payload.content_length(),
+                    multipart.put_part(&object.path, &id, number, payload.clone()),
+                )
+            };
             tokio::select! {
                 sent = retry_for(put) => sent,
-                () = stopped.cancelled() => Err(crate::remote::stopped()),
+                () = stopped.cancelled() => Err(remote::stopped()),
             }
         };
         upload
@@ -171,7 +175,34 @@ impl ObjectPart {
     }
 }
 
+/// Sends a whole object, and returns its entity tag.
+async fn put(object: RemoteObject, bytes: Vec<u8>) -> Result<Option<String>, RemoteError> {
+    let payload = PutPayload::from(bytes);
+    let send = || {
+        remote::upload(
+            payload.content_length(),
+            object.store.objects.put(&object.path, payload.clone()),
+        )
+    };
+    Ok(retry_for(send).await?.e_tag)
+}
+
 impl StagedFile for ObjectPart {
+    fn start_finish(mut self: Box<Self>) -> io::Result<Finishing> {
+        if self.bytes > BACKGROUND_BYTES_MAX {
+            return self.finish().map(Finishing::Done);
+        }
+        step("object-put")?;
+        let waiting = self.waiting.clone();
+        let sending = waiting
+            .runtime
+            .spawn(put(self.object.clone(), std::mem::take(&mut self.buffer)));
+        let sending = tokio_util::task::AbortOnDropHandle::new(sending);
+        Ok(Finishing::Sending(Box::new(move || {
+            Ok(stamp(waiting.wait(sending)???))
+        })))
+    }
+
     fn finish(mut self: Box<Self>) -> io::Result<Option<String>> {
         step("object-put")?;
         Ok(stamp(self.complete()?))

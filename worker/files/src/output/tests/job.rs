@@ -163,9 +163,9 @@ impl Job {
                 log: String::new(),
             });
             journal.inputs.push(record);
-            pending.write_journal(&journal)?;
+            pending.write_journal(&mut journal)?;
         }
-        pending.write_journal(&journal)
+        pending.write_journal(&mut journal)
     }
 
     pub fn commit(&self) -> Result<(), FailureCause> {

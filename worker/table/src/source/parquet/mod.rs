@@ -2,6 +2,7 @@
 //! bytes, a corrected footer, and an adapter from each file's columns to the table's.
 
 mod adapter;
+mod ahead;
 mod footer;
 mod int96;
 mod rows;
@@ -34,6 +35,8 @@ use super::{Inspected, Notes, no_table, on_thread, stated};
 use crate::types::FileColumns;
 
 pub(super) use self::adapter::Adapters;
+pub(super) use self::ahead::first_read;
+use self::ahead::{LaterGroups, tail};
 pub(super) use self::rows::open;
 
 /// Most footers fit, so that one request is enough.
@@ -46,6 +49,7 @@ pub(super) fn inspect(files: &[WholeFile], inspection: Inspection<'_>) -> Inspec
     let (mut columns, mut far_times) = (FileColumns::default(), FarTimes::default());
     let (mut footers, mut cuts, mut rows) = (Vec::new(), Vec::new(), 0_u64);
     let notes = Arc::<Notes>::default();
+    super::announce(files, tail);
     for file in files {
         if inspection.cancel.is_cancelled() {
             return Err(EngineError::Cancelled);
@@ -104,6 +108,7 @@ fn footer(
     let mut reader = Reader {
         file: file.clone(),
         notes: notes.clone(),
+        later: None,
     };
     let footer = inspection.runtime.block_on(reader.stored_footer(None))?;
     let columns = columns_of(&footer)?;
@@ -128,14 +133,15 @@ impl ParquetFileReaderFactory for Readers {
         _: &ExecutionPlanMetricsSet,
     ) -> Result<Box<dyn AsyncFileReader + Send>> {
         let Opened { split, notes, .. } = Opened::from_entry(&entry)?;
-        let file = split.whole;
-        Ok(Box::new(Reader { file, notes }))
+        let (later, file) = (LaterGroups::new(&split), split.whole);
+        Ok(Box::new(Reader { file, notes, later }))
     }
 }
 
 struct Reader {
     file: WholeFile,
     notes: Arc<Notes>,
+    later: Option<LaterGroups>,
 }
 
 impl Reader {
@@ -166,6 +172,7 @@ impl AsyncFileReader for Reader {
     ) -> BoxFuture<'_, Result<Vec<Bytes>, ParquetError>> {
         let read = async move {
             let file = self.file.clone();
+            self.later.take_if(|later| later.announce(&file, &ranges));
             let each = ranges
                 .into_iter()
                 .map(move |range| file.bytes(range).map(Bytes::from));
@@ -183,7 +190,11 @@ impl AsyncFileReader for Reader {
     ) -> BoxFuture<'a, Result<Arc<ParquetMetaData>, ParquetError>> {
         let read = async move {
             let stored = self.stored_footer(options).await?;
-            for_decoder(stored, &self.file.file.display)
+            let footer = for_decoder(stored, &self.file.file.display)?;
+            if let Some(later) = &mut self.later {
+                later.footer = Some(footer.clone());
+            }
+            Ok(footer)
         };
         read.boxed()
     }

@@ -33,6 +33,7 @@ enum Request {
     /// It gets no answer.
     Close,
     Spilled(u64),
+    Announce(Vec<(InputFile, Range<u64>)>),
 }
 
 /// A number of bytes, or the text of an error.
@@ -73,6 +74,11 @@ impl Server {
                 (Request::Close, reader, _) => {
                     *reader = None;
                     continue;
+                }
+                (Request::Announce(reads), _, opener) => {
+                    let mut reads = reads.iter().map(|(file, range)| (file, range.clone()));
+                    opener.iter().for_each(|opener| opener.announce(&mut reads));
+                    Ok(None)
                 }
                 (Request::Spilled(bytes), ..) => {
                     Ok(self.spills.as_ref().and_then(|spills| spills.resize(bytes)))
@@ -121,6 +127,18 @@ impl Client {
 }
 
 impl InputOpener for Client {
+    fn announce(&self, reads: &mut dyn Iterator<Item = (&InputFile, Range<u64>)>) {
+        let remote: Vec<_> = reads
+            .filter(|(file, _)| matches!(file.origin, InputOrigin::Remote { .. }))
+            .map(|(file, range)| (file.clone(), range))
+            .collect();
+        if !remote.is_empty()
+            && let Ok(connection) = self.connection()
+        {
+            let _reads_fail_too = connection.ask(&Request::Announce(remote));
+        }
+    }
+
     fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
         let mut connection = self.connection()?;
         connection.length = connection.ask(&Request::Open(file.into()))?;

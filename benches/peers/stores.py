@@ -1,0 +1,113 @@
+"""Jobs over a stand-in for S3 that answers after 30 ms, and sends 80 MB/s on each connection.
+
+stores.py questions    a group-by over three shapes of a table, beside Polars
+stores.py jobs         a word count and `each` over small objects, with and without the delay
+stores.py growth       a query over 1,000 and 10,000 objects
+
+With VIVAT_BENCH_TINY=1 the inputs are tiny.
+"""
+
+import io
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from statistics import median
+from typing import Any
+
+sys.path.append(str(Path(__file__).parents[2] / "tests/kit"))
+from distant_store import DistantStore
+
+BINARY = os.environ.get("VIVAT_BINARY", "vivat")
+IS_TINY = os.environ.get("VIVAT_BENCH_TINY") == "1"
+RUNS = 1 if IS_TINY else 3
+SHRINK = 100 if IS_TINY else 1
+SUMMED = ["c2", "c5", "c8", "c11"]
+Side = Callable[[], Any]
+
+
+def vivat(*words: str) -> list[str]:
+    return subprocess.check_output([BINARY, "-q", *words], text=True).splitlines()
+
+
+def compare(store: DistantStore, title: str, sides: dict[str, Side]) -> None:
+    """Runs two sides in turn, which must give one answer, and prints their medians."""
+    times: dict[str, list[float]] = {name: [] for name in sides}
+    requests, answers = {}, []
+    for _ in range(RUNS):
+        for name, side in sides.items():
+            store.requests.clear()
+            began = time.monotonic()
+            answers.append(side())
+            times[name].append(time.monotonic() - began)
+            requests[name] = sum(store.requests.values())
+            assert answers[-1] == answers[0], f"{name} gives another answer"
+    first, second = map(median, times.values())
+    each = (f"{name} {median(times[name]):.2f} s, {requests[name]} requests" for name in sides)
+    print(f"{title}: {'; '.join(each)}; ratio {first / second:.2f}")
+
+
+def questions(store: DistantStore) -> None:
+    try:
+        import numpy
+        import polars
+    except ImportError:
+        print("SKIPPED: polars is not installed")
+        return
+
+    def with_vivat(url: str) -> list[str]:
+        sums = ", ".join(f"sum({name})" for name in SUMMED)
+        return vivat("sql", f"select k, {sums} from '{url}' group by k order by k")[1:]
+
+    def with_polars(url: str) -> list[str]:
+        scan = polars.scan_csv if url.endswith("csv") else polars.scan_parquet
+        groups = scan(url).group_by("k").agg(polars.col(SUMMED).sum()).sort("k").collect()
+        return groups.write_csv().splitlines()[1:]
+
+    rows, dice = 1_000_000 // SHRINK, numpy.random.default_rng(1)
+    columns = {f"c{number}": dice.integers(10_000, size=rows) for number in range(12)}
+    table = polars.DataFrame({"k": dice.integers(20, size=rows), **columns})
+    shapes = [(400, rows // 400, "parquet"), (1, rows, "parquet"), (200, rows // 400, "csv")]
+    for files, size, suffix in shapes:
+        for number in range(files):
+            part, file = table.slice(number * size, size), io.BytesIO()
+            if suffix == "csv":
+                part.write_csv(file)
+            else:
+                part.write_parquet(file, row_group_size=rows // 50)
+            store.put(f"{files}/{number}.{suffix}", file.getvalue())
+        url = f"s3://b/{files}/{'*' if files > 1 else 0}.{suffix}"
+        sides = {"Vivat": partial(with_vivat, url), "Polars": partial(with_polars, url)}
+        compare(store, f"{files} {suffix}", sides)
+
+
+def fill(store: DistantStore, count: int) -> str:
+    for number in range(count // SHRINK):
+        store.put(f"{count}/{number}.csv", b"word,n\n" + b"ash,1\nelm,2\n" * 50)
+    return f"s3://b/{count}/"
+
+
+def jobs(store: DistantStore) -> None:
+    def after(delay_seconds: float, *words: str) -> list[str]:
+        store.delay_seconds = delay_seconds
+        return vivat(*words)
+
+    copy = ["--output=s3://b/out", "--overwrite", "--", "cp", "{}", "{out}"]
+    for line in (["run", "word-count", fill(store, 2_000)], ["each", fill(store, 500), *copy]):
+        sides = {"30 ms": partial(after, 0.03, *line), "none": partial(after, 0, *line)}
+        compare(store, " ".join(line[:2]), sides)
+
+
+def growth(store: DistantStore) -> None:
+    queries = {count: f"select avg(n) from '{fill(store, count)}'" for count in (10_000, 1_000)}
+    sides = {f"{count:,}": partial(vivat, "sql", query) for count, query in queries.items()}
+    compare(store, "objects", sides)
+
+
+if __name__ == "__main__":
+    with DistantStore() as running:
+        os.environ.update(running.environment())
+        {"questions": questions, "jobs": jobs, "growth": growth}[sys.argv[1]](running)

@@ -1,0 +1,132 @@
+"""Jobs over an object store that answers late send few requests, and many of them at once."""
+
+from __future__ import annotations
+
+import io
+import itertools
+import random
+import subprocess
+from collections.abc import Iterator
+
+import pyarrow
+import pytest
+from distant_store import Answer, DistantStore, error
+from pyarrow import parquet
+
+from vivat.command import binary
+
+FILES = 120
+AT_ONCE_MIN = 8
+ALL_ROWS = ["n", *map(str, range(FILES))]
+
+
+@pytest.fixture
+def store(monkeypatch: pytest.MonkeyPatch) -> Iterator[DistantStore]:
+    with DistantStore(delay_seconds=0.2) as running:
+        for name, value in running.environment().items():
+            monkeypatch.setenv(name, value)
+        for number in range(FILES):
+            running.put(f"csv/{number:03}.csv", f"n,s\n{number},x\n".encode())
+            running.put(f"parquet/{number:03}.parquet", encoded(pyarrow.table({"n": [number]})))
+        yield running
+
+
+def encoded(table: pyarrow.Table) -> bytes:
+    file = io.BytesIO()
+    parquet.write_table(table, file, row_group_size=100)
+    return file.getvalue()
+
+
+def run(*words: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([binary(), *words], capture_output=True, text=True, check=False)
+
+
+def lines(*words: str) -> list[str]:
+    ended = run(*words)
+    assert ended.returncode == 0, ended.stderr
+    return ended.stdout.splitlines()
+
+
+@pytest.mark.parametrize("folder", ["csv", "parquet"])
+def test_plan_and_task_fetch_each_small_object_once(store: DistantStore, folder: str) -> None:
+    assert lines("sql", f"select n from 's3://b/{folder}/'") == ALL_ROWS
+    assert store.requests["GET"] <= 2 * FILES
+    assert store.most_open["GET"] >= AT_ONCE_MIN
+
+
+def test_row_groups_are_fetched_ahead_without_other_columns(store: DistantStore) -> None:
+    rows, dice = range(3_000), random.Random(1)
+    noise = [dice.randbytes(3_000) for _ in rows]
+    data = encoded(pyarrow.table({"a": rows, "b": rows, "noise": noise}))
+    store.put("one.parquet", data)
+    assert lines("sql", "select sum(a + b) from 's3://b/one.parquet'")[1] == str(2 * sum(rows))
+    assert store.requests["GET"] <= 30 + 8
+    assert store.most_open["GET"] >= AT_ONCE_MIN
+    assert store.sent_bytes < len(data) / 3
+
+
+def test_each_reads_and_writes_several_objects_at_once(store: DistantStore) -> None:
+    line = ["each", "s3://b/csv/", "--output=s3://b/out", "--reuse", "--", "cp", "{}", "{out}"]
+    lines(*line)
+    for number in range(FILES):
+        assert store.objects[f"out/{number:03}.csv"] == store.objects[f"csv/{number:03}.csv"]
+    assert min(store.most_open[kind] for kind in ("GET", "COPY")) >= AT_ONCE_MIN
+    assert store.most_open["PUT"] > 2
+
+    store.requests.clear()
+    store.delay_seconds = 0
+    lines(*line)
+    assert store.requests["COPY"] == 0
+
+
+def test_result_that_the_store_refuses_fails_the_job(store: DistantStore) -> None:
+    def refuse(kind: str, key: str, answer: Answer) -> Answer:
+        is_refused = kind == "PUT" and key.endswith("/1")
+        return error(403, "AccessDenied") if is_refused else answer
+
+    store.delay_seconds, store.tamper = 0, refuse
+    ended = run("each", "s3://b/csv/", "--output=s3://b/out", "--", "cp", "{}", "{out}")
+    assert "AccessDenied" in ended.stderr
+    assert "out/_SUCCESS" not in store.objects
+
+
+def test_refused_and_cut_answers_change_no_row(store: DistantStore) -> None:
+    numbers = itertools.count()
+
+    def damage(kind: str, key: str, answer: Answer) -> Answer:
+        status, headers, body = answer
+        faults = {0: error(503, "SlowDown"), 20: (status, headers, body[: len(body) // 2])}
+        return faults.get(next(numbers) % 40, answer) if kind == "GET" else answer
+
+    store.delay_seconds, store.tamper = 0.01, damage
+    assert lines("sql", "select n from 's3://b/parquet/'") == ALL_ROWS
+    assert store.requests["GET"] > 2 * FILES
+
+
+def test_slow_down_lowers_the_number_of_requests(store: DistantStore) -> None:
+    at_once: list[int] = []
+
+    def refuse_at_first(kind: str, key: str, answer: Answer) -> Answer:
+        at_once.extend([store.open["GET"]] * (kind == "GET"))
+        return error(503, "SlowDown") if 0 < len(at_once) <= 120 else answer
+
+    store.delay_seconds, store.tamper = 0.05, refuse_at_first
+    assert lines("sql", "select n from 's3://b/csv/'") == ALL_ROWS
+    assert max(at_once[115:135]) <= 12
+
+
+def test_object_that_changes_after_the_plan_fails_the_job(store: DistantStore) -> None:
+    def replace(kind: str, key: str, answer: Answer) -> Answer:
+        if key == "csv/077.csv":
+            store.put(key, b"n,s\n99,x\n")
+        return answer
+
+    store.delay_seconds, store.tamper = 0, replace
+    ended = run("sql", "select sum(n) from 's3://b/csv/'")
+    assert ended.returncode == 1
+    assert "077.csv" in ended.stderr
+
+
+def test_wrong_region_is_named(store: DistantStore) -> None:
+    store.tamper = lambda kind, key, answer: (301, {"x-amz-bucket-region": "eu-north-1"}, b"")
+    assert "AWS_REGION=eu-north-1" in run("sql", "from 's3://b/csv/'").stderr

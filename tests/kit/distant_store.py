@@ -1,0 +1,174 @@
+"""A stand-in for S3 on loopback that answers late, sends at a bounded rate, and counts requests.
+
+It has one bucket of any name, in memory, and checks no signature. It takes no upload in pieces.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qsl, unquote, urlsplit
+from xml.sax.saxutils import escape, unescape
+
+Answer = tuple[int, dict[str, str], bytes]
+PAGE_KEYS = 1_000
+WRITE_BYTES = 256 << 10
+
+
+def error(status: int, code: str) -> Answer:
+    return status, {}, f"<Error><Code>{code}</Code></Error>".encode()
+
+
+class DistantStore(ThreadingHTTPServer):
+    """It serves while it is the subject of a `with`."""
+
+    request_queue_size = 512
+
+    def __init__(self, delay_seconds: float = 0.03, bytes_per_second: float = 80e6) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.delay_seconds = delay_seconds
+        self.bytes_per_second = bytes_per_second
+        # The bytes and the entity tag of each key.
+        self.objects: dict[str, tuple[bytes, str]] = {}
+        self.lock = threading.Lock()
+        self.requests: Counter[str] = Counter()
+        self.open: Counter[str] = Counter()
+        self.most_open: Counter[str] = Counter()
+        self.sent_bytes = 0
+        # Tests may replace an answer. They get the kind of the request, and its key.
+        self.tamper: Callable[[str, str, Answer], Answer] = lambda kind, key, answer: answer
+
+    def __enter__(self) -> DistantStore:
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.shutdown()
+        self.server_close()
+
+    def environment(self) -> dict[str, str]:
+        return {
+            "AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.server_port}",
+            "AWS_ALLOW_HTTP": "true",
+            "AWS_ACCESS_KEY_ID": "test",
+            "AWS_SECRET_ACCESS_KEY": "test",
+            "AWS_REGION": "us-east-1",
+        }
+
+    def put(self, key: str, data: bytes) -> str:
+        tag = f'"{hashlib.md5(data).hexdigest()}"'
+        self.objects[key] = data, tag
+        return tag
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+    server: DistantStore
+
+    def log_message(self, format: str, *args: object) -> None:
+        pass
+
+    def handle(self) -> None:
+        # A client drops the answers that it no longer needs.
+        with suppress(ConnectionError):
+            super().handle()
+
+    def serve(self) -> None:
+        store, url = self.server, urlsplit(self.path)
+        key = unquote(url.path[1:].partition("/")[2])
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        kind = "LIST" if self.command == "GET" and not key else self.command
+        if "x-amz-copy-source" in self.headers:
+            kind = "COPY"
+        with store.lock:
+            store.requests[kind] += 1
+            store.open[kind] += 1
+            store.most_open |= store.open
+        time.sleep(store.delay_seconds)
+        with store.lock:
+            answer = store.tamper(kind, key, self.answer(kind, key, url.query, body))
+            store.open[kind] -= 1
+            store.sent_bytes += len(answer[2])
+        self.send(*answer)
+
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
+
+    def send(self, status: int, headers: dict[str, str], body: bytes) -> None:
+        self.send_response(status)
+        for name, value in {"Content-Length": str(len(body)), **headers}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        if self.command == "HEAD":
+            return
+        for start in range(0, len(body), WRITE_BYTES):
+            piece = body[start : start + WRITE_BYTES]
+            time.sleep(len(piece) / self.server.bytes_per_second)
+            self.wfile.write(piece)
+        self.close_connection |= len(body) < int(headers.get("Content-Length", 0))
+
+    def answer(self, kind: str, key: str, query: str, body: bytes) -> Answer:
+        if kind == "LIST":
+            return self.list_page(dict(parse_qsl(query)))
+        if kind in ("GET", "HEAD"):
+            return self.get(key)
+        if kind in ("PUT", "COPY"):
+            return self.put(key, body)
+        if kind == "POST" and key:
+            return error(400, "NotImplemented")
+        keys = re.findall("<Key>(.*?)</Key>", body.decode()) or [escape(key)]
+        for name in keys:
+            self.server.objects.pop(unescape(name), None)
+        deleted = "".join(f"<Deleted><Key>{name}</Key></Deleted>" for name in keys)
+        return 200, {}, f"<DeleteResult>{deleted}</DeleteResult>".encode()
+
+    def get(self, key: str) -> Answer:
+        if key not in self.server.objects:
+            return error(404, "NoSuchKey")
+        data, tag = self.server.objects[key]
+        headers = {"ETag": tag, "Last-Modified": "Thu, 01 Jan 2026 00:00:00 GMT"}
+        status, start, end = 200, 0, len(data)
+        if "Range" in self.headers:
+            first, last = self.headers["Range"].removeprefix("bytes=").split("-")
+            start = int(first) if first else max(0, end - int(last))
+            end = min(end, int(last) + 1) if first and last else end
+            status, headers["Content-Range"] = 206, f"bytes {start}-{end - 1}/{len(data)}"
+        headers["Content-Length"] = str(end - start)
+        return status, headers, data[start:end] if self.command == "GET" else b""
+
+    def put(self, key: str, body: bytes) -> Answer:
+        objects = self.server.objects
+        _, tag = objects.get(key, (None, None))
+        if self.headers.get("If-Match", tag) != tag or (tag and "If-None-Match" in self.headers):
+            return error(412, "PreconditionFailed")
+        if source := self.headers.get("x-amz-copy-source"):
+            found = objects.get(unquote(source).lstrip("/").partition("/")[2])
+            if found is None:
+                return error(404, "NoSuchKey")
+            body, _ = found
+        return 200, {"ETag": self.server.put(key, body)}, b""
+
+    def list_page(self, query: dict[str, str]) -> Answer:
+        prefix = query.get("prefix", "")
+        after = query.get("continuation-token", query.get("start-after", ""))
+        keys = sorted(key for key in self.server.objects if key.startswith(prefix) and key > after)
+        if "delimiter" in query:
+            keys = [key for key in keys if "/" not in key.removeprefix(prefix)]
+        page = keys[: int(query.get("max-keys", PAGE_KEYS))]
+
+        entries = []
+        for key in page:
+            data, tag = self.server.objects[key]
+            entries.append(
+                f"<Contents><Key>{escape(key)}</Key><Size>{len(data)}</Size><ETag>{tag}</ETag>"
+                "<LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
+            )
+        if len(page) < len(keys):
+            entries.append(f"<NextContinuationToken>{escape(page[-1])}</NextContinuationToken>")
+        return 200, {}, f"<ListBucketResult>{''.join(entries)}</ListBucketResult>".encode()

@@ -1,0 +1,93 @@
+//! Sends the requests of one bucket's client. It limits how many wait for an answer at once, and
+//! lowers that number when the store asks for it. It also sees the region that S3 names.
+
+use async_trait::async_trait;
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+    ReqwestConnector,
+};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+/// With fewer, requests would wait here until their time is up.
+const REQUESTS_MIN: usize = 4;
+const REQUESTS_MAX: usize = 96;
+const REGION_BYTES_MAX: usize = 32;
+
+#[derive(Debug, thiserror::Error)]
+#[error("the bucket is in the region {0}: set AWS_REGION={0} for the workers")]
+pub(super) struct WrongRegion(String);
+
+#[derive(Debug)]
+pub(super) struct Throttled;
+
+impl HttpConnector for Throttled {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(Throttle {
+            client: ReqwestConnector::default().connect(options)?,
+            permits: Semaphore::new(REQUESTS_MAX),
+            limit: Mutex::new(Limit {
+                requests: REQUESTS_MAX,
+                answers: 0,
+            }),
+        }))
+    }
+}
+
+#[derive(Debug)]
+struct Throttle {
+    client: HttpClient,
+    permits: Semaphore,
+    limit: Mutex<Limit>,
+}
+
+#[derive(Debug)]
+struct Limit {
+    requests: usize,
+    /// The good answers since it was last raised.
+    answers: usize,
+}
+
+#[async_trait]
+impl HttpService for Throttle {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let permit = self.permits.acquire().await.expect("it is never closed");
+        let signature = request.headers().get("authorization").cloned();
+        let answer = self.client.execute(request).await?;
+
+        // Each refusal takes one request away, and a round of good answers adds one.
+        let mut limit = self.limit.lock();
+        if matches!(answer.status().as_u16(), 429 | 503) {
+            if limit.requests > REQUESTS_MIN {
+                limit.requests -= 1;
+                permit.forget();
+            }
+        } else if limit.requests < REQUESTS_MAX {
+            limit.answers += 1;
+            if limit.answers >= limit.requests {
+                (limit.requests, limit.answers) = (limit.requests + 1, 0);
+                self.permits.add_permits(1);
+            }
+        }
+
+        let signature = signature
+            .as_ref()
+            .and_then(|signature| signature.to_str().ok());
+        match wrong_region(&answer, signature.unwrap_or_default()) {
+            Some(region) => Err(HttpError::new(HttpErrorKind::Unknown, region)),
+            None => Ok(answer),
+        }
+    }
+}
+
+fn wrong_region(answer: &HttpResponse, signature: &str) -> Option<WrongRegion> {
+    let region = answer.headers().get("x-amz-bucket-region")?.to_str().ok()?;
+    let is_wrong = matches!(answer.status().as_u16(), 301 | 400)
+        && !signature.contains(&format!("/{region}/"));
+    let is_name = region.len() <= REGION_BYTES_MAX
+        && region
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    (is_wrong && is_name).then(|| WrongRegion(region.to_owned()))
+}
