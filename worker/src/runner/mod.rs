@@ -18,6 +18,7 @@ mod notify;
 mod output;
 mod panics;
 mod plan;
+mod plan_progress;
 mod programs;
 mod rounds;
 mod side;

@@ -48,7 +48,11 @@ impl Runner {
             ..
         } = self.prepare_output(grant)?;
         let mut counters = LeftOut::sum(&listed).counters();
-        let inputs = listed.into_iter().map(|it| self.whole_input(grant, it));
+        let mut inputs: Vec<_> = listed
+            .into_iter()
+            .map(|input| self.whole_input(grant, input))
+            .collect::<Result<_, _>>()?;
+        super::plan_progress::report(grant, &mut inputs);
         let scratch = self.dir.slot_scratch(slot.cell);
         let scratch = scratch.map_err(self.storage("a plan"))?;
         let reasons: Vec<_> = work
@@ -58,7 +62,7 @@ impl Runner {
             .collect();
         let report = staged(&program)?.plan(PlanTask {
             setting: self.setting(grant, &program, &scratch)?,
-            inputs: inputs.collect::<Result<_, _>>()?,
+            inputs,
             split_bytes: grant.spec.split_bytes,
             slots: work.slots,
             threads: self.threads_of_plan(),

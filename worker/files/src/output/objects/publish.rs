@@ -14,7 +14,7 @@ use crate::output::faults::step;
 use crate::output::manifest::{Manifest, Unfinished};
 use crate::output::store::{Change, Swap};
 use crate::output::tag::{is_copy_of_part, part_tag, pending_tag};
-use crate::remote::{RemoteError, RemoteObject, retry_for, soon};
+use crate::remote::{self, RemoteError, RemoteObject, Scheme, retry_for, soon};
 use crate::results::{MANIFEST, ResultFile, SUCCESS, is_allowed};
 
 /// A store copies this much well within the time of one call. More passes through the worker.
@@ -177,7 +177,8 @@ impl Objects {
     ) -> io::Result<Option<UpdateVersion>> {
         let (object, payload) = (self.object(key)?, PutPayload::from(bytes));
         let put = |mode: PutMode| {
-            soon(
+            remote::upload(
+                payload.content_length(),
                 object
                     .store
                     .objects
@@ -221,7 +222,8 @@ pub(super) async fn checksum(object: &RemoteObject) -> Result<u32, RemoteError> 
 }
 
 async fn copy(from: &RemoteObject, to: &RemoteObject, bytes: u64) -> Result<(), RemoteError> {
-    if bytes <= COPIED_BYTES_MAX {
+    // Azure may answer before its copy is done, and the library does not ask.
+    if bytes <= COPIED_BYTES_MAX && from.scheme != Scheme::Azure {
         return soon(from.store.objects.copy(&from.path, &to.path)).await;
     }
     let piece_bytes = usize::try_from(bytes / PIECES_MAX)
@@ -231,8 +233,8 @@ async fn copy(from: &RemoteObject, to: &RemoteObject, bytes: u64) -> Result<(), 
     let upload = soon(to.store.objects.put_multipart(&to.path)).await?;
     let mut upload = WriteMultipart::new_with_chunk_size(upload, piece_bytes);
     while let Some(piece) = pieces.try_next().await? {
-        soon(upload.wait_for_capacity(1)).await?;
+        remote::upload(piece_bytes, upload.wait_for_capacity(1)).await?;
         upload.put(piece);
     }
-    soon(upload.finish()).await.map(drop)
+    remote::upload(piece_bytes, upload.finish()).await.map(drop)
 }

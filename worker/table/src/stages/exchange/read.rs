@@ -1,6 +1,8 @@
 //! Reads some partitions of the parts that a stage wrote.
 
 use std::ops::Range;
+use std::sync::mpsc;
+use std::thread;
 
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::SchemaRef;
@@ -19,6 +21,8 @@ use crate::types::ipc::decode;
 const TAIL_BYTES: u64 = 64 << 10;
 /// Runs that follow one another are read together up to this size.
 const READ_BYTES_MAX: u64 = 2 << 20;
+/// So many parts are fetched at once, because each request to another worker takes its time.
+const PARTS_AT_ONCE: usize = 6;
 
 /// Returns the batches of these partitions, part by part. The order is always the same, so sums of
 /// floats do not depend on timing.
@@ -35,7 +39,7 @@ pub(crate) fn read(
         access,
         sender: stream.tx(),
     };
-    let read = move || match parts.into_iter().try_for_each(|part| reader.part(part)) {
+    let read = move || match reader.parts(&parts) {
         // The query needs no more.
         Err(_) if reader.sender.is_closed() => Ok(()),
         read => read,
@@ -52,9 +56,41 @@ struct Reader {
 }
 
 impl Reader {
-    fn part(&self, file: InputFile) -> Result<()> {
+    /// Each of some threads fetches every n-th part, and is one read ahead.
+    fn parts(&self, parts: &[InputFile]) -> Result<()> {
+        if let [only] = parts {
+            return self.fetch(only, &mut |runs| self.frames(&runs));
+        }
+        thread::scope(|scope| {
+            let mut fetchers = Vec::new();
+            for first in 0..parts.len().min(PARTS_AT_ONCE) {
+                // `None` ends a part.
+                let (sender, fetched) = mpsc::sync_channel::<Result<Option<Vec<u8>>>>(0);
+                let fetch_all = move || {
+                    parts.iter().skip(first).step_by(PARTS_AT_ONCE).all(|part| {
+                        let ended = self.fetch(part, &mut |runs| {
+                            sender.send(Ok(Some(runs))).map_err(|_| damaged())
+                        });
+                        sender.send(ended.map(|()| None)).is_ok()
+                    })
+                };
+                thread::Builder::new().spawn_scoped(scope, fetch_all)?;
+                fetchers.push(fetched);
+            }
+
+            for fetched in fetchers.iter().cycle().take(parts.len()) {
+                while let Some(runs) = fetched.recv().map_err(|_| damaged())?? {
+                    self.frames(&runs)?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Passes the runs of its partitions in one part to `take`.
+    fn fetch(&self, file: &InputFile, take: &mut dyn FnMut(Vec<u8>) -> Result<()>) -> Result<()> {
         let part = WholeFile {
-            file,
+            file: file.clone(),
             opener: self.access.opener.clone(),
             result: None,
         };
@@ -76,7 +112,7 @@ impl Reader {
         let index_start = index_end.checked_sub(u64::from(runs) * ENTRY_BYTES as u64);
         let index = bytes(index_start.ok_or_else(damaged)?..index_end)?;
         for range in self.ranges(&index) {
-            self.frames(&bytes(range)?)?;
+            take(bytes(range)?)?;
         }
         Ok(())
     }
