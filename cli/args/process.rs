@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{ArgAction, Args};
 use vivat_engine::SegmentCompression;
 use vivat_shared::dataset::check_name;
 use vivat_shared::networks::Networks;
@@ -14,6 +14,7 @@ use vivat_worker::Hours;
 use super::Switch;
 use super::admission::{WorkerJoinArgs, certificate_life};
 use super::commands::CommandArgs;
+use super::settings::switch;
 
 /// `vivat dev`
 #[derive(Debug, Clone, Args)]
@@ -225,6 +226,15 @@ pub struct WorkerArgs {
     /// Attempts that it runs at once [default: as many as cores]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub slots: Option<u32>,
+    /// Run a short job beside the slots while other jobs have all of them: on or off
+    #[arg(
+        long,
+        value_name = "SWITCH",
+        action = ArgAction::Set,
+        default_value = "on",
+        value_parser = switch
+    )]
+    pub spare_slot: bool,
     /// Memory for records and fetched segments, over all slots
     #[arg(long, value_name = "BYTES", default_value = "512MiB")]
     pub memory: ByteSize,

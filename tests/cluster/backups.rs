@@ -117,8 +117,11 @@ fn count(cluster: &Cluster, name: &str, splits: usize, flags: &[&str]) -> (Job, 
 
 #[test]
 fn jobs_share_busy_workers_and_an_urgent_one_goes_first() {
+    // These small jobs stand for large ones, which get no spare slots.
     let busy = Extras {
-        worker_args: ["--load-probability", "1"].map(str::to_owned).to_vec(),
+        worker_args: ["--load-probability=1", "--spare-slot=off"]
+            .map(str::to_owned)
+            .to_vec(),
         ..Extras::default()
     };
     let cluster = Cluster::start_with(Shape::default(), &busy);

@@ -79,6 +79,7 @@ mod retries;
 mod roles;
 mod secrets;
 mod sharing;
+mod short_jobs;
 mod skipping;
 mod sort_jobs;
 mod sql;

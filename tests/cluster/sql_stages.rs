@@ -117,6 +117,36 @@ fn death_of_a_worker_repeats_no_finished_task() {
 }
 
 #[test]
+fn query_whose_stage_is_lost_is_planned_again_before_a_task_misses_it() {
+    let mut cluster = start(1, 1);
+    let orders = cluster.worker_orders(0);
+    // The scan is one task, so the held task reads its output.
+    orders.give(&[format!("{POINT} wait 1")]);
+    let query = "select count(*) n from (select distinct price from 'shop/sales.csv')";
+    let line = [
+        "sql",
+        query,
+        "--detach",
+        "--split-size=32KiB",
+        "--reducers=2",
+    ];
+    let id = cluster.submit_line(&line);
+    await_true("a held task", || !orders.struck().is_empty());
+    cluster.kill_worker(0);
+    cluster.await_status("it is lost", |status| status.workers_lost() == 1);
+    cluster.add_worker();
+
+    let view = cluster.await_success(&id);
+    assert_eq!(view.attempts("failed"), 0, "{}", view.0);
+    let shown = printed(&cluster, &["job", "show", &id]);
+    assert_eq!(shown.matches(" 1 of 3").count(), 2, "{shown}");
+    assert_eq!(
+        printed(&cluster, &["job", "output", &id]),
+        format!("n\n{ROWS}\n")
+    );
+}
+
+#[test]
 fn each_task_of_the_last_stage_writes_a_file_of_its_own() {
     let cluster = start(1, 2);
     let sums = format!("n,s\n{ROWS},{}\n", (0..ROWS).sum::<u64>());

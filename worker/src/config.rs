@@ -50,6 +50,8 @@ pub struct WorkerConfig {
     pub cluster: Vec<String>,
     /// Number of attempts that run at once, 1 to [`vivat_shared::limits::SLOTS_MAX`].
     pub slots: u32,
+    /// Whether a short job may run beside the slots while other jobs have all of them.
+    pub spare_slot: bool,
     /// Bytes of memory per slot. Three quarters are for the records of the running attempt, one
     /// quarter for segments fetched for reduces that are about to run.
     pub slot_memory_bytes: usize,
@@ -160,6 +162,7 @@ impl WorkerConfig {
             temporary: None,
             cluster,
             slots: 1,
+            spare_slot: true,
             slot_memory_bytes: SLOT_MEMORY_BYTES_DEFAULT,
             segment_compression: SegmentCompression::default(),
             disk_bytes: None,

@@ -19,6 +19,7 @@ pub(crate) struct SharedAttempts {
     held: Mutex<State>,
     task_ready: Condvar,
     control_ready: Condvar,
+    spare_ready: Condvar,
     changed: Notify,
     outgrown: Notify,
     gathered: Notify,
@@ -33,6 +34,7 @@ struct State {
     /// Number of slots that wait for an attempt.
     tasks_idle: usize,
     control_idle: usize,
+    spare_idle: usize,
     /// What the waiting pull has asked for.
     asked: Option<Room>,
     /// Finished reports are being held back, to send more of them in one call.
@@ -44,6 +46,7 @@ struct State {
 struct Wake {
     tasks: bool,
     control: bool,
+    spare: bool,
     outgrown: bool,
     gathered: bool,
 }
@@ -59,6 +62,7 @@ impl State {
         let wake = Wake {
             tasks: self.tasks_idle > 0 && held.has_ready(SlotKind::Task),
             control: self.control_idle > 0 && held.has_ready(SlotKind::Control),
+            spare: self.spare_idle > 0 && held.has_ready(SlotKind::Spare),
             outgrown,
             gathered,
         };
@@ -71,6 +75,7 @@ impl State {
         match kind {
             SlotKind::Control => &mut self.control_idle,
             SlotKind::Task => &mut self.tasks_idle,
+            SlotKind::Spare => &mut self.spare_idle,
         }
     }
 }
@@ -84,11 +89,13 @@ impl SharedAttempts {
                 ended: false,
                 tasks_idle: 0,
                 control_idle: 0,
+                spare_idle: 0,
                 asked: None,
                 gathering: false,
             }),
             task_ready: Condvar::new(),
             control_ready: Condvar::new(),
+            spare_ready: Condvar::new(),
             changed: Notify::new(),
             outgrown: Notify::new(),
             gathered: Notify::new(),
@@ -118,6 +125,9 @@ impl SharedAttempts {
         }
         if wake.control {
             self.control_ready.notify_all();
+        }
+        if wake.spare {
+            self.spare_ready.notify_all();
         }
         if wake.outgrown {
             self.outgrown.notify_waiters();
@@ -156,6 +166,7 @@ impl SharedAttempts {
             let ready = match kind {
                 SlotKind::Control => &self.control_ready,
                 SlotKind::Task => &self.task_ready,
+                SlotKind::Spare => &self.spare_ready,
             };
             *state.idle(kind) += 1;
             ready.wait(&mut state);
@@ -250,6 +261,7 @@ impl SharedAttempts {
     /// Tells the slots to return once they have finished what they run.
     pub(crate) fn end(&self) {
         self.held.lock().ended = true;
+        self.spare_ready.notify_all();
         self.task_ready.notify_all();
         self.control_ready.notify_all();
         self.changed.notify_waiters();
@@ -266,6 +278,7 @@ mod tests {
             ended: false,
             tasks_idle: 1,
             control_idle: 1,
+            spare_idle: 1,
             asked: None,
             gathering: false,
         }
@@ -280,8 +293,8 @@ mod tests {
     fn pull_that_was_outgrown_is_told_once() {
         let mut state = state(1);
         state.asked = Some(Room {
-            want: 0,
             control_free: true,
+            ..Room::default()
         });
         assert!(state.wake(1).outgrown);
         assert!(!state.wake(1).outgrown);

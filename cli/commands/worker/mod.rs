@@ -203,6 +203,7 @@ async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
         config.environment.transport = transport;
     }
     config.slots = slots;
+    config.spare_slot = args.spare_slot;
     config.slot_memory_bytes = usize::try_from(slot_bytes).unwrap_or(usize::MAX);
     vivat_table::isolate_queries(slot_bytes * u64::from(slots))
         .map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?;

@@ -31,8 +31,9 @@ pub use query::{
     reconcile, side_datasets,
 };
 pub use scheduler::{
-    AttemptLiveness, Demand, LastTurns, LivenessView, WorkerLiveness, backups, demand, grant_ahead,
-    next_control, overtaken, permits, schedule, suits,
+    AttemptLiveness, Demand, LastTurns, LivenessView, ShortJob, SpareSlot, WorkerLiveness, backups,
+    demand, fill_spare_slots, grant_ahead, next_control, overtaken, permits, schedule, short_job,
+    suits,
 };
 pub use snapshot::SnapshotError;
 pub use state::{HashPoint, State};

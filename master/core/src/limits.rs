@@ -38,6 +38,12 @@ pub const LATE_RETURN_MS: u64 = 5_000;
 /// How long to wait for blocks whose holders are all lost, in milliseconds. Restarting a worker or
 /// a machine takes about that long.
 pub const RETURN_WAIT_MS: u64 = 45_000;
+/// The most input of a job that may use the spare slots of workers.
+pub const SHORT_INPUT_BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// The most maps, and the most reduces, in a round of such a job.
+pub const SHORT_TASKS_MAX: u32 = 64;
+/// For how long the finished tasks of such a job may have run in all, in microseconds.
+pub const SHORT_ELAPSED_US_MAX: u64 = 10_000_000;
 /// How far the state's age may be behind the leader's while attempts run, in milliseconds. The next
 /// leader counts from the state's age. So after a leader's death, up to this much is missing from
 /// the times of attempts, and time limits end later by as much.

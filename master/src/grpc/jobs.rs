@@ -217,12 +217,15 @@ impl JobService for Services {
     ) -> Result<Response<v1::ExplainJobResponse>, Status> {
         let (caller, request) = opened(request)?;
         let job = JobId(request.job);
+        let running = self.leader()?.running_beside(job);
         let explanation = self
             .read_job(&caller, job, |state, liveness| {
-                let reason = view::wait_reason(state, job, liveness);
+                let queues = view::explain_queues(state, &caller, job, &running);
+                let reason = view::wait_reason(state, job, liveness)
+                    .or(queues.is_behind_others.then_some(WaitReason::SlotsBusy));
                 Some(v1::ExplainJobResponse {
                     reason: reason.as_ref().map_or("", WaitReason::word).to_owned(),
-                    lines: view::explain(state, job, liveness),
+                    lines: [queues.lines, view::explain(state, job, liveness)].concat(),
                 })
             })
             .await?;

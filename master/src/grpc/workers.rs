@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use vivat_core::JobFiles;
 use vivat_core::command::{Command, HeldSegments, Reply, WorkerInfo};
+use vivat_core::{JobFiles, ShortJob, SpareSlot};
 use vivat_proto::convert::attempt::{assignments_to_wire, chunk_from_wire};
 use vivat_proto::convert::outcome::{report_from_wire, sizes_from_wire};
 use vivat_proto::convert::timeline::time_from_wire;
@@ -200,6 +200,10 @@ impl WorkerService for Services {
             held: attempts(request.held)?,
             want: request.want,
             control_free: request.control_free,
+            spare: request.spare_free.then_some(SpareSlot {
+                worker,
+                takes_commands: request.spare_takes_commands,
+            }),
             wait: Duration::from_millis(u64::from(request.wait_ms)),
         };
         let delivery = leader
@@ -214,6 +218,7 @@ impl WorkerService for Services {
             take_back,
             side_datasets,
             retries,
+            short_jobs,
         } = delivery;
         let specs = specs.into_iter();
         let (assignments, rounds) = assignments_to_wire(assignments);
@@ -228,6 +233,10 @@ impl WorkerService for Services {
             retries: retries
                 .into_iter()
                 .map(|(job, times)| (job.0, times))
+                .collect(),
+            short_jobs: short_jobs
+                .into_iter()
+                .map(|(job, ShortJob { may_repeat })| (job.0, v1::ShortJob { may_repeat }))
                 .collect(),
         }))
     }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use vivat_core::State;
+use vivat_core::{SpareSlot, State};
 use vivat_shared::attempt::{Assignment, Broadcast, InputFile, Work};
 use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
@@ -46,6 +46,8 @@ pub struct PullRequest {
     pub want: u32,
     /// True if its control slot is free.
     pub control_free: bool,
+    /// Its spare slot, if that is free.
+    pub spare: Option<SpareSlot>,
     /// The maximum time that the worker wants to wait.
     pub wait: Duration,
 }
@@ -68,6 +70,7 @@ impl Leader {
             let mut sessions = self.sessions();
             sessions.supersede(worker);
             sessions.note_held(worker, &request.held);
+            sessions.note_spare(worker, request.spare);
             sessions.take_orders(worker)
         };
         let mut delivery = self.raft.read(|state| {
@@ -169,6 +172,9 @@ fn delivery(state: &State, missing: Vec<AttemptId>) -> Delivery {
             delivery
                 .retries
                 .extend((job.retries > 0).then_some((job.id, job.retries)));
+            if let Some(short) = vivat_core::short_job(job) {
+                delivery.short_jobs.insert(job.id, short);
+            }
             let datasets = vivat_core::side_datasets(job);
             if !datasets.is_empty() {
                 delivery.side_datasets.insert(job.id, datasets);

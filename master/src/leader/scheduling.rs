@@ -97,8 +97,8 @@ impl Throttle {
 }
 
 impl Leader {
-    /// Chooses what to grant next. If no idle task can be placed, asks for attempts back, and from
-    /// time to time chooses backups.
+    /// Chooses what to grant next. If no idle task can be placed, fills spare slots, asks for
+    /// attempts back, and from time to time chooses backups.
     fn next_grants(
         &self,
         demand: Demand,
@@ -111,6 +111,10 @@ impl Leader {
         }
         self.take_back();
         if demand.work && demand.several_jobs {
+            let grants = self.choose_short(age_ms);
+            if !grants.is_empty() {
+                return grants;
+            }
             self.make_way();
         }
         if looked_at.is_some_and(|at| at.elapsed() < BACKUP_PERIOD) {
@@ -134,6 +138,25 @@ impl Leader {
             let mut last_turns = liveness.last_turns;
             last_turns.note(state, &grants);
             (grants, last_turns)
+        });
+        self.sessions().last_turns = last_turns;
+        grants
+    }
+
+    /// Chooses tasks of short jobs for the spare slots of busy workers.
+    fn choose_short(&self, age_ms: u64) -> Vec<Grant> {
+        let full = self.held_by(WorkerLimit::FullDisk);
+        let mut free = self.sessions().spare_slots();
+        free.retain(|slot| !full.contains(&slot.worker.worker));
+        if free.is_empty() {
+            return Vec::new();
+        }
+
+        let mut last_turns = self.sessions().last_turns.clone();
+        let grants = self.raft.read(|state| {
+            let grants = vivat_core::fill_spare_slots(state, free, &last_turns, age_ms);
+            last_turns.note(state, &grants);
+            grants
         });
         self.sessions().last_turns = last_turns;
         grants

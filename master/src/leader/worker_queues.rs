@@ -4,12 +4,17 @@
 use std::collections::BTreeSet;
 
 use vivat_core::view;
-use vivat_shared::ids::JobId;
+use vivat_shared::ids::{AttemptId, JobId};
 use vivat_shared::view::{JobView, WaitingOnWorkers};
 
 use super::Leader;
 
 impl Leader {
+    /// Returns the attempts that run on the workers which hold attempts of a job.
+    pub(crate) fn running_beside(&self, job: JobId) -> BTreeSet<AttemptId> {
+        self.sessions().running_beside(&BTreeSet::from([job]))
+    }
+
     /// Fills in how many tasks of each job wait on workers.
     pub fn add_waiting_on_workers(&self, views: &mut [JobView]) {
         let jobs: BTreeSet<JobId> = views

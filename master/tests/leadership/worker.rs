@@ -84,6 +84,7 @@ impl Worker {
             want,
             control_free: true,
             wait_ms,
+            ..v1::PullAttemptsRequest::default()
         }
     }
 

@@ -81,27 +81,33 @@ type Lists = HashMap<(JobId, DatasetId), Arc<BlockList>>;
 pub(crate) struct BlockLists {
     leader: LeaderClient,
     lists: Mutex<Lists>,
+    /// When a task first missed a block of each dataset.
+    missed_at: Mutex<HashMap<(JobId, DatasetId), Instant>>,
 }
 
 impl BlockLists {
     pub(crate) fn new(leader: LeaderClient) -> Self {
-        let lists = Mutex::default();
-        Self { leader, lists }
+        Self {
+            leader,
+            lists: Mutex::default(),
+            missed_at: Mutex::default(),
+        }
     }
 
-    /// Returns the blocks of a dataset. Waits a while if those of `needed` have no holder.
+    /// Returns the blocks of a dataset. Returns `None` if some of `needed` have no holder, and
+    /// one may still return.
     pub(crate) async fn get(
         &self,
         key: (JobId, DatasetId),
         needed: &Range<u64>,
         display: &str,
-    ) -> Result<Arc<BlockList>, FailureCause> {
+    ) -> Result<Option<Arc<BlockList>>, FailureCause> {
         let is_held = |list: &BlockList| {
             let mut blocks = list.spanning(needed).0.iter();
             blocks.all(|block| !block.holders.is_empty())
         };
         if let Some(list) = self.lists.lock().get(&key).filter(|list| is_held(list)) {
-            return Ok(list.clone());
+            return Ok(Some(list.clone()));
         }
         let deadline = Instant::now() + WAIT_MAX;
         loop {
@@ -109,20 +115,40 @@ impl BlockLists {
             let listed = listed.map(|it| BlockList::new(key.1, it.iter().map(located).collect()));
             let is_late = Instant::now() >= deadline;
             match listed.map_err(|error| from_client_error(display, &error)) {
-                Ok(list) if is_late || is_held(&list) => {
+                Ok(list) if is_held(&list) || !self.may_return(key) => {
+                    if list.blocks.iter().all(|block| !block.holders.is_empty()) {
+                        self.missed_at.lock().remove(&key);
+                    }
                     let list = Arc::new(list);
                     self.lists.lock().insert(key, list.clone());
-                    return Ok(list);
+                    return Ok(Some(list));
                 }
-                Ok(_) | Err(FailureCause::InputUnreachable { .. }) if !is_late => {
+                Ok(_) => {
+                    // A task that is handed back may be granted again at once.
                     sleep(ASK_INTERVAL).await;
+                    return Ok(None);
                 }
-                ended => return ended.map(Arc::new),
+                Err(FailureCause::InputUnreachable { .. }) if !is_late => sleep(ASK_INTERVAL).await,
+                Err(cause) => return Err(cause),
             }
         }
     }
 
-    /// Drops the lists of jobs: they have ended, or their blocks may have moved.
+    /// Notes that a job misses a block of a dataset. Returns false once it has waited long enough.
+    pub(crate) fn may_return(&self, key: (JobId, DatasetId)) -> bool {
+        let mut missed_at = self.missed_at.lock();
+        missed_at.entry(key).or_insert_with(Instant::now).elapsed() < WAIT_MAX
+    }
+
+    /// Drops everything about jobs that have ended.
+    pub(crate) fn forget_ended(&self, jobs: &[JobId]) {
+        self.forget(jobs);
+        self.missed_at
+            .lock()
+            .retain(|(job, _), _| !jobs.contains(job));
+    }
+
+    /// Drops the lists of jobs whose blocks may have moved.
     pub(crate) fn forget(&self, jobs: &[JobId]) {
         self.lists.lock().retain(|(job, _), _| !jobs.contains(job));
     }

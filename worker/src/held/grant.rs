@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use vivat_engine::{CancelFlag, Progress};
 use vivat_shared::attempt::Work;
-use vivat_shared::ids::{AttemptId, ClusterId, DatasetId, WorkerEpoch};
+use vivat_shared::commands::runs_commands;
+use vivat_shared::ids::{AttemptId, ClusterId, DatasetId, TaskKind, WorkerEpoch};
 use vivat_shared::job::JobSpec;
 use vivat_shared::limits::STATUS_BYTES_MAX;
 use vivat_shared::resources::Resources;
@@ -30,6 +32,12 @@ pub(crate) struct Grant {
     pub(crate) side_datasets: Arc<[Option<DatasetId>]>,
     /// How often the job was retried. What is cached of its side files holds only until then.
     pub(crate) retries: u32,
+    /// `None` unless the leader lets it run in the spare slot.
+    pub(crate) short: Option<ShortWork>,
+    /// It was started in the spare slot.
+    pub(crate) began_in_spare: AtomicBool,
+    /// It has stopped itself, to be granted again when its input is back.
+    pub(crate) awaits_input: AtomicBool,
     /// The tickets for the datasets that it reads.
     pub(crate) tickets: Arc<Tickets>,
     /// The registration under which it was granted.
@@ -54,11 +62,39 @@ impl Grant {
         Resources::for_task(&self.spec, self.attempt.task)
     }
 
+    /// Returns how many commands the attempt may run at once. A mapper waits for its combiner.
+    pub(super) fn commands(&self) -> u32 {
+        let task = self.attempt.task;
+        match self.spec.steps.get(usize::from(task.round.step)) {
+            Some(step) if runs_commands(step) && !task.kind.is_control() => {
+                let combines =
+                    task.kind == TaskKind::Map && step.parameters.contains_key("combiner");
+                1 + u32::from(combines)
+            }
+            Some(_) | None => 0,
+        }
+    }
+
     /// Tells the thread and the tasks that work on the attempt to stop.
     pub(crate) fn stop(&self) {
         self.cancel.cancel();
         self.stopped.cancel();
     }
+
+    /// Stops the attempt and has it handed back, so that it does not wait in a slot.
+    pub(crate) fn give_way(&self) {
+        self.awaits_input.store(true, Ordering::SeqCst);
+        self.stop();
+    }
+}
+
+/// What may be done to an attempt of a short job if it turns out to be long.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ShortWork {
+    /// It may be stopped, and its task run again.
+    Repeatable,
+    /// It must run to its end, because its commands may have side effects.
+    Unrepeatable,
 }
 
 /// The status text that an attempt shows.
@@ -126,6 +162,8 @@ pub(crate) enum SlotKind {
     Control,
     /// For maps and reduces.
     Task,
+    /// For a map or reduce of a short job, while other jobs have all slots.
+    Spare,
 }
 
 impl SlotKind {
@@ -139,10 +177,12 @@ impl SlotKind {
 }
 
 /// What the next pull asks for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Room {
     pub(crate) want: u32,
     pub(crate) control_free: bool,
+    pub(crate) spare_free: bool,
+    pub(crate) spare_takes_commands: bool,
 }
 
 impl Room {
@@ -151,6 +191,8 @@ impl Room {
     /// `now` must ask for clearly more.
     pub(crate) fn is_outgrown_by(self, now: Self, slots: u32) -> bool {
         (now.control_free && !self.control_free)
+            || (now.spare_free && !self.spare_free)
+            || (now.spare_takes_commands && !self.spare_takes_commands)
             || (now.want > 0 && self.want == 0)
             || now.want >= self.want.saturating_add(slots.max(8).max(self.want))
     }

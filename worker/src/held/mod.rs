@@ -17,6 +17,8 @@ mod grant;
 mod phase;
 mod pool;
 mod rate;
+mod slots;
+mod spare;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -29,10 +31,13 @@ use vivat_shared::resources::Allocation;
 use vivat_shared::run_time::{RunReport, RunTime};
 
 use crate::fetched::Fetched;
-pub(crate) use grant::{Grant, LOG_END_BYTES_MAX, LogEnd, Room, SlotKind, StatusLine, Tickets};
+pub(crate) use grant::{
+    Grant, LOG_END_BYTES_MAX, LogEnd, Room, ShortWork, SlotKind, StatusLine, Tickets,
+};
 use phase::{Phase, Waits};
 pub(crate) use pool::Pool;
 use rate::Rate;
+use spare::Spare;
 
 /// Number of reduces per slot that may fetch segments. Further ones count as waiting work. The
 /// number is high enough to keep the network busy while a slot reduces.
@@ -40,12 +45,6 @@ const FETCHING_PER_SLOT: u32 = 4;
 
 /// Once this many reports wait, they are sent at once.
 const REPORTS_GATHERED_MAX: usize = 128;
-
-/// Code that has not stopped this long after the order to stop is considered stuck.
-const STUCK_AFTER: Duration = Duration::from_secs(10);
-/// Maximum number of stuck threads that are replaced, per configured slot. After that the worker
-/// continues with the slots that are left.
-const GIVEN_UP_PER_SLOT: u32 = 16;
 
 /// An attempt that a slot has started.
 #[derive(Debug)]
@@ -78,12 +77,18 @@ pub(crate) struct Held {
     unreported: VecDeque<AttemptId>,
     /// Grants that could not be accepted, with the outcomes to report for them.
     refused: HashMap<AttemptId, Outcome>,
-    running: u32,
+    /// The maps and reduces that occupy ordinary slots.
+    in_slots: Vec<AttemptId>,
+    /// How many commands each running attempt may run at once, if it runs any.
+    commands: HashMap<AttemptId, u32>,
+    pub(crate) spare: Spare,
     control_running: bool,
     /// Attempts that were taken away while they ran, and when. Each still occupies its slot.
     stopping: HashMap<AttemptId, Instant>,
     /// The attempts in `stopping` whose code did not stop and whose slots were replaced.
     given_up: HashSet<AttemptId>,
+    /// The attempts whose threads were replaced, and end with them.
+    replaced: HashSet<AttemptId>,
     rate: Rate,
     sums: Sums,
     closed: bool,
@@ -112,10 +117,13 @@ impl Held {
             control_ready: VecDeque::new(),
             unreported: VecDeque::new(),
             refused: HashMap::new(),
-            running: 0,
+            in_slots: Vec::new(),
+            commands: HashMap::new(),
+            spare: Spare::default(),
             control_running: false,
             stopping: HashMap::new(),
             given_up: HashSet::new(),
+            replaced: HashSet::new(),
             rate: Rate::default(),
             sums: Sums::default(),
             closed: false,
@@ -186,7 +194,7 @@ impl Held {
                 | Work::Close { .. }
                 | Work::Commit { .. }
                 | Work::Notify { .. } => {
-                    self.queue(attempt);
+                    self.queue(&grant);
                     Phase::Ready(None)
                 }
             };
@@ -216,54 +224,9 @@ impl Held {
         {
             let ready = Phase::Ready(Some(fetched));
             self.waits.change(attempt, &mut entry.phase, ready);
-            self.queue(attempt);
+            let grant = entry.grant.clone();
+            self.queue(&grant);
         }
-    }
-
-    /// Returns the next attempt for a free slot of this kind. The attempt then occupies the slot.
-    pub(crate) fn next(&mut self, kind: SlotKind) -> Option<StartedAttempt> {
-        let idle = self.idle_slots();
-        let queue = match kind {
-            SlotKind::Control => &mut self.control_ready,
-            SlotKind::Task => &mut self.ready,
-        };
-        let ready = |attempt: &AttemptId| {
-            let entry = self.entries.get(attempt);
-            entry.filter(|entry| matches!(entry.phase, Phase::Ready(_)))
-        };
-        // Attempts that were taken away are still in the queue.
-        while queue
-            .pop_front_if(|attempt| ready(attempt).is_none())
-            .is_some()
-        {}
-        let waiting = queue.iter().enumerate();
-        let waiting = waiting.filter_map(|(place, it)| Some((place, ready(it)?.grant.needs())));
-        let place = match kind {
-            SlotKind::Control => 0,
-            SlotKind::Task => self.pool.choose(waiting, idle)?,
-        };
-        let attempt = queue.remove(place)?;
-        let entry = self.entries.get_mut(&attempt)?;
-        let Phase::Ready(fetched) = &mut entry.phase else {
-            return None;
-        };
-        let fetched = fetched.take();
-        self.waits.change(attempt, &mut entry.phase, Phase::Running);
-        match kind {
-            SlotKind::Control => self.control_running = true,
-            SlotKind::Task => self.running += 1,
-        }
-        Some(StartedAttempt {
-            grant: entry.grant.clone(),
-            fetched,
-            allocation: self.pool.take(attempt, entry.grant.needs()),
-            began: Instant::now(),
-        })
-    }
-
-    fn idle_slots(&self) -> u32 {
-        self.slots
-            .saturating_sub(self.running + self.pool.further_cores())
     }
 
     /// Records the outcome of an attempt and frees its slot. Returns false if the attempt was taken
@@ -340,6 +303,7 @@ impl Held {
             };
             match entry.phase {
                 Phase::Fetching | Phase::Ready(_) => {
+                    self.spare.withdraw(attempt);
                     entry.grant.stop();
                     let finished = Phase::Finished(Outcome::HandedBack);
                     self.waits.change(attempt, &mut entry.phase, finished);
@@ -394,6 +358,7 @@ impl Held {
         match kind {
             SlotKind::Control => !self.control_ready.is_empty(),
             SlotKind::Task => !self.ready.is_empty(),
+            SlotKind::Spare => self.next_short().is_some(),
         }
     }
 
@@ -430,10 +395,7 @@ impl Held {
     /// Returns how much more work the worker has room for.
     pub(crate) fn room(&self) -> Room {
         if self.closed || self.resting {
-            return Room {
-                want: 0,
-                control_free: false,
-            };
+            return Room::default();
         }
         let Waits {
             ready: waiting,
@@ -456,6 +418,8 @@ impl Held {
         Room {
             want,
             control_free: !self.control_running && control == 0,
+            spare_free: self.is_spare_free(),
+            spare_takes_commands: self.spare_takes_commands(),
         }
     }
 
@@ -497,59 +461,17 @@ impl Held {
         self.entries.is_empty() && self.refused.is_empty() && self.stopping.is_empty()
     }
 
-    fn queue(&mut self, attempt: AttemptId) {
-        match SlotKind::from_attempt(attempt) {
-            SlotKind::Control => self.control_ready.push_back(attempt),
-            SlotKind::Task => self.ready.push_back(attempt),
-        }
-    }
-
-    /// Abandons slots whose code ignores the order to stop. Returns the kinds of the slots to
-    /// replace. Their number is limited, so that programs which never stop cannot fill the process
-    /// with threads.
-    pub(crate) fn give_up_stuck(&mut self, now: Instant) -> Vec<SlotKind> {
-        let most = self.slots.saturating_mul(GIVEN_UP_PER_SLOT) as usize;
-        let stuck: Vec<AttemptId> = self
-            .stopping
-            .iter()
-            .filter(|&(_, &since)| now.saturating_duration_since(since) >= STUCK_AFTER)
-            .map(|(&attempt, _)| attempt)
-            .take(most.saturating_sub(self.given_up.len()))
-            .collect();
-        for &attempt in &stuck {
-            self.vacate(attempt);
-            self.given_up.insert(attempt);
-        }
-        stuck.into_iter().map(SlotKind::from_attempt).collect()
-    }
-
-    /// Like [`Self::is_replaced`], but does not clear the mark.
-    pub(crate) fn is_given_up(&self, attempt: AttemptId) -> bool {
-        self.given_up.contains(&attempt)
-    }
-
-    /// Returns true if the slot that ran this attempt was replaced, and clears that mark.
-    pub(crate) fn is_replaced(&mut self, attempt: AttemptId) -> bool {
-        self.given_up.remove(&attempt)
-    }
-
-    fn free_slot(&mut self, taken: &StartedAttempt) {
-        let attempt = taken.grant.attempt;
-        if !self.given_up.contains(&attempt) {
-            self.vacate(attempt);
-        }
-    }
-
-    fn vacate(&mut self, attempt: AttemptId) {
-        self.stopping.remove(&attempt);
-        self.pool.release(attempt);
-        match SlotKind::from_attempt(attempt) {
-            SlotKind::Control => self.control_running = false,
-            SlotKind::Task => self.running = self.running.saturating_sub(1),
+    fn queue(&mut self, grant: &Grant) {
+        if grant.attempt.task.kind.is_control() {
+            self.control_ready.push_back(grant.attempt);
+        } else {
+            self.ready.push_back(grant.attempt);
+            self.spare.offer(grant);
         }
     }
 
     fn drop_entry(&mut self, attempt: AttemptId) {
+        self.spare.withdraw(attempt);
         if let Some(entry) = self.entries.remove(&attempt) {
             self.waits.remove(attempt, &entry.phase);
             entry.grant.stop();

@@ -7,7 +7,6 @@
 use vivat_shared::attempt::Outcome;
 use vivat_shared::ids::AttemptId;
 
-use super::grant::SlotKind;
 use crate::fetched::Fetched;
 
 /// How far a held attempt has come.
@@ -53,12 +52,11 @@ impl Waits {
     }
 
     fn count_of(&mut self, attempt: AttemptId, phase: &Phase) -> Option<&mut u32> {
-        match (phase, SlotKind::from_attempt(attempt)) {
-            (Phase::Ready(_), SlotKind::Task) => Some(&mut self.ready),
-            (Phase::Ready(_), SlotKind::Control) => Some(&mut self.control),
-            (Phase::Fetching, SlotKind::Task) => Some(&mut self.fetching),
-            (Phase::Fetching, SlotKind::Control)
-            | (Phase::Running | Phase::Finished(_), SlotKind::Task | SlotKind::Control) => None,
+        match phase {
+            Phase::Ready(_) if attempt.task.kind.is_control() => Some(&mut self.control),
+            Phase::Ready(_) => Some(&mut self.ready),
+            Phase::Fetching => Some(&mut self.fetching),
+            Phase::Running | Phase::Finished(_) => None,
         }
     }
 }

@@ -1,12 +1,14 @@
 //! Tests what the set of granted attempts guarantees.
 
+use super::slots::STUCK_AFTER;
+use super::spare::SPARE_TIME;
 use super::*;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use vivat_engine::{CancelFlag, Progress};
 use vivat_shared::attempt::{Broadcast, CombinedFiles, InputFile, InputOrigin, SplitRange};
 use vivat_shared::ids::{ClusterId, Epoch, WorkerEpoch, WorkerId};
-use vivat_shared::job::{JobSpec, OutputLocation, Visibility};
+use vivat_shared::job::{JobSpec, OutputLocation, StepSpec, Visibility};
 use vivat_shared::limits::PREFETCH_PER_SLOT_MAX;
 
 fn id(text: &str) -> AttemptId {
@@ -64,6 +66,9 @@ fn grant(text: &str) -> Arc<Grant> {
     };
     Arc::new(Grant {
         retries: 0,
+        short: None,
+        began_in_spare: false.into(),
+        awaits_input: false.into(),
         attempt,
         side_datasets: Arc::default(),
         tickets: Arc::default(),
@@ -237,8 +242,9 @@ fn short_attempts_are_asked_for_when_half_of_what_is_ahead_is_left() {
     assert_eq!(held.room().want, ahead);
     held.take_in(maps(0..ahead));
     for _ in 1..ahead / 2 {
-        held.next(SlotKind::Task).unwrap();
+        let taken = held.next(SlotKind::Task).unwrap();
         assert_eq!(held.room().want, 0);
+        held.finish(&taken, Outcome::Killed);
     }
     held.next(SlotKind::Task).unwrap();
     assert_eq!(held.room().want, ahead / 2);
@@ -295,7 +301,11 @@ fn idle_slot_asks_for_work_however_many_reduces_are_fetching() {
 
 #[test]
 fn pull_that_asked_for_nothing_is_outgrown_by_any_room() {
-    let room = |want, control_free| Room { want, control_free };
+    let room = |want, control_free| Room {
+        want,
+        control_free,
+        ..Room::default()
+    };
     assert!(room(0, true).is_outgrown_by(room(1, true), 1));
     assert!(room(1, false).is_outgrown_by(room(1, true), 1));
     assert!(!room(1, true).is_outgrown_by(room(2, true), 1));
@@ -332,7 +342,7 @@ fn slot_whose_code_does_not_stop_is_replaced_once_and_not_counted_twice() {
     // The code stops after all, while the replacement slot works.
     assert!(!held.finish(&hung, Outcome::Killed));
     assert!(held.is_replaced(hung.grant.attempt));
-    assert_eq!(held.running, 1, "the only slot is taken");
+    assert_eq!(held.in_slots.len(), 1, "the only slot is taken");
     assert!(held.finish(&next, Outcome::Committed));
     assert!(!held.is_replaced(next.grant.attempt));
 }
@@ -348,6 +358,53 @@ fn refused_grant_counts_as_held_until_its_report_is_answered() {
     assert!(!held.is_empty());
     assert!(held.reported(&HashSet::from([attempt])).is_empty());
     assert!(held.is_empty() && held.reports(9).is_empty());
+}
+
+/// Returns a worker whose only slot runs a long job, and that holds a map of each short job.
+fn busy_with(short: &[ShortWork]) -> (Held, StartedAttempt) {
+    let mut held = Held::new(1);
+    held.spare.is_enabled = true;
+    held.take_in(maps(0..2));
+    for (job, work) in (2..).zip(short) {
+        let mut grant = grant(&format!("job-{job}.0.0.map-0.1"));
+        let changed = Arc::get_mut(&mut grant).unwrap();
+        changed.short = Some(*work);
+        Arc::make_mut(&mut changed.spec).steps = vec![StepSpec::once("exec", 1)];
+        held.take_in(vec![grant]);
+    }
+    assert!(held.next(SlotKind::Spare).is_none(), "a slot is idle");
+    let long = held.next(SlotKind::Task).unwrap();
+    (held, long)
+}
+
+#[test]
+fn attempt_that_outstays_the_spare_slot_is_stopped_for_the_next() {
+    let (mut held, _) = busy_with(&[ShortWork::Repeatable; 2]);
+    let first = held.next(SlotKind::Spare).unwrap();
+    assert!(!held.reclaim_spare(first.began) && !first.grant.cancel.is_cancelled());
+    assert!(!held.reclaim_spare(first.began + SPARE_TIME) && first.grant.cancel.is_cancelled());
+    assert_eq!(held.reports(9), [(first.grant.attempt, Outcome::Killed)]);
+    assert!(held.next(SlotKind::Spare).is_none() && !held.room().spare_free);
+
+    held.finish(&first, Outcome::Killed);
+    let second = held.next(SlotKind::Spare).unwrap();
+    held.finish(&second, Outcome::Committed);
+    assert!(held.next(SlotKind::Spare).is_none() && held.room().spare_free);
+}
+
+#[test]
+fn command_that_outstays_the_spare_slot_runs_on_and_takes_the_next_free_slot() {
+    let (mut held, long) = busy_with(&[ShortWork::Unrepeatable; 2]);
+    let first = held.next(SlotKind::Spare).unwrap();
+    assert!(held.reclaim_spare(first.began + SPARE_TIME) && !first.grant.cancel.is_cancelled());
+    assert!(!held.room().spare_takes_commands && held.room().spare_free);
+    assert!(held.next(SlotKind::Spare).is_none());
+
+    held.finish(&long, Outcome::Committed);
+    assert!(held.next(SlotKind::Task).is_none());
+    assert!(held.next(SlotKind::Spare).is_some());
+    assert!(held.finish(&first, Outcome::Committed));
+    assert!(held.next(SlotKind::Task).is_some());
 }
 
 type Change = fn(&mut Held, &Arc<Grant>, &mut Option<StartedAttempt>);

@@ -1,4 +1,4 @@
-//! Runs attempts on threads: one for each slot and one for the control slot.
+//! Runs attempts on threads: one for each slot, the control slot and the spare slot.
 //!
 //! A slot takes an attempt, does its work, records the outcome and takes the next. It knows neither
 //! the leader nor the worker's epoch. Every run of user code produces an outcome, unless it kills
@@ -32,6 +32,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use vivat_client::LeaderClient;
 use vivat_engine::SegmentCompression;
@@ -41,11 +42,12 @@ use vivat_shared::attempt::{AttemptFailure, Outcome, PlanChunk, Work};
 use vivat_shared::cause::{FailureCause, InputRange};
 use vivat_shared::ids::{AttemptId, JobId, TaskKind};
 use vivat_shared::limits::{OUTPUT_TAIL_BYTES_MAX, STATUS_BYTES_MAX};
+use vivat_shared::stage::ReplanReason;
 
 use crate::blocks::Blocks;
 use crate::datasets::BlockLists;
 use crate::dir::{CELL_CONTROL, RunningCells, WorkerDir};
-use crate::held::{Grant, SlotKind, StartedAttempt};
+use crate::held::{Grant, ShortWork, SlotKind, StartedAttempt};
 use crate::load::{self, Load};
 use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::Shuffle;
@@ -57,6 +59,9 @@ use side::SideFilesOfJobs;
 /// Limit of a message in a failure cause. It keeps reports well below the size limit of a log
 /// entry.
 const DETAIL_BYTES_MAX: usize = 1024;
+
+/// The memory of the spare slot. It is part of what a worker needs beyond `--memory`.
+const SPARE_MEMORY_BYTES: usize = 32 * 1024 * 1024;
 
 /// How often a delayed attempt checks whether it was told to stop.
 const LOOK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(50);
@@ -108,8 +113,10 @@ pub(crate) struct Runner {
     fail_after: Option<u32>,
     pub(crate) load: Load,
     ended: AtomicU32,
-    /// The next free cell, for slots that replace stuck ones.
+    /// The next unused cell, for threads that replace others.
     next_cell: AtomicUsize,
+    /// The cells of replaced threads that have ended.
+    free_cells: Mutex<Vec<usize>>,
 }
 
 /// What a runner is created from.
@@ -155,7 +162,8 @@ impl Runner {
             fail_after: parts.fail_after,
             load: parts.load,
             ended: AtomicU32::new(0),
-            next_cell: AtomicUsize::new(parts.slots as usize + 1),
+            next_cell: AtomicUsize::new(slots(parts.slots).count()),
+            free_cells: Mutex::default(),
         }
     }
 
@@ -163,31 +171,64 @@ impl Runner {
     pub(crate) fn start(self: &Arc<Self>, slots: u32) -> std::io::Result<Vec<JoinHandle<()>>> {
         let mut threads = Vec::new();
         for (kind, cell) in self::slots(slots) {
-            let runner = self.clone();
-            let name = match kind {
-                SlotKind::Control => "control".to_owned(),
-                SlotKind::Task => format!("slot-{}", cell - 1),
-            };
-            let thread = thread::Builder::new().name(name);
-            threads.push(thread.spawn(move || runner.run_slot(kind, cell))?);
+            threads.push(self.spawn_slot(kind, cell)?);
         }
         Ok(threads)
     }
 
-    /// Replaces the slots whose code does not stop. The result of that code no longer matters, but
-    /// its thread cannot be killed.
-    pub(crate) fn replace_stuck(self: &Arc<Self>) {
+    fn spawn_slot(
+        self: &Arc<Self>,
+        kind: SlotKind,
+        cell: usize,
+    ) -> std::io::Result<JoinHandle<()>> {
+        let name = match kind {
+            SlotKind::Control => "control".to_owned(),
+            SlotKind::Task => format!("slot-{}", cell - 1),
+            SlotKind::Spare => "spare".to_owned(),
+        };
+        let runner = self.clone();
+        thread::Builder::new()
+            .name(name)
+            .spawn(move || runner.run_slot(kind, cell))
+    }
+
+    /// Takes the spare slot from a long attempt, and replaces the slots whose code does not stop.
+    /// The result of that code no longer matters, but its thread cannot be killed.
+    pub(crate) fn reclaim_slots(self: &Arc<Self>) {
         let now = std::time::Instant::now();
-        for kind in self.attempts.change(|held| held.give_up_stuck(now)) {
-            let cell = self.next_cell.fetch_add(1, Ordering::Relaxed);
-            tracing::warn!(?kind, "a program does not stop; its slot is replaced");
-            let runner = self.clone();
-            let thread = thread::Builder::new().name(format!("slot-{}", cell - 1));
-            // Like the thread that it replaces, it ends with the process.
-            if let Err(error) = thread.spawn(move || runner.run_slot(kind, cell)) {
-                tracing::error!(error = %error, "cannot start a slot");
-            }
+        if self.attempts.change(|held| held.reclaim_spare(now)) {
+            self.replace_thread(SlotKind::Spare);
         }
+        for kind in self.attempts.change(|held| held.give_up_stuck(now)) {
+            tracing::warn!(?kind, "a program does not stop; its slot is replaced");
+            self.replace_thread(kind);
+        }
+    }
+
+    fn replace_thread(self: &Arc<Self>, kind: SlotKind) {
+        let reused = self.free_cells.lock().pop();
+        let cell = reused.unwrap_or_else(|| self.next_cell.fetch_add(1, Ordering::Relaxed));
+        // Like the thread that it replaces, it ends with the process.
+        if let Err(error) = self.spawn_slot(kind, cell) {
+            tracing::error!(error = %error, "cannot start a slot");
+        }
+    }
+
+    /// Returns the memory of an attempt. In the spare slot it has less, unless it could not run
+    /// again with more.
+    fn memory_bytes(&self, grant: &Grant) -> usize {
+        let began_in_spare = grant.began_in_spare.load(Ordering::Relaxed);
+        if began_in_spare && grant.short == Some(ShortWork::Repeatable) {
+            self.slot_memory_bytes.min(SPARE_MEMORY_BYTES)
+        } else {
+            self.slot_memory_bytes
+        }
+    }
+
+    /// Returns true if a task asks for another plan only because it ran in the spare slot.
+    fn needs_ordinary_slot(&self, grant: &Grant, reason: &str) -> bool {
+        self.memory_bytes(grant) < self.slot_memory_bytes
+            && ReplanReason::from_stored(reason) == Some(ReplanReason::OutOfMemory)
     }
 
     /// Clears the list of attempts that a crash interrupted. Call it once the leader has the list.
@@ -209,7 +250,7 @@ impl Runner {
     pub(crate) fn forget_jobs(&self, jobs: &[JobId]) {
         self.programs.forget(jobs);
         self.broadcasts.forget(jobs);
-        self.block_lists.forget(jobs);
+        self.block_lists.forget_ended(jobs);
         self.side_files.forget(jobs);
     }
 
@@ -243,20 +284,23 @@ impl Runner {
         while let Some(taken) = self.attempts.next(kind, || rest(marked)) {
             let attempt = taken.grant.attempt;
             self.mark(cell, Some(attempt));
-            if kind == SlotKind::Task && !marked {
+            if kind != SlotKind::Control && !marked {
                 crate::system::yield_to_others();
             }
             marked = true;
             self.run_one(taken, cell, Arc::clone(&kept));
             // Check read-only first: replacement is rare, and `change` wakes other tasks.
-            if self.attempts.read(|held| held.is_given_up(attempt))
-                && self.attempts.change(|held| held.is_replaced(attempt))
-            {
-                tracing::warn!(%attempt, "a program that did not stop has ended after all");
+            if self.attempts.read(|held| held.is_replaced(attempt)) {
+                self.attempts.change(|held| held.forget_replaced(attempt));
+                tracing::debug!(%attempt, "a thread that was replaced ends");
                 break;
             }
         }
         rest(marked);
+        drop(kept);
+        if cell != CELL_CONTROL {
+            self.free_cells.lock().push(cell);
+        }
     }
 
     fn run_one(&self, taken: StartedAttempt, cell: usize, kept: Arc<kept::KeptForSlot>) {
@@ -289,8 +333,12 @@ impl Runner {
         let grant = taken.grant.clone();
         self.die_if_asked(slot.cell);
         let mut outcome = match ended {
+            Ok(_) if grant.awaits_input.load(Ordering::SeqCst) => Outcome::HandedBack,
             Ok(Ok(outcome)) => outcome,
             Ok(Err(Fault::Stopped)) => Outcome::Killed,
+            Ok(Err(Fault::Outdated(reason))) if self.needs_ordinary_slot(&grant, &reason) => {
+                Outcome::Killed
+            }
             Ok(Err(Fault::Outdated(mut reason))) => {
                 clip(&mut reason, STATUS_BYTES_MAX);
                 Outcome::Outdated { reason }
@@ -467,7 +515,9 @@ impl Runner {
 /// Returns the slots of a worker, each with its cell in the file `running`.
 pub(crate) fn slots(count: u32) -> impl Iterator<Item = (SlotKind, usize)> {
     let tasks = (CELL_CONTROL + 1..=count as usize).map(|cell| (SlotKind::Task, cell));
-    std::iter::once((SlotKind::Control, CELL_CONTROL)).chain(tasks)
+    std::iter::once((SlotKind::Control, CELL_CONTROL))
+        .chain(tasks)
+        .chain([(SlotKind::Spare, count as usize + 1)])
 }
 
 fn failed(grant: &Grant, mut cause: FailureCause, mut output_tail: String) -> Outcome {

@@ -144,7 +144,7 @@ impl Runner {
             format: step(grant)?.format(grant.spec.format),
             parameters: &program.parameters,
             scratch,
-            memory_bytes: self.slot_memory_bytes,
+            memory_bytes: self.memory_bytes(grant),
             cancel: &grant.cancel,
         })
     }

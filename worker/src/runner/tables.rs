@@ -36,8 +36,7 @@ const HEADERS_MAX: usize = 10_000;
 const REMOTE_HEADERS_MAX: usize = 1_000;
 /// Maximum bytes of column names in a plan, because masters keep plans in memory.
 pub(super) const PLANNED_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// How long a plan waits for an unreachable holder of a file's header. A worker may need 45 seconds
-/// to restart, but later plan attempts wait too, with fresh block locations.
+/// How long a plan waits for the unreachable server of a file's header.
 const HOLDER_WAIT: Duration = Duration::from_secs(15);
 /// Pause before its holders are asked again.
 const HOLDER_PAUSE: Duration = Duration::from_secs(1);
@@ -124,8 +123,8 @@ impl Runner {
         })
     }
 
-    /// Reads a file for the plan, wherever it is. Retries `read` for a while if the file's holders
-    /// are unreachable.
+    /// Reads a file for the plan, wherever it is. Retries `read` for a while if the file's server
+    /// is unreachable. If the holders of a dataset are, the attempt gives up its slot.
     pub(super) fn read_with_retries<T>(
         &self,
         grant: &Arc<Grant>,
@@ -139,7 +138,16 @@ impl Runner {
         let (located, start) = (&planned.blocks.located, planned.blocks.start);
         self.with_opener(grant, &file.origin, located, start, |opener| {
             let deadline = Instant::now() + HOLDER_WAIT;
-            let may_wait = || Instant::now() < deadline && self.pause(grant);
+            let may_wait = || {
+                let InputOrigin::Dataset { dataset, .. } = file.origin else {
+                    return Instant::now() < deadline && self.pause(grant);
+                };
+                if self.block_lists.may_return((grant.attempt.job(), dataset)) && self.pause(grant)
+                {
+                    grant.give_way();
+                }
+                false
+            };
             let done = patiently(|| read(opener), may_wait);
             done.map_err(|cause| output::unless_stopped(grant, cause))
         })

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use vivat_engine::{
     InputError, InputOpener, InputReader, LocalFiles, ResultKind, WholeFile, WholeInput,
@@ -13,6 +14,7 @@ use vivat_files::rules::Rules;
 use vivat_files::source::{Parts, RemoteOpener, history, list_remote, part_of};
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::commands::runs_commands;
 use vivat_shared::ids::DatasetId;
 use vivat_shared::job::{InputFormat, InputPattern, is_url};
 use vivat_shared::reading::Reading;
@@ -39,6 +41,7 @@ pub(super) struct Opener {
     waiting: Waiting,
     ahead: Arc<ReadAhead>,
     lists: Arc<BlockLists>,
+    has_opened: AtomicBool,
 }
 
 impl Opener {
@@ -58,23 +61,38 @@ impl Opener {
             .parts(display))
     }
 
-    /// Returns the blocks of a dataset that the attempt reads.
+    /// Returns the blocks of a dataset that the attempt reads. If their holders are away, the
+    /// attempt gives up its slot.
     pub(super) fn list(
         &self,
         dataset: DatasetId,
         needed: &Range<u64>,
         display: &str,
     ) -> Result<Arc<BlockList>, InputError> {
-        let listing = self
-            .lists
-            .get((self.grant.attempt.job(), dataset), needed, display);
-        let listed = self.blocks.wait(listing, &self.grant.stopped);
-        listed
-            .ok_or(InputError::Stopped)?
-            .map_err(|cause| match cause {
-                FailureCause::InputUnreachable { detail, .. } => InputError::Unreachable { detail },
-                other => InputError::Io(std::io::Error::other(other)),
-            })
+        let key = (self.grant.attempt.job(), dataset);
+        loop {
+            let listing = self.lists.get(key, needed, display);
+            let listed = self.blocks.wait(listing, &self.grant.stopped);
+            match listed.ok_or(InputError::Stopped)? {
+                Ok(Some(list)) => return Ok(list),
+                Ok(None) if self.has_run_commands() => {}
+                Ok(None) => {
+                    self.grant.give_way();
+                    return Err(InputError::Stopped);
+                }
+                Err(FailureCause::InputUnreachable { detail, .. }) => {
+                    return Err(InputError::Unreachable { detail });
+                }
+                Err(other) => return Err(InputError::Io(std::io::Error::other(other))),
+            }
+        }
+    }
+
+    /// Returns true if another attempt might repeat commands that this one has finished.
+    fn has_run_commands(&self) -> bool {
+        self.has_opened.load(Ordering::Relaxed)
+            && !self.grant.attempt.task.kind.is_control()
+            && step(&self.grant).is_ok_and(runs_commands)
     }
 }
 
@@ -84,7 +102,7 @@ impl InputOpener for Opener {
     }
 
     fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
-        match file.origin {
+        let reader = match file.origin {
             InputOrigin::FileSystem { .. } => {
                 // A link may lead elsewhere than it did when the files were listed.
                 let allowed = self.rules.file(Path::new(&file.path), &file.display);
@@ -106,7 +124,9 @@ impl InputOpener for Opener {
                 };
                 opener.open(file)
             }
-        }
+        };
+        self.has_opened.store(true, Ordering::Relaxed);
+        reader
     }
 }
 
@@ -139,6 +159,7 @@ impl Runner {
             waiting: self.waiting(grant),
             ahead: self.read_ahead(grant),
             lists: Arc::clone(&self.block_lists),
+            has_opened: AtomicBool::new(false),
         })
     }
 

@@ -18,7 +18,7 @@ use vivat_shared::ids::{AttemptId, DatasetId, RoundId};
 use vivat_shared::job::JobSpec;
 
 use super::Registration;
-use crate::held::{Grant, Tickets};
+use crate::held::{Grant, ShortWork, Tickets};
 
 /// The grants of one answer.
 #[derive(Debug, Default)]
@@ -46,6 +46,7 @@ struct JobContext {
     spec: Arc<JobSpec>,
     side_datasets: Arc<[Option<DatasetId>]>,
     retries: u32,
+    short: Option<ShortWork>,
 }
 
 impl PullContext {
@@ -54,6 +55,7 @@ impl PullContext {
         specs: HashMap<u64, v1::JobSpec>,
         mut side_datasets: HashMap<u64, v1::SideDatasets>,
         retries: &HashMap<u64, u32>,
+        short_jobs: &HashMap<u64, v1::ShortJob>,
         tickets: Vec<v1::DatasetTicket>,
     ) -> Self {
         let tickets = tickets.into_iter();
@@ -78,6 +80,13 @@ impl PullContext {
                 spec: Arc::new(spec),
                 side_datasets: datasets.into_iter().map(dataset).collect(),
                 retries: retries.get(&job).copied().unwrap_or(0),
+                short: short_jobs.get(&job).map(|short| {
+                    if short.may_repeat {
+                        ShortWork::Repeatable
+                    } else {
+                        ShortWork::Unrepeatable
+                    }
+                }),
             });
             told.jobs.insert(job, read);
         }
@@ -129,6 +138,9 @@ impl PullContext {
             spec: job.spec.clone(),
             side_datasets: job.side_datasets.clone(),
             retries: job.retries,
+            short: job.short,
+            began_in_spare: false.into(),
+            awaits_input: false.into(),
             tickets: self.tickets.clone(),
             worker: registration.worker,
             cluster: registration.cluster,
@@ -207,6 +219,7 @@ mod tests {
             specs,
             HashMap::new(),
             &HashMap::new(),
+            &HashMap::new(),
             Vec::new(),
         );
         let later_work = v1::Assignment {
@@ -255,6 +268,7 @@ mod tests {
             Vec::new(),
             specs,
             HashMap::new(),
+            &HashMap::new(),
             &HashMap::new(),
             Vec::new(),
         );

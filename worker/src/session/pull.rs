@@ -31,6 +31,8 @@ impl Session {
                 held: held.into_iter().map(Into::into).collect(),
                 want: room.want,
                 control_free: room.control_free,
+                spare_free: room.spare_free,
+                spare_takes_commands: room.spare_takes_commands,
                 wait_ms: WAIT_MS,
             };
             match self.pull_once(&request, room).await {
@@ -69,6 +71,7 @@ impl Session {
             answer.specs,
             answer.side_datasets,
             &answer.retries,
+            &answer.short_jobs,
             answer.tickets,
         );
         let Granted {

@@ -51,7 +51,8 @@ impl Shuffle {
             return;
         };
         let mut fetched = fetched.unwrap_or_else(|| Fetched::none_of(maps));
-        if fetched.turn.is_none() {
+        // The reduces of a long job may keep all turns until its maps are done.
+        if fetched.turn.is_none() && grant.short.is_none() {
             // This returns a permit, because the semaphore is never closed.
             fetched.turn = self.turns.clone().acquire_owned().await.ok();
         }

@@ -197,6 +197,7 @@ impl<S: WorkerService> Worker<S> {
                 control_free: true,
                 // The first answer comes at once. It shows that the leader serves this worker.
                 wait_ms: if is_served { WAIT_MS } else { 0 },
+                ..v1::PullAttemptsRequest::default()
             };
             let (position, leader) = self.shared.leader();
             let answer = match leader.pull_attempts(local(request)).await {

@@ -7,7 +7,7 @@ use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{BlockId, DatasetId, JobId, WorkerEpoch, WorkerId};
 
 use super::Context;
-use super::effects::lose_outputs;
+use super::effects::{lose_outputs, replan_lost_stages};
 use crate::command::{Event, Rejection, Reply};
 use crate::level::Level;
 use crate::query;
@@ -83,6 +83,9 @@ pub(super) fn drop(
     }
     for (job, parts) in outputs {
         lose_outputs(context, job, worker, Some(&parts));
+    }
+    if !surplus {
+        replan_lost_stages(context);
     }
     Ok(Reply::Done)
 }

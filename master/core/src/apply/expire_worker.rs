@@ -4,7 +4,7 @@
 use vivat_shared::ids::WorkerEpoch;
 
 use super::Context;
-use super::effects::expire;
+use super::effects::{expire, replan_lost_stages};
 use crate::command::{Rejection, Reply};
 
 pub(super) fn apply(
@@ -16,5 +16,6 @@ pub(super) fn apply(
     context.state.check_term(term)?;
     context.state.check_worker(worker)?;
     expire(context, worker, reason, &[]);
+    replan_lost_stages(context);
     Ok(Reply::Done)
 }

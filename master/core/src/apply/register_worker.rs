@@ -9,7 +9,7 @@ use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, Epoch, WorkerEpoch, WorkerId};
 use vivat_shared::limits::{CRASHES_MAX, SLOTS_MAX};
 
-use super::effects::{crash_failure, end_job, expire};
+use super::effects::{crash_failure, end_job, expire, replan_lost_stages};
 use super::{Context, not_yours};
 use crate::command::{Event, Rejection, Reply, WorkerInfo};
 use crate::limits::{WORKER_INFO_BYTES_MAX, WORKERS_LIVE_MAX};
@@ -62,6 +62,10 @@ pub(super) fn apply(
     state.insert_worker(worker);
     let worker = current;
     context.events.push(Event::WorkerRegistered { worker });
+    let is_only_worker = context.state.workers.len() == context.state.lost.len() + 1;
+    if is_only_worker {
+        replan_lost_stages(context);
+    }
     Ok(Reply::Registered(current))
 }
 

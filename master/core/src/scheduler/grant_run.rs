@@ -9,7 +9,7 @@ use vivat_shared::limits::PREFETCH_PER_SLOT_MAX;
 use super::LivenessView;
 use super::candidates::{Candidates, by_policy};
 use super::capacity::{Capacities, TaskRequest};
-use super::input_availability::{InputAvailability, input_availability};
+use super::input_availability::{InputAvailability, input_availability, retry_availability};
 use super::locality::{PassedOver, has_waited, holders};
 use super::permission::suits;
 use super::restoring::awaited_holder;
@@ -85,11 +85,40 @@ impl<'a> GrantRun<'a> {
     /// Lets the jobs of a lane take turns until nothing more can be placed.
     pub(super) fn fill(&mut self, lane: Lane) {
         let mut turns = Turns::new(&self.state.owners, lane, &self.liveness.last_turns);
-        while self.grants.len() < self.limit && self.capacities.have_room(lane) {
-            if !turns.give(|job| self.place_one(job)) {
-                return;
+        let mut inputs = BTreeMap::new();
+        while self.has_room(lane) {
+            let had_turn =
+                turns.give(
+                    |job| match inputs.entry(job).or_insert_with(|| self.input_of(job)) {
+                        InputAvailability::Here | InputAvailability::Elsewhere => {
+                            self.place_one(job)
+                        }
+                        InputAvailability::Away | InputAvailability::Gone => false,
+                    },
+                );
+            if !had_turn {
+                break;
             }
         }
+
+        // These tasks will probably be handed back or fail, so they get only the room that is left.
+        for (job, input) in inputs {
+            if input == InputAvailability::Gone && self.has_room(lane) {
+                self.place_one(job);
+            }
+        }
+    }
+
+    fn has_room(&self, lane: Lane) -> bool {
+        self.grants.len() < self.limit && self.capacities.have_room(lane)
+    }
+
+    fn input_of(&self, job: JobId) -> InputAvailability {
+        self.state
+            .job(job)
+            .map_or(InputAvailability::Elsewhere, |job| {
+                retry_availability(self.state, job, self.age_ms)
+            })
     }
 
     /// Places notifications about jobs' ends on free control slots. Running jobs get these slots

@@ -1,4 +1,4 @@
-//! Finds out whether the input of a map can be read. The blocks of a dataset are on workers, which
+//! Finds out whether the input of a task can be read. The blocks of a dataset are on workers, which
 //! may come and go.
 //!
 //! A worker that was lost a moment ago usually comes back with its disk, because it was restarted
@@ -9,9 +9,9 @@ use vivat_shared::ids::WorkerId;
 
 use crate::level::Level;
 use crate::limits::RETURN_WAIT_MS;
-use crate::state::{Job, State};
+use crate::state::{Job, Phase, State};
 
-/// Whether a map's input can be read.
+/// Whether a task's input can be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum InputAvailability {
     /// The input is not in a dataset.
@@ -34,6 +34,47 @@ pub(crate) fn input_availability(
     let Some(rows) = input_rows(state, job, map) else {
         return InputAvailability::Elsewhere;
     };
+    availability(state, rows, age_ms)
+}
+
+/// Returns whether the input of a job's next plan, or next task of a stage, can be read.
+///
+/// Masters don't know which blocks such a task reads. So it is granted once, and its worker hands
+/// it back if a block has no holder. From then on, all datasets that it may read count.
+pub(crate) fn retry_availability(state: &State, job: &Job, age_ms: u64) -> InputAvailability {
+    let Some(active) = job.active() else {
+        return InputAvailability::Elsewhere;
+    };
+    let table = match active.phase {
+        Phase::Plan => &active.round().planning,
+        Phase::Work if active.stage().is_some() => &active.round().reduces,
+        Phase::Work | Phase::Close | Phase::Commit => return InputAvailability::Elsewhere,
+    };
+    if !table
+        .next_idle(0)
+        .is_some_and(|index| table.was_granted(index))
+    {
+        return InputAvailability::Here;
+    }
+
+    let inputs = job
+        .step_read()
+        .map_or_else(|| job.datasets.clone(), |read| vec![read]);
+    let rows = inputs
+        .into_iter()
+        .chain(active.stages.owned())
+        .filter_map(|dataset| state.directory().get(dataset))
+        .flat_map(|dataset| dataset.blocks.rows())
+        .map(|row| row.workers.as_slice());
+    availability(state, rows, age_ms)
+}
+
+/// Returns whether blocks with these holders can be read.
+fn availability<'a>(
+    state: &State,
+    rows: impl Iterator<Item = &'a [WorkerId]>,
+    age_ms: u64,
+) -> InputAvailability {
     let mut input_availability = InputAvailability::Here;
     for workers in rows {
         if workers.iter().any(|worker| state.is_registered(*worker)) {

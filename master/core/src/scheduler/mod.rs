@@ -6,7 +6,7 @@
 //! attempts, then the oldest. Each turn places one task. Only workers with a waiting pull get
 //! tasks, and never so many at once that a slow worker could delay the end of a round. A worker
 //! whose own settings forbid a task gets it only if no live worker permits it. When nothing is left
-//! to place, [`backups`] looks for stragglers.
+//! to place, [`fill_spare_slots`] lets short jobs pass, and [`backups`] looks for stragglers.
 
 mod backup;
 mod candidates;
@@ -19,6 +19,7 @@ mod next_control;
 mod overtaking;
 mod permission;
 mod restoring;
+mod short_jobs;
 mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +30,9 @@ use crate::command::Grant;
 use crate::state::{Lane, State, Worker};
 pub use backup::backups;
 use grant_run::GrantRun;
-pub(crate) use input_availability::{InputAvailability, input_availability, missing_holders};
+pub(crate) use input_availability::{
+    InputAvailability, input_availability, missing_holders, retry_availability,
+};
 pub use last_turns::LastTurns;
 pub(crate) use locality::holders;
 pub use next_control::{grant_ahead, next_control};
@@ -37,6 +40,7 @@ pub use overtaking::overtaken;
 pub(crate) use permission::has_resources;
 pub use permission::{permits, suits};
 pub(crate) use restoring::awaited_holder;
+pub use short_jobs::{ShortJob, SpareSlot, fill_spare_slots, short_job};
 
 /// What the leader knows about the workers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

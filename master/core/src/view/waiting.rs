@@ -11,7 +11,7 @@ use vivat_shared::view::WaitReason;
 use crate::limits::RETURN_WAIT_MS;
 use crate::scheduler::{
     InputAvailability, LivenessView, WorkerLiveness, awaited_holder, has_resources, holders,
-    input_availability, missing_holders, permits,
+    input_availability, missing_holders, permits, retry_availability,
 };
 use crate::state::{Active, Job, Phase, State, Worker, turn_of};
 
@@ -136,10 +136,14 @@ fn local_input(state: &State, job: &Job, next: TaskId) -> Option<String> {
         .then(|| format!("its input is on {holders}: it may wait a few seconds for a slot there"))
 }
 
-/// Returns true if some input of a map is only on lost workers that may still return.
+/// Returns true if some input of a task is only on lost workers that may still return.
 fn is_away(state: &State, job: &Job, next: TaskId) -> bool {
-    next.kind == TaskKind::Map
-        && input_availability(state, job, next.index, state.age_ms) == InputAvailability::Away
+    let input = if next.kind == TaskKind::Map {
+        input_availability(state, job, next.index, state.age_ms)
+    } else {
+        retry_availability(state, job, state.age_ms)
+    };
+    input == InputAvailability::Away
 }
 
 /// Returns the worker whose return a finished map waits for, before it runs again.
@@ -153,9 +157,12 @@ fn awaited(
     awaited_holder(state, liveness, maps, next.index, state.age_ms)
 }
 
-/// Says which input a map waits for, and which lost workers have it.
+/// Says which input a task waits for, and which lost workers have it.
 fn return_wait(state: &State, job: &Job, active: &Active, next: TaskId) -> String {
     let seconds = RETURN_WAIT_MS / 1_000;
+    if next.kind != TaskKind::Map {
+        return format!("some input is only on lost workers, which have {seconds} s to return");
+    }
     let input = active.round().input_range(next.index);
     let input = input.map_or_else(|| "its input".to_owned(), |input| input.path);
     let workers = missing_holders(state, job, next.index);

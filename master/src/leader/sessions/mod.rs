@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use vivat_core::{AttemptLiveness, LastTurns};
+use vivat_core::{AttemptLiveness, LastTurns, SpareSlot};
 use vivat_shared::ids::{AttemptId, Epoch, JobId, TaskId, WorkerEpoch, WorkerId};
 use vivat_shared::limits::{STATUS_BYTES_MAX, STATUSES_SHOWN_MAX};
 use vivat_shared::view::AttemptStatus;
@@ -60,6 +60,8 @@ struct Session {
     orders: Orders,
     took_back_at: Option<Instant>,
     waiter: Option<Waiter>,
+    /// The spare slot, if the last pull offered it.
+    spare: Option<SpareSlot>,
     /// True once the worker has pulled. By then it has reported what its disk still holds.
     pulled: bool,
     /// True from a delivery of attempts until the worker's next pull.
@@ -82,6 +84,7 @@ impl Session {
             orders: Orders::default(),
             took_back_at: None,
             waiter: None,
+            spare: None,
             pulled: false,
             expected: false,
         }

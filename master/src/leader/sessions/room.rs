@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 use vivat_core::command::Grant;
-use vivat_core::{Demand, LivenessView, WorkerLiveness};
+use vivat_core::{Demand, LivenessView, SpareSlot, WorkerLiveness};
 use vivat_shared::ids::{AttemptId, JobId, TaskKind, WorkerEpoch, WorkerId};
 
-use super::{Session, Sessions};
+use super::{Session, Sessions, Waiter};
 
 /// A worker that holds attempts, some of which could be taken back.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +54,23 @@ impl Sessions {
         let mut sessions = self.by_worker.values();
         (demand.work || demand.control)
             && sessions.any(|session| !session.expiring && has_room(session))
+    }
+
+    /// Stores whether a worker's pull offers its spare slot.
+    pub(in crate::leader) fn note_spare(&mut self, worker: WorkerEpoch, spare: Option<SpareSlot>) {
+        if let Some(session) = self.session_mut(worker) {
+            session.spare = spare;
+        }
+    }
+
+    /// Returns the spare slots of the workers whose waiting pulls have no other room for tasks.
+    pub(in crate::leader) fn spare_slots(&self) -> Vec<SpareSlot> {
+        let is_full = |waiter: &Waiter| waiter.want == 0 && !waiter.answer.is_closed();
+        self.by_worker
+            .values()
+            .filter(|session| !session.expiring && session.waiter.as_ref().is_some_and(is_full))
+            .filter_map(|session| session.spare)
+            .collect()
     }
 
     /// Returns a view of the first workers that wait with a free control slot, at most `limit`.

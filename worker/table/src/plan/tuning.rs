@@ -14,6 +14,8 @@ const EXCHANGE_PART: u64 = 32;
 const PARTITIONS_PART: u64 = 8;
 /// The part of it that the estimated size of a broadcast may have.
 const BROADCAST_PART: u64 = 16;
+/// A task that joins with a broadcast scans this many times the largest one.
+const PROBING_FACTOR: u64 = 16;
 /// By how much partitions shrink after memory was short.
 const SHRINKING: u64 = 8;
 
@@ -126,9 +128,13 @@ impl Tuning {
     }
 
     /// Returns how many tasks join this many parts of a scan with a broadcast. Each builds its hash
-    /// table anew, so fewer tasks are faster.
+    /// table anew, so fewer tasks are faster. But other jobs wait for the end of a task, so it gets
+    /// only enough parts to make that cost small.
     pub(crate) fn probing_tasks(&self, parts: u32) -> u32 {
-        let tasks = u64::from(parts).div_ceil(SPLIT_FACTOR);
+        let part_bytes = self.split_bytes.saturating_mul(SPLIT_FACTOR).max(1);
+        let task_bytes = self.broadcast_bytes.saturating_mul(PROBING_FACTOR);
+        let parts_per_task = task_bytes.div_ceil(part_bytes).clamp(1, SPLIT_FACTOR);
+        let tasks = u64::from(parts).div_ceil(parts_per_task);
         u32::try_from(tasks.next_multiple_of(self.slots)).map_or(parts, |tasks| tasks.min(parts))
     }
 
@@ -145,5 +151,27 @@ impl Tuning {
             .next_multiple_of(self.slots)
             .min(useful)
             .clamp(1, TASKS_MAX.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn join_of_a_large_scan_has_short_tasks_unless_its_broadcast_may_be_large() {
+        let input_bytes = 24 << 30;
+        let tasks = [192 << 20, 768 << 20].map(|memory_bytes| {
+            let tuning = Tuning::new(PlanContext {
+                input_bytes,
+                split_bytes: 32 << 20,
+                memory_bytes,
+                slots: 2,
+                partitions: None,
+                reasons: &[],
+            });
+            tuning.probing_tasks(tuning.scan_tasks(input_bytes).try_into().unwrap())
+        });
+        assert_eq!(tasks, [96, 32]);
     }
 }

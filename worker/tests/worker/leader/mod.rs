@@ -493,6 +493,7 @@ impl Service {
             side_datasets: HashMap::new(),
             tickets: Vec::new(),
             retries: HashMap::new(),
+            short_jobs: HashMap::new(),
         }))
     }
 }

@@ -27,5 +27,5 @@ pub(super) use reading::keep_first;
 pub(super) use repeats::{reset_reduces, supersedes};
 pub(super) use reuse::{drop_kept_tasks, use_findings};
 pub(super) use rounds::{close_round, end_work, fail_job, keep_broadcast, let_go, open_output};
-pub(super) use stages::{begin_stage, has_lost_input, plan_again};
+pub(super) use stages::{begin_stage, has_lost_input, plan_again, replan_lost_stages};
 pub(super) use workers::{expire, forget_worker};

@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use vivat_shared::attempt::{Metric, Metrics, PartOutput};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::commands::runs_commands;
 use vivat_shared::ids::{DatasetId, JobId, RoundId};
 use vivat_shared::limits::{PLANS_DISCARDED_MAX, STATUS_BYTES_MAX};
-use vivat_shared::stage::{StageSpec, metrics};
+use vivat_shared::stage::{LOST, StageSpec, metrics};
 
 use super::history::keep_rows;
 use super::output::own_output;
@@ -17,8 +18,9 @@ use super::rounds::{end_round, end_step, give_up_output, stop_work};
 use super::{fail_job, let_go, open_output};
 use crate::apply::Context;
 use crate::command::Event;
+use crate::level::Level;
 use crate::limits::RETRY_NUMBER_MAX;
-use crate::state::{Active, Job, Phase, Round, Stages, State};
+use crate::state::{Active, Job, Phase, Round, Stages, State, Worker};
 
 /// Creates the tasks of the stage that the current round is.
 pub(in crate::apply) fn begin_stage(context: &mut Context<'_>, id: JobId) {
@@ -81,6 +83,7 @@ pub(super) fn end_stage(context: &mut Context<'_>, id: JobId) {
         let_go(context, id, dataset);
     }
     begin_stage(context, id);
+    replan_if_lost(context, id);
 }
 
 fn metrics_of(active: &Active, stage: u32) -> Metrics {
@@ -154,6 +157,31 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason:
     (job.counters, job.skipped_records) = (before.counters, before.skipped_records);
     open_output(context, id);
     context.events.push(Event::JobChanged { job: id });
+}
+
+/// Plans each query again whose current stage reads an output that no registered worker has.
+pub(in crate::apply) fn replan_lost_stages(context: &mut Context<'_>) {
+    let jobs: Vec<JobId> = context.state.active.iter().copied().collect();
+    for job in jobs {
+        replan_if_lost(context, job);
+    }
+}
+
+fn replan_if_lost(context: &mut Context<'_>, id: JobId) {
+    let state = &*context.state;
+    let Some(job) = state.job(id).filter(|_| state.level >= Level::V0_4) else {
+        return;
+    };
+    // Commands wait for the holders instead, because a new plan would run all of them again. And
+    // without workers nothing is gained: the first one that returns may have the output.
+    if job
+        .active()
+        .is_some_and(|active| has_lost_input(state, active))
+        && !job.current_step().is_some_and(runs_commands)
+        && state.workers().any(Worker::is_registered)
+    {
+        plan_again(context, id, LOST);
+    }
 }
 
 /// Returns true if the current stage reads a block of the job's own that no registered worker has.

@@ -1,0 +1,150 @@
+//! Lets short jobs pass long ones.
+//!
+//! Each worker has a spare slot, in which an attempt may run for a few seconds. A job counts as
+//! short while it has little input and has used little time. That is a guess: a worker stops an
+//! attempt that takes too long. Its task then has a loss, so the round waits for ordinary slots.
+
+use vivat_shared::attempt::counters::{MAP_ELAPSED_US, REDUCE_ELAPSED_US};
+use vivat_shared::commands::runs_commands;
+use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
+use vivat_shared::resources::Resources;
+use vivat_shared::stage::ReplanReason;
+
+use super::input_availability::{InputAvailability, input_availability, retry_availability};
+use super::turns::Turns;
+use super::{LastTurns, suits};
+use crate::command::Grant;
+use crate::limits::{SHORT_ELAPSED_US_MAX, SHORT_INPUT_BYTES_MAX, SHORT_TASKS_MAX};
+use crate::state::{Job, Lane, State, TaskTable, Worker};
+
+/// For how many tasks one run searches the workers.
+const SEARCHES_MAX: u32 = 256;
+
+/// A job that is expected to end soon.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ShortJob {
+    /// Whether an attempt may be stopped and run again. Commands that get no backups may not,
+    /// because they may have side effects.
+    pub may_repeat: bool,
+}
+
+/// The free spare slot of a worker that has no other room.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SpareSlot {
+    /// The worker.
+    pub worker: WorkerEpoch,
+    /// Whether the worker has room for a further command.
+    pub takes_commands: bool,
+}
+
+/// Returns `None` unless the maps and reduces of the job's current round may run in spare slots.
+#[must_use]
+pub fn short_job(job: &Job) -> Option<ShortJob> {
+    let (active, step) = (job.active()?, job.current_step()?);
+    let elapsed_us = |name| job.counters.get(name).copied().unwrap_or(0);
+    let is_short = |table: &TaskTable| {
+        table.len() <= SHORT_TASKS_MAX && (0..table.len()).all(|index| table.losses(index) == 0)
+    };
+    let lacked_memory =
+        |reason: &String| ReplanReason::from_stored(reason) == Some(ReplanReason::OutOfMemory);
+
+    let qualifies = job.input_bytes <= SHORT_INPUT_BYTES_MAX
+        && elapsed_us(MAP_ELAPSED_US).saturating_add(elapsed_us(REDUCE_ELAPSED_US))
+            <= SHORT_ELAPSED_US_MAX
+        && is_short(&active.round().maps)
+        && is_short(&active.round().reduces)
+        && !active.stages.reasons.iter().any(lacked_memory)
+        && Resources::from_step(step).is_empty();
+    qualifies.then(|| ShortJob {
+        may_repeat: job.spec.speculation || !runs_commands(step),
+    })
+}
+
+/// Chooses grants for spare slots: one for each short job that has no attempt, in the usual turns.
+/// Call it when [`super::schedule`] finds nothing to grant.
+#[must_use]
+pub fn fill_spare_slots(
+    state: &State,
+    mut free: Vec<SpareSlot>,
+    last_turns: &LastTurns,
+    age_ms: u64,
+) -> Vec<Grant> {
+    let mut turns = Turns::new(&state.owners, Lane::Work, last_turns);
+    let (mut grants, mut searches) = (Vec::<Grant>::new(), 0);
+    while !free.is_empty() && searches < SEARCHES_MAX {
+        let had_turn = turns.give(|id| {
+            if grants.iter().all(|grant| grant.task.round.job != id)
+                && let Some(job) = state.job(id)
+                && short_job(job).is_some()
+                && let Some(task) = next_task(state, job, age_ms)
+            {
+                searches += 1;
+                if let Some(place) = choose(state, &free, job, task) {
+                    grants.push(Grant {
+                        task,
+                        worker: free.swap_remove(place).worker,
+                        backup: false,
+                    });
+                    return true;
+                }
+            }
+            false
+        });
+        if !had_turn {
+            break;
+        }
+    }
+    grants
+}
+
+/// Returns the task that could run at once, unless the job has such an attempt already.
+fn next_task(state: &State, job: &Job, age_ms: u64) -> Option<TaskId> {
+    let round = job.active()?.round();
+    let (kind, table) = if round.maps.all_completed() {
+        (TaskKind::Reduce, &round.reduces)
+    } else {
+        (TaskKind::Map, &round.maps)
+    };
+    if table.counts().running > 0 {
+        return None;
+    }
+
+    let index = table.next_idle(0)?;
+    let input = if kind == TaskKind::Map {
+        input_availability(state, job, index, age_ms)
+    } else {
+        retry_availability(state, job, age_ms)
+    };
+    match input {
+        InputAvailability::Away | InputAvailability::Gone => None,
+        InputAvailability::Here | InputAvailability::Elsewhere => Some(TaskId {
+            round: round.id,
+            kind,
+            index,
+        }),
+    }
+}
+
+/// Returns the position of the first spare slot that can take the task.
+fn choose(state: &State, free: &[SpareSlot], job: &Job, task: TaskId) -> Option<usize> {
+    let can_run = |worker: &Worker| worker.accepts_work() && suits(worker, job, task);
+    let mut avoided: Vec<WorkerId> = job.active()?.table(task)?.avoided(task.index).collect();
+    if !state
+        .workers()
+        .any(|worker| !avoided.contains(&worker.id) && can_run(worker))
+    {
+        avoided.clear();
+    }
+
+    let has_commands = runs_commands(job.current_step()?);
+    let is_of_others = |attempt: &AttemptId| attempt.job() != job.id;
+    free.iter().position(|slot| {
+        (slot.takes_commands || !has_commands)
+            && state.check_worker(slot.worker).is_ok_and(|worker| {
+                !avoided.contains(&worker.id)
+                    && worker.held() < worker.reduces_held_max()
+                    && worker.running.iter().any(is_of_others)
+                    && can_run(worker)
+            })
+    })
+}
