@@ -129,7 +129,13 @@ fn list() {
             "workloads" => workloads::row_names(),
             "skew" => skew::ROWS.map(|(row, _)| row).into(),
             "control" => control::ROWS.map(|(row, _)| row).into(),
-            "sql" => [&sql::ROWS[..], &sql::STRESS_ROWS, &sql::OTHER_PEERS].concat(),
+            "sql" => [
+                &sql::ROWS[..],
+                &sql::STRESS_ROWS,
+                &sql::DISTANCE_ROWS,
+                &sql::OTHER_PEERS,
+            ]
+            .concat(),
             _ => {
                 println!("{name}");
                 continue;

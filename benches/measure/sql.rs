@@ -8,7 +8,10 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, Extras, JobView, Shape, command_of, describe, parse};
+use vivat_testkit::proxy::Rule;
+
+use crate::harness::network::Link;
+use crate::harness::{Cluster, Extras, JobView, Setup, Shape, command_of, describe, parse};
 use crate::memory;
 use crate::options::Options;
 
@@ -20,6 +23,8 @@ pub const OTHER_PEERS: [&str; 2] = ["duckdb", "pyspark"];
 pub const ROWS: [&str; 2] = ["alone", "cluster"];
 /// The rows that check the answers on three workers.
 pub const STRESS_ROWS: [&str; 3] = ["tiny-splits", "leader-kills", "worker-kills"];
+/// Four workers behind proxies, without a delay and with 2 ms for each round trip between them.
+pub const DISTANCE_ROWS: [&str; 2] = ["near", "far"];
 const MEMORY: [&str; 2] = ["--memory", "1GiB"];
 const TINY_SPLITS: [&str; 2] = ["--split-size", "64KiB"];
 
@@ -124,10 +129,24 @@ impl Bench {
     fn ours(&self, row: &str, reference: &Seconds) -> (Seconds, String) {
         let mut cluster = match row {
             "alone" => None,
-            "cluster" => Some(self.cluster(2)),
-            row if STRESS_ROWS.contains(&row) => Some(self.cluster(3)),
-            other => panic!("`{other}`: alone, cluster, tiny-splits, leader-kills or worker-kills"),
+            "cluster" => Some(self.cluster(2, false)),
+            row if STRESS_ROWS.contains(&row) => Some(self.cluster(3, false)),
+            row if DISTANCE_ROWS.contains(&row) => Some(self.cluster(4, true)),
+            other => panic!("there is no row `{other}`: see `measure list`"),
         };
+        let _delay = cluster.as_ref().filter(|_| row == "far").map(|cluster| {
+            let links = cluster
+                .network()
+                .links(|link| matches!(link, Link::Segments { .. }));
+            cluster.network().set(
+                &links,
+                Rule::Delay {
+                    fixed: Duration::from_millis(1),
+                    jitter: Duration::ZERO,
+                    seed: 0,
+                },
+            )
+        });
         let (mut seconds, mut struck) = (Seconds::new(), 0);
         for (number, query) in reference.keys().enumerate() {
             let line = self.line(row, query);
@@ -145,7 +164,7 @@ impl Bench {
         let remark = match cluster.as_mut() {
             Some(_) if row.ends_with("kills") => format!(", {struck} ended after their kill"),
             Some(cluster) => {
-                let peaks = [0, 1].map(|it| memory::peak_kib(cluster.worker(it).id().into()) >> 10);
+                let peaks = [0, 1].map(|it| peak_with_children_kib(cluster.worker(it).id()) >> 10);
                 format!(", workers' peaks {peaks:?} MiB")
             }
             None => String::new(),
@@ -153,7 +172,7 @@ impl Bench {
         (seconds, remark)
     }
 
-    fn cluster(&self, workers: usize) -> Cluster {
+    fn cluster(&self, workers: usize, proxied: bool) -> Cluster {
         let extras = Extras {
             worker_args: MEMORY.map(str::to_owned).into(),
             worker_log: Some("warn".to_owned()),
@@ -165,7 +184,12 @@ impl Bench {
             workers,
             ..Shape::default()
         };
-        Cluster::start_with(shape, &extras)
+        Cluster::start_as(&Setup {
+            shape,
+            extras,
+            proxied,
+            ..Setup::default()
+        })
     }
 
     fn command(&self, cluster: Option<&Cluster>, line: &[String]) -> Command {
@@ -225,4 +249,19 @@ impl Bench {
         cluster.await_status("all back", |it| it.workers_live() == 3 && it.is_caught_up());
         job.finished_at() > killed_at
     }
+}
+
+/// Adds the peaks of a worker and of the query processes that it still has.
+fn peak_with_children_kib(worker: u32) -> u64 {
+    let threads = fs::read_dir(format!("/proc/{worker}/task")).expect("the worker runs");
+    let children: String = threads
+        .flatten()
+        .filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok())
+        .collect();
+    children
+        .split_whitespace()
+        .filter_map(|pid| pid.parse().ok())
+        .chain([worker.into()])
+        .map(memory::peak_kib)
+        .sum()
 }

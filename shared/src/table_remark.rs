@@ -201,6 +201,11 @@ impl fmt::Display for TableRemark {
                 "column `{column}` was taken as text: `{value}` is not a number or a date like its \
                  other values; correct it, or write try_cast({typed} as {detail})"
             ),
+            Topic::ComparedAsText if value.is_empty() => write!(
+                f,
+                "column `{column}` was compared as text, because the query gives the result to a \
+                 function for texts; without that function, its values count"
+            ),
             Topic::ComparedAsText => write!(
                 f,
                 "column `{column}` was compared with '{value}' as text; to compare values, write a \

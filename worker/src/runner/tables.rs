@@ -72,7 +72,7 @@ impl Runner {
         let mut parts = Parts::within(&self.rules);
         let mut headers = files
             .iter()
-            .map(|planned| (&planned.file, 0..vivat_engine::FRONT_BYTES));
+            .map(|planned| (&planned.file, 0..vivat_engine::INSPECTED_BYTES));
         let remote = self.remote_opener(grant);
         remote.announce(&mut headers);
         for (number, planned) in files.iter().enumerate() {

@@ -9,7 +9,7 @@ use vivat_shared::attempt::{InputFile, SkippedRecord};
 use crate::error::InputProblem;
 
 /// The first bytes of a file, which plans read for its format, its header and a sample.
-pub const FRONT_BYTES: u64 = 256 << 10;
+pub const INSPECTED_BYTES: u64 = 256 << 10;
 
 /// Opens the input of a task. The worker implements it, because it knows where the bytes are.
 pub trait InputOpener: fmt::Debug + Sync {

@@ -253,7 +253,7 @@ impl InspectedInput {
         let is_sample = records_max == SAMPLE_RECORDS;
         super::announce(&self.files, |bytes| {
             0..if is_sample {
-                vivat_engine::FRONT_BYTES
+                vivat_engine::INSPECTED_BYTES
             } else {
                 bytes
             }

@@ -145,7 +145,7 @@ impl Settings {
     ) -> Result<Option<TableFormat>, EngineError> {
         let mut first: Option<(&str, Option<TableFormat>)> = None;
         if matches!(self.format, Named::Nothing | Named::AnyTable(_)) {
-            super::announce(files, |_| 0..vivat_engine::FRONT_BYTES);
+            super::announce(files, |_| 0..vivat_engine::INSPECTED_BYTES);
         }
         for file in files {
             if cancel.is_cancelled() {

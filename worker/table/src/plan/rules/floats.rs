@@ -6,9 +6,9 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{DFSchema, Result};
+use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
-use datafusion::logical_expr::{Expr, ExprSchemable, cast};
+use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit, when};
 
 /// The functions whose arguments get one type.
 const UNITING: [&str; 5] = ["coalesce", "greatest", "least", "nullif", "nvl"];
@@ -46,12 +46,28 @@ impl FunctionRewrite for FloatsWin {
         if !has_float {
             return Ok(Transformed::no(expression));
         }
-        expression.map_children(|operand| {
+        let united = expression.map_children(|operand| {
             Ok(if has(&operand, DataType::is_decimal) {
                 Transformed::yes(cast(operand, DataType::Float64))
             } else {
                 Transformed::no(operand)
             })
-        })
+        })?;
+        united.transform_data(|united| compare_zeros(united, schema))
     }
+}
+
+/// DataFusion's `nullif` tells 0 from -0, although its `=` does not.
+fn compare_zeros(expression: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    if let Expr::ScalarFunction(call) = &expression
+        && let ("nullif", [value, other]) = (call.name(), call.args.as_slice())
+        && !value.is_volatile()
+    {
+        let is_equal = value.clone().eq(other.clone());
+        let null = ScalarValue::try_from(expression.get_type(schema)?)?;
+        return when(is_equal, lit(null))
+            .otherwise(value.clone())
+            .map(Transformed::yes);
+    }
+    Ok(Transformed::no(expression))
 }

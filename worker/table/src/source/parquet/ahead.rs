@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
-use vivat_engine::{FRONT_BYTES, FileSplit, WholeFile};
+use vivat_engine::{FileSplit, INSPECTED_BYTES, WholeFile};
 use vivat_shared::attempt::InputOrigin;
 
 /// A smaller object is fetched whole, so that its columns need not wait for its footer.
@@ -13,7 +13,7 @@ const WHOLE_BYTES_MAX: u64 = 2 << 20;
 
 /// Returns the end of a file, which holds most footers.
 pub(super) fn tail(bytes: u64) -> Range<u64> {
-    bytes.saturating_sub(FRONT_BYTES)..bytes
+    bytes.saturating_sub(INSPECTED_BYTES)..bytes
 }
 
 /// Returns what the scan of a file of this size reads first.
