@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import itertools
+import os
 import random
 import subprocess
 from collections.abc import Iterator
@@ -16,13 +17,13 @@ from pyarrow import parquet
 from vivat.command import binary
 
 FILES = 120
-AT_ONCE_MIN = 8
+AT_ONCE_MIN = 6
 ALL_ROWS = ["n", *map(str, range(FILES))]
 
 
 @pytest.fixture
 def store(monkeypatch: pytest.MonkeyPatch) -> Iterator[DistantStore]:
-    with DistantStore(delay_seconds=0.2) as running:
+    with DistantStore(delay_seconds=0.15) as running:
         for name, value in running.environment().items():
             monkeypatch.setenv(name, value)
         for number in range(FILES):
@@ -38,7 +39,10 @@ def encoded(table: pyarrow.Table) -> bytes:
 
 
 def run(*words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([binary(), *words], capture_output=True, text=True, check=False)
+    # The number of requests depends on that of the slots.
+    cores = ",".join(map(str, sorted(os.sched_getaffinity(0))[:2]))
+    line = ["taskset", "-c", cores, binary(), *words]
+    return subprocess.run(line, capture_output=True, text=True, check=False)
 
 
 def lines(*words: str) -> list[str]:

@@ -9,7 +9,7 @@ use vivat_files::datasets::PlannedFile;
 use vivat_files::results::{Recipe, check_distinct};
 use vivat_files::reuse::{Input, named_inputs};
 use vivat_files::source::{Combining, Sharing};
-use vivat_shared::attempt::{Outcome, PlanChunk, PlanFindings};
+use vivat_shared::attempt::{InputOrigin, Outcome, PlanChunk, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::part_name;
 use vivat_shared::job::OutputLocation;
@@ -29,6 +29,20 @@ use crate::runner::{Fault, Runner};
 
 /// A lost worker costs the work on this many files for each slot, unless tasks would be too many.
 const FILES_PER_TASK: usize = 64;
+/// A task over objects waits for the store at its start and at its end.
+const REMOTE_TASKS_PER_SLOT: u32 = 8;
+
+fn tasks_wanted(per_slot: u32, slots: u32, items: &[Item]) -> u32 {
+    let tasks = |per_slot: u32| per_slot.saturating_mul(slots.max(1));
+    let remote = items
+        .iter()
+        .filter(|item| matches!(item.input.file.origin, InputOrigin::Remote { .. }));
+    if remote.count() > tasks(per_slot) as usize {
+        tasks(per_slot.min(REMOTE_TASKS_PER_SLOT))
+    } else {
+        tasks(per_slot)
+    }
+}
 
 impl Runner {
     pub(in crate::runner) fn plan_map_only(
@@ -65,8 +79,8 @@ impl Runner {
         let earlier = self.earlier(grant, work, prepared.contents)?;
         let (reused, counters) = choose(&mut items, left_out, earlier, &recipe, per_file);
         self.add_samples(&mut items, task_settings::has(step, KEEP_GOING))?;
-        let wanted = per_file.map_or(REDUCERS_MAX, |it| {
-            it.tasks_per_slot().saturating_mul(work.slots.max(1))
+        let wanted = per_file.map_or(REDUCERS_MAX, |program| {
+            tasks_wanted(program.tasks_per_slot(), work.slots, &items)
         });
         let tasks = divide(&items, wanted as usize, grant.spec.split_bytes).into_iter();
         let tasks = tasks.map(|items| Ok(compress_prepend_size(&Item::encode_all(items)?)));

@@ -146,6 +146,8 @@ impl Scopes<'_> {
                 using::rewrite(select, order_by, &describe)?;
                 if self.open_expressions == 0 {
                     self.inline_aliases(select);
+                } else {
+                    self.qualify_lateral_names(&mut select.from);
                 }
                 Ok(())
             }
@@ -154,6 +156,32 @@ impl Scopes<'_> {
                 self.body(right, &mut None)
             }
             _ => Ok(()),
+        }
+    }
+
+    /// In `from t, unnest(tags)`, DataFusion finds no `tags` if an outer query has one too.
+    fn qualify_lateral_names(&self, from: &mut [TableWithJoins]) {
+        for position in 1..from.len() {
+            let (left, right) = from.split_at_mut(position);
+            if let TableFactor::Derived {
+                lateral: true,
+                subquery,
+                ..
+            } = &mut right[0].relation
+                && let SetExpr::Select(select) = subquery.body.as_mut()
+                && select.from.is_empty()
+                && let Ok(columns) = self.columns_of_tables(left.to_vec())
+            {
+                replace_names(select, &|name| {
+                    let (table, _) = columns
+                        .qualified_field_with_unqualified_name(&name.value)
+                        .ok()?;
+                    Some(Expr::CompoundIdentifier(vec![
+                        build::name(table?.table()),
+                        name.clone(),
+                    ]))
+                });
+            }
         }
     }
 
