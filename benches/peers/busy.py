@@ -36,8 +36,8 @@ def free_address() -> str:
 
 
 def start(stack: ExitStack, role: str, *flags: str) -> None:
-    log = stack.enter_context(Path(f"{role}.log").open("w"))
-    process = subprocess.Popen([BINARY, role, "--dir", role, *flags], stdout=log, stderr=log)
+    with Path(f"{role}.log").open("w") as log:
+        process = subprocess.Popen([BINARY, role, "--dir", role, *flags], stdout=log, stderr=log)
     stack.enter_context(process)
     stack.callback(process.kill)
 

@@ -8,7 +8,7 @@ use crate::faults::await_true;
 use crate::harness::{Cluster, describe};
 use crate::owners::write_identity;
 
-const SUM: &str = r#"sql "select sum(n) s from 't.csv'" --detach"#;
+const SUM: &str = r#"sql "select sum(n) s from 't.csv'" --detach --parts-format csv"#;
 
 fn submit(cluster: &Cluster, line: &str) -> String {
     let words = shlex::split(line).expect("it is a line");
@@ -25,7 +25,7 @@ fn result(cluster: &Cluster, line: &str) -> String {
 /// Returns a command that notes its call in the file `name`, and waits for the file `open`.
 fn gated(cluster: &Cluster, name: &str) -> String {
     let dir = cluster.dir().display();
-    format!("echo >>{dir}/{name}; until test -e {dir}/open; do sleep .1; done")
+    format!("sh -c \"echo >>{dir}/{name}; until test -e {dir}/open; do sleep .1; done\"")
 }
 
 fn calls(cluster: &Cluster, name: &str) -> usize {
@@ -37,12 +37,12 @@ fn calls(cluster: &Cluster, name: &str) -> usize {
 fn busy(tasks: usize, flags: &[&str]) -> Cluster {
     let cluster = start(1, 1, &[&["--sandbox=off"], flags].concat());
     write(cluster.dir(), "t.csv", "n\n1\n2\n");
-    write(cluster.dir(), "in", "1234567\n".repeat(128 * tasks));
+    write(cluster.dir(), "in", "example\n".repeat(128 * tasks));
     let mapper = gated(&cluster, "long");
     let flags = format!("--split-size 1KiB --reducers {tasks} --speculation off");
     submit(
         &cluster,
-        &format!("submit exec in -p 'mapper={mapper}; cat' -p reducer=cat {flags}"),
+        &format!("submit exec in -p 'mapper={mapper}' -p reducer=cat {flags}"),
     );
     await_true("the slot is busy", || calls(&cluster, "long") == 1);
     cluster
@@ -54,7 +54,7 @@ fn short_jobs_of_every_kind_end_while_a_long_one_has_every_slot() {
     assert_eq!(result(&cluster, SUM), "s\n3\n");
     assert_eq!(
         result(&cluster, "submit word-count in --reducers 3"),
-        "1234567\t512\n"
+        "example\t512\n"
     );
     assert_eq!(
         result(&cluster, "each t.csv --detach -- cat {}"),
@@ -71,10 +71,7 @@ fn short_jobs_of_every_kind_end_while_a_long_one_has_every_slot() {
 fn job_that_only_looks_short_leaves_the_spare_slot_and_ends_later() {
     let cluster = busy(4, &[]);
     let mapper = gated(&cluster, "slow");
-    let slow = submit(
-        &cluster,
-        &format!("submit exec t.csv -p 'mapper={mapper}; cat'"),
-    );
+    let slow = submit(&cluster, &format!("submit exec t.csv -p 'mapper={mapper}'"));
     cluster.await_job(&slow, "it is stopped", |view| view.attempts("killed") == 1);
     assert_eq!(result(&cluster, SUM), "s\n3\n");
 

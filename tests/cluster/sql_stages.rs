@@ -129,6 +129,7 @@ fn query_whose_stage_is_lost_is_planned_again_before_a_task_misses_it() {
         "--detach",
         "--split-size=32KiB",
         "--reducers=2",
+        "--parts-format=csv",
     ];
     let id = cluster.submit_line(&line);
     await_true("a held task", || !orders.struck().is_empty());

@@ -67,8 +67,11 @@ impl Grant {
         let task = self.attempt.task;
         match self.spec.steps.get(usize::from(task.round.step)) {
             Some(step) if runs_commands(step) && !task.kind.is_control() => {
-                let combines =
-                    task.kind == TaskKind::Map && step.parameters.contains_key("combiner");
+                let combines = task.kind == TaskKind::Map
+                    && step
+                        .parameters
+                        .get("combiner")
+                        .is_some_and(|command| !command.is_empty());
                 1 + u32::from(combines)
             }
             Some(_) | None => 0,

@@ -93,6 +93,7 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
     lines.extend(awaited.map(|it| format!("it ran on {it}, which may return with its output")));
     lines.push(match reason_of(state, job, active, next, liveness) {
         Some(reason) => format!("reason: {}", reason.word()),
+        None if active.running > 0 => "a worker has room, in a slot or in its queue".to_owned(),
         None => "a worker has room: the task is about to start".to_owned(),
     });
     lines
