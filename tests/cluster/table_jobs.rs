@@ -131,6 +131,29 @@ fn bad_record_of_a_dataset_is_told_with_its_line_and_others_can_be_had() {
 }
 
 #[test]
+fn dataset_with_semicolons_is_divided_and_its_bad_record_has_its_line() {
+    let cluster = Cluster::start(three_workers());
+    let text = format!(
+        "team;note;points;minutes\n{}",
+        "AB;\"x\nCD;y;1;2\n\";3;4\n".repeat(400)
+    );
+    fs::write(cluster.path("good.csv"), &text).expect("the test owns it");
+    fs::write(cluster.path("bad.csv"), text + "AB;;many;7\n").expect("the test owns it");
+    put(&cluster, "good", "good.csv", "csv", "1000");
+    put(&cluster, "bad", "bad.csv", "csv", "1000");
+
+    let expected = sequential(&cluster, "group-by", "good.csv", &GROUPS_OF_TEXT);
+    let flags = [&GROUPS_OF_TEXT[..], &["--split-size", "700"]].concat();
+    let (found, view) = run(&cluster, "group-by", "vivat://good", &flags);
+    assert!(view.map("total") > 9, "{}", view.0);
+    assert!(found == expected, "{}", String::from_utf8_lossy(&found));
+
+    let line = ["run", "group-by", "vivat://bad", "--format", "csv"];
+    let message = refused(&cluster, 1, &[&line[..], &flags].concat());
+    assert!(message.contains("line 1202:"), "{message}");
+}
+
+#[test]
 fn regression_outlives_a_worker_and_the_leader_to_the_last_bit() {
     let mut cluster = Cluster::start_with(three_workers(), &Extras::short_lease());
     fs::write(cluster.path("rows.csv"), table(10_000, "\n")).expect("the test owns it");

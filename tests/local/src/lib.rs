@@ -10,15 +10,15 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use vivat_engine::{
-    CancelFlag, ClosePart, CloseTask, ColumnSearch, EngineError, Executable, InputError,
-    InputOptions, InputReader, LocalFiles, MapTask, Progress, ReduceTask, SegmentCompression,
-    SegmentData, SegmentFile, SegmentSource, StorageUse, UnitedTables, csv_cuts, find_json_columns,
-    is_indivisible, plan_table, table_header,
+    BlockEnds, CancelFlag, ClosePart, CloseTask, ColumnSearch, CutOptions, EngineError, Executable,
+    InputError, InputOptions, InputReader, LocalFiles, MapTask, Progress, ReduceTask,
+    SegmentCompression, SegmentData, SegmentFile, SegmentSource, StorageUse, UnitedTables,
+    find_cuts, find_json_columns, is_indivisible, table_header,
 };
 use vivat_mapreduce::{Closed, NO_HOST, ProgramError, SideFiles};
 use vivat_shared::attempt::{CombinedFiles, Counters, InputFile, PartOutput, SplitRange};
 use vivat_shared::job::InputFormat;
-use vivat_shared::reading::{Reading, TableFormat};
+use vivat_shared::reading::Reading;
 
 /// How a local job runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -270,21 +270,19 @@ fn cut_csv(
 ) -> Result<Vec<SplitRange>, EngineError> {
     let mut splits = Vec::new();
     for (file, described) in (0_u32..).zip(files) {
-        let mut ends = match reading.table {
-            TableFormat::Csv => {
-                let threads = NonZeroUsize::MIN;
-                csv_cuts(
-                    described,
-                    &LocalFiles,
-                    reading,
-                    split_bytes,
-                    threads,
-                    &|| false,
-                )?
-            }
-            _ if described.bytes <= split_bytes => Vec::new(),
-            _ => other_cuts(described, reading, split_bytes)?,
+        let options = CutOptions {
+            input: InputOptions {
+                format: InputFormat::Csv,
+                reading,
+            },
+            split_bytes,
+            multiline: true,
+            keeps_offsets: false,
+            threads: NonZeroUsize::MIN,
         };
+        let blocks = BlockEnds::default();
+        let cuts = find_cuts(described, &LocalFiles, options, blocks, &|| false)?;
+        let mut ends = cuts.into_offsets(described.bytes, &[], split_bytes);
         ends.push(described.bytes);
         let mut offset = 0;
         for end in ends {
@@ -297,28 +295,6 @@ fn cut_csv(
         }
     }
     Ok(splits)
-}
-
-/// Cuts logs, JSON lines and Parquet files, and gives them the header that every split needs.
-fn other_cuts(
-    file: &mut InputFile,
-    reading: &Reading,
-    split_bytes: u64,
-) -> Result<Vec<u64>, EngineError> {
-    let options = InputOptions {
-        format: InputFormat::Csv,
-        reading,
-    };
-    if is_indivisible(file, &LocalFiles, options)? {
-        return Ok(Vec::new());
-    }
-    let Some(plan) = plan_table(file, &LocalFiles, reading, split_bytes, &|| false)? else {
-        return Ok(Vec::new());
-    };
-    file.header = plan.header;
-    let step = usize::try_from(split_bytes.max(1)).unwrap_or(usize::MAX);
-    let steps = || (0..file.bytes).step_by(step).skip(1).collect();
-    Ok(plan.cuts.unwrap_or_else(steps))
 }
 
 struct Job<'j> {

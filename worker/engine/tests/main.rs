@@ -7,6 +7,7 @@ mod common;
 mod compressed;
 mod csv;
 mod csv_cuts;
+mod dialect_splits;
 mod logs;
 mod packing;
 mod probes;

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use vivat_engine::{InputOpener, columns_of_table, csv_header_line};
-use vivat_mapreduce::CsvHeader;
+use vivat_engine::{InputOpener, columns_of_table, csv_header};
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::reading::{Reading, TableFormat};
@@ -22,15 +21,11 @@ impl Runner {
         opener: &dyn InputOpener,
         reading: &Reading,
     ) -> Result<(), Fault> {
-        let line = match file.header.is_empty() {
-            false => file.header.clone(),
-            // A map finds out whether the file can be read at all.
-            true if reading.table == TableFormat::Csv => {
-                csv_header_line(file, opener, reading).unwrap_or_default()
-            }
-            true => return Ok(()),
-        };
-        let of_file = || CsvHeader::parse(&line, true).ok().flatten();
+        if file.header.is_empty() && reading.table != TableFormat::Csv {
+            return Ok(());
+        }
+        // A map finds out whether the file can be read at all.
+        let of_file = || csv_header(file, opener, reading).ok().flatten();
         let Some(header) = columns_of_table(file).or_else(of_file) else {
             return Ok(());
         };

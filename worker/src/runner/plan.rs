@@ -170,6 +170,8 @@ pub(super) fn write_plan(
         },
         split_bytes,
         multiline,
+        // Its sample goes by offsets, and must not depend on the split size.
+        keeps_offsets: step(grant)?.program == "k-means-seed",
         threads: runner.threads_of_plan(),
     };
     runner.add_json_headers(grant, &mut files, options)?;

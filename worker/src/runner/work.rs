@@ -1,9 +1,10 @@
 //! Mapping and reducing, each from the grant to the outcome.
 
 use std::io::{self, Write};
+use std::ops::Range;
 use std::sync::Arc;
 
-use vivat_engine::{EngineError, InputOpener, MapTask, ReduceReport, ReduceTask};
+use vivat_engine::{EngineError, InputOpener, MapTask, OVERSHOOT_BYTES, ReduceReport, ReduceTask};
 use vivat_failpoint::point;
 use vivat_shared::attempt::{
     Broadcast, CombinedFiles, Counters, InputFile, InputOrigin, Outcome, PartOutput, SplitRange,
@@ -15,12 +16,16 @@ use vivat_shared::ids::DatasetId;
 use vivat_shared::job::StepSpec;
 use vivat_shared::size_code::SizeCode;
 
+use super::programs::reading_of;
 use super::rounds::{RoundInputs, unwritten};
 use super::times::Times;
 use super::{Fault, Runner, SlotContext};
 use crate::datasets::Served;
 use crate::fetched::Fetched;
 use crate::held::Grant;
+
+/// One request fetches a smaller split as fast as several.
+const ANNOUNCED_BYTES_MIN: u64 = 2 << 20;
 
 /// The input of a map.
 pub(super) struct Slice<'t> {
@@ -58,6 +63,8 @@ impl Runner {
                             .after(slice.file)
                             .map(|file| (file, 0..file.bytes)),
                     );
+                } else if let Some(range) = announced_range(grant, slice.range) {
+                    remote.announce(&mut std::iter::once((slice.file, range)));
                 }
                 &remote
             }
@@ -211,6 +218,15 @@ impl Runner {
     pub(super) fn storage(&self, what: &'static str) -> impl Fn(io::Error) -> Fault {
         move |error| self.dir.cause(what, &error).into()
     }
+}
+
+/// Returns the bytes to fetch ahead for a split. There are none for a binary table, because a task
+/// may need only some of its columns.
+pub(super) fn announced_range(grant: &Grant, split: SplitRange) -> Option<Range<u64>> {
+    if split.bytes < ANNOUNCED_BYTES_MIN || reading_of(step(grant).ok()?).ok()?.table.is_typed() {
+        return None;
+    }
+    Some(split.offset..split.offset + split.bytes + OVERSHOOT_BYTES)
 }
 
 /// Counts the bytes that a map read from datasets, separately for this worker's disk and other

@@ -24,7 +24,7 @@ const CSV_RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// CPU cache together with the program's own data.
 const READ_BYTES: usize = 256 * 1024;
 /// Bytes to read after a split's end, to find the end of its last line.
-const OVERSHOOT_BYTES: u64 = 16 * 1024;
+pub const OVERSHOOT_BYTES: u64 = 16 * 1024;
 
 impl<'t> Input<'t> {
     /// Returns the blocks of a split. `header_bytes` is the length of a CSV file's header, else 0.
@@ -36,6 +36,12 @@ impl<'t> Input<'t> {
     ) -> Result<Blocks<'_, 't>, EngineError> {
         // If the reader holds only this split, its offsets start at 0.
         let offset = if self.is_split { 0 } else { range.offset };
+        // Of rewritten CSV, only the first split has the header.
+        let header_bytes = if self.first_offset > 0 {
+            0
+        } else {
+            header_bytes
+        };
         self.blocks_at(SplitRange { offset, ..range }, format, header_bytes)
     }
 
@@ -231,7 +237,7 @@ impl Blocks<'_, '_> {
         }
         Block {
             bytes: &self.buffer[start..self.start],
-            offset: self.read_at - (self.filled - start) as u64,
+            offset: self.input.first_offset + self.read_at - (self.filled - start) as u64,
             framing: self.framing,
         }
     }

@@ -10,7 +10,7 @@ use vivat_shared::job::InputFormat;
 pub use vivat_shared::limits::CSV_HEADER_BYTES_MAX;
 use vivat_shared::reading::Reading;
 
-use super::{Input, InputError, InputOpener, InputOptions};
+use super::{Input, InputError, InputOpener, InputOptions, PlannedDialect};
 use crate::error::{EngineError, InputProblem};
 
 /// Bytes of one read when planning. They are scanned while they are still in the CPU cache.
@@ -67,7 +67,11 @@ pub(super) fn given_header(file: &InputFile) -> Option<Vec<u8>> {
 
 fn planned_header(file: &InputFile) -> Result<CsvHeader, InputError> {
     let given = given_header(file);
-    let line = given.as_deref().unwrap_or(&file.header);
+    let rewritten = PlannedDialect::from_file(file).map(|planned| planned.header);
+    let line = given
+        .as_ref()
+        .or(rewritten.as_ref())
+        .unwrap_or(&file.header);
     let parsed = CsvHeader::parse(line, true).ok().flatten();
     let parsed = parsed.map(|mut header| {
         if given.is_some() {
@@ -116,7 +120,8 @@ pub(super) fn table(reading: &Reading) -> InputOptions<'_> {
     }
 }
 
-fn read_header(
+/// Returns the header, and the text up to its end.
+pub(super) fn read_header(
     file: &InputFile,
     opener: &dyn InputOpener,
     reading: &Reading,

@@ -7,6 +7,8 @@
 //! Only all quotes before a line end tell whether a record ends there. Several threads can still
 //! share the work: they guess that it does, and each checks that a split which begins with a record
 //! also ends with one. From the first wrong guess on, one thread reads alone.
+//!
+//! An object needs no guess. Its pieces are fetched at once, and one thread keeps up with them.
 
 use std::num::NonZeroUsize;
 use std::ops::Range;
@@ -15,17 +17,36 @@ use std::thread;
 
 use memchr::memchr;
 use vivat_mapreduce::CsvScanner;
-use vivat_shared::attempt::InputFile;
+use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::reading::Reading;
 
 use super::csv::{READ_BYTES, csv_header, table};
-use super::{Input, InputOpener};
+use super::{CutOptions, Input, InputOpener, is_indivisible};
 use crate::error::{EngineError, InputProblem};
 
 /// Bytes of one read when searching for the end of a record.
 const PROBE_BYTES: usize = 16 * 1024;
 /// Smaller splits are not worth a guess, which reads [`PROBE_BYTES`].
 const GUESSED_SPLIT_BYTES_MIN: u64 = 256 * 1024;
+
+/// Finds the `\n` that end records, in a text that comes piece by piece.
+pub(super) trait RecordEnds: Clone + Sync {
+    /// Reads a piece up to the first end. Returns the position after it.
+    fn first_end(&mut self, piece: &[u8]) -> Option<usize>;
+
+    /// Reads a whole piece. Returns the position after its last end.
+    fn last_end(&mut self, piece: &[u8]) -> Option<usize>;
+}
+
+impl RecordEnds for CsvScanner {
+    fn first_end(&mut self, piece: &[u8]) -> Option<usize> {
+        Self::first_end(self, piece)
+    }
+
+    fn last_end(&mut self, piece: &[u8]) -> Option<usize> {
+        Self::last_end(self, piece)
+    }
+}
 
 /// Returns the places where a CSV file is cut into splits of `split_bytes` or a little more, in
 /// ascending order. Reads the file once, with up to `threads` threads, and calls `stopped` between
@@ -42,31 +63,75 @@ pub fn csv_cuts(
     threads: NonZeroUsize,
     stopped: &dyn Fn() -> bool,
 ) -> Result<Vec<u64>, EngineError> {
-    let split_bytes = split_bytes.max(1);
-    if file.bytes <= split_bytes {
-        return Ok(Vec::new());
-    }
-    let open = || Input::open(file, opener, table(reading), 0..file.bytes);
-    let mut input = open()?;
-    if input.reader.length().is_none() {
+    let input = table(reading);
+    if file.bytes <= split_bytes.max(1) || is_indivisible(file, opener, input)? {
         return Ok(Vec::new());
     }
     let Some(header) = csv_header(file, opener, reading)? else {
         return Ok(Vec::new());
     };
+    let options = CutOptions {
+        input,
+        split_bytes,
+        multiline: true,
+        keeps_offsets: false,
+        threads,
+    };
+    record_cuts(
+        file,
+        opener,
+        options,
+        header.end,
+        &CsvScanner::default(),
+        stopped,
+    )
+}
+
+/// Does the same for any dialect. A record begins at `first`, and no cut comes before it.
+pub(super) fn record_cuts(
+    file: &InputFile,
+    opener: &dyn InputOpener,
+    options: CutOptions<'_>,
+    first: u64,
+    scanner: &impl RecordEnds,
+    stopped: &dyn Fn() -> bool,
+) -> Result<Vec<u64>, EngineError> {
+    let (split_bytes, threads) = (options.split_bytes.max(1), options.threads);
+    let as_is = Reading {
+        as_is: true,
+        ..Reading::default()
+    };
+    let open = || Input::open(file, opener, table(&as_is), 0..file.bytes);
+    let mut input = open()?;
+
     let mut cuts = Vec::new();
-    if threads.get() > 1 && split_bytes >= GUESSED_SPLIT_BYTES_MIN {
-        let splits = guessed_splits(&mut input, header.end, split_bytes, stopped)?;
-        let right = count_right(&splits, &open, threads, stopped);
+    if matches!(file.origin, InputOrigin::Remote { .. }) {
+        // The last split need not be read.
+        let last_cut = file.bytes.saturating_sub(1) / split_bytes * split_bytes;
+        opener.announce(&mut std::iter::once((
+            file,
+            first..last_cut + READ_BYTES as u64,
+        )));
+    } else if threads.get() > 1 && split_bytes >= GUESSED_SPLIT_BYTES_MIN {
+        let splits = guessed_splits(&mut input, first, split_bytes, stopped)?;
+        let right = count_right(&splits, &open, scanner, threads, stopped);
         cuts.extend(splits[..right].iter().map(|split| split.end - 1));
     }
-    scan(&mut input, header.end, split_bytes, &mut cuts, stopped)?;
+    scan(
+        &mut input,
+        scanner.clone(),
+        first,
+        split_bytes,
+        &mut cuts,
+        stopped,
+    )?;
     Ok(cuts)
 }
 
 /// Adds the cuts behind the last one of `cuts`. The first record begins at `first`.
 fn scan(
     input: &mut Input<'_>,
+    mut scanner: impl RecordEnds,
     first: u64,
     split_bytes: u64,
     cuts: &mut Vec<u64>,
@@ -75,7 +140,6 @@ fn scan(
     let bytes = input.planned.bytes;
     let mut at = cuts.last().map_or(first, |cut| cut + 1);
     let mut target = cuts.last().unwrap_or(&0) + split_bytes;
-    let mut scanner = CsvScanner::default();
     let mut buffer = vec![0; READ_BYTES];
     while target < bytes && at < bytes && !stopped() {
         let mut piece = read(input, &mut buffer, at)?;
@@ -137,6 +201,7 @@ fn guessed_splits(
 fn count_right<'t>(
     splits: &[Range<u64>],
     open: &(dyn Fn() -> Result<Input<'t>, EngineError> + Sync),
+    scanner: &impl RecordEnds,
     threads: NonZeroUsize,
     stopped: &dyn Fn() -> bool,
 ) -> usize {
@@ -150,7 +215,8 @@ fn count_right<'t>(
             let Some(split) = splits.get(index) else {
                 return;
             };
-            let ends = |input| ends_with_record(input, split, &mut buffer, &is_needless);
+            let ends =
+                |input| ends_with_record(input, scanner.clone(), split, &mut buffer, &is_needless);
             if !input.as_mut().is_some_and(ends) {
                 right.fetch_min(index, Ordering::Relaxed);
                 return;
@@ -170,11 +236,12 @@ fn count_right<'t>(
 /// Returns true if a range that begins with a record also ends with one.
 fn ends_with_record(
     input: &mut Input<'_>,
+    mut scanner: impl RecordEnds,
     range: &Range<u64>,
     buffer: &mut [u8],
     stopped: &dyn Fn() -> bool,
 ) -> bool {
-    let (mut at, mut scanner) = (range.start, CsvScanner::default());
+    let mut at = range.start;
     while !stopped() {
         let left = usize::try_from(range.end - at).unwrap_or(usize::MAX);
         let wanted = left.min(buffer.len());

@@ -1,6 +1,7 @@
 //! Finds out how a table is written, from what the user says and from its first bytes.
 
 use memchr::memchr2;
+use serde::{Deserialize, Serialize};
 use vivat_mapreduce::{BYTE_ORDER_MARK, Block, CsvHeader, CsvRow};
 use vivat_shared::reading::{Decimal, Reading, Sign};
 
@@ -13,8 +14,8 @@ const SAMPLED_MAX: usize = 64;
 /// The delimiters that are recognized if the user names none.
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
-/// How a table is written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// How a table is written. Plans store it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Dialect {
     pub delimiter: u8,
     /// `None` if quotes are plain text.
@@ -104,6 +105,21 @@ impl Dialect {
         // Old Macs end lines with `\r` alone.
         let only_returns = table.contains(&b'\r') && !table.contains(&b'\n');
         Ok(Some(dialect).filter(|it| *it != USUAL || only_returns))
+    }
+
+    /// Returns how many lines were taken for a title.
+    pub fn title_lines(&self) -> u32 {
+        if self.has_title { self.skipped } else { 0 }
+    }
+
+    /// Returns the dialect of a split that has only records.
+    pub fn below_header(self) -> Self {
+        Self {
+            skipped: 0,
+            has_title: false,
+            unnamed: 0,
+            ..self
+        }
     }
 
     /// Decides about the quotes of a table with tabs. Spreadsheets quote fields there, but in dumps
@@ -229,7 +245,7 @@ pub(super) fn delimiter_of(
 }
 
 /// Returns the offset after this many lines.
-fn behind_lines(text: &[u8], lines: usize) -> usize {
+pub(super) fn behind_lines(text: &[u8], lines: usize) -> usize {
     let mut ends = memchr::memchr_iter(b'\n', text);
     match lines.checked_sub(1) {
         None => 0,

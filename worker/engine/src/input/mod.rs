@@ -3,14 +3,17 @@
 //! An [`InputOpener`] knows where an input's bytes are: in a file, in the blocks of a dataset or at
 //! a URL. The first bytes of the input show which conversions it needs. Separate layers decompress
 //! it, convert it to UTF-8, and convert tables to the one CSV dialect that programs know. Inputs
-//! that need no conversion are read in place, in splits. So are logs, JSON lines and Parquet, which
-//! are converted split by split. All others are read from start to end, in one split.
+//! that need no conversion are read in place, in splits. Tables are converted split by split.
+//! Compressed files and other encodings are read from start to end, in one split.
 
 mod blocks;
 mod csv;
 mod csv_cuts;
+mod cuts;
 mod describe;
 mod dialect;
+mod dialect_scanner;
+mod dialect_splits;
 mod file;
 pub mod folders;
 mod json;
@@ -44,6 +47,8 @@ use vivat_shared::attempt::{InputFile, InputOrigin, SkippedRecord};
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{Layout, Reading, TableFormat};
 
+use self::dialect::Dialect;
+use self::dialect_splits::PlannedDialect;
 use self::layer::{Layer, PeekedReader};
 use self::report_lines::ReportLines;
 use self::split_lines::SplitLines;
@@ -52,12 +57,16 @@ use crate::compression::Compression;
 use crate::error::{EngineError, InputProblem};
 
 pub use crate::scalar::ValueKind;
+pub use blocks::OVERSHOOT_BYTES;
 pub use csv::{CSV_HEADER_BYTES_MAX, csv_header, csv_header_line, header_of_another_file};
 pub use csv_cuts::{csv_cuts, csv_cuts_behind};
+pub use cuts::{BlockEnds, CutOptions, Cuts, find_cuts, is_on_web};
 pub use describe::{
     ColumnDescription, Count, Description, ResultKind, UNKNOWN_ENCODING, describe, table_format_of,
 };
 pub(crate) use dialect::looks_like_record;
+pub(crate) use dialect_splits::reported_offset;
+pub use dialect_splits::rewritten_offset;
 pub use file::LocalFiles;
 pub use json::{ColumnSearch, JsonTable, find_json_columns, object as json_object};
 pub use kept_file::KeptFile;
@@ -114,6 +123,8 @@ pub(crate) struct Input<'t> {
     mark: usize,
     /// The reader holds only the records of one split, starting at offset 0.
     is_split: bool,
+    /// It is added to the offsets of records: see [`rewritten_offset`].
+    first_offset: u64,
     /// What stands around the table, if the input is a user's CSV.
     pub report_lines: Option<ReportLines>,
 }
@@ -125,11 +136,13 @@ struct Lead {
     mark: usize,
     /// Lines that the reader skips as a title.
     title: u32,
+    /// The dialect of CSV, if no other conversion comes before its own.
+    dialect: Option<Dialect>,
 }
 
 impl<'t> Input<'t> {
-    /// Opens one split of the input. Only inputs that need no conversion have several splits, so
-    /// nothing outside the split has to be read. The first split may start with a byte order mark.
+    /// Opens one split of the input. Nothing outside the split has to be read. The first split
+    /// may start with a byte order mark.
     pub fn open_slice(
         planned: &'t InputFile,
         opener: &dyn InputOpener,
@@ -141,6 +154,9 @@ impl<'t> Input<'t> {
         }
         if options.is_converted() {
             return Self::open_converted(planned, opener, options.reading, range);
+        }
+        if let Some(PlannedDialect { dialect, .. }) = PlannedDialect::from_file(planned) {
+            return Self::open_rewritten(planned, opener, dialect, range);
         }
         let as_is = Reading {
             as_is: true,
@@ -191,6 +207,7 @@ impl<'t> Input<'t> {
             planned,
             mark: 0,
             is_split: true,
+            first_offset: 0,
             report_lines: None,
         })
     }
@@ -215,6 +232,7 @@ impl<'t> Input<'t> {
             planned,
             mark: lead.mark,
             is_split: false,
+            first_offset: 0,
             report_lines: options.report_lines(lead.title),
         })
     }
@@ -288,8 +306,8 @@ impl<'t> Input<'t> {
     }
 }
 
-/// Returns true if a file can only be read from its start, in one split, because it is compressed
-/// or its text must be converted.
+/// Returns true if a file cannot be read from any line on, because it is compressed or its text
+/// must be converted. [`find_cuts`] may still divide it, if it is CSV.
 ///
 /// # Errors
 ///
@@ -399,7 +417,13 @@ fn layers(
     }
     let is_marked = text.front().starts_with(BYTE_ORDER_MARK);
     let mark = if is_marked { BYTE_ORDER_MARK.len() } else { 0 };
-    Ok((Box::new(text), Lead { mark, title: 0 }))
+    Ok((
+        Box::new(text),
+        Lead {
+            mark,
+            ..Lead::default()
+        },
+    ))
 }
 
 /// Returns a reader of the decompressed bytes, and the compressions that it removes.
@@ -437,17 +461,17 @@ fn as_csv(
         skips_no_lines: reading.skips_no_lines || csv::given_header(planned).is_some(),
         ..reading.clone()
     };
-    let dialect = dialect::Dialect::detect(table.front(), reading).map_err(InputError::Problem)?;
+    let dialect = Dialect::detect(table.front(), reading).map_err(InputError::Problem)?;
     let Some(dialect) = dialect else {
         return Ok((Box::new(table), Lead::default()));
     };
-    let title = if dialect.has_title {
-        dialect.skipped
-    } else {
-        0
+    let lead = Lead {
+        mark: 0,
+        title: dialect.title_lines(),
+        dialect: table.length().map(|_| dialect),
     };
-    let rows = table::rewritten(Box::new(table), dialect);
-    Ok((Box::new(rows), Lead { mark: 0, title }))
+    let rows = table::rewritten(Box::new(table), dialect, 0);
+    Ok((Box::new(rows), lead))
 }
 
 /// Converts a log or JSON lines to CSV. `start` is the file offset of the first line.

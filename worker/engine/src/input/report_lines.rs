@@ -30,15 +30,24 @@ pub(crate) struct ReportLines {
     title: u32,
     /// The position and the text of a label like `Total`.
     total: Option<(usize, String)>,
+    /// The reader gets the last rows of the table.
+    pub(super) reaches_end: bool,
 }
 
 impl ReportLines {
     pub(super) fn new(title: u32) -> Self {
-        Self { title, total: None }
+        Self {
+            title,
+            total: None,
+            reaches_end: true,
+        }
     }
 
     /// Looks for totals in rows of CSV, which may be the last of their table.
     pub(super) fn see(&mut self, rows: &[u8]) {
+        if !self.reaches_end {
+            return;
+        }
         let lines = rows.trim_ascii_end().rsplit(|byte| *byte == b'\n');
         let lines: Vec<_> = lines.take(LAST_LINES).collect();
         let earlier = self.total.take().filter(|_| lines.len() < LAST_LINES);

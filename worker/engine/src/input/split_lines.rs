@@ -26,11 +26,13 @@ impl SplitLines {
             start => behind_line(reader.as_mut(), start)?,
         };
         let end = behind_line(reader.as_mut(), split.end)?.max(start);
-        reader.expect(start..end);
-        Ok(Self {
-            reader,
-            lines: start..end,
-        })
+        Ok(Self::from_lines(reader, start..end))
+    }
+
+    /// Reads a range that is known to hold whole lines.
+    pub fn from_lines(mut reader: Box<dyn InputReader>, lines: Range<u64>) -> Self {
+        reader.expect(lines.clone());
+        Self { reader, lines }
     }
 
     /// Returns where the first line begins in the file.

@@ -22,8 +22,9 @@ const READ_BYTES: usize = 64 * 1024;
 /// it may be the whole rest of the file.
 const FIELD_BYTES_MAX: usize = 64 * 1024;
 
-/// Rewrites the table as the CSV that every program reads.
-pub(super) fn rewritten(table: Box<dyn InputReader>, dialect: Dialect) -> Layer {
+/// Rewrites the table as the CSV that every program reads. `offset` is where programs see that text
+/// begin. It is 0 only at the beginning of a file.
+pub(super) fn rewritten(table: Box<dyn InputReader>, dialect: Dialect, offset: u64) -> Layer {
     let below = Below::new(table);
     let code = Rewriting {
         source: BufReader::with_capacity(READ_BYTES, below.clone()),
@@ -37,7 +38,9 @@ pub(super) fn rewritten(table: Box<dyn InputReader>, dialect: Dialect) -> Layer 
         was_quoted: false,
         is_open: false,
         text: Vec::new(),
-        lines: None,
+        lines: (offset > 0).then_some(0),
+        offset,
+        is_later_split: offset > 0,
         quoted: QuotedPart::default(),
     };
     // The header ends with `\r` alone, so that records keep their line numbers.
@@ -55,7 +58,9 @@ pub(super) fn rewritten(table: Box<dyn InputReader>, dialect: Dialect) -> Layer 
      this table, add --quote none; if they enclose fields, add --quote '\"'"
 )]
 struct StrayQuote {
-    line: u64,
+    offset: u64,
+    /// A later split does not know it.
+    line: Option<u64>,
 }
 
 fn problem(error: &io::Error) -> InputProblem {
@@ -63,8 +68,8 @@ fn problem(error: &io::Error) -> InputProblem {
         .get_ref()
         .and_then(|it| it.downcast_ref::<StrayQuote>());
     InputProblem::BadRecord {
-        offset: 0,
-        line: stray.map(|it| it.line),
+        offset: stray.map_or(0, |stray| stray.offset),
+        line: stray.and_then(|stray| stray.line),
         detail: error.to_string(),
     }
 }
@@ -72,6 +77,8 @@ fn problem(error: &io::Error) -> InputProblem {
 /// What the current field has had within quotes.
 #[derive(Default)]
 struct QuotedPart {
+    /// A place in the output on the line of the opening quote.
+    offset: u64,
     tabs: usize,
     line_ends: usize,
 }
@@ -110,8 +117,11 @@ struct Rewriting {
     is_open: bool,
     /// Output for the current piece.
     text: Vec<u8>,
-    /// The line ends before the current piece. `None` before the first piece.
+    /// The line ends before the current piece. `None` at the beginning of the file.
     lines: Option<usize>,
+    /// Where the output for the current piece begins.
+    offset: u64,
+    is_later_split: bool,
     quoted: QuotedPart,
 }
 
@@ -132,6 +142,7 @@ impl Rewrite for Rewriting {
         if self.lines.is_none() && self.text.starts_with(BYTE_ORDER_MARK) {
             self.text.splice(0..0, BYTE_ORDER_MARK.iter().copied());
         }
+        self.offset += self.text.len() as u64;
         self.lines = Some(self.lines.unwrap_or(0) + count(b'\n', &piece));
         std::mem::swap(text, &mut self.text);
         Ok(!piece.is_empty())
@@ -164,7 +175,10 @@ impl Rewriting {
                     at += 1;
                 }
                 State::Field if Some(byte) == quote => {
-                    self.quoted = QuotedPart::default();
+                    self.quoted = QuotedPart {
+                        offset: self.offset + self.text.len() as u64,
+                        ..QuotedPart::default()
+                    };
                     self.was_quoted = true;
                     self.state = State::Quoted;
                     at += 1;
@@ -215,7 +229,10 @@ impl Rewriting {
             if self.quoted.line_ends > 0 && self.quoted.tabs >= row_tabs {
                 let lines = self.lines.unwrap_or(0) + count(b'\n', &piece[..end]);
                 let line = (lines - self.quoted.line_ends + 1) as u64;
-                return Err(io::Error::other(StrayQuote { line }));
+                return Err(io::Error::other(StrayQuote {
+                    offset: self.quoted.offset,
+                    line: (!self.is_later_split).then_some(line),
+                }));
             }
         }
         self.add(text);

@@ -11,7 +11,7 @@ use vivat_shared::reading::{Layout, Reading};
 use super::csv::{CSV_HEADER_BYTES_MAX, READ_BYTES, csv_header, table};
 use super::typed::Opened;
 use super::united::own_and_table;
-use super::{Input, InputError, InputOpener, InputOptions, json, logs, of_input};
+use super::{Input, InputError, InputOpener, InputOptions, PlannedDialect, json, logs, of_input};
 use crate::error::EngineError;
 
 /// How a table is divided.
@@ -154,8 +154,21 @@ pub fn csv_line_of(
     let file = own.as_ref().unwrap_or(file);
     let options = table(reading);
     if !options.is_converted() {
-        let mut input = Input::open(file, opener, options, 0..offset).ok()?;
         let mut count = |text: &[u8]| memchr::memchr_iter(b'\n', text).count() as u64;
+        if let Some(PlannedDialect { mut dialect, .. }) = PlannedDialect::from_file(file) {
+            let (before, within) = match split.start {
+                0 => (0, offset),
+                cut => (
+                    lines_before(file, opener, cut)?,
+                    offset.checked_sub(cut + 1)?,
+                ),
+            };
+            // The line may be that of a stray quote.
+            dialect.row_tabs = None;
+            let mut input = Input::open_rewritten(file, opener, dialect, split).ok()?;
+            return Some(1 + before + count_in(&mut input, within, &mut count)?);
+        }
+        let mut input = Input::open(file, opener, options, 0..offset).ok()?;
         return Some(1 + count_in(&mut input, offset, &mut count)?);
     }
     let with_columns = with_columns(file, opener, options, &|| false).ok()?;

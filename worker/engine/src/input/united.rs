@@ -27,7 +27,7 @@ const MARK: &[u8] = b"\"\"\"";
 const BETWEEN: u8 = 2;
 /// The bytes that replace quotes in the table's columns and in the file's header. They differ,
 /// because the file's header may already use the first one.
-const QUOTES: [u8; 2] = [1, 3];
+pub(super) const QUOTES: [u8; 2] = [1, 3];
 /// How much of a list of columns a message quotes.
 const SHOWN_BYTES_MAX: usize = 300;
 
@@ -224,7 +224,7 @@ fn shown(names: &[Vec<u8>]) -> String {
     }
 }
 
-fn replaced(text: &[u8], sign: u8, by: u8) -> impl Iterator<Item = u8> {
+pub(super) fn replaced(text: &[u8], sign: u8, by: u8) -> impl Iterator<Item = u8> {
     let byte = move |byte: &u8| if *byte == sign { by } else { *byte };
     text.iter().map(byte)
 }

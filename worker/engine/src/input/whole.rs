@@ -5,16 +5,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use vivat_mapreduce::{CsvFields, CsvHeader, CsvRow, Record};
-use vivat_shared::attempt::{Counters, InputFile, InputOrigin, SplitRange};
+use vivat_shared::attempt::{Counters, InputFile, SplitRange};
 use vivat_shared::job::InputFormat;
 use vivat_shared::passed_over::PassedOver;
-use vivat_shared::reading::{Layout, Reading, TableFormat};
+use vivat_shared::reading::{Reading, TableFormat};
 
 use super::describe::{ResultKind, find_format};
 use super::table_plan::lines_before;
 use super::{
-    Input, InputError, InputOpener, InputOptions, PeekedReader, TABLE_FRONT_BYTES, csv_cuts,
-    csv_header, csv_line_of, is_indivisible, of_input, plan_table, typed, with_columns,
+    BlockEnds, CutOptions, Input, InputError, InputOpener, InputOptions, PeekedReader,
+    TABLE_FRONT_BYTES, csv_header, csv_line_of, find_cuts, of_input, typed, with_columns,
 };
 use crate::control::CancelFlag;
 use crate::error::{EngineError, InputProblem};
@@ -112,7 +112,7 @@ impl WholeFile {
     }
 
     /// Returns where a text may be cut into splits of about this size. `format` is `None` for plain
-    /// lines. A log that is cut gets the header that its splits need.
+    /// lines. A table that is cut gets the header that its splits need.
     ///
     /// # Errors
     ///
@@ -124,31 +124,22 @@ impl WholeFile {
         threads: NonZeroUsize,
         cancel: &CancelFlag,
     ) -> Result<Vec<u64>, EngineError> {
-        let (file, opener) = (&self.file, self.opener.as_ref());
-        let options = match format {
+        let input = match format {
             Some(TableFormat::JsonLines) | None => lines(reading),
             Some(_) => super::csv::table(reading),
         };
-        if file.bytes <= split_bytes || is_indivisible(file, opener, options)? {
-            return Ok(Vec::new());
-        }
-        let stopped = &|| cancel.is_cancelled();
-        let step = usize::try_from(split_bytes.max(1)).unwrap_or(usize::MAX);
-        let anywhere = (0..file.bytes).step_by(step).skip(1);
-        let cuts = match format.map(TableFormat::layout) {
-            // Finding the ends of its records would mean to fetch it twice.
-            Some(Layout::Csv) if matches!(file.origin, InputOrigin::Remote { .. }) => Vec::new(),
-            Some(Layout::Csv) => csv_cuts(file, opener, reading, split_bytes, threads, stopped)?,
-            Some(Layout::JsonLines) | None => anywhere.collect(),
-            Some(Layout::Log | Layout::Typed(_)) => {
-                let Some(plan) = plan_table(file, opener, reading, split_bytes, stopped)? else {
-                    return Ok(Vec::new());
-                };
-                self.file.header = plan.header;
-                plan.cuts.unwrap_or_else(|| anywhere.collect())
-            }
+        let options = CutOptions {
+            input,
+            split_bytes,
+            multiline: true,
+            keeps_offsets: false,
+            threads,
         };
-        cancel.check().map(|()| cuts)
+        let (file, opener) = (&mut self.file, self.opener.as_ref());
+        let stopped = &|| cancel.is_cancelled();
+        let cuts = find_cuts(file, opener, options, BlockEnds::default(), stopped)?;
+        cancel.check()?;
+        Ok(cuts.into_offsets(file.bytes, &[], split_bytes))
     }
 
     fn error(&self, error: InputError) -> EngineError {
@@ -208,7 +199,7 @@ impl FileSplit {
         let (mut row, mut repeated) = (CsvRow::default(), 0);
         let mut is_record =
             (self.range.start > 0 || self.reading.table != TableFormat::Csv).then_some(false);
-        while let Some(block) = blocks.next()? {
+        while let Some(block) = blocks.next().map_err(|error| self.with_line(error))? {
             is_record.get_or_insert_with(|| super::looks_like_record(&header, &block));
             for record in block.records() {
                 let fields = row.read(record, header.names().len());
@@ -239,6 +230,7 @@ impl FileSplit {
     pub fn bad_row(&self, offset: u64, detail: String) -> EngineError {
         let WholeFile { file, opener, .. } = &self.whole;
         let range = self.range.clone();
+        let offset = super::reported_offset(file, range.start, offset);
         let line = csv_line_of(file, opener.as_ref(), &self.reading, range, offset);
         self.bad_record(offset, line, detail)
     }
@@ -251,6 +243,24 @@ impl FileSplit {
             _ => lines_before(&self.whole.file, self.whole.opener.as_ref(), offset),
         };
         self.bad_record(offset, line, detail)
+    }
+
+    /// Adds the line to an error of the reader of a later split, which cannot know it.
+    fn with_line(&self, error: EngineError) -> EngineError {
+        match error {
+            EngineError::BadInput {
+                problem:
+                    InputProblem::BadRecord {
+                        offset,
+                        line: None,
+                        detail,
+                    },
+                ..
+            } if self.range.start > 0 && self.reading.table == TableFormat::Csv => {
+                self.bad_row(offset, detail)
+            }
+            error => error,
+        }
     }
 
     fn bad_record(&self, offset: u64, line: Option<u64>, detail: String) -> EngineError {

@@ -27,6 +27,7 @@ use vivat_shared::limits::{SKIPPED_BYTES_MAX, SKIPPED_RECORDS_MAX};
 use super::report::clipped;
 use super::{InputFacts, context, once, open, take_chunk};
 use crate::error::EngineError;
+use crate::input::reported_offset;
 use crate::task::{MapReport, MapTask};
 use crate::view::mapper;
 
@@ -140,7 +141,7 @@ pub(super) fn run<P: Program>(
             ..Watch::default()
         };
         let trouble = match tried(|| once(program, task, known, Some(&watch))) {
-            Ok(report) => return Ok(skips.report(report)),
+            Ok(report) => return Ok(skips.report(task, report)),
             Err(trouble) => trouble,
         };
         let (Some(offset), Trouble::Error(_) | Trouble::Panic(_)) = (watch.current.get(), &trouble)
@@ -273,7 +274,10 @@ impl Skips {
         Ok(())
     }
 
-    fn report(self, mut report: MapReport) -> MapReport {
+    fn report(mut self, task: &MapTask<'_>, mut report: MapReport) -> MapReport {
+        for record in &mut self.told {
+            record.offset = reported_offset(task.file, task.range.offset, record.offset);
+        }
         let name = counters::MAP_RECORDS_SKIPPED.to_owned();
         if !self.offsets.is_empty() {
             // Lines that could not be read are counted already.

@@ -26,7 +26,8 @@ use vivat_shared::reading::{Reading, TableFormat};
 
 use crate::error::{EngineError, InputProblem};
 use crate::input::{
-    Input, InputOptions, csv_header, csv_line_of, lacks, own_and_table, with_columns,
+    Input, InputOptions, csv_header, csv_line_of, lacks, own_and_table, reported_offset,
+    with_columns,
 };
 use crate::segment::Finished;
 use crate::task::{MapReport, MapTask};
@@ -254,7 +255,8 @@ fn context<'t>(
 /// becomes an input error.
 fn in_csv(task: &MapTask<'_>, reading: &Reading, error: EngineError) -> EngineError {
     // The reader of a later split does not know how many lines came before it.
-    let is_later_json = reading.table == TableFormat::JsonLines && task.range.offset > 0;
+    let is_later =
+        matches!(reading.table, TableFormat::JsonLines | TableFormat::Csv) && task.range.offset > 0;
     let (display, offset, detail) = match (task.format, error) {
         (
             InputFormat::Csv,
@@ -278,9 +280,10 @@ fn in_csv(task: &MapTask<'_>, reading: &Reading, error: EngineError) -> EngineEr
                         detail,
                     },
             },
-        ) if is_later_json => (display, offset, detail),
+        ) if is_later => (display, offset, detail),
         (_, error) => return error,
     };
+    let offset = reported_offset(task.file, task.range.offset, offset);
     EngineError::BadInput {
         display,
         problem: InputProblem::BadRecord {

@@ -5,6 +5,7 @@ use vivat_shared::attempt::{Counters, SkippedRecord, counters};
 use vivat_shared::limits::{SKIPPED_RECORDS_MAX, SKIPPED_TEXT_BYTES_MAX};
 
 use super::Gathered;
+use crate::input::reported_offset;
 use crate::task::{MapReport, MapTask};
 
 /// The totals of mapping one or more files, apart from the output.
@@ -30,7 +31,11 @@ impl Mapped {
             if self.skipped.iter().all(|it| it.passed_over != passed_over) {
                 self.skipped.push(SkippedRecord {
                     display: clipped(&task.file.display),
-                    offset: tally.first().unwrap_or_default(),
+                    offset: reported_offset(
+                        task.file,
+                        task.range.offset,
+                        tally.first().unwrap_or_default(),
+                    ),
                     bytes: Vec::new(),
                     problem: reason.to_string(),
                     passed_over,
@@ -50,6 +55,7 @@ impl Mapped {
             .extend(first.into_iter().map(|record| SkippedRecord {
                 display: clipped(&task.file.display),
                 problem: clipped(&record.problem),
+                offset: reported_offset(task.file, task.range.offset, record.offset),
                 ..record
             }));
     }

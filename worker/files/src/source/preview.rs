@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use tokio::task::spawn_blocking;
 use vivat_client::LeaderClient;
-use vivat_engine::{InputOptions, LocalFiles};
+use vivat_engine::{Cuts, InputOptions, LocalFiles, is_on_web};
 use vivat_shared::attempt::{InputOrigin, PlanChunk};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{InputFormat, InputPattern, is_url};
@@ -16,7 +16,7 @@ use super::combining::{Combining, Sharing};
 use super::list::list;
 use super::parts::Parts;
 use super::remote::list_remote;
-use super::splits::{CutOptions, PlanWriter, csv_file, divided};
+use super::splits::{CutOptions, PlanWriter, divided};
 use super::urls;
 use crate::datasets::PlannedFile;
 use crate::remote::Stores;
@@ -141,6 +141,7 @@ fn cut(listed: Vec<Vec<PlannedFile>>, cutting: Cutting) -> Result<InputPreview, 
         },
         split_bytes,
         multiline,
+        keeps_offsets: false,
         threads: std::num::NonZeroUsize::MIN,
     };
     let sizes: Vec<u64> = files.iter().map(|planned| planned.file.bytes).collect();
@@ -158,11 +159,14 @@ fn cut(listed: Vec<Vec<PlannedFile>>, cutting: Cutting) -> Result<InputPreview, 
     };
     for mut file in files {
         let is_here = matches!(file.file.origin, InputOrigin::FileSystem { .. });
-        if format == InputFormat::Csv && table == TableFormat::Csv {
-            file = csv_file(file, options, None, &|| false)?;
-        } else if format == InputFormat::Csv && is_here {
+        let is_object =
+            matches!(file.file.origin, InputOrigin::Remote { .. }) && !is_on_web(&file.file);
+        let is_csv = format == InputFormat::Csv && table == TableFormat::Csv;
+        if format == InputFormat::Csv && is_here {
             let parts = &mut Parts::default();
             file = divided(file, options, parts, &LocalFiles, &|| false)?;
+        } else if is_csv && (is_object || !multiline) {
+            file.cuts = Cuts::Anywhere.into_offsets(file.file.bytes, &file.cuts, split_bytes);
         }
         writer.add(file, &mut count)?;
     }

@@ -5,16 +5,13 @@
 
 use std::num::NonZeroUsize;
 
-use vivat_engine::{
-    EngineError, InputOpener, InputOptions, LocalFiles, csv_cuts, csv_cuts_behind, csv_header_line,
-    is_indivisible, plan_table,
-};
+pub use vivat_engine::CutOptions;
+use vivat_engine::{BlockEnds, Cuts, InputOpener, find_cuts};
 use vivat_shared::attempt::{InputOrigin, PlanChunk, SplitRange};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputFormat;
 use vivat_shared::limits::{PLAN_CHUNK_BYTES_MAX, SPLITS_MAX};
 use vivat_shared::plan;
-use vivat_shared::reading::{Reading, TableFormat};
 
 use super::combining::{Combining, Group, is_small};
 use super::parts::Parts;
@@ -23,164 +20,42 @@ use crate::datasets::PlannedFile;
 /// Encoded size of the lengths of a chunk's two lists.
 const CHUNK_OVERHEAD_BYTES: usize = 20;
 
-/// A CSV block of up to this many times the split size becomes one split. Larger blocks are scanned
-/// for record ends, so that they can be divided.
-const SPLITS_PER_BLOCK_MAX: u64 = 4;
-
-/// How to divide a job's input.
-#[derive(Debug, Clone, Copy)]
-pub struct CutOptions<'t> {
-    /// How to find the records.
-    pub input: InputOptions<'t>,
-    /// Size of a split.
-    pub split_bytes: u64,
-    /// Fields of CSV may contain line ends.
-    pub multiline: bool,
-    /// How many threads may read a local CSV file.
-    pub threads: NonZeroUsize,
-}
-
-/// Returns a file with the offsets at which it may be split. Some files, such as compressed ones,
-/// cannot be split. That is checked only if a file is large enough for several splits.
+/// Returns a file with the offsets at which it may be split, and with the header that its splits
+/// need.
 ///
 /// # Errors
 ///
-/// See `csv_file`.
+/// See [`find_cuts`].
 pub fn divided(
     mut planned: PlannedFile,
-    options: CutOptions<'_>,
+    mut options: CutOptions<'_>,
     parts: &mut Parts<'_>,
     opener: &dyn InputOpener,
     stopped: &dyn Fn() -> bool,
 ) -> Result<PlannedFile, FailureCause> {
-    let CutOptions {
-        input, split_bytes, ..
-    } = options;
-    let is_cut = planned.file.bytes > split_bytes || !planned.cuts.is_empty();
-    if !planned.is_whole && !input.reading.as_is && is_cut {
-        planned.is_whole = match is_indivisible(&planned.file, opener, input) {
-            // The file's holders are unreachable, and its maps will wait for them. One split is
-            // always correct.
-            Err(EngineError::InputUnreachable { .. }) => true,
-            found => found.map_err(|error| error.cause())?,
-        };
+    let (file, is_table) = (&mut planned.file, options.input.format == InputFormat::Csv);
+    if is_table {
+        parts.complete(file, opener, options.input.reading)?;
     }
-    match input.format {
-        InputFormat::Csv if input.reading.table != TableFormat::Csv && !input.reading.as_is => {
-            other_table(planned, split_bytes, opener, input.reading, stopped)
-        }
-        InputFormat::Csv => {
-            parts.complete(&mut planned.file, opener, input.reading)?;
-            csv_file(planned, options, Some(opener), stopped)
-        }
-        InputFormat::Text | InputFormat::WholeFile | InputFormat::Fixed(_) => Ok(planned),
-    }
-}
-
-/// Returns a CSV file with the offsets at which it may be split. These are ends of records, and
-/// finding them means reading all quotes. In a dataset that was uploaded as CSV, blocks already end
-/// at record ends. A file at a URL would have to be read completely, so it stays one split.
-///
-/// With `multiline=false` no field contains a line end, so a split may end anywhere.
-///
-/// If a file of a dataset or at a URL is split, its header is stored with it, because later splits
-/// are read without the beginning of the file. Without an opener, a dataset is split where its
-/// blocks end.
-///
-/// # Errors
-///
-/// Returns an error if the file cannot be read or has no header.
-pub fn csv_file(
-    mut planned: PlannedFile,
-    options: CutOptions<'_>,
-    opener: Option<&dyn InputOpener>,
-    stopped: &dyn Fn() -> bool,
-) -> Result<PlannedFile, FailureCause> {
-    let CutOptions {
-        input: InputOptions { reading, .. },
-        split_bytes,
-        multiline,
-        threads,
-    } = options;
-    let file = &planned.file;
     if planned.is_whole {
         return Ok(planned);
     }
-    let block_ends = std::mem::take(&mut planned.cuts);
-    let is_remote = !matches!(file.origin, InputOrigin::FileSystem { .. });
-    let cuts = match (&file.origin, opener) {
-        _ if !multiline => Ok(steps(file.bytes, &block_ends, split_bytes)),
-        (InputOrigin::FileSystem { .. }, _) => {
-            csv_cuts(file, &LocalFiles, reading, split_bytes, threads, stopped)
-        }
-        (InputOrigin::Remote { .. }, _) => Ok(Vec::new()),
-        (InputOrigin::Dataset { .. }, None) => Ok(block_ends),
-        (InputOrigin::Dataset { .. }, Some(opener)) => {
-            let block_bytes = file.bytes / (block_ends.len() as u64 + 1);
-            let are_small = block_bytes <= split_bytes.saturating_mul(SPLITS_PER_BLOCK_MAX);
-            match planned.blocks.end_csv && are_small {
-                true => csv_cuts_behind(file, opener, reading, &block_ends, stopped),
-                false => csv_cuts(
-                    file,
-                    opener,
-                    reading,
-                    split_bytes,
-                    NonZeroUsize::MIN,
-                    stopped,
-                ),
-            }
-        }
+    if matches!(file.origin, InputOrigin::Dataset { .. }) {
+        // Each guess would be a request to another worker.
+        options.threads = NonZeroUsize::MIN;
+    }
+
+    let blocks = BlockEnds {
+        offsets: &planned.cuts,
+        end_csv: planned.blocks.end_csv,
     };
-    let cuts = cuts.map_err(|error| error.cause())?;
-    let has_header = !planned.file.header.is_empty();
-    if let (true, false, Some(opener)) = (is_remote && !has_header, cuts.is_empty(), opener) {
-        let header = csv_header_line(file, opener, reading);
-        planned.file.header = header.map_err(|error| error.cause())?;
-    }
-    planned.cuts = cuts;
-    Ok(planned)
-}
-
-/// Returns a log, JSON lines or a Parquet file with the offsets at which it may be split, and with
-/// the header that every split needs.
-fn other_table(
-    mut planned: PlannedFile,
-    split_bytes: u64,
-    opener: &dyn InputOpener,
-    reading: &Reading,
-    stopped: &dyn Fn() -> bool,
-) -> Result<PlannedFile, FailureCause> {
-    let block_ends = std::mem::take(&mut planned.cuts);
-    let file = &planned.file;
-    // A map has only the blocks of its split, but Parquet describes its columns at the end.
-    let is_apart = matches!(file.origin, InputOrigin::Dataset { .. }) && reading.table.is_typed();
-    let is_cut = file.bytes > split_bytes || !block_ends.is_empty();
-    if planned.is_whole || is_apart || !is_cut {
-        planned.is_whole = true;
-        return Ok(planned);
-    }
-    let plan = plan_table(file, opener, reading, split_bytes, stopped);
-    match plan.map_err(|error| error.cause())? {
-        Some(plan) => {
-            let steps = || steps(file.bytes, &block_ends, split_bytes);
-            planned.cuts = plan.cuts.unwrap_or_else(steps);
-            planned.file.header = plan.header;
-        }
-        None => planned.is_whole = true,
+    let cuts = find_cuts(file, opener, options, blocks, stopped).map_err(|error| error.cause())?;
+    planned.is_whole = cuts == Cuts::Nowhere;
+    // The writer steps through the other formats by itself.
+    if is_table {
+        planned.cuts = cuts.into_offsets(file.bytes, &planned.cuts, options.split_bytes);
     }
     Ok(planned)
-}
-
-/// Returns an offset every `split_bytes`, counting from the start of each block.
-fn steps(bytes: u64, block_ends: &[u64], split_bytes: u64) -> Vec<u64> {
-    let step = usize::try_from(split_bytes.max(1)).unwrap_or(usize::MAX);
-    let mut start = 0;
-    let mut cuts = Vec::new();
-    for end in block_ends.iter().copied().chain([bytes]) {
-        cuts.extend((start..end).step_by(step).filter(|cut| *cut > 0));
-        start = end;
-    }
-    cuts
 }
 
 /// Divides files into splits and sends each chunk when it is full.
@@ -378,7 +253,7 @@ impl PlanWriter {
 /// Returns true if a split may end at this offset.
 fn may_end(format: InputFormat, at: u64) -> bool {
     match format {
-        // The cuts of a CSV file are ends of records, see [`csv_file`].
+        // The cuts of a CSV file are ends of records, see [`find_cuts`].
         InputFormat::Text | InputFormat::Csv => true,
         InputFormat::WholeFile => false,
         InputFormat::Fixed(record) => at.is_multiple_of(u64::from(record).max(1)),

@@ -267,6 +267,7 @@ fn compressed_file_is_one_split_whatever_its_name_and_format() {
             },
             split_bytes: 10,
             multiline: true,
+            keeps_offsets: false,
             threads: std::num::NonZeroUsize::MIN,
         };
         let planned = PlannedFile::from_file(file);

@@ -31,7 +31,7 @@ use crate::runner::inputs::is_of_the_input;
 use crate::runner::log::{KeptLog, SlotContext};
 use crate::runner::programs::BuiltProgram;
 use crate::runner::whole::Opener;
-use crate::runner::work::step;
+use crate::runner::work::{announced_range, step};
 use crate::runner::{DETAIL_BYTES_MAX, Fault, Runner, clip};
 
 pub(super) struct Task<'t> {
@@ -135,11 +135,16 @@ impl Task<'_> {
             // The plan has counted them. With this counter, masters keep the log that lists them.
             counters.insert(INPUTS_FAILED.to_owned(), 0);
         }
-        let whole = items
-            .iter()
-            .filter(|item| item.bytes() == item.input.file.bytes);
-        self.opener
-            .announce(&mut whole.map(|item| (&item.input.file, 0..item.bytes())));
+        let mut reads = items.iter().filter_map(|item| {
+            let file = &item.input.file;
+            match item.splits[..] {
+                [(_, split)] if split.bytes < file.bytes => {
+                    Some((file, announced_range(self.grant, split)?))
+                }
+                _ => Some((file, 0..file.bytes)),
+            }
+        });
+        self.opener.announce(&mut reads);
         let ran = items.iter().try_for_each(|item| {
             if writer.is_journal_due() {
                 writer.write_journal().map_err(unwritten)?;

@@ -25,7 +25,7 @@ use datafusion::datasource::{TableType, ViewTable, provider_as_source};
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableProviderFilterPushDown};
 use datafusion::physical_plan::ExecutionPlan;
-use vivat_engine::{EngineError, FileSplit, InputOpener};
+use vivat_engine::{EngineError, FileSplit, InputOpener, OVERSHOOT_BYTES, rewritten_offset};
 use vivat_shared::reading::{Layout, TableFormat};
 
 use super::parquet::Adapters;
@@ -138,6 +138,12 @@ impl Table {
             range: 0..planned.file.bytes,
             reading: self.settings.reading(planned.result(), self.planned.format),
         };
+        let begins_before = |range: &Range<u64>| {
+            rewritten_offset(&planned.file, range.start).is_some_and(|first| first <= row)
+        };
+        if let Some(range) = planned.splits().take_while(begins_before).last() {
+            return FileSplit { range, ..split }.bad_row(row, detail);
+        }
         let found = split.lines(&mut |record, number| {
             if record.offset >= row {
                 Err(split.bad_line(row, number, detail.clone()))
@@ -220,10 +226,14 @@ impl Table {
         let task_bytes = bytes.div_ceil((self.tasks)(bytes)).max(1);
         let (mut splits, mut before) = (Vec::<(u64, usize, Range<u64>)>::new(), 0);
         for (number, file) in files {
+            // The offset of a rewritten row must tell `bad_row` where its reader began.
+            let may_join = rewritten_offset(&file.file, 0).is_none();
             for range in file.splits() {
                 let task = (before + range.start.midpoint(range.end)) / task_bytes;
                 match splits.last_mut() {
-                    Some(last) if (last.0, last.1) == (task, number) => last.2.end = range.end,
+                    Some(last) if may_join && (last.0, last.1) == (task, number) => {
+                        last.2.end = range.end;
+                    }
                     Some(_) | None => splits.push((task, number, range)),
                 }
             }
@@ -327,7 +337,7 @@ impl Named {
         if self.table.format == Some(TableFormat::Parquet) {
             (file, super::parquet::first_read(file.bytes))
         } else {
-            (file, self.range.clone())
+            (file, self.range.start..self.range.end + OVERSHOOT_BYTES)
         }
     }
 }
