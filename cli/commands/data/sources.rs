@@ -6,12 +6,11 @@
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
-use std::fmt::Display;
 use std::fs::{self, FileType};
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
-use vivat_files::source::UrlFile;
+use vivat_files::source::{ListError, UrlFile, alternatives, list_all};
 use vivat_shared::dataset::{Shape, is_contained};
 use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::job::{InputFormat, is_url};
@@ -21,8 +20,6 @@ use vivat_view::failure::Failure;
 
 use crate::draft::paths::{Location, canonical_url};
 
-/// How deep directories may be nested. Only a loop of mounts goes deeper.
-const DEPTH_MAX: usize = 200;
 /// Name of the file that comes from standard input.
 const STDIN_NAME: &str = "stdin";
 
@@ -196,19 +193,9 @@ impl SourceFinder {
         if !pattern.contains(GLOB_CHARACTERS) {
             return Err(Failure::file("read", path, missing));
         }
-        let wrong =
-            |error: &dyn Display| Failure::usage(format!("source `{}`: {error}", shown(pattern)));
-        let mut matches = Vec::new();
-        for pattern in vivat_files::source::alternatives(pattern).map_err(|error| wrong(&error))? {
-            matches.extend(glob::glob(&pattern).map_err(|error| wrong(&error))?);
-        }
         let root = fixed_part(pattern);
         let mut files = BTreeMap::new();
-        for found in matches {
-            let found = found.map_err(|error| {
-                let path = error.path().to_owned();
-                Failure::file("read", &path, &io::Error::from(error))
-            })?;
+        for found in matches_of(pattern).map_err(|error| unlisted(path, error))? {
             let metadata =
                 fs::metadata(&found).map_err(|error| Failure::file("read", &found, &error))?;
             // Like `cat *` in a shell, this takes only files.
@@ -273,8 +260,23 @@ impl SourceFinder {
     }
 
     fn add_directory(&mut self, root: &Path) -> Result<(), Failure> {
+        let found = list_all(root, None).map_err(|error| unlisted(root, error))?;
+        for link in found.directories.iter().filter(|path| path.is_symlink()) {
+            self.remarks.push(format!(
+                "{} links to a directory, and is left out",
+                shown(&link.to_string_lossy())
+            ));
+        }
+
         let mut files = BTreeMap::new();
-        self.walk(root, root, 0, &mut files)?;
+        for path in found.files {
+            let metadata =
+                fs::metadata(&path).map_err(|error| Failure::file("read", &path, &error))?;
+            if !metadata.is_file() {
+                return Err(no_file(&path, metadata.file_type()));
+            }
+            files.insert(below(&path, root)?, (path, metadata.len()));
+        }
         if files.is_empty() {
             return Err(Failure::not_found(format!(
                 "there is no file in directory {}",
@@ -299,44 +301,30 @@ impl SourceFinder {
             }));
         Ok(())
     }
+}
 
-    fn walk(
-        &mut self,
-        root: &Path,
-        directory: &Path,
-        depth: usize,
-        files: &mut BTreeMap<String, (PathBuf, u64)>,
-    ) -> Result<(), Failure> {
-        let fail = |error: io::Error| Failure::file("read", directory, &error);
-        if depth > DEPTH_MAX {
-            return Err(Failure::usage(format!(
-                "{} is more than {DEPTH_MAX} directories deep",
-                shown(&directory.to_string_lossy())
-            )));
+/// Returns the files and directories that match, in order, and without `./` before them.
+fn matches_of(pattern: &str) -> Result<Vec<PathBuf>, ListError> {
+    let mut paths = Vec::new();
+    for glob in alternatives(pattern).map_err(ListError::Pattern)? {
+        let fixed = &glob[..glob.find(GLOB_CHARACTERS).unwrap_or(glob.len())];
+        let (directory, rest) = glob.split_at(fixed.rfind('/').map_or(0, |slash| slash + 1));
+        let found = list_all(&Path::new(".").join(directory), Some(rest))?;
+        for path in found.files.iter().chain(&found.directories) {
+            paths.push(path.strip_prefix(".").unwrap_or(path).to_owned());
         }
-        for entry in fs::read_dir(directory).map_err(fail)? {
-            let entry = entry.map_err(fail)?;
-            let path = entry.path();
-            let kind = entry.file_type().map_err(fail)?;
-            if kind.is_dir() {
-                self.walk(root, &path, depth + 1, files)?;
-                continue;
-            }
-            let metadata =
-                fs::metadata(&path).map_err(|error| Failure::file("read", &path, &error))?;
-            if metadata.is_dir() {
-                self.remarks.push(format!(
-                    "{} links to a directory, and is left out",
-                    shown(&path.to_string_lossy())
-                ));
-                continue;
-            }
-            if !metadata.is_file() {
-                return Err(no_file(&path, metadata.file_type()));
-            }
-            files.insert(below(&path, root)?, (path, metadata.len()));
-        }
-        Ok(())
+    }
+    paths.sort();
+    Ok(paths)
+}
+
+fn unlisted(source: &Path, error: ListError) -> Failure {
+    match error {
+        ListError::Pattern(detail) => Failure::usage(format!(
+            "source `{}`: {detail}",
+            shown(&source.to_string_lossy())
+        )),
+        ListError::Unreadable(path, error) => Failure::file("read", &path, &error),
     }
 }
 

@@ -70,6 +70,21 @@ fn glob_keeps_what_lies_below_its_fixed_part() {
 }
 
 #[test]
+fn hidden_files_and_markers_are_put_too() {
+    let tree = tree();
+    fs::create_dir(tree.path().join("empty/.git")).unwrap();
+    let all = [".env", ".git/x", "_SUCCESS"];
+    for name in all {
+        fs::write(tree.path().join("empty").join(name), "x").unwrap();
+    }
+    for source in ["empty", "empty/**/*"] {
+        assert_eq!(names(&find_in(&tree, &[source]).unwrap()), all);
+    }
+    // A link leads to them, and is not followed.
+    assert_eq!(find_in(&tree, &["in"]).unwrap().files.len(), 4);
+}
+
+#[test]
 fn what_is_no_source_is_refused_by_its_kind() {
     let tree = tree();
     assert_eq!(find_in(&tree, &["nothing"]).unwrap_err().exit, 3);

@@ -15,6 +15,7 @@ mod log;
 mod map_only;
 mod names;
 mod notify;
+mod opener;
 mod output;
 mod panics;
 mod plan;

@@ -199,7 +199,7 @@ impl Runner {
         bytes: u64,
         blocks: &[LocatedBlock],
     ) -> Result<Box<dyn InputReader>, InputError> {
-        let opener = self.dataset_opener(grant, blocks, 0);
+        let opener = self.opener_with_blocks(grant, blocks, 0);
         opener.open(&InputFile {
             header: Vec::new(),
             path: String::new(),

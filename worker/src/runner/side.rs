@@ -13,7 +13,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use vivat_engine::{EngineError, InputError, InputOpener, InputReader};
 use vivat_files::datasets::PlannedFile;
-use vivat_files::source::{RemoteOpener, list_remote};
+use vivat_files::source::list_remote;
 use vivat_mapreduce::SideFiles;
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
@@ -125,7 +125,7 @@ impl Runner {
         let listing = vivat_files::datasets::files(&self.leader, dataset, display);
         let listed = self.blocks.wait(listing, &grant.stopped);
         let PlannedFile { file, blocks, .. } = only(listed.ok_or(Fault::Stopped)??, display)?;
-        let opener = self.dataset_opener(grant, &blocks.located, blocks.start);
+        let opener = self.opener_with_blocks(grant, &blocks.located, blocks.start);
         let reader = opener.open(&file);
         let reader = reader.map_err(|error| of_reader(display, error))?;
         Ok((reader, file.bytes))
@@ -144,12 +144,7 @@ impl Runner {
     ) -> Result<(Box<dyn InputReader>, u64), Fault> {
         let display = file.location.display.as_str();
         let planned = self.describe_url(grant, file)?;
-        let opener = RemoteOpener {
-            ahead: None,
-            stores: &self.stores,
-            waiting: self.waiting(grant),
-        };
-        let reader = opener.open(&planned);
+        let reader = self.opener(grant).open(&planned);
         let mut reader = reader.map_err(|error| of_reader(display, error))?;
         reader.expect(0..planned.bytes);
         Ok((reader, planned.bytes))

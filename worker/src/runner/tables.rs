@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use vivat_engine::{
-    EngineError, InputOpener, InputOptions, InputProblem, LocalFiles, UnitedTables, csv_line_of,
-    folders, table_header,
+    EngineError, InputOpener, InputOptions, InputProblem, UnitedTables, csv_line_of, folders,
+    table_header,
 };
 use vivat_files::datasets::{PlannedFile, located};
 use vivat_files::source::{CutOptions, Parts, divided};
@@ -21,7 +21,6 @@ use vivat_shared::reading::Reading;
 use super::programs::reading_of;
 use super::work::Slice;
 use super::{Fault, Runner, output};
-use crate::datasets::{DatasetOpener, Served};
 use crate::held::Grant;
 
 /// To name a line in an error message, the file is read again from its beginning, from other
@@ -73,8 +72,8 @@ impl Runner {
         let mut headers = files
             .iter()
             .map(|planned| (&planned.file, 0..vivat_engine::INSPECTED_BYTES));
-        let remote = self.remote_opener(grant);
-        remote.announce(&mut headers);
+        let opener = self.opener(grant);
+        opener.announce(&mut headers);
         for (number, planned) in files.iter().enumerate() {
             if grant.cancel.is_cancelled() {
                 return Err(Fault::Stopped);
@@ -136,21 +135,19 @@ impl Runner {
             self.rules.file(Path::new(&file.path), &file.display)?;
         }
         let (located, start) = (&planned.blocks.located, planned.blocks.start);
-        self.with_opener(grant, &file.origin, located, start, |opener| {
-            let deadline = Instant::now() + HOLDER_WAIT;
-            let may_wait = || {
-                let InputOrigin::Dataset { dataset, .. } = file.origin else {
-                    return Instant::now() < deadline && self.pause(grant);
-                };
-                if self.block_lists.may_return((grant.attempt.job(), dataset)) && self.pause(grant)
-                {
-                    grant.give_way();
-                }
-                false
+        let opener = &self.opener_with_blocks(grant, located, start);
+        let deadline = Instant::now() + HOLDER_WAIT;
+        let may_wait = || {
+            let InputOrigin::Dataset { dataset, .. } = file.origin else {
+                return Instant::now() < deadline && self.pause(grant);
             };
-            let done = patiently(|| read(opener), may_wait);
-            done.map_err(|cause| output::unless_stopped(grant, cause))
-        })
+            if self.block_lists.may_return((grant.attempt.job(), dataset)) && self.pause(grant) {
+                grant.give_way();
+            }
+            false
+        };
+        let done = patiently(|| read(opener), may_wait);
+        done.map_err(|cause| output::unless_stopped(grant, cause))
     }
 
     /// Waits a moment. Returns false if the attempt was stopped meanwhile.
@@ -161,32 +158,12 @@ impl Runner {
         self.blocks.wait(pause, &grant.stopped).is_some()
     }
 
-    /// Calls `run` with the opener for a file's origin. For a dataset, `located` lists its blocks,
-    /// and `start` is the offset of the first block.
-    fn with_opener<T>(
-        &self,
-        grant: &Arc<Grant>,
-        origin: &InputOrigin,
-        located: &[LocatedBlock],
-        start: u64,
-        run: impl FnOnce(&dyn InputOpener) -> T,
-    ) -> T {
-        let dataset = self.dataset_opener(grant, located, start);
-        let remote = self.remote_opener(grant);
-        let opener: &dyn InputOpener = match origin {
-            InputOrigin::FileSystem { .. } => &LocalFiles,
-            InputOrigin::Remote { .. } => &remote,
-            InputOrigin::Dataset { .. } => &dataset,
-        };
-        run(opener)
-    }
-
     /// Returns the file with the offsets at which it is split, and with the columns of its table.
     /// `number` is the file's position in the plan.
     pub(super) fn divided(
         &self,
         grant: &Arc<Grant>,
-        mut planned: PlannedFile,
+        planned: PlannedFile,
         options: CutOptions<'_>,
         parts: &mut Parts<'_>,
         number: usize,
@@ -196,21 +173,18 @@ impl Runner {
             let file = &planned.file;
             self.rules.file(Path::new(&file.path), &file.display)?;
         }
-        let located = std::mem::take(&mut planned.blocks.located);
-        let (origin, start) = (planned.file.origin.clone(), planned.blocks.start);
-        self.with_opener(grant, &origin, &located, start, |opener| {
-            let stopped = || grant.cancel.is_cancelled();
-            let input = options.input;
-            let cut = divided(planned, options, parts, opener, &stopped);
-            let mut cut = cut.map_err(|cause| output::unless_stopped(grant, cause))?;
-            if let Some(header) = tables.header_of(number, &cut.file.header) {
-                cut.file.header = header;
-            }
-            if number == 0 && input.format == InputFormat::Csv {
-                self.check_columns(grant, &cut.file, opener, input.reading)?;
-            }
-            Ok(cut)
-        })
+        let opener = &self.opener_with_blocks(grant, &planned.blocks.located, planned.blocks.start);
+        let stopped = || grant.cancel.is_cancelled();
+        let input = options.input;
+        let cut = divided(planned, options, parts, opener, &stopped);
+        let mut cut = cut.map_err(|cause| output::unless_stopped(grant, cause))?;
+        if let Some(header) = tables.header_of(number, &cut.file.header) {
+            cut.file.header = header;
+        }
+        if number == 0 && input.format == InputFormat::Csv {
+            self.check_columns(grant, &cut.file, opener, input.reading)?;
+        }
+        Ok(cut)
     }
 
     /// Adds the line number of a bad record to the error. Lines are counted from the beginning of
@@ -249,7 +223,7 @@ impl Runner {
                 let listed = self.blocks.wait(listing, &grant.stopped);
                 let blocks = listed.and_then(Result::ok).unwrap_or_default();
                 let located: Vec<LocatedBlock> = blocks.iter().map(located).collect();
-                let opener = self.dataset_opener(grant, &located, 0);
+                let opener = self.opener_with_blocks(grant, &located, 0);
                 // The map has read the file with these parameters, so they are valid.
                 let mut reading = reading_of(step).unwrap_or_default();
                 // The offset refers to the converted text, so convert the file as the map did.
@@ -273,22 +247,6 @@ impl Runner {
                 }
             }
             error => error,
-        }
-    }
-
-    pub(super) fn dataset_opener<'t>(
-        &'t self,
-        grant: &'t Arc<Grant>,
-        located: &'t [LocatedBlock],
-        start: u64,
-    ) -> DatasetOpener<'t> {
-        DatasetOpener {
-            blocks: &self.blocks,
-            located,
-            start,
-            tickets: &grant.tickets,
-            stopped: &grant.stopped,
-            served: Arc::new(Served::default()),
         }
     }
 }

@@ -16,6 +16,7 @@ use vivat_shared::ids::DatasetId;
 use vivat_shared::job::StepSpec;
 use vivat_shared::size_code::SizeCode;
 
+use super::opener::Opener;
 use super::programs::reading_of;
 use super::rounds::{RoundInputs, unwritten};
 use super::times::Times;
@@ -51,24 +52,10 @@ impl Runner {
         slice: &Slice<'_>,
         slot: &SlotContext,
     ) -> Result<Outcome, Fault> {
-        let dataset = self.dataset_opener(grant, slice.blocks, slice.blocks_start);
-        let remote = self.remote_opener(grant);
-        let input: &dyn InputOpener = match slice.file.origin {
-            InputOrigin::FileSystem { .. } => &slot.kept.file,
-            InputOrigin::Remote { .. } => {
-                if !slice.combined.more.is_empty() {
-                    remote.announce(
-                        &mut slice
-                            .combined
-                            .after(slice.file)
-                            .map(|file| (file, 0..file.bytes)),
-                    );
-                } else if let Some(range) = announced_range(grant, slice.range) {
-                    remote.announce(&mut std::iter::once((slice.file, range)));
-                }
-                &remote
-            }
-            InputOrigin::Dataset { .. } => &dataset,
+        let opener = self.opener_of_map(grant, slice);
+        let input: &dyn InputOpener = match &opener {
+            Some(opener) => opener,
+            None => &slot.kept.file,
         };
         let attempt = grant.attempt;
         let program = self.program_of_map(grant, &slot.kept)?;
@@ -108,7 +95,9 @@ impl Runner {
         point("map-done").map_err(self.storage("a segment"))?;
         let (elapsed, cpu) = (counters::MAP_ELAPSED_US, counters::MAP_CPU_US);
         times.count(&mut report.counters, elapsed, cpu);
-        count_read(&dataset.served, &mut report.counters);
+        if let Some(opener) = &opener {
+            count_read(&opener.served, &mut report.counters);
+        }
         Ok(Outcome::Mapped {
             log: None,
             segments: report
@@ -121,6 +110,22 @@ impl Runner {
             counters: report.counters,
             skipped: report.skipped,
         })
+    }
+
+    /// Returns an opener that knows what the map will read, or `None` for a local file, which the
+    /// slot has checked and keeps open.
+    fn opener_of_map(&self, grant: &Arc<Grant>, slice: &Slice<'_>) -> Option<Opener> {
+        if matches!(slice.file.origin, InputOrigin::FileSystem { .. }) {
+            return None;
+        }
+        let opener = self.opener_with_blocks(grant, slice.blocks, slice.blocks_start);
+        if !slice.combined.more.is_empty() {
+            let files = slice.combined.after(slice.file);
+            opener.announce(&mut files.map(|file| (file, 0..file.bytes)));
+        } else if let Some(range) = announced_range(grant, slice.range) {
+            opener.announce(&mut std::iter::once((slice.file, range)));
+        }
+        Some(opener)
     }
 
     pub(super) fn reduce(

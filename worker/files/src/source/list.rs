@@ -226,7 +226,7 @@ impl<'p> Glob<'p> {
             let mut walk = Walk::new(pattern, stopped);
             let walked = walk.begin(Path::new(self.directory));
             walked.map_err(|(path, error)| unreadable(self.display_of(&path), &error))?;
-            has_directories |= walk.has_directories;
+            has_directories |= !walk.directories.is_empty();
             found.append(&mut self.found(walk.found));
         }
         if found.is_empty() && !stopped() {

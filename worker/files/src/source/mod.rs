@@ -32,6 +32,7 @@ pub use remote::{RemoteOpener, list_remote, list_remote_and_hidden};
 pub use splits::{CutOptions, PlanSums, PlanWriter, divided};
 pub use urls::waiting;
 pub use urls::{UrlFile, UrlReader};
+pub use walk::{ListError, Matches, list_all};
 
 #[cfg(test)]
 mod tests;

@@ -21,6 +21,8 @@ pub(super) struct Pattern {
     parts: Vec<Component>,
     /// The last name begins with `_`, so marker files match too.
     pub(super) has_markers: bool,
+    /// Globs match names that begin with a dot, too.
+    pub(super) has_dot_names: bool,
 }
 
 #[derive(Debug)]
@@ -42,6 +44,7 @@ impl Pattern {
         Self {
             parts: vec![Component::Folders, Component::Like(any)],
             has_markers: false,
+            has_dot_names: false,
         }
     }
 
@@ -57,7 +60,8 @@ impl Pattern {
             .collect()
     }
 
-    fn parse_one(text: &str) -> Result<Self, String> {
+    /// Parses one of the [`alternatives`].
+    pub(super) fn parse_one(text: &str) -> Result<Self, String> {
         let mut parts = Vec::new();
         for name in text.split('/').filter(|name| !name.is_empty()) {
             match name {
@@ -78,6 +82,7 @@ impl Pattern {
         Ok(Self {
             parts,
             has_markers: last.starts_with('_'),
+            has_dot_names: false,
         })
     }
 
@@ -94,10 +99,14 @@ impl Pattern {
 
     /// Returns the positions after one more name. Empty if the path does not match.
     pub(super) fn step(&self, reached: &Reached, name: &str) -> Reached {
+        let options = glob::MatchOptions {
+            require_literal_leading_dot: !self.has_dot_names,
+            ..OPTIONS
+        };
         let next = reached.iter().filter_map(|at| match self.parts.get(*at)? {
             Component::Name(part) => (part == name).then_some(at + 1),
-            Component::Like(part) => part.matches_with(name, OPTIONS).then_some(at + 1),
-            Component::Folders => (!name.starts_with('.')).then_some(*at),
+            Component::Like(part) => part.matches_with(name, options).then_some(at + 1),
+            Component::Folders => (self.has_dot_names || !name.starts_with('.')).then_some(*at),
         });
         self.with_folders(next)
     }

@@ -16,18 +16,65 @@ use crate::results::is_marker;
 /// A directory that cannot be read, with the error.
 type Unreadable = (PathBuf, io::Error);
 
+/// All that matches a pattern, in no order.
+#[derive(Debug, Default)]
+pub struct Matches {
+    /// Whatever is not a directory.
+    pub files: Vec<PathBuf>,
+    /// Directories, and links to them.
+    pub directories: Vec<PathBuf>,
+}
+
+/// Why [`list_all`] has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ListError {
+    /// The pattern is not valid.
+    #[error("{0}")]
+    Pattern(String),
+    /// A directory cannot be listed.
+    #[error("cannot read {}", .0.display())]
+    Unreadable(PathBuf, #[source] io::Error),
+}
+
+/// Lists files for a copy. Unlike the input of a job, that includes hidden files and markers, and
+/// has no limit. `glob` is one of a pattern's [`alternatives`](super::alternatives). Without it,
+/// all below the directory matches, and links to directories are not followed.
+///
+/// # Errors
+///
+/// The glob is not valid, or any directory cannot be listed.
+pub fn list_all(directory: &Path, glob: Option<&str>) -> Result<Matches, ListError> {
+    let mut pattern = Pattern::parse_one(glob.unwrap_or("**")).map_err(ListError::Pattern)?;
+    (pattern.has_markers, pattern.has_dot_names) = (true, true);
+    let mut walk = Walk {
+        is_exhaustive: true,
+        follows_links: glob.is_some(),
+        ..Walk::new(&pattern, &|| false)
+    };
+    walk.begin(directory)
+        .map_err(|(path, error)| ListError::Unreadable(path, error))?;
+    Ok(Matches {
+        files: walk.found,
+        directories: walk.directories,
+    })
+}
+
 /// One walk for one pattern.
 pub(super) struct Walk<'w> {
     pattern: &'w Pattern,
     stopped: &'w dyn Fn() -> bool,
     /// Skips all names that begin with `_`.
     pub(super) leaves_markers: bool,
+    /// Has no limit of files, and fails at any directory that cannot be listed.
+    is_exhaustive: bool,
+    /// Enters links to directories.
+    follows_links: bool,
     /// Device and inode of the directories above the current one.
     above: Vec<(u64, u64)>,
     /// The matches that are not directories, and the directories that cannot be listed.
     pub(super) found: Vec<PathBuf>,
-    /// The pattern has matched directories.
-    pub(super) has_directories: bool,
+    /// The directories that match.
+    pub(super) directories: Vec<PathBuf>,
 }
 
 impl<'w> Walk<'w> {
@@ -36,9 +83,11 @@ impl<'w> Walk<'w> {
             pattern,
             stopped,
             leaves_markers: false,
+            is_exhaustive: false,
+            follows_links: true,
             above: Vec::new(),
             found: Vec::new(),
-            has_directories: false,
+            directories: Vec::new(),
         }
     }
 
@@ -66,7 +115,9 @@ impl<'w> Walk<'w> {
             Err(error) if is_absent(&error) => return Ok(()),
             // It is reported like a file that cannot be read, so that a job can go on without it.
             Err(error)
-                if error.kind() == io::ErrorKind::PermissionDenied && self.above.len() > 1 =>
+                if error.kind() == io::ErrorKind::PermissionDenied
+                    && self.above.len() > 1
+                    && !self.is_exhaustive =>
             {
                 self.found.push(directory.to_owned());
                 return Ok(());
@@ -94,7 +145,8 @@ impl<'w> Walk<'w> {
     ) -> Result<(), Unreadable> {
         let next = self.pattern.step(reached, name);
         // Stop just above the file limit, because the caller will refuse the input anyway.
-        let is_enough = self.found.len() > INPUT_FILES_MAX as usize || (self.stopped)();
+        let is_full = self.found.len() > INPUT_FILES_MAX as usize && !self.is_exhaustive;
+        let is_enough = is_full || (self.stopped)();
         if next.is_empty() || is_enough || (self.leaves_markers && name.starts_with('_')) {
             return Ok(());
         }
@@ -105,7 +157,7 @@ impl<'w> Walk<'w> {
             fs::metadata(&path).ok()
         };
         if let Some(directory) = metadata.as_ref().filter(|it| it.is_dir()) {
-            self.has_directories |= may_end;
+            self.directories.extend(may_end.then(|| path.clone()));
             return self.enter(&path, directory, &next);
         }
         // The output of a job may be an input, but its marker files are not data.
@@ -125,7 +177,8 @@ impl<'w> Walk<'w> {
     ) -> Result<(), Unreadable> {
         let identity = identity(directory);
         let leads_back = self.pattern.is_deep(next) && self.above.contains(&identity);
-        if leads_back || !self.pattern.goes_on(next) {
+        let is_left_out = !self.follows_links && path.is_symlink();
+        if leads_back || is_left_out || !self.pattern.goes_on(next) {
             return Ok(());
         }
         self.above.push(identity);

@@ -29,8 +29,8 @@ use super::{Item, Plan, dataset, keeps_records, unreadable};
 use crate::held::Grant;
 use crate::runner::inputs::is_of_the_input;
 use crate::runner::log::{KeptLog, SlotContext};
+use crate::runner::opener::Opener;
 use crate::runner::programs::BuiltProgram;
-use crate::runner::whole::Opener;
 use crate::runner::work::{announced_range, step};
 use crate::runner::{DETAIL_BYTES_MAX, Fault, Runner, clip};
 

@@ -1,0 +1,178 @@
+//! Opens the files of an attempt, wherever they are stored.
+
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use vivat_engine::{InputError, InputOpener, InputReader, LocalFiles};
+use vivat_files::remote::{ReadAhead, Stores, Waiting};
+use vivat_files::rules::Rules;
+use vivat_files::source::RemoteOpener;
+use vivat_shared::attempt::{InputFile, InputOrigin};
+use vivat_shared::cause::FailureCause;
+use vivat_shared::commands::runs_commands;
+use vivat_shared::dataset::LocatedBlock;
+use vivat_shared::ids::DatasetId;
+
+use super::side::of_reader;
+use super::work::step;
+use super::{Fault, Runner};
+use crate::blocks::Blocks;
+use crate::datasets::{BlockList, BlockLists, DatasetOpener, Served};
+use crate::held::Grant;
+
+/// The part of a slot's memory for objects that are fetched ahead, and the most that is of use.
+const READ_AHEAD_PART: u64 = 8;
+const READ_AHEAD_BYTES_MAX: u64 = 96 << 20;
+
+/// Opens the files of one attempt. It borrows nothing, so that other threads can use it.
+#[derive(Debug)]
+pub(super) struct Opener {
+    grant: Arc<Grant>,
+    rules: Arc<Rules>,
+    blocks: Blocks,
+    stores: Arc<Stores>,
+    waiting: Waiting,
+    ahead: Arc<ReadAhead>,
+    lists: Arc<BlockLists>,
+    /// The blocks that the attempt was given, and the offset of the first in their dataset.
+    /// Without them, it asks the leader.
+    given_blocks: Option<(Vec<LocatedBlock>, u64)>,
+    /// Counts the bytes that came from datasets.
+    pub(super) served: Arc<Served>,
+    has_opened: AtomicBool,
+}
+
+impl Opener {
+    fn remote(&self) -> RemoteOpener<'_> {
+        RemoteOpener {
+            stores: &self.stores,
+            waiting: self.waiting.clone(),
+            ahead: Some(self.ahead.clone()),
+        }
+    }
+
+    /// Returns the parts of an earlier stage or step that are not empty.
+    pub(super) fn parts(&self, dataset: DatasetId, display: &str) -> Result<Vec<InputFile>, Fault> {
+        let list = self.list(dataset, &(0..u64::MAX), display);
+        Ok(list
+            .map_err(|error| of_reader(display, error))?
+            .parts(display))
+    }
+
+    /// Returns the blocks of a dataset that the attempt reads. If their holders are away, the
+    /// attempt gives up its slot.
+    pub(super) fn list(
+        &self,
+        dataset: DatasetId,
+        needed: &Range<u64>,
+        display: &str,
+    ) -> Result<Arc<BlockList>, InputError> {
+        let key = (self.grant.attempt.job(), dataset);
+        loop {
+            let listing = self.lists.get(key, needed, display);
+            let listed = self.blocks.wait(listing, &self.grant.stopped);
+            match listed.ok_or(InputError::Stopped)? {
+                Ok(Some(list)) => return Ok(list),
+                Ok(None) if self.has_run_commands() => {}
+                Ok(None) => {
+                    self.grant.give_way();
+                    return Err(InputError::Stopped);
+                }
+                Err(FailureCause::InputUnreachable { detail, .. }) => {
+                    return Err(InputError::Unreachable { detail });
+                }
+                Err(other) => return Err(InputError::Io(std::io::Error::other(other))),
+            }
+        }
+    }
+
+    /// Returns true if another attempt might repeat commands that this one has finished.
+    fn has_run_commands(&self) -> bool {
+        self.has_opened.load(Ordering::Relaxed)
+            && !self.grant.attempt.task.kind.is_control()
+            && step(&self.grant).is_ok_and(runs_commands)
+    }
+}
+
+impl InputOpener for Opener {
+    fn announce(&self, reads: &mut dyn Iterator<Item = (&InputFile, Range<u64>)>) {
+        self.remote().announce(reads);
+    }
+
+    fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
+        let reader = match file.origin {
+            InputOrigin::FileSystem { .. } => {
+                // A link may lead elsewhere than it did when the files were listed.
+                let allowed = self.rules.file(Path::new(&file.path), &file.display);
+                allowed.map_err(|cause| InputError::Io(std::io::Error::other(cause)))?;
+                LocalFiles.open(file)
+            }
+            InputOrigin::Remote { .. } => self.remote().open(file),
+            InputOrigin::Dataset { dataset, start } => {
+                let range = start..start.saturating_add(file.bytes);
+                let list;
+                let (located, start) = if let Some((located, start)) = &self.given_blocks {
+                    (located.as_slice(), *start)
+                } else {
+                    list = self.list(dataset, &range, &file.display)?;
+                    list.spanning(&range)
+                };
+                let opener = DatasetOpener {
+                    blocks: &self.blocks,
+                    located,
+                    start,
+                    tickets: &self.grant.tickets,
+                    stopped: &self.grant.stopped,
+                    served: Arc::clone(&self.served),
+                };
+                opener.open(file)
+            }
+        };
+        self.has_opened.store(true, Ordering::Relaxed);
+        reader
+    }
+}
+
+impl Runner {
+    fn read_ahead(&self, grant: &Grant) -> Arc<ReadAhead> {
+        let mut shared = grant.read_ahead.lock();
+        shared.upgrade().unwrap_or_else(|| {
+            let bytes_max =
+                (self.slot_memory_bytes as u64 / READ_AHEAD_PART).min(READ_AHEAD_BYTES_MAX);
+            let ahead = Arc::new(ReadAhead::new(self.waiting(grant), bytes_max));
+            *shared = Arc::downgrade(&ahead);
+            ahead
+        })
+    }
+
+    /// Returns an opener that looks up the blocks of datasets.
+    pub(super) fn opener(&self, grant: &Arc<Grant>) -> Arc<Opener> {
+        Arc::new(Opener {
+            given_blocks: None,
+            ..self.opener_with_blocks(grant, &[], 0)
+        })
+    }
+
+    /// Returns an opener that reads a dataset from these blocks. The first begins at `start`.
+    pub(super) fn opener_with_blocks(
+        &self,
+        grant: &Arc<Grant>,
+        located: &[LocatedBlock],
+        start: u64,
+    ) -> Opener {
+        Opener {
+            grant: Arc::clone(grant),
+            rules: Arc::clone(&self.rules),
+            blocks: self.blocks.clone(),
+            stores: Arc::clone(&self.stores),
+            waiting: self.waiting(grant),
+            ahead: self.read_ahead(grant),
+            lists: Arc::clone(&self.block_lists),
+            given_blocks: Some((located.to_vec(), start)),
+            served: Arc::default(),
+            has_opened: AtomicBool::new(false),
+        }
+    }
+}
