@@ -18,7 +18,7 @@ use vivat_engine::{EngineError, StageSetting};
 use vivat_shared::reading::Reading;
 
 use crate::plan::question::ProgramQuery;
-use crate::plan::rules::{grouping_sets, join_keys};
+use crate::plan::rules::{grouping_sets, join_keys, sort_columns};
 use crate::plan::session::session;
 use crate::plan::text_values::TextValues;
 use crate::plan::tuning::Tuning;
@@ -74,7 +74,7 @@ pub(crate) struct Logical {
 impl Logical {
     /// Optimizes `plan`, which is this one or a part of it.
     pub(crate) async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        let named = grouping_sets::name_keys(plan.clone())?;
+        let named = grouping_sets::name_keys(sort_columns::order_by_name(plan.clone())?)?;
         let optimized = join_keys::project_join_keys(self.state.optimize(&named)?)?;
         self.state
             .query_planner()

@@ -10,3 +10,4 @@ pub(crate) mod lateral;
 pub(crate) mod multisets;
 pub(crate) mod nan;
 pub(crate) mod operands;
+pub(crate) mod sort_columns;
