@@ -68,6 +68,16 @@ fn short_jobs_of_every_kind_end_while_a_long_one_has_every_slot() {
 }
 
 #[test]
+fn slow_plan_keeps_no_job_waiting() {
+    let cluster = start(1, 1, &[]);
+    write(cluster.dir(), "t.csv", "n\n1\n2\n");
+    let constant = "levenshtein(repeat('a', 900000), repeat('b', 900000))";
+    let slow = submit(&cluster, &format!("sql --detach \"select {constant}\""));
+    assert_eq!(result(&cluster, SUM), "s\n3\n");
+    run(&cluster, &format!("job cancel {slow}"), 0);
+}
+
+#[test]
 fn job_that_only_looks_short_leaves_the_spare_slot_and_ends_later() {
     let cluster = busy(4, &[]);
     let mapper = gated(&cluster, "slow");

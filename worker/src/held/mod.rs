@@ -82,7 +82,8 @@ pub(crate) struct Held {
     /// How many commands each running attempt may run at once, if it runs any.
     commands: HashMap<AttemptId, u32>,
     pub(crate) spare: Spare,
-    control_running: bool,
+    /// The attempt in the control slot, and since when it runs.
+    in_control: Option<(AttemptId, Instant)>,
     /// Attempts that were taken away while they ran, and when. Each still occupies its slot.
     stopping: HashMap<AttemptId, Instant>,
     /// The attempts in `stopping` whose code did not stop and whose slots were replaced.
@@ -120,7 +121,7 @@ impl Held {
             in_slots: Vec::new(),
             commands: HashMap::new(),
             spare: Spare::default(),
-            control_running: false,
+            in_control: None,
             stopping: HashMap::new(),
             given_up: HashSet::new(),
             replaced: HashSet::new(),
@@ -417,7 +418,7 @@ impl Held {
         let want = ahead.max(idle.saturating_sub(waiting));
         Room {
             want,
-            control_free: !self.control_running && control == 0,
+            control_free: self.in_control.is_none() && control == 0,
             spare_free: self.is_spare_free(),
             spare_takes_commands: self.spare_takes_commands(),
         }

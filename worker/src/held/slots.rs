@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use vivat_shared::ids::AttemptId;
+use vivat_shared::ids::{AttemptId, TaskKind};
 
 use super::{Entry, Held, Phase, SlotKind, StartedAttempt};
 
@@ -12,6 +12,10 @@ pub(super) const STUCK_AFTER: Duration = Duration::from_secs(10);
 /// Maximum number of stuck threads that are replaced, per configured slot. After that the worker
 /// continues with the slots that are left.
 const GIVEN_UP_PER_SLOT: u32 = 16;
+/// A plan that takes longer leaves the control slot, so that other jobs can begin and end.
+pub(super) const SLOW_PLAN_TIME: Duration = Duration::from_millis(500);
+/// How many plans may run outside the control slot.
+pub(super) const SLOW_PLANS_MAX: usize = 3;
 
 impl Held {
     /// Returns the next attempt for a free slot of this kind. The attempt then occupies the slot.
@@ -40,7 +44,7 @@ impl Held {
         let (fetched, began) = (fetched.take(), Instant::now());
         self.waits.change(attempt, &mut entry.phase, Phase::Running);
         match kind {
-            SlotKind::Control => self.control_running = true,
+            SlotKind::Control => self.in_control = Some((attempt, began)),
             SlotKind::Task => self.in_slots.push(attempt),
             SlotKind::Spare => self.spare.occupant = Some((attempt, began)),
         }
@@ -90,6 +94,18 @@ impl Held {
         attempts.saturating_add(self.pool.further_cores())
     }
 
+    /// Takes the control slot from a slow plan, which keeps its thread. Returns true if it did.
+    pub(crate) fn reclaim_control(&mut self, now: Instant) -> bool {
+        let is_plan = |attempt: &AttemptId| attempt.task.kind == TaskKind::Plan;
+        let outside = self.replaced.iter().copied().filter(is_plan).count();
+        let slow = self.in_control.take_if(|(attempt, since)| {
+            is_plan(attempt)
+                && outside < SLOW_PLANS_MAX
+                && now.saturating_duration_since(*since) >= SLOW_PLAN_TIME
+        });
+        slow.is_some_and(|(attempt, _)| self.replaced.insert(attempt))
+    }
+
     /// Abandons slots whose code ignores the order to stop. Returns the kinds of the slots to
     /// replace. Their number is limited, so that programs which never stop cannot fill the process
     /// with threads.
@@ -137,7 +153,8 @@ impl Held {
         self.pool.release(attempt);
         self.commands.remove(&attempt);
         if attempt.task.kind.is_control() {
-            self.control_running = false;
+            self.in_control
+                .take_if(|(occupant, _)| *occupant == attempt);
             SlotKind::Control
         } else if self
             .spare

@@ -205,6 +205,23 @@ fn reduce_occupies_a_slot_only_once_it_has_its_segments() {
 }
 
 #[test]
+fn only_a_few_slow_plans_leave_the_control_slot() {
+    let mut held = Held::new(1);
+    let mut plans = Vec::new();
+    for job in 1..=slots::SLOW_PLANS_MAX + 1 {
+        held.take_in(vec![grant(&format!("job-{job}.0.0.plan-0.1"))]);
+        let plan = held.next(SlotKind::Control).unwrap();
+        assert!(!held.reclaim_control(plan.began));
+        let has_left = held.reclaim_control(plan.began + slots::SLOW_PLAN_TIME);
+        assert_eq!(has_left, job <= slots::SLOW_PLANS_MAX);
+        assert_eq!(held.room().control_free, has_left);
+        plans.push(plan);
+    }
+    held.finish(&plans[0], Outcome::Killed);
+    assert!(!held.room().control_free, "the last one still has it");
+}
+
+#[test]
 fn control_work_never_waits_behind_tasks() {
     let mut held = Held::new(1);
     held.take_in(maps(0..3));

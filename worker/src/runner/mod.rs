@@ -193,12 +193,16 @@ impl Runner {
             .spawn(move || runner.run_slot(kind, cell))
     }
 
-    /// Takes the spare slot from a long attempt, and replaces the slots whose code does not stop.
+    /// Takes the spare slot and the control slot from long attempts, and replaces the slots whose
+    /// code does not stop.
     /// The result of that code no longer matters, but its thread cannot be killed.
     pub(crate) fn reclaim_slots(self: &Arc<Self>) {
         let now = std::time::Instant::now();
         if self.attempts.change(|held| held.reclaim_spare(now)) {
             self.replace_thread(SlotKind::Spare);
+        }
+        if self.attempts.change(|held| held.reclaim_control(now)) {
+            self.replace_thread(SlotKind::Control);
         }
         for kind in self.attempts.change(|held| held.give_up_stuck(now)) {
             tracing::warn!(?kind, "a program does not stop; its slot is replaced");

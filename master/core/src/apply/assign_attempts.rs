@@ -81,7 +81,7 @@ fn assign_notice(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, R
         .as_ref()
         .is_some_and(|notice| notice.task(id) == task && notice.is_due(age_ms));
     let takes = holder.held() < holder.held_max()
-        && is_control_free(task, holder)
+        && is_control_free(state, task, holder)
         && holder.may_tell_of(job)
         && holder.accepts_work();
     if grant.backup || !due || !takes {
@@ -126,7 +126,7 @@ fn verify(state: &State, grant: Grant) -> Result<(), Rejection> {
     };
     let idle = active.wants(task.kind) && active.table(task).is_some_and(takes);
     let fetchable = task.kind != TaskKind::Reduce || active.round().may_fetch();
-    if !idle || !fetchable || !may_hold(job, task, holder) {
+    if !idle || !fetchable || !may_hold(state, job, task, holder) {
         return Err(Rejection::NotGrantable(task));
     }
     let held_max = holder.held_max();
@@ -151,12 +151,16 @@ fn may_have_backup(state: &State, job: &Job, table: &TaskTable, grant: Grant) ->
 }
 
 /// Returns true if the worker takes new work and sees the job's paths.
-fn may_hold(job: &Job, task: TaskId, worker: &Worker) -> bool {
-    is_control_free(task, worker) && worker.can_read_for(job) && worker.accepts_work()
+fn may_hold(state: &State, job: &Job, task: TaskId, worker: &Worker) -> bool {
+    is_control_free(state, task, worker) && worker.can_read_for(job) && worker.accepts_work()
 }
 
-/// Returns true if this is not a control task or the worker has no other control task.
-fn is_control_free(task: TaskId, worker: &Worker) -> bool {
-    let mut running = worker.running.iter();
-    !task.kind.is_control() || !running.any(|attempt| attempt.task.kind.is_control())
+/// Returns true if this is not a control task or the worker has no other control task. Since
+/// [`Level::V0_4`] plans do not count: a worker moves a slow one out of its control slot.
+fn is_control_free(state: &State, task: TaskId, worker: &Worker) -> bool {
+    let is_in_the_way = |attempt: &AttemptId| match attempt.task.kind {
+        TaskKind::Plan => state.level() < Level::V0_4,
+        kind => kind.is_control(),
+    };
+    !task.kind.is_control() || !worker.running.iter().any(is_in_the_way)
 }

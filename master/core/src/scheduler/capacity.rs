@@ -13,6 +13,7 @@ use vivat_shared::resources::Resources;
 
 use super::LivenessView;
 use super::permission::{Settings, permits_for_job, settings};
+use crate::level::Level;
 use crate::limits::EARLY_REDUCES_PER_SLOT;
 use crate::state::{Job, Lane, State, Worker};
 
@@ -100,11 +101,17 @@ impl<'a> Capacities<'a> {
                 continue;
             };
             let like = *alike.entry(settings(worker)).or_insert(workers.len());
+            // The state machine would reject a grant beside a slow plan.
+            let is_planning = state.level() < Level::V0_4
+                && worker
+                    .running
+                    .iter()
+                    .any(|attempt| attempt.task.kind == TaskKind::Plan);
             workers.push(WorkerCapacity {
                 worker,
                 want: seen.want,
                 is_full: liveness.full.contains(&worker.id),
-                control_free: seen.control_free,
+                control_free: seen.control_free && !is_planning,
                 held: worker.held(),
                 like,
                 early_reduces: 0,
