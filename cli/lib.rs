@@ -132,7 +132,6 @@ impl Vivat {
             .nth(1)
             .is_some_and(|first| first == vivat_table::QUERY_PROCESS_ARGUMENT)
         {
-            process::system::allow_huge_pages(std::env::var_os("HUGE_TRIAL").is_some());
             return vivat_table::serve_queries();
         }
         run_command()

@@ -258,8 +258,8 @@ pub struct WorkerArgs {
     /// How segments are compressed: lz4, zstd (smaller, slower) or none
     #[arg(long, value_name = "HOW", default_value = "lz4")]
     pub segment_compression: SegmentCompression,
-    /// Disk space for the blocks of datasets [default: 80 % of the space that is free at the start
-    /// or already taken by blocks]
+    /// Disk space for the blocks of datasets, and for what queries spill [default: 80 % of the
+    /// space that is free at the start or already taken by blocks]
     #[arg(long, value_name = "BYTES")]
     pub disk: Option<ByteSize>,
     /// Address to listen on for other workers and probes; port 0 picks a free one [default:

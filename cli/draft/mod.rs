@@ -146,9 +146,8 @@ impl Draft {
             check_reading(&reading, format)?;
         }
         let all = of_text.0.iter_mut().chain(&mut of_types.0);
-        for step in all.filter(|it| it.input == StepInput::Job) {
-            reading.add_to(&mut step.parameters);
-        }
+        all.filter(|step| step.input == StepInput::Job)
+            .for_each(|step| reading.add_to(&mut step.parameters));
         let is_typed = of_text.0 != of_types.0 && is_typed(&inputs, &steps, &settings, &reading);
         let ((mut expanded, side_files), over_text) = match is_typed {
             true => (of_types, Some(of_text)),

@@ -150,8 +150,7 @@ fn identifier(name: &str) -> String {
 
 impl fmt::Display for TableRemark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (column, value, detail) =
-            (shown(&self.column), shown(&self.value), shown(&self.detail));
+        let [column, value, detail] = [&*self.column, &self.value, &self.detail].map(shown);
         let typed = identifier(&column);
         match self.topic {
             Topic::Title => write!(

@@ -27,7 +27,7 @@ fn start() -> Cluster {
     };
     let cluster = Cluster::start_with(shape, &extras);
     let ids: Vec<_> = (1..=20_000).map(|id: u32| id.to_string()).collect();
-    fs::write(cluster.path("t.csv"), format!("id\n{}\n", ids.join("\n"))).unwrap();
+    fs::write(cluster.path("t.csv"), format!("id\n{}\n", ids.join("\n"))).expect("it is written");
     cluster
 }
 
@@ -37,7 +37,7 @@ fn of_process(pid: &str, file: &str) -> String {
 
 fn query_processes(worker: &str) -> Vec<String> {
     let threads = fs::read_dir(format!("/proc/{worker}/task"))
-        .unwrap()
+        .expect("the worker runs")
         .flatten();
     let children: String = threads
         .filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok())
@@ -71,7 +71,7 @@ fn ticks(pid: &str) -> u64 {
     of_process(pid, "stat")
         .split(' ')
         .nth(13)
-        .map_or(0, |ticks| ticks.parse().unwrap())
+        .map_or(0, |ticks| ticks.parse().expect("it is a number"))
 }
 
 /// Submits a query that does not end. Returns its job and the process that computes it.
@@ -92,11 +92,11 @@ fn start_endless(cluster: &Cluster, worker: &str, query: &str) -> (String, Strin
         process.replace(busy());
         process.borrow().is_some()
     });
-    (job, process.take().unwrap())
+    (job, process.take().expect("one is busy"))
 }
 
 fn check(cluster: &Cluster, worker: &str, line: &str) {
-    let (expected, query) = line.split_once(" | ").unwrap();
+    let (expected, query) = line.split_once(" | ").expect("it has two columns");
     if expected == "cancel" {
         let (job, process) = start_endless(cluster, worker, query);
         cluster.run(&["job", "cancel", &job]);

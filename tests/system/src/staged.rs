@@ -10,7 +10,7 @@ use vivat_engine::{
 use vivat_mapreduce::ProgramError;
 use vivat_programs::ProgramEntry;
 use vivat_shared::attempt::{Counters, PartOutput};
-use vivat_shared::stage::{self, StageSpec};
+use vivat_shared::stage::{self, ReplanReason, StageSpec};
 
 /// The program, for a worker's catalogue.
 pub const ENTRY: ProgramEntry = ProgramEntry::new(stage::PROGRAMS[0], "lists all words", |_| {
@@ -47,7 +47,8 @@ impl StagedProgram for Words {
         let plan = String::from_utf8_lossy(task.plan);
         let path = plan.lines().nth(task.task as usize);
         let Some(path) = path.filter(|path| *path != OVERLOOKED) else {
-            return Ok(StageEnd::Outdated("a file was overlooked".to_owned()));
+            let reason = ReplanReason::WrongTypes("a file was overlooked".to_owned());
+            return Ok(StageEnd::Outdated(reason));
         };
         let failed = |source| EngineError::Output { source };
         let text = std::fs::read_to_string(path).map_err(failed)?;

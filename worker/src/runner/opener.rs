@@ -140,7 +140,7 @@ impl Runner {
         let mut shared = grant.read_ahead.lock();
         shared.upgrade().unwrap_or_else(|| {
             let bytes_max =
-                (self.slot_memory_bytes as u64 / READ_AHEAD_PART).min(READ_AHEAD_BYTES_MAX);
+                (self.memory_bytes(grant) as u64 / READ_AHEAD_PART).min(READ_AHEAD_BYTES_MAX);
             let ahead = Arc::new(ReadAhead::new(self.waiting(grant), bytes_max));
             *shared = Arc::downgrade(&ahead);
             ahead

@@ -13,6 +13,8 @@ use tokio::sync::Semaphore;
 /// With fewer, requests would wait here until their time is up.
 const REQUESTS_MIN: usize = 4;
 const REQUESTS_MAX: usize = 96;
+/// A larger upload takes its time for the bytes. Other requests must not wait behind it.
+const COUNTED_BYTES_MAX: usize = 1 << 20;
 const REGION_BYTES_MAX: usize = 32;
 
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +54,9 @@ struct Limit {
 #[async_trait]
 impl HttpService for Throttle {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if request.body().content_length() > COUNTED_BYTES_MAX {
+            return self.client.execute(request).await;
+        }
         let permit = self.permits.acquire().await.expect("it is never closed");
         let signature = request.headers().get("authorization").cloned();
         let answer = self.client.execute(request).await?;

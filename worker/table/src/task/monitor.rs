@@ -190,15 +190,12 @@ impl Monitor {
         if self.cancel.is_cancelled() {
             return exec_err!("the query was cancelled");
         }
-        let spilled = task
-            .runtime_env()
-            .disk_manager
-            .used_disk_space()
-            .next_multiple_of(SPILL_UNIT_BYTES);
-        if std::mem::replace(&mut *self.spilled_bytes.lock(), spilled) != spilled
-            && self.spills.resize(spilled).is_none()
-        {
-            return Err(io::Error::from(io::ErrorKind::StorageFull).into());
+        let disk = &task.runtime_env().disk_manager;
+        let spilled = disk.used_disk_space().next_multiple_of(SPILL_UNIT_BYTES);
+        if std::mem::replace(&mut *self.spilled_bytes.lock(), spilled) != spilled {
+            let full = io::Error::from(io::ErrorKind::StorageFull);
+            // Other tasks take and free space too.
+            disk.set_max_temp_directory_size(self.spills.resize(spilled).ok_or(full)?)?;
         }
         Ok(())
     }

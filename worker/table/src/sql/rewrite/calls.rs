@@ -99,29 +99,7 @@ fn check_clauses(call: &mut Function, name: &str, kind: FunctionKind) -> Result 
         &format!("{name}(...)(...)"),
         "write all arguments in one list",
     )?;
-    match over {
-        Some(
-            WindowType::WindowSpec(WindowSpec {
-                window_name: _,
-                partition_by: _,
-                order_by: _,
-                window_frame:
-                    Some(WindowFrame {
-                        units: _,
-                        start_bound: _,
-                        end_bound: _,
-                    })
-                    | None,
-            })
-            | WindowType::NamedWindow(_),
-        ) => {}
-        None if kind == FunctionKind::Window => {
-            return Err(Refusal::new(format!(
-                "`{name}` needs a window: add over (order by x)"
-            )));
-        }
-        None => {}
-    }
+    check_window(over.as_ref(), name, kind)?;
     let FunctionArgumentList {
         duplicate_treatment,
         args,
@@ -175,6 +153,30 @@ fn check_clauses(call: &mut Function, name: &str, kind: FunctionKind) -> Result 
         ))));
     }
     args.iter_mut().try_for_each(|own| argument(own, name))
+}
+
+fn check_window(over: Option<&WindowType>, name: &str, kind: FunctionKind) -> Result {
+    match over {
+        Some(
+            WindowType::WindowSpec(WindowSpec {
+                window_name: _,
+                partition_by: _,
+                order_by: _,
+                window_frame:
+                    Some(WindowFrame {
+                        units: _,
+                        start_bound: _,
+                        end_bound: _,
+                    })
+                    | None,
+            })
+            | WindowType::NamedWindow(_),
+        ) => Ok(()),
+        None if kind == FunctionKind::Window => Err(Refusal::new(format!(
+            "`{name}` needs a window: add over (order by x)"
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn take_separator(clauses: &mut Vec<FunctionArgumentClause>) -> Expr {

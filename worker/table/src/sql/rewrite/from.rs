@@ -94,13 +94,7 @@ pub(super) fn factor(factor: &mut TableFactor) -> Result {
             json_path,
             sample,
         } => {
-            if let Some(TableFunctionArgs { args: _, settings }) = args {
-                refuse_if(
-                    settings.is_some(),
-                    "settings",
-                    "write read('file', flag => value)",
-                )?;
-            }
+            args.iter().try_for_each(table_arguments)?;
             refuse_if(version.is_some(), "as of", "files have one version")?;
             refuse_if(*with_ordinality, "with ordinality", ROW_NUMBER)?;
             refuse_if(
@@ -147,8 +141,6 @@ pub(super) fn factor(factor: &mut TableFactor) -> Result {
         } => {
             refuse_if(*with_offset, "with offset", "write `with ordinality`")?;
             named.iter().try_for_each(alias)?;
-            let is_column =
-                |expr: &Expr| matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
             if let [list] = array_exprs.as_slice()
                 && (*with_ordinality || build::has_expr(list, is_column))
             {
@@ -159,6 +151,18 @@ pub(super) fn factor(factor: &mut TableFactor) -> Result {
         other => return Err(unsupported(other)),
     };
     own_alias.iter().try_for_each(alias)
+}
+
+fn table_arguments(TableFunctionArgs { args: _, settings }: &TableFunctionArgs) -> Result {
+    refuse_if(
+        settings.is_some(),
+        "settings",
+        "write read('file', flag => value)",
+    )
+}
+
+fn is_column(expr: &Expr) -> bool {
+    matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
 }
 
 fn unsupported(factor: &TableFactor) -> Refusal {

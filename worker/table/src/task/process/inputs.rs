@@ -18,6 +18,8 @@ use super::wire::{SentFile, receive, send};
 
 /// The worker's buffer for each socket.
 const READ_BYTES_MAX: usize = 1 << 20;
+/// Each socket keeps a thread and a buffer in the worker.
+const IDLE_SOCKETS_MAX: usize = 8;
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Request {
@@ -205,8 +207,10 @@ impl InputReader for Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        if !self.is_open || send(&self.socket, &Request::Close).is_ok() {
-            self.client.idle.lock().push(self.socket.clone());
+        let is_usable = !self.is_open || send(&self.socket, &Request::Close).is_ok();
+        let mut idle = self.client.idle.lock();
+        if is_usable && idle.len() < IDLE_SOCKETS_MAX {
+            idle.push(self.socket.clone());
         }
     }
 }

@@ -22,6 +22,9 @@ use crate::errors::failed;
 use crate::task::monitor::Activity;
 use crate::task::program::Definition;
 
+/// A plan that needs no more is never killed for its memory.
+const PLAN_BYTES: usize = 32 << 20;
+
 /// A query whose attempts run in query processes.
 pub(in crate::task) struct Isolated {
     definition: Definition,
@@ -44,6 +47,13 @@ impl Isolated {
         server: Server,
         output: &mut dyn Write,
     ) -> Result<Ending, EngineError> {
+        // The slots share all of `--memory`, and a plan runs beside them.
+        let is_plan = matches!(work, Work::Plan { .. });
+        let share_bytes = if is_plan {
+            PLAN_BYTES
+        } else {
+            setting.memory_bytes
+        };
         let order = Order {
             definition: self.definition.clone(),
             format: setting.format,
@@ -54,7 +64,7 @@ impl Isolated {
         };
         let socket = self
             .pool
-            .take(setting.cancel)
+            .take(setting.cancel, share_bytes)
             .map_err(|error| failed(format!("cannot start a process for the query: {error}")))?;
         let mut attempt = Attempt {
             socket: &socket,

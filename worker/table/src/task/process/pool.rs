@@ -1,7 +1,7 @@
 //! Keeps the query processes of a worker, and kills those that must stop.
 //!
 //! The limit is on the memory of the worker and all these processes together. So a task may use
-//! what other slots leave free, and the largest process pays when there is too little.
+//! what other slots leave free, but is killed for it when there is too little.
 
 use std::fs::File;
 use std::io;
@@ -22,8 +22,8 @@ use super::QUERY_PROCESS_ARGUMENT;
 /// What all processes may use beyond `--memory`. Deployments allow 256 MiB; the rest of that is for
 /// the binary's code, and for what is allocated between two checks.
 const OVERHEAD_BYTES: u64 = 144 << 20;
-/// A smaller process is not the cause of a shortage.
-const INNOCENT_BYTES_MAX: u64 = 48 << 20;
+/// What a process needs before it holds any rows.
+const EMPTY_PROCESS_BYTES: u64 = 16 << 20;
 /// No process fills new pages faster.
 const GROWTH_BYTES_PER_MS: u64 = 8 << 20;
 const CHECK_INTERVAL_MS: (u64, u64) = (2, 50);
@@ -68,6 +68,8 @@ enum State {
     },
     Busy {
         cancel: CancelFlag,
+        /// The memory that its attempt was promised.
+        share_bytes: u64,
     },
     /// Its attempt has yet to notice.
     Killed,
@@ -76,7 +78,11 @@ enum State {
 impl Pool {
     /// Returns the socket of a process for one attempt, which must call [`Self::give_back`] or
     /// [`Self::remove`].
-    pub(super) fn take(&self, cancel: &CancelFlag) -> io::Result<Arc<UnixStream>> {
+    pub(super) fn take(
+        &self,
+        cancel: &CancelFlag,
+        share_bytes: usize,
+    ) -> io::Result<Arc<UnixStream>> {
         let mut processes = self.processes.lock();
         processes.retain_mut(|process| {
             process.idle_since().is_none() || matches!(process.child.try_wait(), Ok(None))
@@ -91,6 +97,7 @@ impl Pool {
         let mut process = idle.map_or_else(Process::start, Ok)?;
         process.state = State::Busy {
             cancel: cancel.clone(),
+            share_bytes: share_bytes as u64,
         };
         let socket = process.socket.clone();
         self.processes.lock().push(process);
@@ -131,7 +138,7 @@ impl Pool {
             self.has_work
                 .wait_while(&mut processes, |processes| processes.is_empty());
             for process in processes.iter_mut() {
-                if matches!(&process.state, State::Busy { cancel } if cancel.is_cancelled()) {
+                if matches!(&process.state, State::Busy { cancel, .. } if cancel.is_cancelled()) {
                     process.kill();
                 }
             }
@@ -154,16 +161,18 @@ impl Pool {
     }
 }
 
-/// Ends the idle processes, or else the largest.
+/// Ends the idle processes, or else the one that is furthest above its share.
 fn free_memory(processes: &mut Vec<Process>) {
     if processes
         .extract_if(.., |process| process.idle_since().is_some())
         .count()
         == 0
-        && let Some(largest) = processes.iter_mut().max_by_key(|process| process.bytes())
-        && largest.bytes() > INNOCENT_BYTES_MAX
+        && let Some(greediest) = processes
+            .iter_mut()
+            .max_by_key(|process| process.excess_bytes())
+        && greediest.excess_bytes() > 0
     {
-        largest.kill();
+        greediest.kill();
     }
 }
 
@@ -192,6 +201,15 @@ impl Process {
         match self.state {
             State::Idle { since } => Some(since),
             State::Busy { .. } | State::Killed => None,
+        }
+    }
+
+    fn excess_bytes(&self) -> u64 {
+        match self.state {
+            State::Busy { share_bytes, .. } => self
+                .bytes()
+                .saturating_sub(share_bytes + EMPTY_PROCESS_BYTES),
+            State::Idle { .. } | State::Killed => 0,
         }
     }
 
