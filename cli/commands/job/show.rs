@@ -166,7 +166,9 @@ fn warnings(job: &JobView) -> Vec<String> {
     }
     if let Some(hidden) = sum(counters::INPUTS_HIDDEN) {
         let hidden = counted(hidden, "object");
-        lines.push(format!("skipped {hidden} for a `_` at the start of a name"));
+        lines.push(format!(
+            "skipped {hidden} for a `_` at the start of a name, or for `//` or `/./` in it"
+        ));
     }
     if sum(counters::OUTPUT_UNGUARDED).is_some() {
         let risk = "two jobs that commit there at once may mix their results";

@@ -126,7 +126,8 @@ fn error_in_a_later_split_names_its_line() {
 proptest! {
     #[test]
     fn any_text_is_read_as_if_it_were_one_split(
-        body in r#"(x|; |; "[x;#\n]{0,4}"|"[x\n]{0,3}(\\"|""|" ")?\n?"; |\n|\r\n|\n#|x"|\\|,){0,30}"#,
+        body in
+          r#"(x|; |; "[x;#\n]{0,4}"|"[x\n]{0,3}(\\"|""|" ")?\n?"; |\n|\r\n|\n#|x"|\\|,){0,30}"#,
         (has_escape, has_comment, no_header) in any::<(bool, bool, bool)>(),
         skip_lines in 0..3_u32,
         split_bytes in 1..20_u64,

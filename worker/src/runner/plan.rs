@@ -170,8 +170,7 @@ pub(super) fn write_plan(
         },
         split_bytes,
         multiline,
-        // Its sample goes by offsets, and must not depend on the split size.
-        keeps_offsets: step(grant)?.program == "k-means-seed",
+        keeps_offsets: may_use_offsets(&step(grant)?.program),
         threads: runner.threads_of_plan(),
     };
     runner.add_json_headers(grant, &mut files, options)?;
@@ -195,6 +194,12 @@ pub(super) fn write_plan(
     }
     let sums = writer.finish(&mut hold)?;
     Ok((sums, last))
+}
+
+/// Returns true if the offsets of records may change a program's result.
+fn may_use_offsets(program: &str) -> bool {
+    ["k-means-seed", "sort-sample", "validate-sort"].contains(&program)
+        || !vivat_programs::is_built_in(program)
 }
 
 fn is_temporary(error: &ClientError) -> bool {

@@ -109,10 +109,14 @@ fn filled(row: &[&str]) -> usize {
 
 /// Returns how many lines stand above the header, if there are any and they leave no doubt.
 pub(super) fn title_lines(table: &[u8], delimiters: &[u8], comment: Option<u8>) -> Option<u32> {
+    let mut is_quoted = false;
     let lines: Vec<&[u8]> = table
-        .split(|byte| *byte == b'\n')
+        .split(|byte| {
+            is_quoted ^= *byte == b'"';
+            *byte == b'\n' && !is_quoted
+        })
         .take(FIRST_LINES)
-        // A quoted field goes on in the next line, so lines are no longer rows.
+        // A quote that never ends leaves no rows to judge.
         .take_while(|line| memchr::memchr_iter(b'"', line).count().is_multiple_of(2))
         .map(|line| {
             if line.first() == comment.as_ref() {
@@ -139,7 +143,11 @@ pub(super) fn title_lines(table: &[u8], delimiters: &[u8], comment: Option<u8>) 
             Some(_) | None => {}
         }
     }
-    title?.try_into().ok()
+    let above = &lines[..title?];
+    let quoted_ends = above
+        .iter()
+        .flat_map(|line| memchr::memchr_iter(b'\n', line));
+    (above.len() + quoted_ends.count()).try_into().ok()
 }
 
 /// Returns the first row that is as wide as the table, and fills more than half of it.

@@ -19,26 +19,27 @@ use super::stores::Store;
 /// The largest page that stores return.
 const PAGE_KEYS: usize = 1_000;
 /// Maximum number of bad names to skip in one listing. Each takes about twenty calls.
-const ODD_KEYS_MAX: usize = 1_000;
+const ODD_KEYS_MAX: u64 = 1_000;
 /// Appended to a prefix, this sorts after every name with that prefix.
 const BEHIND: char = char::MAX;
 
 impl Store {
     /// Lists the objects below a prefix, at any depth or directly below it. Stops early once it has
-    /// found more than `most` objects.
+    /// found more than `most` objects. Also returns how many bad names it has skipped.
     pub async fn list(
         &self,
         below: &Path,
         is_deep: bool,
         most: usize,
-    ) -> Result<Vec<ObjectMeta>, RemoteError> {
+    ) -> Result<(Vec<ObjectMeta>, u64), RemoteError> {
         match &self.pages {
             // Each page has its own timeout.
             Some(pages) => around_odd_keys(pages, below, is_deep, most).await,
-            None if is_deep => everything(self.objects.as_ref(), below, most).await,
-            None => Ok(soon(self.objects.list_with_delimiter(Some(below)))
-                .await?
-                .objects),
+            None if is_deep => Ok((everything(self.objects.as_ref(), below, most).await?, 0)),
+            None => {
+                let listed = soon(self.objects.list_with_delimiter(Some(below))).await?;
+                Ok((listed.objects, 0))
+            }
         }
     }
 }
@@ -64,7 +65,7 @@ async fn around_odd_keys(
     below: &Path,
     is_deep: bool,
     most: usize,
-) -> Result<Vec<ObjectMeta>, RemoteError> {
+) -> Result<(Vec<ObjectMeta>, u64), RemoteError> {
     let prefix = match below.as_ref() {
         "" => String::new(),
         below => format!("{below}/"),
@@ -81,7 +82,7 @@ async fn around_odd_keys(
             Ok(page) => {
                 found.extend(page.result.objects);
                 if page.page_token.is_none() {
-                    return Ok(found);
+                    return Ok((found, odd_keys));
                 }
                 options.page_token = page.page_token;
                 options.max_keys = Some((keys * 2).min(PAGE_KEYS));
@@ -103,7 +104,7 @@ async fn around_odd_keys(
         let detail = format!("{ODD_KEYS_MAX} names below it contain an empty part, `.` or `..`");
         return Err(RemoteError::Refused { detail });
     }
-    Ok(found)
+    Ok((found, odd_keys))
 }
 
 /// Returns a page, or the bad name on it.

@@ -54,17 +54,17 @@ struct Limit {
 #[async_trait]
 impl HttpService for Throttle {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        if request.body().content_length() > COUNTED_BYTES_MAX {
-            return self.client.execute(request).await;
-        }
         let permit = self.permits.acquire().await.expect("it is never closed");
+        let permit = (request.body().content_length() <= COUNTED_BYTES_MAX).then_some(permit);
         let signature = request.headers().get("authorization").cloned();
         let answer = self.client.execute(request).await?;
 
         // Each refusal takes one request away, and a round of good answers adds one.
         let mut limit = self.limit.lock();
         if matches!(answer.status().as_u16(), 429 | 503) {
-            if limit.requests > REQUESTS_MIN {
+            if limit.requests > REQUESTS_MIN
+                && let Some(permit) = permit.or_else(|| self.permits.try_acquire().ok())
+            {
                 limit.requests -= 1;
                 permit.forget();
             }

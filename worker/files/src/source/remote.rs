@@ -246,7 +246,9 @@ impl Listing<'_> {
             ..self.location.clone()
         };
         let RemoteObject { store, path, .. } = self.stores.object(&top)?;
-        let mut found = retry_for(|| store.list(&path, is_deep, INPUT_FILES_MAX as usize)).await?;
+        let (mut found, odd_keys) =
+            retry_for(|| store.list(&path, is_deep, INPUT_FILES_MAX as usize)).await?;
+        self.hidden.update(|count| count + odd_keys);
         let keys: Keys = found
             .iter()
             .map(|object| (object.location.to_string(), object.size))
@@ -266,6 +268,7 @@ impl Listing<'_> {
         found: Vec<ObjectMeta>,
         all: &Keys,
     ) -> Result<Vec<PlannedFile>, FailureCause> {
+        self.check_commits(&found, all)?;
         let mut results: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let mut planned = Vec::new();
         for object in found {
@@ -295,6 +298,27 @@ impl Listing<'_> {
         }
         planned.sort_by(|a, b| a.file.path.cmp(&b.file.path));
         Ok(planned)
+    }
+
+    /// Refuses the files of a result whose commit has replaced only some of them.
+    fn check_commits(&self, found: &[ObjectMeta], all: &Keys) -> Result<(), FailureCause> {
+        let is_half_done = |directory: &&str| {
+            let pending = format!("{directory}_pending/");
+            let next = all.range(pending.clone()..).next();
+            next.is_some_and(|(key, _)| key.starts_with(&pending))
+                && !all.contains_key(&format!("{directory}{SUCCESS}"))
+                && found
+                    .iter()
+                    .any(|object| object.location.as_ref().starts_with(directory))
+        };
+        let mut results = all.keys().filter_map(|key| key.strip_suffix(MANIFEST));
+        match results.find(is_half_done) {
+            Some(directory) => Err(FailureCause::InvalidInput {
+                path: self.display.to_owned(),
+                detail: format!("{directory}: this job's output is not complete"),
+            }),
+            None => Ok(()),
+        }
     }
 
     /// Returns the names that the manifest of a directory lists.

@@ -169,6 +169,14 @@ fn title_is_skipped_and_totals_are_kept_and_both_are_named() {
 }
 
 #[test]
+fn title_is_found_although_fields_have_line_ends() {
+    for title in ["Title\n\n", "Report;;\n;;\n", "\"Report\nof May\";;\n;;\n"] {
+        let table = format!("{title}k;id;t\n{}", "a;1;\"x\ny\"\n".repeat(3));
+        Files::new(&[("t.csv", &table)]).gives("select sum(id) n from 't.csv'", "n|3");
+    }
+}
+
+#[test]
 fn point_that_may_separate_thousands_is_named_beside_decimal_commas() {
     let files = Files::new(&[("t.csv", "price;qty\n1,5;1.200\n2,5;30\n")]);
     files.gives("select max(qty) m from 't.csv'", "m|30.000");

@@ -129,7 +129,8 @@ impl Objects {
 
     async fn list_below(&self, folder: &str, is_deep: bool) -> io::Result<Listing> {
         let (top, prefix) = (self.object(folder)?, &self.prefix.path);
-        let found = retry_for(|| top.store.list(&top.path, is_deep, LISTED_MAX)).await?;
+        let (found, _not_ours) =
+            retry_for(|| top.store.list(&top.path, is_deep, LISTED_MAX)).await?;
         if found.len() > LISTED_MAX {
             return Err(io::Error::other(format!(
                 "it has more than {LISTED_MAX} objects"

@@ -53,7 +53,8 @@ impl Objects {
         }
         if has_files && self.get(SUCCESS).await?.is_none() {
             return Err(io::Error::other(
-                "the store did not copy all files from _pending/",
+                "the store did not copy all files from _pending/, so old and new files are mixed; \
+                 allow the workers to copy objects there, and run the job again",
             ));
         }
         Ok(Swap::Won)

@@ -24,6 +24,8 @@ use super::QUERY_PROCESS_ARGUMENT;
 const OVERHEAD_BYTES: u64 = 144 << 20;
 /// What a process needs before it holds any rows.
 const EMPTY_PROCESS_BYTES: u64 = 16 << 20;
+/// Killing a smaller process would not end a shortage.
+const SMALL_PROCESS_BYTES: u64 = 48 << 20;
 /// No process fills new pages faster.
 const GROWTH_BYTES_PER_MS: u64 = 8 << 20;
 const CHECK_INTERVAL_MS: (u64, u64) = (2, 50);
@@ -161,7 +163,7 @@ impl Pool {
     }
 }
 
-/// Ends the idle processes, or else the one that is furthest above its share.
+/// Ends the idle processes, or else the one that is furthest above its share, or else the largest.
 fn free_memory(processes: &mut Vec<Process>) {
     if processes
         .extract_if(.., |process| process.idle_since().is_some())
@@ -169,8 +171,8 @@ fn free_memory(processes: &mut Vec<Process>) {
         == 0
         && let Some(greediest) = processes
             .iter_mut()
-            .max_by_key(|process| process.excess_bytes())
-        && greediest.excess_bytes() > 0
+            .max_by_key(|process| (process.excess_bytes(), process.bytes()))
+        && (greediest.excess_bytes() > 0 || greediest.bytes() > SMALL_PROCESS_BYTES)
     {
         greediest.kill();
     }
