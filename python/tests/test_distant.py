@@ -134,3 +134,24 @@ def test_object_that_changes_after_the_plan_fails_the_job(store: DistantStore) -
 def test_wrong_region_is_named(store: DistantStore) -> None:
     store.tamper = lambda kind, key, answer: (301, {"x-amz-bucket-region": "eu-north-1"}, b"")
     assert "AWS_REGION=eu-north-1" in run("sql", "from 's3://b/csv/'").stderr
+
+
+@pytest.mark.parametrize(
+    "line", [["sql", "from 's3://b/csv'"], ["run", "word-count", "s3://b/csv"]]
+)
+def test_key_that_cannot_be_read_is_counted(store: DistantStore, line: list[str]) -> None:
+    store.delay_seconds = 0
+    store.put("csv/a//b.csv", b"n,s\n1,x\n")
+    assert "skipped 1 object" in run(*line).stderr
+
+
+def test_result_that_is_half_replaced_is_no_input(store: DistantStore) -> None:
+    def refuse(kind: str, key: str, answer: Answer) -> Answer:
+        return error(403, "AccessDenied") if (kind, key) == ("COPY", "out/002.csv") else answer
+
+    store.delay_seconds = 0
+    line = ["each", "s3://b/csv/00*", "--output=s3://b/out", "--overwrite", "--", "cp", "{}"]
+    lines(*line, "{out}")
+    store.tamper = refuse
+    assert "old and new files are mixed" in run(*line, "{out}").stderr
+    assert "not complete" in run("sql", "from 's3://b/out'").stderr

@@ -27,7 +27,7 @@ use crate::remote::{
     Announced, Location, ObjectStat, ReadAhead, RemoteError, RemoteFile, RemoteObject, Scheme,
     Stores, Waiting, retry_for, shown,
 };
-use crate::results::{MANIFEST, SUCCESS};
+use crate::results::{MANIFEST, PENDING, SUCCESS};
 
 /// Opens the files that [`list_remote`] found.
 #[derive(Debug)]
@@ -303,7 +303,7 @@ impl Listing<'_> {
     /// Refuses the files of a result whose commit has replaced only some of them.
     fn check_commits(&self, found: &[ObjectMeta], all: &Keys) -> Result<(), FailureCause> {
         let is_half_done = |directory: &&str| {
-            let pending = format!("{directory}_pending/");
+            let pending = format!("{directory}{PENDING}");
             let next = all.range(pending.clone()..).next();
             next.is_some_and(|(key, _)| key.starts_with(&pending))
                 && !all.contains_key(&format!("{directory}{SUCCESS}"))
