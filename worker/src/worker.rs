@@ -23,7 +23,7 @@ use crate::held::{Held, Pool};
 use crate::listen::{listen, serve};
 use crate::load::Load;
 use crate::metrics::{self, Facts};
-use crate::runner::{Runner, RunnerParts, slots};
+use crate::runner::{Runner, RunnerParts};
 use crate::session::{Introduction, Session, ShutOut, leave};
 use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::{SegmentServer, Shuffle};
@@ -362,9 +362,7 @@ fn start_slots(
     match environment.threads {
         Threads::Own => runner.start(count).map_err(StartError::Thread),
         Threads::Callers => {
-            for (kind, cell) in slots(count) {
-                tasks.spawn(runner.clone().run_slot_here(kind, cell, pace));
-            }
+            runner.start_here(count, tasks.clone(), pace);
             Ok(Vec::new())
         }
     }

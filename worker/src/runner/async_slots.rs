@@ -7,26 +7,55 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Runner, panics};
+use tokio_util::task::TaskTracker;
+
+use super::{Runner, panics, slots};
 use crate::held::{SlotKind, StartedAttempt};
 
+/// Starts slots as tasks.
+#[derive(Debug)]
+pub(super) struct AsyncSlots {
+    tasks: TaskTracker,
+    pace: fn() -> Duration,
+}
+
+impl AsyncSlots {
+    pub(super) fn spawn(&self, runner: &Arc<Runner>, kind: SlotKind, cell: usize) {
+        self.tasks
+            .spawn(runner.clone().run_slot_here(kind, cell, self.pace));
+    }
+}
+
 impl Runner {
-    /// Runs one attempt after the other until the worker ends.
-    pub(crate) async fn run_slot_here(
-        self: Arc<Self>,
-        kind: SlotKind,
-        cell: usize,
+    /// Starts the slots as tasks. Those that replace them will be tasks too.
+    pub(crate) fn start_here(
+        self: &Arc<Self>,
+        count: u32,
+        tasks: TaskTracker,
         pace: fn() -> Duration,
     ) {
+        let here = self.async_slots.get_or_init(|| AsyncSlots { tasks, pace });
+        for (kind, cell) in slots(count) {
+            here.spawn(self, kind, cell);
+        }
+    }
+
+    /// Runs one attempt after the other until the worker ends.
+    async fn run_slot_here(self: Arc<Self>, kind: SlotKind, cell: usize, pace: fn() -> Duration) {
         while let Some(taken) = self.attempts.taken(kind).await {
-            self.mark(cell, Some(taken.grant.attempt));
+            let attempt = taken.grant.attempt;
+            self.mark(cell, Some(attempt));
             tokio::select! {
                 () = tokio::time::sleep(pace()) => {}
                 () = taken.grant.stopped.cancelled() => {}
             }
             self.run_here(taken, cell).await;
             self.mark(cell, None);
+            if self.ends_with(attempt) {
+                break;
+            }
         }
+        self.free_cell(cell);
     }
 
     async fn run_here(&self, taken: StartedAttempt, cell: usize) {

@@ -29,8 +29,8 @@ mod times;
 mod whole;
 mod work;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 
 use parking_lot::Mutex;
@@ -118,6 +118,8 @@ pub(crate) struct Runner {
     next_cell: AtomicUsize,
     /// The cells of replaced threads that have ended.
     free_cells: Mutex<Vec<usize>>,
+    /// Set in a simulation, where a thread would make two runs of one seed differ.
+    async_slots: OnceLock<async_slots::AsyncSlots>,
 }
 
 /// What a runner is created from.
@@ -165,6 +167,7 @@ impl Runner {
             ended: AtomicU32::new(0),
             next_cell: AtomicUsize::new(slots(parts.slots).count()),
             free_cells: Mutex::default(),
+            async_slots: OnceLock::new(),
         }
     }
 
@@ -213,6 +216,9 @@ impl Runner {
     fn replace_thread(self: &Arc<Self>, kind: SlotKind) {
         let reused = self.free_cells.lock().pop();
         let cell = reused.unwrap_or_else(|| self.next_cell.fetch_add(1, Ordering::Relaxed));
+        if let Some(here) = self.async_slots.get() {
+            return here.spawn(self, kind, cell);
+        }
         // Like the thread that it replaces, it ends with the process.
         if let Err(error) = self.spawn_slot(kind, cell) {
             tracing::error!(error = %error, "cannot start a slot");
@@ -294,15 +300,27 @@ impl Runner {
             }
             marked = true;
             self.run_one(taken, cell, Arc::clone(&kept));
-            // Check read-only first: replacement is rare, and `change` wakes other tasks.
-            if self.attempts.read(|held| held.is_replaced(attempt)) {
-                self.attempts.change(|held| held.forget_replaced(attempt));
-                tracing::debug!(%attempt, "a thread that was replaced ends");
+            if self.ends_with(attempt) {
                 break;
             }
         }
         rest(marked);
         drop(kept);
+        self.free_cell(cell);
+    }
+
+    /// Returns true, once, if the slot that ran this attempt was replaced meanwhile.
+    fn ends_with(&self, attempt: AttemptId) -> bool {
+        // Check read-only first: replacement is rare, and `change` wakes other tasks.
+        let is_replaced = self.attempts.read(|held| held.is_replaced(attempt));
+        if is_replaced {
+            self.attempts.change(|held| held.forget_replaced(attempt));
+            tracing::debug!(%attempt, "a thread that was replaced ends");
+        }
+        is_replaced
+    }
+
+    fn free_cell(&self, cell: usize) {
         if cell != CELL_CONTROL {
             self.free_cells.lock().push(cell);
         }
