@@ -322,7 +322,7 @@ pub struct SkippedRecord {
     pub passed_over: Option<PassedOver>,
 }
 
-/// What a plan found out for a retry.
+/// What a plan found out, apart from its tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PlanFindings {
     /// A hash of the names, sizes and versions of the job's inputs and side files. `None` if the
@@ -330,6 +330,10 @@ pub struct PlanFindings {
     pub fingerprint: Option<u64>,
     /// True if the staging directory of the output did not exist, so no part is in it.
     pub staging_is_new: bool,
+    /// The [objects that were left out](counters::INPUTS_HIDDEN). A plan with stages has counters
+    /// instead.
+    #[serde(skip)]
+    pub hidden_inputs: u64,
 }
 
 /// Tells whether two attempts of a map wrote the same records.

@@ -150,6 +150,7 @@ pub fn report_to_wire(attempt: AttemptId, outcome: Outcome) -> v1::Report {
                 replaces,
                 fingerprint: findings.fingerprint,
                 staging_is_new: findings.staging_is_new,
+                hidden_inputs: findings.hidden_inputs,
             })
         }
         Outcome::Mapped {
@@ -220,6 +221,7 @@ pub fn report_from_wire(report: v1::Report) -> Result<(AttemptId, Outcome), Wire
             findings: PlanFindings {
                 fingerprint: planned.fingerprint,
                 staging_is_new: planned.staging_is_new,
+                hidden_inputs: planned.hidden_inputs,
             },
         },
         Wire::Mapped(mapped) => Outcome::Mapped {

@@ -124,6 +124,7 @@ impl TryFrom<v1::StagedOutcome> for StagedPlan {
             findings: PlanFindings {
                 fingerprint: staged.fingerprint,
                 staging_is_new: staged.staging_is_new,
+                hidden_inputs: 0,
             },
         })
     }

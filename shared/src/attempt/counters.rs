@@ -67,7 +67,7 @@ pub const INPUTS_SUCCEEDED: &str = "task.inputs.succeeded";
 pub const INPUTS_WITHOUT_RESULT: &str = "task.inputs.without-result";
 /// Inputs whose earlier results were kept.
 pub const INPUTS_REUSED: &str = "task.inputs.reused";
-/// Objects below an input's prefix that were left out, because a name begins with `_`.
+/// Objects below an input's prefix that were left out, for a leading `_` or an unreadable key.
 pub const INPUTS_HIDDEN: &str = "task.inputs.hidden";
 /// Files of the earlier result that the new one does not have.
 pub const RESULTS_DROPPED: &str = "task.results.dropped";

@@ -33,7 +33,8 @@ impl Runner {
             None => {
                 relisted = self
                     .inputs(grant, grant.spec.steps.first()?, datasets)
-                    .ok()?;
+                    .ok()?
+                    .0;
                 &relisted
             }
         };

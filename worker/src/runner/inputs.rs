@@ -80,14 +80,17 @@ pub(super) fn is_of_the_input(cause: &FailureCause) -> bool {
 
 impl Runner {
     /// Lists the files of all inputs, in the order of the inputs.
+    /// Also returns how many objects were left out for their names.
     pub(super) fn inputs(
         &self,
         grant: &Arc<Grant>,
         step: &StepSpec,
         datasets: &[DatasetId],
-    ) -> Result<Vec<PlannedFile>, Fault> {
-        let inputs = self.each_input(grant, step, datasets)?.into_iter();
-        Ok(all_files(grant, inputs.flat_map(|input| input.files)))
+    ) -> Result<(Vec<PlannedFile>, u64), Fault> {
+        let inputs = self.each_input(grant, step, datasets)?;
+        let hidden = LeftOut::sum(&inputs).hidden;
+        let files = inputs.into_iter().flat_map(|input| input.files);
+        Ok((all_files(grant, files), hidden))
     }
 
     /// Lists the files of each input.

@@ -53,9 +53,9 @@ impl Runner {
             }
             Some(_) | None => Sharing::Nothing,
         };
-        let files = match previous {
+        let (files, hidden) = match previous {
             None => self.inputs(grant, step(grant)?, datasets)?,
-            Some(written) => self.earlier_output(grant, written)?.files,
+            Some(written) => (self.earlier_output(grant, written)?.files, 0),
         };
         let listed = previous.is_none().then_some(files.as_slice());
         let fingerprint = self.fingerprint(grant, datasets, listed);
@@ -81,6 +81,12 @@ impl Runner {
             findings: PlanFindings {
                 fingerprint,
                 staging_is_new,
+                // Later steps may list the same objects again.
+                hidden_inputs: if grant.attempt.task.round.step == 0 {
+                    hidden
+                } else {
+                    0
+                },
             },
         };
         if let Some((number, chunk)) = last {

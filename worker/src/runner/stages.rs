@@ -80,6 +80,7 @@ impl Runner {
             findings: PlanFindings {
                 fingerprint,
                 staging_is_new,
+                hidden_inputs: 0,
             },
         })))
     }

@@ -21,7 +21,7 @@ use super::Context;
 use super::append_blocks::known_holders;
 use super::effects::{
     LogOf, Lost, accept, charge_loss, end_job, end_work, fail_job, has_lost_input, input_of,
-    keep_first, keep_log, note_run, plan_again, release, reset_reduces, supersedes, use_findings,
+    keep_first, keep_log, note_run, plan_again, release, reset_reduces, supersedes,
 };
 use super::failed_inputs::{check_first_inputs, lists_failed_inputs};
 use super::finish_close::{CloseResult, check_blocks, finish_close};
@@ -81,8 +81,7 @@ fn take(
                 splits: *splits,
                 crc32c: *crc32c,
             };
-            finish_plan(context, attempt, worker, seal, replaces.as_ref())
-                .map(|()| use_findings(context, attempt.task.round, *findings))
+            finish_plan(context, attempt, worker, seal, replaces.as_ref(), *findings)
         }
         Outcome::Mapped {
             segments,

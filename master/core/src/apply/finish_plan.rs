@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use vivat_shared::attempt::{Counters, OutputIdentity};
+use vivat_shared::attempt::{Counters, OutputIdentity, PlanFindings, counters};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind, WorkerEpoch};
 use vivat_shared::stage::StagedPlan;
@@ -13,6 +13,7 @@ use super::effects::{accept, begin_stage, keep_broadcast, use_findings};
 use super::finish_attempt::{contradiction, expect_kind};
 use super::finish_close::checked_broadcast;
 use crate::command::Event;
+use crate::level::Level;
 use crate::limits::{OWNER_TASKS_MAX, SEGMENTS_MAX};
 use crate::state::{Phase, Plan, PlanDraft, State};
 
@@ -62,6 +63,7 @@ pub(super) fn finish_plan(
     worker: WorkerEpoch,
     seal: Seal,
     replaces: Option<&OutputIdentity>,
+    findings: PlanFindings,
 ) -> Result<(), FailureCause> {
     expect_plan(context.state, attempt, false)?;
     let age_ms = context.state.age_ms;
@@ -93,9 +95,14 @@ pub(super) fn finish_plan(
     active.phase = Phase::Work;
     active.local_age_ms = age_ms;
     note_first_plan(context.state, attempt, input_bytes, replaces);
-    accept(context, attempt, worker, &Counters::new());
+    let mut sums = Counters::new();
+    if findings.hidden_inputs > 0 && context.state.level >= Level::V0_4 {
+        sums.insert(counters::INPUTS_HIDDEN.to_owned(), findings.hidden_inputs);
+    }
+    accept(context, attempt, worker, &sums);
     let job = attempt.job();
     context.events.push(Event::JobChanged { job });
+    use_findings(context, attempt.task.round, findings);
     Ok(())
 }
 

@@ -26,6 +26,8 @@ pub(super) enum Added {
     Run(RunReport),
     /// Of the files in a chunk of a plan.
     Samples(Vec<Option<u32>>),
+    /// Of the findings, which precede it.
+    HiddenInputs(u64),
 }
 
 impl Added {
@@ -35,7 +37,7 @@ impl Added {
             Self::MapDigest(_) | Self::PlanFindings(_) | Self::PassedOver(..) | Self::Run(_) => {
                 Level::V0_3
             }
-            Self::Samples(_) => Level::V0_4,
+            Self::Samples(_) | Self::HiddenInputs(_) => Level::V0_4,
         }
     }
 }
@@ -62,6 +64,8 @@ impl Command {
             && *findings != PlanFindings::default()
         {
             added.push(Added::PlanFindings(*findings));
+            let hidden = findings.hidden_inputs;
+            added.extend((hidden > 0).then_some(Added::HiddenInputs(hidden)));
         }
         added.extend(run.time.is_measured().then(|| Added::Run(run.clone())));
         added.into_iter()
@@ -79,6 +83,9 @@ impl Command {
             (Added::Run(value), _) => *run = value,
             (Added::MapDigest(value), Outcome::Mapped { digest, .. }) => *digest = value,
             (Added::PlanFindings(value), Outcome::Planned { findings, .. }) => *findings = value,
+            (Added::HiddenInputs(count), Outcome::Planned { findings, .. }) => {
+                findings.hidden_inputs = count;
+            }
             (Added::PassedOver(at, reason), Outcome::Mapped { skipped, .. }) => {
                 skipped.get_mut(at)?.passed_over = Some(reason);
             }
@@ -86,7 +93,8 @@ impl Command {
                 Added::MapDigest(_)
                 | Added::PlanFindings(_)
                 | Added::PassedOver(..)
-                | Added::Samples(_),
+                | Added::Samples(_)
+                | Added::HiddenInputs(_),
                 _,
             ) => {
                 return None;

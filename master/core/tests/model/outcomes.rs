@@ -103,6 +103,7 @@ impl World {
             fingerprint: (!self.now_ms.is_multiple_of(9))
                 .then_some(u64::from(self.now_ms.is_multiple_of(7))),
             staging_is_new: self.now_ms.is_multiple_of(5),
+            hidden_inputs: 0,
         }
     }
 

@@ -363,6 +363,7 @@ impl Runner {
             findings: PlanFindings {
                 fingerprint: words.options.get("fingerprint").map(|it| words.value(it)),
                 staging_is_new: words.has("new-staging"),
+                hidden_inputs: 0,
             },
         }
     }

@@ -242,6 +242,7 @@ impl World {
                 findings: PlanFindings {
                     fingerprint: Some(self.oracle.input_version(attempt.job())),
                     staging_is_new: false,
+                    hidden_inputs: 0,
                 },
             };
             self.finish(at, attempt, planned);

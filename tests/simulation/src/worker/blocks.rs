@@ -135,6 +135,7 @@ impl World {
         let findings = PlanFindings {
             fingerprint: Some(self.oracle.input_version(attempt.job())),
             staging_is_new: false,
+            hidden_inputs: 0,
         };
         Outcome::Staged(Box::new(stages::planned(spec, plan, findings)))
     }

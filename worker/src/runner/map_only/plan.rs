@@ -118,6 +118,7 @@ impl Runner {
             findings: PlanFindings {
                 fingerprint,
                 staging_is_new: prepared.staging_is_new,
+                hidden_inputs: 0,
             },
         })))
     }
