@@ -9,12 +9,14 @@
 //! - `sql/` reads the text: statements, their tables, rewrites, and errors with their place.
 //! - `functions/` has the functions that DataFusion lacks.
 //! - `source/` turns files into tables, with one module for each format.
+//! - `delta/` reads and writes the logs of Delta tables.
 //! - `types/` unites the types of files, and converts values without changing them.
 //! - `plan/` has DataFusion plan a query, or what `group-by`, `join` and `sort` ask.
 //! - `stages/` cuts that plan, and carries batches from one stage to the next.
 //! - `task/` makes a step of it all, and runs its plan attempt and its tasks.
 //! - `sink/` encodes the result.
 
+mod delta;
 mod errors;
 mod functions;
 mod plan;
