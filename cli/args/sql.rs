@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use clap::builder::PossibleValuesParser;
-use vivat_shared::query::PARTS_FORMATS;
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
+use vivat_shared::query::{PARTS_FORMATS, TASKS_MAX};
 
 use super::job::ResultFormat;
 use super::settings::{JobArgs, Param};
@@ -17,7 +17,9 @@ use super::settings::{JobArgs, Param};
     after_help = "Examples:\n  \
         vivat sql \"select status, count(*) from 'logs/*.gz' group by status\"\n  \
         vivat sql 'select * from games limit 5' --table games=data/input/game-logs.csv\n  \
-        vivat sql -f report.sql --tables s3://lake/shop --output s3://lake/report --detach"
+        vivat sql -f report.sql --tables s3://lake/shop --output s3://lake/report --detach\n  \
+        vivat sql 'select * from raw' --table raw='logs/*.csv' --only-new raw --output lake \
+        --parts-format delta --append"
 )]
 pub struct SqlArgs {
     /// Statements, separated by semicolons
@@ -35,7 +37,7 @@ pub struct SqlArgs {
     /// Write the result in this format, as one file; --output names the file
     #[arg(long, value_name = "FORMAT", conflicts_with = "detach")]
     pub output_format: Option<ResultFormat>,
-    /// The format of a result in a folder or dataset [default: parquet]
+    /// The format of a result in a folder or dataset; with delta, the output is a Delta table [default: parquet]
     #[arg(
         long,
         value_name = "FORMAT",
@@ -49,9 +51,29 @@ pub struct SqlArgs {
         long,
         value_name = "N",
         conflicts_with = "output_format",
-        value_parser = clap::value_parser!(u32).range(1..=1_024)
+        value_parser = clap::value_parser!(u32).range(1..=i64::from(TASKS_MAX))
     )]
     pub parts: Option<u32>,
+    /// Write folders like day=2026-01-31/, one for each value of these columns
+    #[arg(
+        long,
+        value_name = "COLUMN,...",
+        value_delimiter = ',',
+        conflicts_with = "output_format",
+        value_parser = NonEmptyStringValueParser::new()
+    )]
+    pub partition_by: Vec<String>,
+    /// Add the rows to the Delta table, or create it
+    #[arg(long, conflicts_with = "output_format")]
+    pub append: bool,
+    /// Of the table NAME, read only the files that no earlier load into the Delta table has read
+    #[arg(
+        long,
+        value_name = "NAME",
+        conflicts_with = "output_format",
+        value_parser = NonEmptyStringValueParser::new()
+    )]
+    pub only_new: Option<String>,
     /// Submit the query to the cluster, and print the job's id
     #[arg(long)]
     pub detach: bool,

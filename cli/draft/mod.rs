@@ -8,6 +8,7 @@ pub mod paths;
 pub mod piped;
 pub mod programs;
 pub mod reading;
+mod table_output;
 pub mod task_flags;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -154,7 +155,7 @@ impl Draft {
             false => (of_text, None),
         };
         path_params::add_versions(&mut expanded, &side_files, inputs.iter().chain(&output));
-        Ok(Self {
+        let draft = Self {
             inputs,
             output,
             format,
@@ -169,7 +170,8 @@ impl Draft {
             _piped: piped,
             settings,
             notify,
-        })
+        };
+        draft.check_table_output().map(|()| draft)
     }
 
     /// Returns true if a program over typed tables runs as a query.

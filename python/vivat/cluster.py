@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import secrets
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -20,7 +20,7 @@ from vivat.progress import Progress
 from vivat.queries import names_table
 from vivat.result import Result, format_in, writes_table, written_to
 from vivat.saved import Saved, suffix_of
-from vivat.written import KINDS, Parquet, input_of
+from vivat.written import KINDS, Parquet, Table, input_of
 
 Name = Union[str, "os.PathLike[str]"]
 # One file or pattern, or several.
@@ -162,17 +162,23 @@ class Cluster:
     ) -> Result:
         """Runs a query and lets workers write a directory, `vivat://NAME` or a prefix of a store.
 
-        `format` is `parquet`, or `jsonl` or `csv`, perhaps with `.gz` or `.zst`; the default is the
-        output's suffix, else Parquet. `tables` are the keywords of `sql`, and `options` the flags
-        of `vivat sql`: `overwrite=True`.
+        `format` is `parquet` or `delta`, or `jsonl` or `csv`, perhaps with `.gz` or `.zst`; the
+        default is the output's suffix, else Parquet. `tables` are the keywords of `sql`, and
+        `options` the flags of `vivat sql`: `partition_by=["day"], append=True, only_new="raw"`.
         """
-        place = os.fspath(output)
-        suffix = suffix_of(place, format) or ".parquet"
+        place, format = os.fspath(output), options.pop("parts_format", format)
+        suffix = ".delta" if format == "delta" else suffix_of(place, format) or ".parquet"
+        for name, table in (tables or {}).items():
+            is_only_new = name.lower() == str(options.get("only_new", "")).lower()
+            if is_only_new and not isinstance(table, (str, os.PathLike)):
+                raise usage(f"only_new takes files, and {name} is none", "name a folder or pattern")
         flags = words_of({"output": place, "parts_format": suffix[1:], **options})
         with self._tables(tables or {}) as words, Progress(progress) as changes:
             job = self._command.json("sql", *words, *flags, "--", query, changes=changes)
         if not isinstance(job, dict):
             raise usage("the statement is not a query")
+        if format == "delta" or options.get("partition_by"):
+            return Table(self, place, job)
         return Saved(self, place, suffix, Result(written_to(Path(place)), True, job))
 
     @contextmanager
@@ -186,12 +192,14 @@ class Cluster:
                 words.append(f"--table={name}={input_of(table, Path(folder, f'{number}.parquet'))}")
             yield words
 
-    def _saved(self, flow: Flow[Any], folder: str, stack: ExitStack) -> Result:
+    def _saved(
+        self, flow: Flow[Any], folder: str, stack: ExitStack, columns: Sequence[str] | None = None
+    ) -> Result:
         """Runs a flow for a query. In a cluster, its rows stay with the workers."""
         if flow._cluster is not self or self.live_workers() is None:
-            return flow.save(folder, "parquet")
+            return flow.save(folder, "parquet", columns=columns)
         name = f"flow-{secrets.token_hex(8)}"
-        saved = flow.save(f"vivat://{name}", "parquet")
+        saved = flow.save(f"vivat://{name}", "parquet", columns=columns)
         stack.callback(self.remove, name)
         return saved
 
@@ -226,6 +234,7 @@ class Cluster:
         if isinstance(inputs, Saved):
             # CSV with one column looks like plain text.
             options = {"format": inputs.format.replace("txt", "text"), **options}
+        if isinstance(inputs, (Saved, Table)):
             inputs = inputs.place
         if not isinstance(inputs, Result) and not hasattr(inputs, "columns"):
             return self._flow(inputs, options, python, plan)

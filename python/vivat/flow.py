@@ -168,13 +168,21 @@ class Flow(Generic[T]):
         format: str | None = None,
         *,
         columns: Sequence[str] | None = None,
+        partition_by: str | Sequence[str] = (),
+        append: bool = False,
         **options: Any,
     ) -> Result:
         """Runs the job and lets workers write a directory, `vivat://NAME` or a prefix of a store.
 
         `format` is `parquet`, or `jsonl`, `csv` or `text`, perhaps with `.gz` or `.zst`; the
-        default is the output's suffix, else text. `columns` names the fields of tuples.
+        default is the output's suffix, else text. `columns` names the fields of tuples. With
+        `partition_by`, or the format `delta`, a query writes the records, as in `write_sql`.
         """
+        if "only_new" in options:
+            raise usage("only a query knows which files are new", "use write_sql(only_new=...)")
+        if format == "delta" or partition_by or append:
+            table = {"partition_by": partition_by, "append": append}
+            return self._save_table(output, format, columns, table, options)
         output, given = os.fspath(output), {**self._options, **options}
         suffix = suffix_of(output, format)
         is_per_file = self._plan.source in ("table", "blobs") or any(
@@ -189,6 +197,34 @@ class Flow(Generic[T]):
         unite(self._cluster, output, suffix, result.job, given)
         order = list(self._slices(given)) if given.get("reuse") else []
         return Saved(self._cluster, output, suffix, result, order)
+
+    def _save_table(
+        self,
+        output: str | os.PathLike[str],
+        format: str | None,
+        columns: Sequence[str] | None,
+        table: Mapping[str, Any],
+        options: Mapping[str, Any],
+    ) -> Result:
+        """Saves the records as Parquet, from which a query makes the table."""
+        options = {**self._options, **options}
+        if options.get("reuse"):
+            raise usage("reuse=True needs a file for each input, and this table has others")
+        table = {**table, "overwrite": options.pop("overwrite", False)}
+        with cleaning_up(), ExitStack() as stack:
+            folder = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-"))
+            flow = replace(self, _options=options)
+            rows = self._cluster._saved(flow, f"{folder}/rows", stack, columns)
+            result = self._cluster.write_sql(
+                "select * from saved",
+                output,
+                format,
+                tables={"saved": rows},
+                progress=options.get("progress", True),
+                **table,
+            )
+        result.failures = rows.failures
+        return result
 
     def submit(self, key: str | None = None, **options: Any) -> Job:
         """Starts the job and returns it without waiting. `Job.values()` returns its records.

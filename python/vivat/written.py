@@ -5,7 +5,8 @@ from __future__ import annotations
 import io
 import json
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
     import pandas
     import polars
     import pyarrow
+
+    from vivat.cluster import Cluster
 
 
 class JsonLines(Result):
@@ -82,11 +85,21 @@ class Parquet(Result):
             return io.BytesIO(b"".join(pieces))
 
 
+class Table(Parquet):
+    """A Delta table, or a result in partitions. A query reads all of it, as it is now."""
+
+    def __init__(self, cluster: Cluster, place: str, job: Mapping[str, Any]):
+        self.place = place if "://" in place else str(Path(place).absolute())
+        super().__init__(
+            lambda: nullcontext(cluster.sql("select * from saved", saved=self)._bytes()), True, job
+        )
+
+
 def input_of(table: Any, spare: Path) -> str:
     """Returns a table as the name of an input. A data frame is first written to `spare`."""
     if isinstance(table, (str, os.PathLike)):
         return str(os.fspath(table))
-    if isinstance(table, Saved):
+    if isinstance(table, (Saved, Table)):
         return table.place
     if hasattr(table, "write_parquet"):
         table.write_parquet(spare)

@@ -166,6 +166,7 @@ pub enum FailureCause {
 /// masters know no field for a reason, but they pass the text on.
 const REASON_SEPARATOR: &str = "; ";
 const ALL_FAILED: &str = "all inputs failed, so the earlier result stays";
+const NOT_COMMITTED: &str = "while this job ran, so the job committed nothing";
 
 impl FailureCause {
     /// Returns the cause for an output that `--overwrite` does not replace either.
@@ -173,6 +174,12 @@ impl FailureCause {
     pub fn output_conflict(output: &str, reason: &str) -> Self {
         let path = format!("{output}{REASON_SEPARATOR}{reason}");
         Self::OutputExists { path }
+    }
+
+    /// Returns the cause for a table that another writer has changed first. `change` says how.
+    #[must_use]
+    pub fn table_changed(output: &str, change: &str) -> Self {
+        Self::output_conflict(output, &format!("{change} {NOT_COMMITTED}"))
     }
 
     /// Returns the cause for a result that is kept, because the new one would be empty.
@@ -232,6 +239,9 @@ impl FailureCause {
             Self::InvalidParameter { .. } => "`vivat program show NAME` lists the parameters",
             Self::OutputExists { .. } if self.is_all_inputs_failed() => {
                 "check the command, and run it again"
+            }
+            Self::OutputExists { path } if path.ends_with(NOT_COMMITTED) => {
+                "run the command again: it then starts from the table as it is now"
             }
             Self::OutputExists { path } if path.contains(REASON_SEPARATOR) => {
                 "move away what is in the way, or write to another place"

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use crate::compat::IMPLIED_FEATURES;
 use crate::job::StepSpec;
 use crate::reading::{PREFIX, Reading};
+use crate::table_output::TableOutput;
 use crate::view::RELEASE_LABEL;
 use crate::{query, stage, task_settings};
 
@@ -32,10 +33,12 @@ pub enum Feature {
     QueryParts,
     /// It reads a split of CSV that has another dialect, a title, or no header.
     DialectSplits,
+    /// It writes the result of a query in partitions, or into a Delta table.
+    TableOutputs,
 }
 
 impl Feature {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::CombinedFiles,
         Self::Tickets,
         Self::KeptTasks,
@@ -43,6 +46,7 @@ impl Feature {
         Self::OutputHashes,
         Self::QueryParts,
         Self::DialectSplits,
+        Self::TableOutputs,
     ];
 
     fn word(self) -> &'static str {
@@ -54,6 +58,25 @@ impl Feature {
             Self::OutputHashes => "output-hashes",
             Self::QueryParts => "query-parts",
             Self::DialectSplits => "dialect-splits",
+            Self::TableOutputs => "table-outputs",
+        }
+    }
+
+    /// Returns true if the parameters of a step ask for this feature.
+    fn is_needed_by(self, step: &StepSpec) -> bool {
+        match self {
+            Self::QueryParts => {
+                step.program == query::PROGRAM
+                    && step.has_stages()
+                    && task_settings::has(step, query::PARTS)
+            }
+            Self::TableOutputs => TableOutput::from_step(step).is_some(),
+            Self::CombinedFiles
+            | Self::Tickets
+            | Self::KeptTasks
+            | Self::Handover
+            | Self::OutputHashes
+            | Self::DialectSplits => false,
         }
     }
 }
@@ -95,9 +118,9 @@ impl<'l> Features<'l> {
         let names = step.parameters.keys();
         let mut settings = names.filter_map(|name| name.strip_prefix(PREFIX));
         let lacks = |name: &&str| task_settings::has(step, name) && !self.has_word(name);
-        let has_parts = step.program == query::PROGRAM && task_settings::has(step, query::PARTS);
+        let suffices = |feature: Feature| !feature.is_needed_by(step) || self.has(feature);
         settings.all(|setting| self.has_word(setting))
-            && (!has_parts || !step.has_stages() || self.has(Feature::QueryParts))
+            && Feature::ALL.into_iter().all(suffices)
             && !task_settings::NAMES.iter().any(lacks)
             && (!step.has_stages()
                 || task_settings::is_map_only(step)

@@ -38,6 +38,7 @@ pub mod shown;
 pub mod size_code;
 pub mod stage;
 pub mod submission;
+pub mod table_output;
 pub mod table_remark;
 pub mod task_settings;
 pub mod timeline;

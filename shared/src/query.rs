@@ -14,6 +14,21 @@ pub const KEY_ORDER: &str = "key-order";
 pub const PARTS: &str = "parts";
 /// The parameter with the number of partitions.
 pub const PARTITIONS: &str = "partitions";
+/// The parameter with the columns that name the folders of the result.
+pub const PARTITION_BY: &str = "partition-by";
+/// The parameter that keeps the rows of a Delta table.
+pub const APPEND: &str = "append";
+/// The parameter with the input of which only new files are read.
+pub const ONLY_NEW: &str = "only-new";
+/// The parameter of `explain` with the table into which its query would write.
+pub const EXPLAIN_INTO: &str = "explain-into";
+
+/// The name of the table of all inputs, if they have no names of their own.
+pub const INPUT: &str = "input";
+/// The format of a result that is a Delta table.
+pub const DELTA: &str = "delta";
+/// The most parts of a result, tasks of a scan, and partitions between stages.
+pub const TASKS_MAX: u32 = 1_024;
 
 /// The formats of results.
 pub const PARTS_FORMATS: &[&str] = &[
@@ -24,4 +39,7 @@ pub const PARTS_FORMATS: &[&str] = &[
     "jsonl",
     "jsonl.gz",
     "jsonl.zst",
+    DELTA,
 ];
+/// Those of them that are formats of single files.
+pub const FILE_FORMATS: &[&str] = PARTS_FORMATS.split_at(PARTS_FORMATS.len() - 1).0;

@@ -16,6 +16,7 @@ use vivat_ground::Transport;
 use vivat_identity::{Keyring, files};
 
 use crate::harness::{Status, describe, parse, vivat, words};
+use crate::loads::Lake;
 
 /// Time limit for the cluster to recover after a fault.
 pub const STEADY_WITHIN: Duration = Duration::from_secs(60);
@@ -40,11 +41,13 @@ pub struct Home {
     dir: Arc<TempDir>,
     addresses: String,
     admin: Keyring,
+    /// `None` if the workers share no folder.
+    pub lake: Option<Lake>,
 }
 
 impl Home {
     /// Creates a directory for clients that act as this administrator.
-    pub fn new(addresses: String, admin: Keyring) -> Self {
+    pub fn new(addresses: String, admin: Keyring, shared_folder: Option<PathBuf>) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory can be made");
         let text = admin.current().to_pem();
         files::create(&dir.path().join(IDENTITY), &text).expect("the file can be created");
@@ -52,6 +55,7 @@ impl Home {
             dir: Arc::new(dir),
             addresses,
             admin,
+            lake: shared_folder.map(Lake),
         }
     }
 

@@ -1,5 +1,5 @@
 //! Larger jobs, one after the other. Word counts are compared with a run without a cluster.
-//! Every third job has random keys.
+//! Others have random keys, are queries, or load a Delta table.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,6 +23,7 @@ enum Kind {
     WordCount,
     RandomKeys,
     Query,
+    Load,
 }
 
 /// A job that the cluster accepted.
@@ -50,6 +51,8 @@ impl Jobs {
                 while !stop.load(Ordering::Relaxed) {
                     let kind = match (number + accepted.len()) % 4 {
                         1 => Kind::RandomKeys,
+                        // With one thread, each load finds one new file.
+                        2 if number == 0 && home.lake.is_some() => Kind::Load,
                         3 => Kind::Query,
                         _ => Kind::WordCount,
                     };
@@ -69,7 +72,7 @@ impl Jobs {
     /// must return the same id (S1, S5).
     pub fn finish(self, home: &Home) {
         self.stop.store(true, Ordering::Relaxed);
-        let mut jobs = 0;
+        let (mut jobs, mut loads) = (0, 0);
         for chain in self.chains {
             let accepted = chain.join().expect("every job succeeded");
             for job in &accepted {
@@ -77,8 +80,10 @@ impl Jobs {
                 assert_eq!(again, job.id, "the key {} now returns another job", job.key);
             }
             jobs += accepted.len();
+            let is_load = |job: &&Accepted| matches!(job.kind, Kind::Load);
+            loads += accepted.iter().filter(is_load).count();
         }
-        println!("chaos: {jobs} jobs, all with the expected output");
+        println!("chaos: {jobs} jobs with {loads} loads, all with the expected output");
         assert!(jobs > 0, "no job was submitted");
     }
 }
@@ -95,6 +100,8 @@ pub fn serve_one(home: &Home, chapter: u64) {
 
 /// Submits a job, waits for its end, and checks its output.
 fn run(home: &Home, kind: Kind, key: String, oracle: &[u8]) -> Accepted {
+    let lake = home.lake.as_ref().filter(|_| matches!(kind, Kind::Load));
+    lake.inspect(|lake| lake.add_file());
     let id = submit(home, kind, &key);
     let began = Instant::now();
     let ended = loop {
@@ -111,31 +118,39 @@ fn run(home: &Home, kind: Kind, key: String, oracle: &[u8]) -> Accepted {
     };
     assert_eq!(ended.state(), "succeeded", "{id}: {}", ended.0);
     assert_eq!(ended.attempts("failed"), 0, "{id}: {}", ended.0);
-    let output = home.insist(&["data", "cat", &key]);
-    let is_right = match kind {
-        Kind::WordCount => output.stdout == oracle,
-        Kind::RandomKeys => random_keys::is_right(&output.stdout),
-        Kind::Query => output.stdout == random_keys::answer().as_bytes(),
+    let take_output = || {
+        let output = home.insist(&["data", "cat", &key]).stdout;
+        remove(home, &key);
+        output
     };
-    let bytes = output.stdout.len();
-    assert!(is_right, "{id}: its {bytes} bytes are wrong: {}", ended.0);
-    remove(home, &key);
+    let is_right = match kind {
+        Kind::WordCount => take_output() == oracle,
+        Kind::RandomKeys => random_keys::is_right(&take_output()),
+        Kind::Query => take_output() == random_keys::answer().as_bytes(),
+        Kind::Load => lake.is_some_and(|lake| lake.is_right(home)),
+    };
+    assert!(is_right, "{id}: its output is wrong: {}", ended.0);
     Accepted { kind, key, id }
 }
 
 fn submit(home: &Home, kind: Kind, key: &str) -> String {
+    let output = format!("--output vivat://{key}");
     let (job, query) = match kind {
         Kind::WordCount => {
-            let flags = format!("--split-size {SPLIT_BYTES} --reducers {REDUCERS}");
+            let flags = format!("--split-size {SPLIT_BYTES} --reducers {REDUCERS} {output}");
             (format!("submit word-count vivat://{WORDS} {flags}"), None)
         }
-        Kind::RandomKeys => (format!("submit {}", random_keys::JOB), None),
+        Kind::RandomKeys => (format!("submit {} {output}", random_keys::JOB), None),
         Kind::Query => (
-            "sql --detach --parts-format csv --split-size 16KiB".to_owned(),
+            format!("sql --detach --parts-format csv --split-size 16KiB {output}"),
             Some(random_keys::QUERY),
         ),
+        Kind::Load => {
+            let lake = home.lake.as_ref().expect("loads run only with a lake");
+            (lake.job(), Some("select * from raw"))
+        }
     };
-    let line = format!("{job} --output vivat://{key} --key {key}");
+    let line = format!("{job} --key {key}");
     let submitted = home.insist(&line.split(' ').chain(query).collect::<Vec<_>>());
     let id = String::from_utf8(submitted.stdout).expect("ids are text");
     id.trim_end().to_owned()

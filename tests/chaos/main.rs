@@ -34,6 +34,7 @@ mod faults;
 mod harness;
 mod home;
 mod jobs;
+mod loads;
 mod options;
 mod place;
 #[path = "../deploy/project.rs"]
@@ -87,7 +88,7 @@ impl Drop for Told<'_> {
 }
 
 fn run(options: &Options, mut place: impl Place) {
-    let home = Home::new(place.addresses(), place.admin());
+    let home = Home::new(place.addresses(), place.admin(), place.shared_folder());
     home.await_steady(WORKERS);
     home.put_inputs();
     random_keys::put(&home);

@@ -256,6 +256,7 @@ fn no_place_in_the_sources_is_left_out() {
         &REDUCE_POINTS,
         &COMMIT_POINTS,
         &ROUND_POINTS,
+        &crate::delta_loads::POINTS,
         &[BLOCK_POINT, crate::leaving::COPY_POINT],
         &[crate::sql_stages::POINT],
     ]

@@ -16,6 +16,7 @@ mod data;
 mod data_faults;
 mod dataset_jobs;
 mod datasets;
+mod delta_loads;
 mod disk_load;
 mod disk_mounts;
 mod each;

@@ -7,6 +7,7 @@ use vivat_shared::dataset::SCHEME;
 use vivat_shared::job::{JobSpec, is_url};
 use vivat_shared::shown::shown;
 use vivat_shared::stage::part_suffix;
+use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::writes_files;
 use vivat_shared::view::JobView;
 use vivat_view::failure::Failure;
@@ -22,6 +23,11 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
     let job = args.job.job;
     let (view, spec) = client.get_submitted_job(job).await?;
     check_success(&view)?;
+    if spec.as_ref().and_then(TableOutput::from_spec).is_some() {
+        let place = shown(&view.output);
+        return Err(Failure::usage(format!("the result is a table in {place}"))
+            .hint(format!("vivat sql \"select * from '{place}'\"")));
+    }
     if vivat_view::result::is_replaced(client, &view).await? {
         let message = format!(
             "the result of {job} in {} was replaced",

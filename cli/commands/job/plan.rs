@@ -49,6 +49,11 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
     let client = client.as_ref();
     let found = inputs(&spec, client, client.map_or(embedded::slots(), |_| slots)).await?;
     let action = match &draft.output {
+        Some(_) if let Some(table) = draft.table_output().filter(|table| table.is_delta) => {
+            OutputAction::Delta {
+                appends: table.appends,
+            }
+        }
         Some(_) => action(&spec, client).await?,
         None => OutputAction::Unnamed,
     };
@@ -75,7 +80,10 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
         output_action: action.word(),
         replaced: match action {
             OutputAction::Replaced { files, bytes } => Some(Replaced { files, bytes }),
-            OutputAction::Unnamed | OutputAction::Created | OutputAction::Refused { .. } => None,
+            OutputAction::Unnamed
+            | OutputAction::Created
+            | OutputAction::Refused { .. }
+            | OutputAction::Delta { .. } => None,
         },
         reuse: Reuse::find(&draft, &spec, client, uploads).await?,
     };
@@ -127,6 +135,8 @@ enum OutputAction {
     Replaced { files: u64, bytes: u64 },
     /// The existing files stay, and the job would fail.
     Refused { by_overwrite: bool },
+    /// It is a Delta table, at which only the job looks.
+    Delta { appends: bool },
 }
 
 impl OutputAction {
@@ -136,6 +146,7 @@ impl OutputAction {
             Self::Created => "created",
             Self::Replaced { .. } => "replaced",
             Self::Refused { .. } => "refused",
+            Self::Delta { .. } => "delta",
         }
     }
 
@@ -143,6 +154,10 @@ impl OutputAction {
         match self {
             Self::Unnamed => "printed by `run`, kept as a dataset by `submit`".to_owned(),
             Self::Created => "nothing is there".to_owned(),
+            Self::Delta { appends } => format!(
+                "{} a Delta table; `explain` in `vivat sql` checks it, and counts new files",
+                if appends { "adds to" } else { "writes" }
+            ),
             Self::Replaced { files, bytes } => {
                 format!("replaces what is there: {files} files, {}", ByteSize(bytes))
             }

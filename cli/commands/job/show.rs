@@ -7,11 +7,13 @@ use vivat_shared::attempt::counters;
 use vivat_shared::ids::JobId;
 use vivat_shared::job_query::JobQuery;
 use vivat_shared::shown::{shown_lines, thousands};
+use vivat_shared::table_output::counters::FILES_WRITTEN;
 use vivat_shared::view::{JobView, TaskCounts};
 use vivat_view::cluster::not_stored;
 use vivat_view::failure::Failure;
 use vivat_view::job::Job;
 use vivat_view::quantity::{ByteSize, TimeSpan, counted};
+use vivat_view::table_output;
 use vivat_view::{compat, format, job_text, stages};
 
 use crate::app::App;
@@ -136,10 +138,18 @@ pub fn summary(job: &JobView) -> String {
                 more.collect::<String>()
             )
         }
+        0 if table_output::has_no_new_files(job) => "nothing to load".to_owned(),
         // A query has no maps, and reads its input itself.
         0 if stages::has_stages(job, 0) && job.map.total == 0 => {
             let rows = counted(sum(counters::REDUCE_OUTPUT_RECORDS), "row");
-            format!("{rows} from {}", ByteSize(sum(counters::MAP_INPUT_BYTES)))
+            let files = job.counters.get(FILES_WRITTEN);
+            let files = files.map_or_else(String::new, |files| {
+                format!(" in {}", counted(*files, "file"))
+            });
+            format!(
+                "{rows}{files} from {}",
+                ByteSize(sum(counters::MAP_INPUT_BYTES))
+            )
         }
         0 => {
             let maps = counted(job.map.total.into(), "map");
@@ -149,6 +159,7 @@ pub fn summary(job: &JobView) -> String {
         last => format!("{} steps over {input}", u32::from(last) + 1),
     };
     let mut lines = vec![format!("{} succeeded in {took}: {work}", job.job_id)];
+    lines.extend(table_output::notes(job));
     lines.extend(warnings(job));
     lines.join("\n")
 }

@@ -5,11 +5,14 @@ use std::collections::HashSet;
 use std::io::{self, Write};
 
 use vivat_client::LeaderClient;
-use vivat_files::output::{Layout, NewResult, Output, Owner, Part, PendingFiles, StagedFile};
+use vivat_files::output::{
+    AcceptedTask, Layout, NewResult, Output, Owner, Part, PendingFiles, StagedFile,
+};
 use vivat_files::results::{Journal, Record};
 use vivat_shared::attempt::{CommittedPart, OutputIdentity};
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind};
+use vivat_shared::table_output::TableOutput;
 use vivat_shared::view::JobView;
 use vivat_view::failed_inputs;
 use vivat_view::failure::Failure;
@@ -56,6 +59,7 @@ impl Fetch {
         let records = found
             .contents
             .result
+            .filter(|_| draft.table_output().is_none())
             .into_iter()
             .flat_map(|result| result.inputs);
         Ok(Self {
@@ -99,6 +103,12 @@ impl Fetch {
         let write = move |download| {
             let mut parts = Vec::new();
             match layout {
+                Layout::Partitions(_) => {
+                    let task = stage_table(&writer, owner.job, download)?;
+                    let table = spec.as_ref().and_then(TableOutput::from_spec);
+                    let columns = table.unwrap_or_default().partition_by;
+                    return Ok(writer.commit_table(replaces.as_ref(), &[task], &columns)?);
+                }
                 Layout::Parts(_) => parts = stage_parts(&writer, download)?,
                 Layout::Files => stage_files(&writer, owner.job, download, &mut journal)?,
             }
@@ -178,14 +188,8 @@ fn stage_parts(output: &Output, download: Download) -> Result<Vec<CommittedPart>
     Ok(parts)
 }
 
-/// Stages the files of a dataset, which has them in the order of its records.
-fn stage_files(
-    output: &Output,
-    job: JobId,
-    download: Download,
-    journal: &mut Journal,
-) -> Result<(), Failure> {
-    let failed = |error: io::Error| Failure::from(output.cause(&error));
+/// Returns the attempt under whose name this process stages files.
+fn own_attempt(job: JobId) -> AttemptId {
     let task = TaskId {
         round: RoundId {
             job,
@@ -195,7 +199,30 @@ fn stage_files(
         kind: TaskKind::Commit,
         index: 0,
     };
-    let mut pending = PendingFiles::new(output.clone(), AttemptId { task, number: 1 });
+    AttemptId { task, number: 1 }
+}
+
+/// Stages the files of a result in partitions. Each part of the dataset has those of one task.
+fn stage_table(output: &Output, job: JobId, download: Download) -> Result<AcceptedTask, Failure> {
+    let attempt = own_attempt(job);
+    let mut files = output.table_files(attempt);
+    download.read(|_, bytes| {
+        let written = files.write_all(bytes);
+        written.map_err(|error| output.cause(&error).into())
+    })?;
+    let (_, bytes) = files.finish()?;
+    Ok(AcceptedTask { attempt, bytes })
+}
+
+/// Stages the files of a dataset, which has them in the order of its records.
+fn stage_files(
+    output: &Output,
+    job: JobId,
+    download: Download,
+    journal: &mut Journal,
+) -> Result<(), Failure> {
+    let failed = |error: io::Error| Failure::from(output.cause(&error));
+    let mut pending = PendingFiles::new(output.clone(), own_attempt(job));
     let mut current = String::new();
     download.read(|file, bytes| {
         if file.name != current {

@@ -88,6 +88,9 @@ pub async fn upload_and_submit(
     needs_upload: bool,
     waits: bool,
 ) -> Result<(Submitted, Option<Fetch>), Failure> {
+    if needs_upload {
+        draft.check_table_is_reachable()?;
+    }
     let host = host::identity();
     let output = draft.output.clone();
     let (output, fetched) = match output {

@@ -7,7 +7,10 @@ mod tables;
 use std::io::{self, IsTerminal};
 
 use clap::ValueEnum;
-use vivat_shared::query::{PARTITIONS, PARTS, PARTS_FORMAT, QUERY, TABLES};
+use vivat_shared::query::{
+    APPEND, DELTA, EXPLAIN_INTO, ONLY_NEW, PARTITION_BY, PARTITIONS, PARTS, PARTS_FORMAT, QUERY,
+    TABLES,
+};
 use vivat_shared::stage::PART_SUFFIX;
 use vivat_table::{Action, Catalog, CopyTarget, ENTRY, Query, SqlError};
 use vivat_view::failure::Failure;
@@ -113,6 +116,9 @@ impl Session<'_> {
         let nothing = query.inputs.is_empty().then(Piped::empty).transpose()?;
         let paths = nothing.iter().map(|it| it.path().to_string_lossy());
         query.inputs.extend(paths.map(String::from));
+        if writes_table(args) {
+            return self.write_table(query, args).await;
+        }
         let is_kept = args.job.output.is_some() || args.detach;
         let is_named = args.output_format.is_some() || args.parts_format.is_some();
         let is_shown = !is_kept && !is_named && !app.print.is_json() && io::stdout().is_terminal();
@@ -152,6 +158,30 @@ impl Session<'_> {
         }
     }
 
+    /// Writes partitions or a Delta table. `explain` prints its lines, and only looks at the table.
+    async fn write_table(&self, query: Query, args: &SqlArgs) -> Result<(), Failure> {
+        let mut args = args.clone();
+        if let Some(typed) = args.job.output.take_if(|_| query.explains) {
+            let place = paths::Location::parse(&typed, "output", &paths::current_dir()?)?;
+            args.job.params.push(Param {
+                key: EXPLAIN_INTO.to_owned(),
+                value: place.path,
+            });
+        } else if args.job.output.is_none() {
+            let flags = "--partition-by, --parts-format delta, --append and --only-new";
+            return Err(
+                Failure::usage(format!("{flags} need a place for the table"))
+                    .hint("add --output FOLDER, or --output s3://BUCKET/PREFIX"),
+            );
+        }
+        let format = args.parts_format.as_deref().unwrap_or(PARQUET);
+        let draft = self.draft(query, &args, format, false)?;
+        if args.detach {
+            return submit::submit_as(self.app, draft, false, None).await;
+        }
+        run_draft(self.app, draft, args.job.timeout, &check_success).await
+    }
+
     fn draft(
         &self,
         query: Query,
@@ -171,7 +201,12 @@ impl Session<'_> {
         let partitions = partitions.then(|| (PARTITIONS, job.reducers.to_string()));
         let parts = args.parts.map(|count| (PARTS, count.to_string()));
         let params = params.into_iter().chain(suffix).chain(partitions);
-        let params = params.chain(parts);
+        let columns = Some(args.partition_by.join(",")).filter(|columns| !columns.is_empty());
+        let params = params
+            .chain(parts)
+            .chain(columns.map(|columns| (PARTITION_BY, columns)))
+            .chain(args.append.then(|| (APPEND, true.to_string())))
+            .chain(args.only_new.clone().map(|name| (ONLY_NEW, name)));
         job.params.extend(params.map(|(key, value)| Param {
             key: key.to_owned(),
             value,
@@ -186,6 +221,14 @@ impl Session<'_> {
     }
 }
 
+/// Returns true if the flags ask for partitions or a Delta table.
+fn writes_table(args: &SqlArgs) -> bool {
+    args.parts_format.as_deref() == Some(DELTA)
+        || !args.partition_by.is_empty()
+        || args.append
+        || args.only_new.is_some()
+}
+
 /// Returns the flags that say what `copy` says.
 fn with_target(args: &SqlArgs, target: CopyTarget) -> Result<SqlArgs, Failure> {
     if args.job.output.is_some() || args.output_format.is_some() || args.parts_format.is_some() {
@@ -194,8 +237,12 @@ fn with_target(args: &SqlArgs, target: CopyTarget) -> Result<SqlArgs, Failure> {
         ));
     }
     let mut args = args.clone();
+    args.partition_by.extend(target.partition_by);
     // Only this machine can make one file of the parts.
-    if target.is_folder || target.path.contains("://") && !target.path.starts_with("file://") {
+    if target.is_folder
+        || !args.partition_by.is_empty()
+        || target.path.contains("://") && !target.path.starts_with("file://")
+    {
         args.parts_format = Some(target.format.to_owned());
     } else if args.detach {
         return Err(Failure::usage("--detach cannot write one file").hint("copy to 'FOLDER/'"));

@@ -13,6 +13,7 @@ use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::{JobSpec, is_url};
 use vivat_shared::shown::shown_lines;
+use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::writes_files;
 use vivat_shared::view::JobView;
 use vivat_view::query::no_table;
@@ -52,6 +53,12 @@ pub async fn preview(
     // Pages read no object stores.
     if is_url(&job.output) {
         return None;
+    }
+    if spec.and_then(TableOutput::from_spec).is_some() {
+        return Some(ResultPreview {
+            unreadable: Some("a table, which a query can read"),
+            ..ResultPreview::default()
+        });
     }
     if is_replaced(client, job).await.ok()? {
         return Some(ResultPreview {

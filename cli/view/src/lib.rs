@@ -26,5 +26,6 @@ pub mod remarks;
 pub mod result;
 pub mod stages;
 pub mod suggest;
+pub mod table_output;
 pub mod timeline;
 pub mod worker_names;

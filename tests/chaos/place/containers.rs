@@ -76,10 +76,17 @@ impl Containers {
             identities: Identities::create(dir.path()),
             dir,
         };
+        fs::create_dir(place.lake()).expect("the test owns it");
+        chown(place.lake(), Some(USER), Some(USER)).expect("the test runs as root");
         for node in nodes() {
             place.create(node);
         }
         Ok(place)
+    }
+
+    /// Returns the folder that all workers have.
+    fn lake(&self) -> PathBuf {
+        self.dir.path().join("lake")
     }
 
     fn name(&self, node: Node) -> String {
@@ -158,6 +165,9 @@ impl Containers {
                 if let Some(within) = node.leaves_within() {
                     set("VIVAT_WORKER_LEAVE_WITHIN", within);
                 }
+                let lake = self.lake().display().to_string();
+                set("VIVAT_WORKER_FILES", &lake);
+                args.extend(["--volume".to_owned(), format!("{lake}:{lake}")]);
                 "vivat-worker"
             }
         };
@@ -260,6 +270,10 @@ impl Place for Containers {
 
     fn admin(&self) -> Keyring {
         self.identities.admin().clone()
+    }
+
+    fn shared_folder(&self) -> Option<PathBuf> {
+        Some(self.lake())
     }
 
     fn cannot(&self, fault: Fault) -> Option<String> {

@@ -9,6 +9,7 @@ pub use compose::Compose;
 pub use containers::Containers;
 pub use processes::Processes;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use vivat_identity::Keyring;
@@ -29,6 +30,11 @@ pub trait Place {
 
     /// Returns the administrator's identity, which the clients use.
     fn admin(&self) -> Keyring;
+
+    /// Returns a folder that this process and all workers have under the same path.
+    fn shared_folder(&self) -> Option<PathBuf> {
+        None
+    }
 
     /// Returns why a fault is not possible here, or `None` if it is.
     fn cannot(&self, fault: Fault) -> Option<String>;

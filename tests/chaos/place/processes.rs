@@ -94,6 +94,10 @@ impl Place for Processes {
         identities.expect("the cluster uses TLS").admin().clone()
     }
 
+    fn shared_folder(&self) -> Option<std::path::PathBuf> {
+        Some(self.cluster.path("lake"))
+    }
+
     fn cannot(&self, fault: Fault) -> Option<String> {
         match fault {
             Fault::FillDisk | Fault::TurnClock => {

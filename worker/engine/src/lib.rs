@@ -14,6 +14,7 @@
 mod close;
 mod compression;
 mod control;
+pub mod delta_log;
 pub mod disk;
 mod error;
 mod executable;
@@ -28,6 +29,7 @@ mod runner;
 pub mod scalar;
 pub mod segment;
 mod staged;
+pub mod table_files;
 mod task;
 mod view;
 
@@ -52,7 +54,8 @@ pub use segment::{
     SegmentCompression, SegmentError, SegmentFile, SegmentReader, SegmentWriter, verify,
 };
 pub use staged::{
-    PlanReport, PlanTask, SpillSpace, StageEnd, StageSetting, StageTask, StagedProgram,
+    NewFiles, PlanReport, PlanTask, SpillSpace, StageEnd, StageSetting, StageTask, StagedProgram,
+    Target,
 };
 pub use task::{
     ClosePart, CloseReport, CloseTask, MapReport, MapTask, OpenPart, ReduceReport, ReduceTask,

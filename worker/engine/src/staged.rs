@@ -14,6 +14,7 @@ use crate::control::CancelFlag;
 use crate::error::EngineError;
 use crate::input::{InputOpener, WholeInput};
 use crate::segment::SegmentCompression;
+use crate::table_files::TableDefinition;
 use crate::task::ReduceReport;
 
 /// A program that divides its work itself.
@@ -63,6 +64,26 @@ pub struct PlanTask<'t> {
     pub threads: NonZeroUsize,
     /// Why earlier plans were discarded, in order.
     pub reasons: &'t [ReplanReason],
+    /// What the worker has found at the table into which a query writes.
+    pub target: Target,
+}
+
+/// What a plan knows of the Delta table into which it writes.
+#[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
+pub struct Target {
+    /// `None` if the table does not exist.
+    pub definition: Option<TableDefinition>,
+    /// With `--only-new`: how many files are new, and how many were loaded before.
+    pub files: Option<NewFiles>,
+}
+
+/// What `--only-new` has found.
+#[derive(Debug, Clone, Copy, Default, serde::Serialize, serde::Deserialize)]
+pub struct NewFiles {
+    /// The files that the job reads. With none, its plan has nothing to do.
+    pub new: u64,
+    /// The files that earlier loads have read.
+    pub loaded: u64,
 }
 
 /// What a plan attempt has decided.

@@ -13,6 +13,7 @@ use vivat_shared::attempt::{CommittedPart, Outcome, OutputIdentity};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind};
+use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::writes_files;
 
 use super::output::{owner, unless_stopped};
@@ -34,6 +35,10 @@ impl Runner {
         OutputParts { parts, blocks }: OutputParts<'_>,
         replaces: Option<&OutputIdentity>,
     ) -> Result<Outcome, Fault> {
+        if let Some(table) = TableOutput::from_spec(&grant.spec) {
+            self.commit_table(grant, &table, parts, replaces)?;
+            return Ok(Outcome::Committed);
+        }
         let output = self.required_output(grant)?;
         let failed = |cause| unless_stopped(grant, cause);
         let copied_by = (!blocks.is_empty()).then_some(grant.attempt.number);

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use vivat_files::datasets::PlannedFile;
+use vivat_files::output::delta::only_new_inputs;
 use vivat_files::reuse::input_stamp;
 use vivat_files::source::{
     FoundFile, above_glob, add_sample, for_each_file, leave_empty_tables, list_remote_and_hidden,
@@ -106,21 +107,32 @@ impl Runner {
         let own = named
             .len()
             .saturating_sub(task_settings::has(step, EARLIER).into());
-        for input in &named[..own] {
+        for (input, is_only_new) in named[..own].iter().zip(only_new_inputs(step, own)) {
             let mut left_out = LeftOut::default();
             let files = if is_url(&input.path) {
-                let (files, hidden) =
-                    list_remote_and_hidden(&self.stores, input, &self.waiting(grant))
-                        .map_err(|cause| output::unless_stopped(grant, cause))?;
-                left_out.hidden = hidden;
-                files
+                list_remote_and_hidden(&self.stores, input, &self.waiting(grant))
+                    .map(|(files, hidden)| {
+                        left_out.hidden = hidden;
+                        files
+                    })
+                    .map_err(|cause| output::unless_stopped(grant, cause))
             } else if input.dataset().is_none() {
-                self.local_files(grant, step, input, &mut left_out.failed)?
+                let opens_late = is_only_new || opens_inputs_late(step);
+                self.local_files(grant, step, input, opens_late, &mut left_out.failed)
             } else {
                 let dataset = datasets.next().ok_or_else(|| FailureCause::Internal {
                     detail: format!("{} came without an id: upgrade the masters", input.display),
                 })?;
-                self.dataset_files(grant, *dataset, &input.display)?
+                self.dataset_files(grant, *dataset, &input.display)
+            };
+            let files = match files {
+                // The ledger tells whether that is a mistake.
+                Err(Fault::Cause(FailureCause::InputNotFound { path }))
+                    if is_only_new && path.starts_with(&input.display) =>
+                {
+                    Vec::new()
+                }
+                files => files?,
             };
             if step.has_stages() && !is_map_only(step) || grant.spec.format == InputFormat::Csv {
                 let files: Vec<_> = files.iter().map(|it| it.file.clone()).collect();
@@ -165,12 +177,13 @@ impl Runner {
         grant: &Grant,
         step: &StepSpec,
         input: &InputPattern,
+        opens_late: bool,
         failed: &mut Vec<FailedInput>,
     ) -> Result<Vec<PlannedFile>, Fault> {
         // Checked before listing, so that a job cannot learn the file names in a closed directory.
         let directory = Path::new(above_glob(&input.path));
         self.rules.file(directory, &input.display)?;
-        let (opens_late, mut open_folder) = (opens_inputs_late(step), PathBuf::new());
+        let mut open_folder = PathBuf::new();
         let mut check = |FoundFile {
                              mut file,
                              is_link,

@@ -24,6 +24,7 @@ mod programs;
 mod rounds;
 mod side;
 mod stages;
+mod table_output;
 mod tables;
 mod times;
 mod whole;

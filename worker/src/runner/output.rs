@@ -13,6 +13,7 @@ use vivat_shared::attempt::counters::OUTPUT_UNGUARDED;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::{OutputLocation, is_url};
+use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::names_results;
 
 use super::log::SlotContext;
@@ -35,6 +36,10 @@ impl Runner {
         let (owner, layout) = (owner(grant), Layout::from_spec(&grant.spec));
         let (staging, output) = match &grant.spec.output {
             OutputLocation::Dataset { .. } => return Ok(None),
+            // Nothing is staged beside a Delta table, and no worker may clean up inside it.
+            _ if TableOutput::from_spec(&grant.spec).is_some_and(|table| table.is_delta) => {
+                return Ok(None);
+            }
             OutputLocation::Objects { url } => {
                 let objects = Objects::new(&self.stores, url, owner, self.waiting(grant))?;
                 (url.into(), Output::from_objects(objects, layout))
@@ -69,6 +74,11 @@ impl Runner {
 
     /// Checks that the job may write its output. For a dataset, the log decides that.
     pub(super) fn prepare_output(&self, grant: &Grant) -> Result<Prepared, Fault> {
+        if TableOutput::from_spec(&grant.spec).is_some()
+            && let Some(load) = self.inspect_table(grant)?
+        {
+            return self.begin_load(grant, load);
+        }
         let Some(output) = self.output(grant)? else {
             return Ok(Prepared::default());
         };
@@ -82,6 +92,9 @@ impl Runner {
         fetched: Option<&Fetched>,
         slot: &SlotContext,
     ) -> Result<Reduced, Fault> {
+        if TableOutput::from_spec(&grant.spec).is_some() {
+            return self.reduce_to_table(grant, slot);
+        }
         let output = self.required_output(grant)?;
         let failed = |error: io::Error| unless_stopped(grant, output.cause(&error));
         let run = |part: &mut dyn io::Write| match self.reduce_into(part, grant, fetched, slot)? {

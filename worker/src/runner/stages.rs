@@ -8,13 +8,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use vivat_engine::{
     EngineError, PlanTask, ReduceReport, SpillSpace, StageEnd, StageSetting, StageTask,
-    StagedProgram,
+    StagedProgram, Target,
 };
 use vivat_failpoint::point;
-use vivat_files::output::Prepared;
 use vivat_shared::attempt::{Outcome, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::stage::{PlanWork, ReplanReason, StageWork, StagedPlan};
+use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::is_map_only;
 use vivat_store::Spills;
 
@@ -35,19 +35,26 @@ impl Runner {
             return self.plan_map_only(grant, work, slot);
         }
         let program = self.program(grant)?;
-        let listed = match work.previous {
+        // An input may be the table itself, and must not be older than what the job replaces.
+        let mut load = self.inspect_table(grant)?;
+        let mut listed = match work.previous {
             None => self.each_input(grant, step(grant)?, &work.datasets)?,
             Some(written) => vec![self.earlier_output(grant, written)?],
         };
+        let mut counters = LeftOut::sum(&listed).counters();
+        let is_last = usize::from(grant.attempt.task.round.step) + 1 == grant.spec.steps.len();
+        let mut target = Target::default();
+        if let Some(load) = load.as_mut().filter(|_| is_last) {
+            counters.extend(self.keep_new_files(grant, load, &mut listed)?);
+            target = load.target();
+        }
         let files = all_files(grant, listed.iter().flat_map(|it| it.files.iter().cloned()));
         let of_job = work.previous.is_none().then_some(files.as_slice());
         let fingerprint = self.fingerprint(grant, &work.datasets, of_job);
-        let Prepared {
-            replaces,
-            staging_is_new,
-            ..
-        } = self.prepare_output(grant)?;
-        let mut counters = LeftOut::sum(&listed).counters();
+        // A query that cannot be planned leaves nothing in a Delta table, so that is begun last.
+        let load = load.filter(|_| TableOutput::from_spec(&grant.spec).is_some());
+        let prepared = load.is_none().then(|| self.prepare_output(grant));
+        let mut prepared = prepared.transpose()?.unwrap_or_default();
         let mut inputs: Vec<_> = listed
             .into_iter()
             .map(|input| self.whole_input(grant, input))
@@ -67,8 +74,12 @@ impl Runner {
             slots: work.slots,
             threads: self.threads_of_plan(),
             reasons: &reasons,
+            target,
         });
         let report = report.map_err(|error| self.stage_fault(grant, error))?;
+        if let Some(load) = load {
+            prepared = self.begin_load(grant, load)?;
+        }
         point("plan-done").map_err(self.storage("a plan"))?;
         counters.extend(report.counters);
         Ok(Outcome::Staged(Box::new(StagedPlan {
@@ -76,10 +87,10 @@ impl Runner {
             plan: self.store_broadcast(grant, (work.output, 0), report.plan)?,
             input_bytes: files.iter().map(|it| it.file.bytes).sum(),
             counters,
-            replaces,
+            replaces: prepared.replaces,
             findings: PlanFindings {
                 fingerprint,
-                staging_is_new,
+                staging_is_new: prepared.staging_is_new,
                 hidden_inputs: 0,
             },
         })))

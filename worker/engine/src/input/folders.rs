@@ -1,6 +1,7 @@
-//! Reads the columns that folders like `year=2025` give to the files in them.
+//! Folders like `year=2025`, which give a column to the files in them.
 
 use std::borrow::Cow;
+use std::fmt::Write;
 
 use percent_encoding::percent_decode_str;
 
@@ -23,11 +24,45 @@ pub fn value<'p>(path: &'p str, name: &str) -> Cow<'p, str> {
     percent_decode_str(value.unwrap_or_default()).decode_utf8_lossy()
 }
 
+/// Returns the name of the folder for a value of a column.
+#[must_use]
+pub fn name_of(column: &str, value: Option<&str>) -> String {
+    let value = value.map_or_else(|| MISSING.to_owned(), escaped);
+    format!("{}={value}", escaped(column))
+}
+
+/// Returns true if readers find a column of this name in the names of folders. They skip folders
+/// that begin with `_`.
+#[must_use]
+pub fn is_column(name: &str) -> bool {
+    name.starts_with(char::is_alphabetic) && name.chars().all(is_letter)
+}
+
+/// Escapes all that may have a meaning in a path or URL. Letters beyond ASCII stay, because Hive
+/// and Spark would decode each of their bytes as a letter of its own.
+fn escaped(text: &str) -> String {
+    // DuckDB takes `NULL` for a missing value, too.
+    let looks_missing = text == MISSING || text.eq_ignore_ascii_case("null");
+    let mut escaped = String::new();
+    for (at, sign) in text.char_indices() {
+        let is_plain = !sign.is_ascii() || is_letter(sign) || "-.".contains(sign);
+        if is_plain && !(looks_missing && at == 0) {
+            escaped.push(sign);
+        } else {
+            let _infallible = write!(escaped, "%{:02X}", u32::from(sign));
+        }
+    }
+    escaped
+}
+
+fn is_letter(sign: char) -> bool {
+    sign.is_alphanumeric() || sign == '_'
+}
+
 fn pairs(path: &str) -> impl Iterator<Item = (&str, &str)> {
     let (above, _) = path.rsplit_once('/').unwrap_or_default();
-    let is_letter = |sign: char| sign.is_alphanumeric() || sign == '_';
     above
         .split('/')
         .filter_map(|folder| folder.split_once('='))
-        .filter(move |(name, _)| !name.is_empty() && name.chars().all(is_letter))
+        .filter(|(name, _)| !name.is_empty() && name.chars().all(is_letter))
 }

@@ -113,7 +113,7 @@ struct Versioned {
 impl Manifest {
     /// Creates a manifest without parts.
     pub fn new(owner: Owner, layout: &Layout, journal: Journal, spec: Option<&JobSpec>) -> Self {
-        let has_files = *layout == Layout::Files;
+        let has_files = layout.has_named_files();
         let spec = spec.filter(|_| has_files);
         let step = spec.and_then(|spec| spec.steps.last());
         let mut parameters = step.map(|step| step.parameters.clone()).unwrap_or_default();

@@ -11,9 +11,10 @@
 //!    that was noted, and only then delete what that one listed and what other jobs have left.
 //!
 //! A file that no manifest lists and no job has tagged is the user's, and is never deleted (S17 to
-//! S20). This module knows neither grants nor programs.
+//! S20). A [Delta table](delta) has its log in the place of the manifest. This module knows neither grants nor programs.
 
 mod commit;
+pub mod delta;
 mod directory;
 mod faults;
 mod manifest;
@@ -21,6 +22,7 @@ pub mod objects;
 mod part;
 mod pending;
 mod store;
+mod table_files;
 mod tag;
 #[cfg(test)]
 mod tests;
@@ -41,6 +43,7 @@ pub use self::part::{Part, PartWriter};
 pub use self::pending::PendingFiles;
 use self::store::Store;
 pub use self::store::{Contents, Layout, StagedFile};
+pub use self::table_files::{AcceptedTask, TableFiles};
 pub use self::tag::Owner;
 use crate::remote::{Stores, Waiting};
 use crate::results::{Journal, ResultFile};
@@ -159,6 +162,10 @@ impl Output {
             }),
             None => match contents.names().min() {
                 None => Ok(()),
+                Some(_) if contents.names().any(|name| name.starts_with("_delta_log")) => {
+                    Err(self
+                        .conflict("it is a Delta table, which only --parts-format delta writes"))
+                }
                 Some(name) => Err(self.conflict(&format!(
                     "it has files (`{}`), but no manifest of a job",
                     shown(name)

@@ -5,10 +5,12 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io::{self, Write};
+use std::sync::Arc;
 
 use vivat_shared::ids::AttemptId;
 
-use super::store::{AwaitStamp, Finishing};
+use super::store::{AwaitStamp, Finishing, Staging};
+use super::tag::JOURNAL_SUFFIX;
 use super::{Output, StagedFile};
 use crate::results::{Journal, ResultFile, Source};
 
@@ -17,8 +19,11 @@ const SENDING_MAX: usize = 16;
 
 /// The files of one attempt. Bytes go to the file that was begun last.
 pub struct PendingFiles {
-    output: Output,
-    attempt: AttemptId,
+    pub(super) staging: Arc<dyn Staging>,
+    /// What the keys of its files and of its journal begin with.
+    key: String,
+    /// Files are written under their final names, because only a log makes them visible.
+    is_in_place: bool,
     created: u64,
     open: Option<Box<dyn StagedFile>>,
     /// The files since the last call of `keep` or `discard`.
@@ -37,9 +42,14 @@ pub struct PendingFiles {
 impl PendingFiles {
     /// Begins without files.
     pub fn new(output: Output, attempt: AttemptId) -> Self {
+        Self::with_key(output.store, output.owner.attempt_key(attempt), false)
+    }
+
+    pub(super) fn with_key(staging: Arc<dyn Staging>, key: String, is_in_place: bool) -> Self {
         Self {
-            output,
-            attempt,
+            staging,
+            key,
+            is_in_place,
             created: 0,
             open: None,
             current: Vec::new(),
@@ -53,7 +63,7 @@ impl PendingFiles {
 
     /// Returns false if the output cannot hold a file of this name.
     pub fn allows(&self, name: &str) -> bool {
-        self.output.store.allows(name)
+        self.staging.allows(name)
     }
 
     /// Ends the previous file, and begins one that will have this name in the result.
@@ -61,9 +71,12 @@ impl PendingFiles {
         self.finish_file()?;
         self.check_sent()?;
         self.created += 1;
-        let folder = self.output.owner.attempt_key(self.attempt);
-        let key = format!("{folder}/{}", self.created);
-        self.open = Some(self.output.store.create(&key)?);
+        let key = if self.is_in_place {
+            name.clone()
+        } else {
+            format!("{}/{}", self.key, self.created)
+        };
+        self.open = Some(self.staging.create(&key)?);
         self.current
             .push(ResultFile::new(name, Source::Pending(key)));
         Ok(())
@@ -121,7 +134,7 @@ impl PendingFiles {
             .extract_if(.., |record| record.files.iter().any(is_lost))
         {
             for key in record.files.iter().filter_map(ResultFile::staged_at) {
-                self.output.store.discard(key);
+                self.staging.discard(key);
             }
         }
     }
@@ -142,7 +155,7 @@ impl PendingFiles {
             self.await_sent(0);
         }
         for key in self.current.iter().filter_map(ResultFile::staged_at) {
-            self.output.store.discard(key);
+            self.staging.discard(key);
         }
         self.current.clear();
     }
@@ -163,10 +176,9 @@ impl PendingFiles {
             }
         }
 
-        let key = self.output.owner.journal_key(self.attempt);
+        let key = format!("{}{JOURNAL_SUFFIX}", self.key);
         let written = self
-            .output
-            .store
+            .staging
             .write_journal(&key, &journal.encode(), &self.unlisted);
         if written.is_ok() {
             self.unlisted.clear();
@@ -195,7 +207,7 @@ impl Drop for PendingFiles {
         self.await_sent(0);
         self.discard();
         for key in &self.unlisted {
-            self.output.store.discard(key);
+            self.staging.discard(key);
         }
     }
 }

@@ -9,7 +9,9 @@ use std::io::{self, Write};
 use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::JobSpec;
+use vivat_shared::query::PARTS_FORMAT;
 use vivat_shared::stage::part_suffix;
+use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::writes_files;
 
 use super::manifest::Manifest;
@@ -24,21 +26,34 @@ pub enum Layout {
     Parts(String),
     /// Each task writes any number of files, and names them.
     Files,
+    /// Each task writes files with this suffix, in folders like `day=2026-01-31`.
+    Partitions(String),
 }
 
 impl Layout {
     /// Returns the layout of a job's result.
     pub fn from_spec(spec: &JobSpec) -> Self {
-        if writes_files(spec) {
+        if TableOutput::from_spec(spec).is_some() {
+            let format = spec
+                .steps
+                .last()
+                .and_then(|step| step.parameters.get(PARTS_FORMAT));
+            Self::Partitions(format!(".{}", format.map_or("csv", String::as_str)))
+        } else if writes_files(spec) {
             Self::Files
         } else {
             Self::Parts(part_suffix(spec).to_owned())
         }
     }
 
+    /// Returns true unless the files are numbered parts.
+    pub fn has_named_files(&self) -> bool {
+        !matches!(self, Self::Parts(_))
+    }
+
     pub(super) fn suffix(&self) -> &str {
         match self {
-            Self::Parts(suffix) => suffix,
+            Self::Parts(suffix) | Self::Partitions(suffix) => suffix,
             Self::Files => "",
         }
     }
@@ -221,16 +236,8 @@ pub(super) enum Swap {
     Lost,
 }
 
-/// A directory or a prefix, as one job sees it.
-pub(super) trait Store: Debug + Send + Sync {
-    /// Returns what is there, as far as it matters to a result with this layout.
-    fn list(&self, layout: &Layout) -> io::Result<Contents>;
-
-    /// Makes the place for the job's parts.
-    fn begin(&self) -> io::Result<()>;
-
-    fn part_key(&self, part: Part, suffix: &str) -> String;
-
+/// A place where the attempts of one job stage files.
+pub(super) trait Staging: Debug + Send + Sync {
     /// Returns false if the store cannot hold a file of this name.
     fn allows(&self, name: &str) -> bool;
 
@@ -243,6 +250,22 @@ pub(super) trait Store: Debug + Send + Sync {
     /// Returns the bytes of a staged file, or `None` if it does not exist.
     fn read(&self, key: &str) -> io::Result<Option<Vec<u8>>>;
 
+    /// Tries to delete a staged file. What stays goes with the next commit.
+    fn discard(&self, key: &str);
+
+    fn cause(&self, error: &io::Error) -> FailureCause;
+}
+
+/// A directory or a prefix, as one job sees it.
+pub(super) trait Store: Staging {
+    /// Returns what is there, as far as it matters to a result with this layout.
+    fn list(&self, layout: &Layout) -> io::Result<Contents>;
+
+    /// Makes the place for the job's parts.
+    fn begin(&self) -> io::Result<()>;
+
+    fn part_key(&self, part: Part, suffix: &str) -> String;
+
     /// Reads a file, and returns its CRC-32C.
     fn checksum(&self, file: &ResultFile) -> io::Result<u32>;
 
@@ -250,9 +273,6 @@ pub(super) trait Store: Debug + Send + Sync {
     fn detects_rivals(&self) -> bool {
         true
     }
-
-    /// Tries to delete a staged file. What stays goes with the next commit.
-    fn discard(&self, key: &str);
 
     /// Deletes the job's staged parts.
     fn abandon(&self) -> io::Result<()>;
@@ -262,6 +282,4 @@ pub(super) trait Store: Debug + Send + Sync {
 
     /// Does what is left of the last commit, whichever job began it. It can be repeated.
     fn finish(&self) -> io::Result<()>;
-
-    fn cause(&self, error: &io::Error) -> FailureCause;
 }

@@ -1,14 +1,14 @@
 //! The tags that tell which job has written a file.
 
 use vivat_shared::ids::{AttemptId, ClusterId, JobId};
-use vivat_shared::query::PARTS_FORMATS;
+use vivat_shared::query::FILE_FORMATS;
 use vivat_shared::stage::is_suffix;
 
 use crate::results::PENDING;
 
 /// How many digits of the cluster's id a tag has.
 const CLUSTER_DIGITS: usize = 8;
-const JOURNAL_SUFFIX: &str = ".json";
+pub(super) const JOURNAL_SUFFIX: &str = ".json";
 
 /// The job that writes an output. Two clusters may have jobs with the same number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,9 +42,20 @@ impl Owner {
         format!("{job}{step:02}.{:05}-{number:05}", task.index)
     }
 
+    /// Like [`Self::attempt_key`], for a query. Each of its plans counts attempts anew, so the key
+    /// has the round, too.
+    pub(super) fn query_key(self, attempt: AttemptId) -> String {
+        format!("{}.{}", self.attempt_key(attempt), attempt.task.round.round)
+    }
+
     /// Returns the key of an attempt's journal.
     pub fn journal_key(self, attempt: AttemptId) -> String {
         self.attempt_key(attempt) + JOURNAL_SUFFIX
+    }
+
+    /// Returns the name of a query's file in a table, like `part-00003-00000.TAG.parquet`.
+    pub(super) fn table_file(self, task: u32, number: usize, suffix: &str) -> String {
+        format!("part-{task:05}-{number:05}.{}{suffix}", self.tag())
     }
 }
 
@@ -84,6 +95,15 @@ pub(super) fn part_tag(name: &str) -> Option<&str> {
     (is_part && (suffix.is_empty() || is_suffix(suffix))).then_some(tag)
 }
 
+/// Returns true if [`Owner::table_file`] gives this name.
+pub(super) fn is_table_file(name: &str, tag: &str, suffix: &str) -> bool {
+    let numbers = name
+        .strip_suffix(suffix)
+        .and_then(|name| name.strip_suffix(tag)?.strip_suffix('.'))
+        .and_then(|name| name.strip_prefix("part-")?.split_once('-'));
+    numbers.is_some_and(|(task, number)| is_number(task) && is_number(number))
+}
+
 /// Returns true if the name of a part ends with something that no job adds, like `.bak`.
 pub(super) fn is_copy_of_part(name: &str) -> bool {
     let suffix = name
@@ -92,7 +112,7 @@ pub(super) fn is_copy_of_part(name: &str) -> bool {
         .unwrap_or_default();
     suffix
         .strip_prefix('.')
-        .is_some_and(|format| !PARTS_FORMATS.contains(&format))
+        .is_some_and(|format| !FILE_FORMATS.contains(&format))
 }
 
 #[cfg(test)]

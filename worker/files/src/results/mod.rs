@@ -10,6 +10,7 @@ mod names;
 mod recipe;
 
 use serde::{Deserialize, Serialize};
+use vivat_engine::table_files::{FileFacts, TableDefinition};
 use vivat_shared::attempt::Counters;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::failed_inputs::FailedInput;
@@ -66,7 +67,7 @@ impl Record {
 }
 
 /// One result of an input.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ResultFile {
     /// The path below the output.
     pub name: String,
@@ -80,6 +81,9 @@ pub struct ResultFile {
     /// Where it is, unless it is in the result under its name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Source>,
+    /// What the log of a Delta table will say of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub facts: Option<FileFacts>,
 }
 
 /// Where a result is before the commit.
@@ -99,10 +103,8 @@ impl ResultFile {
     pub fn new(name: String, at: Source) -> Self {
         Self {
             name,
-            bytes: 0,
-            crc32c: 0,
-            stamp: None,
             at: Some(at),
+            ..Self::default()
         }
     }
 
@@ -130,6 +132,9 @@ pub struct Journal {
     /// No input of the attempt has succeeded. An attempt that writes a part records only failures.
     #[serde(default)]
     pub has_no_success: bool,
+    /// The Delta table for which the files were written.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub table: Option<TableDefinition>,
 }
 
 impl Journal {

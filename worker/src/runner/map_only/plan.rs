@@ -223,6 +223,7 @@ impl Runner {
             slots: 1,
             threads: self.threads_of_plan(),
             reasons: &[],
+            target: Default::default(),
         };
         let planned = program.plan_table(task, task_settings::has(step(grant)?, KEEP_GOING));
         planned.map_err(|error| self.stage_fault(grant, error))

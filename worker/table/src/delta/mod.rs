@@ -4,3 +4,4 @@
 //! networks hold for every byte.
 
 mod engine;
+pub(crate) mod write;

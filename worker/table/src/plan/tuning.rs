@@ -2,10 +2,9 @@
 //! input and of the cluster, and from what went wrong with earlier plans.
 
 use serde::{Deserialize, Serialize};
+use vivat_shared::query::TASKS_MAX;
 use vivat_shared::stage::{Merging, ReplanReason};
 
-/// The most tasks of one scan, and the most partitions. A task of the next stage reads from each.
-pub(crate) const TASKS_MAX: u32 = 1_024;
 /// A task scans at least this part of a split, and at most this many splits.
 const SPLIT_FACTOR: u64 = 8;
 /// The rows between stages have no unused columns, so a smaller input is worth a task.
@@ -146,6 +145,15 @@ impl Tuning {
         let parts_per_task = task_bytes.div_ceil(part_bytes).clamp(1, SPLIT_FACTOR);
         let tasks = u64::from(parts).div_ceil(parts_per_task);
         u32::try_from(tasks.next_multiple_of(self.slots)).map_or(parts, |tasks| tasks.min(parts))
+    }
+
+    /// Returns how many tasks write the files of a table. They get much, so that files are large.
+    pub(crate) fn writing(&self) -> Merging {
+        Merging {
+            slots: self.slots.try_into().unwrap_or(TASKS_MAX),
+            bytes_min: self.split_bytes,
+            bytes_max: self.split_bytes.saturating_mul(2 * SPLIT_FACTOR),
+        }
     }
 
     /// Returns the size of the splits of a text.

@@ -1,9 +1,14 @@
-//! Encodes the batches of a result as Parquet, CSV or JSON lines.
+//! Encodes the batches of a result as Parquet, CSV or JSON lines: as one part, or as the
+//! files of a [table].
 
 pub(crate) mod convert;
+mod exact;
 mod layout;
+mod partitions;
 mod precision;
 pub(crate) mod preview;
+mod table;
+mod table_layout;
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -18,17 +23,52 @@ use flate2::write::GzEncoder;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::basic::{Compression, ZstdLevel};
+use parquet::file::metadata::ParquetMetaData;
 use parquet::file::properties::WriterProperties;
 
 use crate::types::texts::{JsonOfQuery, JsonOfTexts, TRIMMED, query_texts, texts, write_rows};
 use crate::types::{conform, strict_cast};
 
+pub(crate) use self::exact::misfit;
 pub(crate) use self::layout::Layout;
+pub(crate) use self::partitions::{PartitionColumns, Partitioner};
+pub(crate) use self::table::TableSink;
+pub(crate) use self::table_layout::TableLayout;
 
 /// A row group is in memory until it is complete.
 const ROW_GROUP_BYTES_MAX: usize = 32 << 20;
 /// The slot's thread gets the bytes in pieces of about this size.
 const PIECE_BYTES: usize = 256 << 10;
+
+/// About what an encoder holds between two row groups, and what a compressor of text holds.
+const ENCODER_BYTES: usize = 16 << 10;
+const COMPRESSOR_BYTES: usize = 4 << 20;
+
+/// Why the rows of a query do not fit its table. No other plan would change that.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Unwritable(String);
+
+impl From<Unwritable> for DataFusionError {
+    fn from(problem: Unwritable) -> Self {
+        Self::External(Box::new(problem))
+    }
+}
+
+impl Unwritable {
+    /// Returns the text of the problem behind an error, if it is such a one.
+    pub(crate) fn behind(error: &DataFusionError) -> Option<&str> {
+        match error.find_root() {
+            DataFusionError::External(error) => Some(&error.downcast_ref::<Self>()?.0),
+            _ => None,
+        }
+    }
+}
+
+/// Splits a format like `csv.gz` at its dot.
+fn without_packing(format: &str) -> (&str, &str) {
+    format.split_once('.').unwrap_or((format, ""))
+}
 
 /// Takes a part's bytes to the slot's thread.
 #[derive(Debug, Clone)]
@@ -102,7 +142,7 @@ impl Sink {
         has_header: bool,
         out: Buffered,
     ) -> Result<Self> {
-        let (format, packing) = format.split_once('.').unwrap_or((format, ""));
+        let (format, packing) = without_packing(format);
         let schema = Arc::new(layout.schema(planned, format));
         let text = |out| {
             Ok::<_, io::Error>(match packing {
@@ -182,12 +222,36 @@ impl Sink {
         Ok(())
     }
 
-    pub(crate) fn finish(self) -> Result<()> {
-        let mut out = match self.encoder {
-            Encoder::Parquet(writer) => writer.into_inner()?,
-            Encoder::Csv(text) | Encoder::JsonLines(text) => text.finish()?,
-        };
-        Ok(out.flush()?)
+    /// Lets a Parquet encoder give up its buffers.
+    fn end_row_group(&mut self) -> Result<()> {
+        match &mut self.encoder {
+            Encoder::Parquet(writer) => Ok(writer.flush()?),
+            Encoder::Csv(_) | Encoder::JsonLines(_) => Ok(()),
+        }
+    }
+
+    /// Returns about how much memory it holds after [`Self::end_row_group`].
+    fn idle_bytes(&self) -> usize {
+        match &self.encoder {
+            Encoder::Parquet(writer) => ENCODER_BYTES * (1 + writer.flushed_row_groups().len()),
+            Encoder::Csv(Text::Plain(_)) | Encoder::JsonLines(Text::Plain(_)) => 0,
+            Encoder::Csv(_) | Encoder::JsonLines(_) => COMPRESSOR_BYTES,
+        }
+    }
+
+    /// Ends the part, and returns its footer if it is Parquet.
+    pub(crate) fn finish(self) -> Result<Option<ParquetMetaData>> {
+        match self.encoder {
+            Encoder::Parquet(mut writer) => {
+                let footer = writer.finish()?;
+                writer.inner_mut().flush()?;
+                Ok(Some(footer))
+            }
+            Encoder::Csv(text) | Encoder::JsonLines(text) => {
+                text.finish()?.flush()?;
+                Ok(None)
+            }
+        }
     }
 }
 

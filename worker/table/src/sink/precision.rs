@@ -7,11 +7,10 @@ use datafusion::arrow::compute::kernels::cast_utils::{
     string_to_time_nanoseconds, string_to_timestamp_nanos,
 };
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
-use datafusion::common::{Column, ScalarValue};
-use datafusion::logical_expr::{
-    Cast, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, TryCast,
-};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast};
 
+use crate::plan::lineage::{Origin, origin};
 use crate::types::contains;
 
 /// The functions that never return nanoseconds.
@@ -56,38 +55,16 @@ pub(super) fn fits_microseconds(plan: &LogicalPlan, column: usize) -> bool {
 }
 
 fn column_fits(plan: &LogicalPlan, column: usize) -> bool {
-    let (table, field) = plan.schema().qualified_field(column);
-    match plan {
-        LogicalPlan::TableScan(_) => type_fits(field.data_type()),
-        LogicalPlan::Projection(projection) => fits(&projection.expr[column], &projection.input),
-        LogicalPlan::Aggregate(aggregate)
-            if !matches!(aggregate.group_expr[..], [Expr::GroupingSet(_)]) =>
-        {
-            let mut all = aggregate.group_expr.iter().chain(&aggregate.aggr_expr);
-            all.nth(column)
-                .is_some_and(|expr| fits(expr, &aggregate.input))
-        }
-        LogicalPlan::Window(window) => {
-            match column.checked_sub(window.input.schema().fields().len()) {
-                Some(added) => fits(&window.window_expr[added], &window.input),
-                None => column_fits(&window.input, column),
-            }
-        }
-        LogicalPlan::Values(values) => values.values.iter().all(|row| {
-            row.get(column)
-                .is_some_and(|value| fits(value, &LogicalPlan::default()))
-        }),
-        LogicalPlan::Join(_) => {
-            let column = Expr::Column(Column::new(table.cloned(), field.name()));
-            plan.inputs().iter().any(|side| fits(&column, side))
-        }
-        LogicalPlan::Filter(_)
-        | LogicalPlan::Sort(_)
-        | LogicalPlan::Limit(_)
-        | LogicalPlan::SubqueryAlias(_)
-        | LogicalPlan::Distinct(Distinct::All(_))
-        | LogicalPlan::Union(_) => plan.inputs().iter().all(|input| column_fits(input, column)),
-        _ => false,
+    match origin(plan, column) {
+        Some(Origin::Scan(_)) => type_fits(plan.schema().field(column).data_type()),
+        Some(Origin::Expression(expr, input)) => fits(expr, input),
+        Some(Origin::Literals(values)) => values
+            .iter()
+            .all(|value| fits(value, &LogicalPlan::default())),
+        Some(Origin::Columns(columns)) => columns
+            .into_iter()
+            .all(|(input, column)| column_fits(input, column)),
+        None => false,
     }
 }
 

@@ -148,7 +148,7 @@ pub(super) fn misfit(detail: &str) -> ArrowError {
 }
 
 /// Reads the usual form of a number with at most this many places, in units of the last place.
-fn short_number(field: &[u8], places: usize) -> Option<i64> {
+pub(super) fn short_number(field: &[u8], places: usize) -> Option<i64> {
     let (units, own_places) = short(field)?;
     let lacking = places.checked_sub(own_places.into())?;
     let digits = field.strip_prefix(b"-").unwrap_or(field);

@@ -12,10 +12,12 @@ use vivat_shared::passed_over::PassedOver;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::column::Column;
+use super::declared::DeclaredColumn;
 use super::inspect::{Columns, RecordCounter};
 use super::tags::tagged;
 use super::text::{Batches, NO_UTF_8};
 use super::values::arrow_type;
+use crate::sink::misfit;
 use crate::source::names::distinct;
 
 fn names_of(header: &[Vec<u8>]) -> Vec<String> {
@@ -143,7 +145,7 @@ pub(super) fn read_as(
     is_lossy: bool,
 ) -> Result<Counters, EngineError> {
     let fields = batches.schema.fields().iter();
-    let columns = fields.map(|field| (Column::new(field.data_type().clone()), None));
+    let columns = fields.map(|field| (AnyColumn::new(field), None));
     let mut reader = Reader {
         columns: columns.collect(),
         split,
@@ -156,9 +158,23 @@ pub(super) fn read_as(
     reader.send().map(|()| passed_over)
 }
 
+enum AnyColumn {
+    Guessed(Column),
+    Declared(DeclaredColumn),
+}
+
+impl AnyColumn {
+    fn new(field: &Field) -> Self {
+        match DeclaredColumn::from_field(field) {
+            Some(column) => Self::Declared(column),
+            None => Self::Guessed(Column::new(field.data_type().clone())),
+        }
+    }
+}
+
 struct Reader<'r, 'b> {
     /// The needed columns, and where the file has each of them.
-    columns: Vec<(Column, Option<usize>)>,
+    columns: Vec<(AnyColumn, Option<usize>)>,
     split: &'r FileSplit,
     batches: &'r mut Batches<'b>,
     /// How many fields were not UTF-8, if that is allowed.
@@ -167,7 +183,10 @@ struct Reader<'r, 'b> {
 
 impl Reader<'_, '_> {
     fn send(&mut self) -> Result<(), EngineError> {
-        let columns = self.columns.iter_mut().map(|(column, _)| column.finish());
+        let columns = self.columns.iter_mut().map(|(column, _)| match column {
+            AnyColumn::Guessed(column) => column.finish(),
+            AnyColumn::Declared(column) => column.finish(),
+        });
         self.batches.send(columns.collect())
     }
 }
@@ -189,16 +208,27 @@ impl Rows for Reader<'_, '_> {
         let mut bytes = 0;
         for (number, (column, position)) in self.columns.iter_mut().enumerate() {
             let field = position.map_or(&[][..], |position| fields.get(position));
-            if !column.add_field(field) {
-                let Some(replaced) = &mut self.replaced else {
-                    let name = self.batches.schema.field(number).name();
-                    let detail = format!("column `{name}` {NO_UTF_8}");
-                    return Err(self.split.bad_row(offset, detail));
-                };
-                *replaced += 1;
-                column.add_field(String::from_utf8_lossy(field).as_bytes());
-            }
             bytes += field.len();
+            let planned = || self.batches.schema.field(number);
+            match column {
+                AnyColumn::Declared(column) => {
+                    if !column.add_field(field) {
+                        let (planned, text) = (planned(), String::from_utf8_lossy(field));
+                        let detail = misfit(planned.name(), &text, planned.data_type());
+                        return Err(self.split.bad_row(offset, detail));
+                    }
+                }
+                AnyColumn::Guessed(column) => {
+                    if !column.add_field(field) {
+                        let Some(replaced) = &mut self.replaced else {
+                            let detail = format!("column `{}` {NO_UTF_8}", planned().name());
+                            return Err(self.split.bad_row(offset, detail));
+                        };
+                        *replaced += 1;
+                        column.add_field(String::from_utf8_lossy(field).as_bytes());
+                    }
+                }
+            }
         }
         if self.batches.count(offset, bytes) {
             self.send()

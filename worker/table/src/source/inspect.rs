@@ -15,7 +15,9 @@ use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::reading::TableFormat;
 use vivat_shared::table_remark::TableRemark;
 
+use super::declared::with_declared;
 use super::settings::Consumer;
+use super::tags::TextTag;
 use super::{PlannedFile, PlannedTable, Settings, Sizes, add_counters, csv, json, lines, no_table};
 
 /// How many records of each file a sample has.
@@ -59,6 +61,18 @@ impl Inferred {
             is_undecided: false,
         }
     }
+
+    fn declare(&mut self, declared: &[Field]) {
+        if !declared.is_empty() {
+            self.schema = Arc::new(with_declared(&self.schema, declared));
+            let mut tags = self
+                .schema
+                .fields()
+                .iter()
+                .flat_map(|field| TextTag::from_field(field));
+            self.is_undecided &= tags.any(|tag| tag.is_undecided());
+        }
+    }
 }
 
 /// The columns of some records of a text.
@@ -73,7 +87,7 @@ pub(super) trait Columns: Default + Send {
     /// Adds the records that follow.
     fn merge(&mut self, later: Self);
     fn fields(&self) -> Vec<Field>;
-    /// Returns the fields, with a [`TextTag`](super::TextTag) where texts stand for more.
+    /// Returns the fields, with a [`TextTag`] where texts stand for more.
     fn tagged_fields(&self) -> Vec<Field> {
         self.fields()
     }
@@ -124,6 +138,8 @@ pub(crate) struct InspectedInput {
     /// Where each file may be split.
     cuts: Vec<Vec<u64>>,
     found: Inferred,
+    /// The columns that have the types of the table into which they are written.
+    declared: Vec<Field>,
 }
 
 impl InspectedInput {
@@ -142,6 +158,7 @@ impl InspectedInput {
             settings,
             cuts: vec![Vec::new(); files.len()],
             found: lines::found(&files),
+            declared: Vec::new(),
             files,
         };
         match super::decoder(inspected.format) {
@@ -151,6 +168,23 @@ impl InspectedInput {
             None => inspected.read(SAMPLE_RECORDS, inspection)?,
         }
         Ok(inspected)
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns true unless its files state their types.
+    pub(crate) fn is_text(&self) -> bool {
+        !self.format.is_some_and(TableFormat::is_typed)
+    }
+
+    /// Lets these columns of CSV or a log be parsed as their types, whatever their values suggest.
+    pub(crate) fn declare(&mut self, columns: Vec<Field>) {
+        if matches!(self.format, Some(TableFormat::Csv | TableFormat::Log)) {
+            self.declared = columns;
+            self.found.declare(&self.declared);
+        }
     }
 
     /// Finds where the files of a text can be split.
@@ -192,7 +226,7 @@ impl InspectedInput {
         self.found.is_undecided
     }
 
-    /// Returns true if some column has a [`TextTag`](super::TextTag).
+    /// Returns true if some column has a [`TextTag`].
     pub(crate) fn has_tags(&self) -> bool {
         super::has_tags(self.found.schema.fields())
     }
@@ -242,6 +276,7 @@ impl InspectedInput {
             Some(_) => self.columns::<csv::Header>(records_max, inspection)?,
             None => return Ok(()),
         };
+        self.found.declare(&self.declared);
         Ok(())
     }
 

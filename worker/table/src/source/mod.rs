@@ -4,6 +4,7 @@
 mod arrow;
 mod column;
 mod csv;
+mod declared;
 mod folders;
 mod inspect;
 mod json;
@@ -38,6 +39,7 @@ use vivat_shared::reading::TableFormat;
 
 use self::sizes::Sizes;
 
+pub(crate) use self::declared::DeclaredColumn;
 pub(crate) use self::folders::Extra;
 pub(crate) use self::inspect::{InspectedInput, Inspection};
 pub(crate) use self::notes::Notes;

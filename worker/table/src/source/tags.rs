@@ -123,6 +123,11 @@ impl TextTag {
         self.get(VALUES).is_some()
     }
 
+    /// Returns true if the column has had no value yet.
+    pub(super) fn is_undecided(&self) -> bool {
+        self.get(UNDECIDED).is_some()
+    }
+
     /// Returns how the texts become values, if there is exactly one way.
     pub(crate) fn conversion(&self) -> Option<Conversion> {
         let (notation, _unit, widest): (_, String, _) =
@@ -141,7 +146,7 @@ impl TextTag {
         let topic = match (self.get(REMARK), self.conversion()) {
             _ if self.all(NOTATION).count() > 1 => Topic::MixedForms,
             (Some(counter), _) => return TableRemark::from_counter(counter),
-            (None, _) if self.get(UNDECIDED).is_some() => return None,
+            (None, _) if self.is_undecided() => return None,
             (None, Some(_)) => Topic::ReadAs,
             (None, None) => Topic::MixedForms,
         };

@@ -40,6 +40,8 @@ pub struct Query {
     pub names: Vec<String>,
     /// The inputs as they were typed.
     pub inputs: Vec<String>,
+    /// Its result is the plan of a query.
+    pub explains: bool,
 }
 
 /// Returns the pattern for the table of this name in a folder: files with any suffix, or a folder.
@@ -115,7 +117,10 @@ impl Catalog {
     }
 
     fn query(&self, statement: &Statement) -> Result<Query, SqlError> {
-        let mut query = Query::default();
+        let mut query = Query {
+            explains: statement.explains(),
+            ..Query::default()
+        };
         self.gather(statement, &mut query, &mut Vec::new(), &mut Vec::new())?;
         Ok(query)
     }

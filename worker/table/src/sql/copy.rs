@@ -7,7 +7,8 @@ use super::error::Refusal;
 use super::tokens::{begin_with, closing_parenthesis};
 
 const USAGE: &str = "write it like copy (select ...) to 'result.csv' (format csv)";
-const OPTIONS: &str = "`copy` always writes commas and a header; it takes format and overwrite";
+const OPTIONS: &str =
+    "`copy` always writes commas and a header; it takes format, overwrite and partition_by";
 const PACKED: &str = "--output FOLDER --parts-format csv.gz writes compressed parts";
 
 /// Where `copy` writes a result.
@@ -21,6 +22,8 @@ pub struct CopyTarget {
     pub is_folder: bool,
     /// An earlier result may be replaced.
     pub overwrites: bool,
+    /// The columns that name its folders.
+    pub partition_by: Vec<String>,
 }
 
 /// What is copied.
@@ -65,6 +68,7 @@ pub(super) fn parse(tokens: &[TokenWithSpan]) -> Result<(Source<'_>, CopyTarget)
         format: format_named(suffix).unwrap_or("csv"),
         is_folder: path.ends_with('/'),
         overwrites: false,
+        partition_by: Vec::new(),
     };
     target.take_options(&rest[2..])?;
     Ok((source, target))
@@ -80,8 +84,37 @@ fn format_named(name: &str) -> Option<&'static str> {
 }
 
 impl CopyTarget {
+    /// Takes `partition_by (a, b)` out of the options, because it has commas of its own.
+    fn take_partition_by(
+        &mut self,
+        tokens: &[TokenWithSpan],
+    ) -> Result<Vec<TokenWithSpan>, Refusal> {
+        let Some(start) = (0..tokens.len()).find(|at| begin_with(&tokens[*at..], "partition_by"))
+        else {
+            return Ok(tokens.to_vec());
+        };
+        let rest = &tokens[start + 1..];
+        let last = if begin_with(rest, "(") {
+            closing_parenthesis(rest)
+        } else {
+            rest.first().map(|_| 0)
+        };
+        let (columns, rest) = rest.split_at(last.ok_or_else(|| Refusal::new(USAGE))? + 1);
+        let name = |column: &TokenWithSpan| match &column.token {
+            Token::Word(word) => Some(word.value.clone()),
+            Token::SingleQuotedString(name) => Some(name.clone()),
+            _ => None,
+        };
+        self.partition_by = columns.iter().filter_map(name).collect();
+        if self.partition_by.is_empty() {
+            return Err(Refusal::new("write it like partition_by (year, month)"));
+        }
+        Ok([&tokens[..start], rest].concat())
+    }
+
     fn take_options(&mut self, tokens: &[TokenWithSpan]) -> Result<(), Refusal> {
         let mut wants_zstd = false;
+        let tokens = self.take_partition_by(tokens)?;
         for option in tokens.split(|next| next.token == Token::Comma) {
             let words: Vec<String> = option
                 .iter()

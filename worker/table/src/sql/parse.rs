@@ -62,6 +62,11 @@ pub(super) enum IfExists {
 }
 
 impl Statement {
+    /// Returns true if its result is the plan of a query.
+    pub(crate) fn explains(&self) -> bool {
+        tokens(&self.text).is_ok_and(|tokens| begin_with(&tokens, "explain"))
+    }
+
     /// Returns true if it has a result.
     #[must_use]
     pub fn has_result(&self) -> bool {
@@ -125,9 +130,13 @@ pub fn is_complete(text: &str) -> bool {
         .is_none_or(|last| last.token == Token::SemiColon)
 }
 
-/// Checks the text of a job.
-pub(crate) fn check(text: &str) -> Result<(), SqlError> {
-    on_deep_thread(|| script(text).map(drop))
+/// Checks the text of a job. Returns true if it explains a query.
+pub(crate) fn check(text: &str) -> Result<bool, SqlError> {
+    on_deep_thread(|| {
+        Ok(script(text)?
+            .last()
+            .is_some_and(|last| last.statement.explains()))
+    })
 }
 
 /// Parses the text of a job: views, and then one query.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Field, Schema};
@@ -24,8 +24,8 @@ use super::cut::is_row_by_row;
 use super::exchange::{self, Selection};
 use super::keys::{KeyFilter, KeyTest, in_input_columns};
 use super::leaf::Leaf;
-use super::slices::Slicing;
-use super::{Division, Node, Plan, Role, Stage, Stages, Value, sort};
+use super::share::Reading;
+use super::{Node, Plan, Role, Stage, Stages, Value, sort};
 use crate::source::{Access, Scan};
 
 type ExprRef = Arc<dyn PhysicalExpr>;
@@ -40,43 +40,38 @@ pub(crate) struct Local<'t> {
     pub(crate) written: &'t BTreeMap<u32, Vec<InputFile>>,
     /// Wraps each operator.
     pub(crate) watch: &'t dyn Fn(Plan) -> Plan,
-    /// The rows of each part that belong to its slice, if it reads one.
-    pub(crate) slice: OnceLock<Vec<Range<u64>>>,
+    /// Its [share](super::share) of the stage before. It is empty until the task is planned.
+    pub(crate) share: Vec<Reading>,
 }
 
 impl Local<'_> {
     /// Returns the operators of the task `task` of `tasks`.
-    pub(crate) async fn plan(&self, stage: &Stage, task: u32, tasks: u32) -> Result<Plan> {
+    pub(crate) async fn plan(mut self, stage: &Stage, task: u32, tasks: u32) -> Result<Plan> {
         for value in &stage.values {
             self.fill(value).await?;
         }
         let start = |task: u32| stage.root.partitions() * task as usize / tasks.max(1) as usize;
         let own = start(task)..start(task + 1);
-        self.prepare(&stage.root, &own).await?;
+        self.share = self.find_share(&stage.root, &own).await?;
+        self.read_keys(&stage.root).await?;
         self.node(&stage.root, own)
     }
 
-    /// Reads what decides on the operators of a node: the keys for its scans, and its slice.
-    async fn prepare(&self, node: &Node, own: &Range<usize>) -> Result<()> {
+    /// Reads the keys that filter the scans of a node.
+    async fn read_keys(&self, node: &Node) -> Result<()> {
         for KeyFilter { source, .. } in &node.key_filters {
             let scan_bytes = self.stages.tuning.per_slot(self.bytes(node)?);
             if source.pays(self.bytes(&source.node)?, scan_bytes) {
                 let batches = async {
-                    Box::pin(self.prepare(&source.node, &(0..1))).await?;
+                    Box::pin(self.read_keys(&source.node)).await?;
                     self.node(&source.node, 0..1)?
                         .execute(0, self.context.clone())
                 };
                 source.collect(batches, self.memory_bytes).await?;
             }
         }
-        if let Role::Slices { stage, .. } = node.role {
-            let (parts, schema) = (self.parts(stage)?, node.plan.schema());
-            let slicing = self.slicing(stage)?;
-            let rows = slicing.rows_of(own.start, &parts, &schema, &self.access);
-            let _is_the_only_slice = self.slice.set(rows.await?);
-        }
         for child in &node.children {
-            Box::pin(self.prepare(child, own)).await?;
+            Box::pin(self.read_keys(child)).await?;
         }
         Ok(())
     }
@@ -89,15 +84,6 @@ impl Local<'_> {
         match Scan::from_plan(&node.plan) {
             Some(scan) => Ok(scan.table().map_or(0, |table| table.bytes())),
             None => node.children.iter().map(|child| self.bytes(child)).sum(),
-        }
-    }
-
-    fn slicing(&self, stage: u32) -> Result<&Slicing> {
-        match self.stages.get(stage).map(|(stage, _)| &stage.division) {
-            Some(Division::Slices(slicing)) => Ok(slicing),
-            Some(Division::None | Division::Hash(_)) | None => {
-                internal_err!("stage {stage} has written no samples")
-            }
         }
     }
 
@@ -121,7 +107,7 @@ impl Local<'_> {
         Ok(())
     }
 
-    fn parts(&self, stage: u32) -> Result<Vec<InputFile>> {
+    pub(super) fn parts(&self, stage: u32) -> Result<Vec<InputFile>> {
         self.written
             .get(&stage)
             .cloned()
@@ -187,6 +173,7 @@ impl Local<'_> {
             }
             Role::Merge(stage) => self.merge(plan, stage)?,
             Role::Slices { stage, .. } => self.slice(plan, stage)?,
+            Role::Buckets { .. } => self.reader(plan, self.share.clone()),
             Role::Undivided => self.undivided(plan)?,
         };
         Ok((self.watch)(operator))
@@ -250,7 +237,7 @@ impl Local<'_> {
     }
 
     /// Returns an operator with a partition for each list of parts.
-    fn reader(&self, replaced: &Plan, lists: Vec<(Vec<InputFile>, Selection)>) -> Plan {
+    fn reader(&self, replaced: &Plan, lists: Vec<Reading>) -> Plan {
         let (schema, access) = (replaced.schema(), self.access.clone());
         Leaf::replace(replaced, lists.len().max(1), move |partition, _| {
             let list = lists.get(partition).cloned();
@@ -274,12 +261,7 @@ impl Local<'_> {
     }
 
     fn slice(&self, plan: &Plan, stage: u32) -> Result<Plan> {
-        let rows = self.slice.get().into_iter().flatten().cloned();
-        let parts = self.parts(stage)?.into_iter().zip(rows);
-        let parts = parts
-            .filter(|(_, rows)| !rows.is_empty())
-            .map(|(part, rows)| (vec![part], Selection::rows(rows)));
-        let parts = self.reader(plan, parts.collect());
+        let parts = self.reader(plan, self.share.clone());
         Ok(match LexOrdering::new(self.slicing(stage)?.order.clone()) {
             Some(order) => merged(parts, order, None),
             None => chained(plan, all_partitions(&parts)),

@@ -5,12 +5,14 @@
 //! whose partitions share nothing. `cut` knows them by name; a query with any other runs in one
 //! task.
 
+mod buckets;
 mod cut;
 pub(crate) mod exchange;
 mod keys;
 mod leaf;
 mod local;
 mod node;
+mod share;
 mod slices;
 mod sort;
 mod twins;
@@ -18,22 +20,24 @@ mod twins;
 use std::fmt::Write;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::Result;
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::logical_expr::physical_planning_context::{ScalarSubqueryResults, SubqueryIndex};
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::{ExecutionPlan, Partitioning, displayable};
 use vivat_shared::stage::{StageInput, StageSpec};
 use xxhash_rust::xxh3::xxh3_64;
 
+use self::buckets::Bucketing;
 use self::cut::Cutter;
 pub(crate) use self::local::Local;
 use self::node::{Node, Role};
 use self::slices::Slicing;
+use crate::plan::has_expression;
 use crate::plan::script::{Logical, PlanInputs, Script};
 use crate::plan::tuning::Tuning;
-use crate::sink::Layout;
+use crate::sink::{Layout, TableLayout};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -55,6 +59,7 @@ pub(crate) enum Division {
     None,
     Hash(Partitioning),
     Slices(Slicing),
+    Buckets(Bucketing),
 }
 
 /// The value of a scalar subquery, which a stage has written.
@@ -86,6 +91,8 @@ pub(crate) enum Answer {
     Lines(String),
     /// The lines in the rows of the only stage, for `explain analyze`.
     Analysis,
+    /// None, because a load has found no new files.
+    Nothing,
 }
 
 /// The stages of a query, in the order in which they run.
@@ -95,6 +102,8 @@ pub(crate) struct Stages {
     whole: Plan,
     pub(crate) tuning: Tuning,
     pub(crate) answer: Answer,
+    /// The table that takes the rows, if they do not become parts.
+    pub(crate) table: Option<TableLayout>,
     /// The types of some table come from a sample.
     pub(crate) has_samples: bool,
 }
@@ -106,6 +115,10 @@ impl Stages {
         plan_inputs: &PlanInputs,
         parts: Parts,
     ) -> Result<Self> {
+        let files = plan_inputs.target.files;
+        if files.is_some_and(|files| files.new == 0) {
+            return Ok(Self::idle(script, plan_inputs));
+        }
         let mut stages = match Self::divided(script, plan_inputs, parts).await? {
             Some(stages) => stages,
             None => Self::undivided(script, plan_inputs)
@@ -113,10 +126,27 @@ impl Stages {
                 .with_slices(parts),
         };
         if let Answer::Lines(_) = stages.answer {
-            stages.answer = Answer::Lines(stages.explained());
+            stages.answer = Answer::Lines(new_files(plan_inputs) + &stages.explained());
             stages.stages = vec![Stage::undivided(stages.whole.clone())];
         }
         Ok(stages)
+    }
+
+    /// Returns the plan of a load without new files.
+    fn idle(script: &Script, plan_inputs: &PlanInputs) -> Self {
+        let whole: Plan = Arc::new(EmptyExec::new(Arc::new(Schema::empty())));
+        Self {
+            stages: vec![Stage::undivided(whole.clone())],
+            whole,
+            tuning: plan_inputs.tuning,
+            answer: if script.explains() {
+                Answer::Lines(new_files(plan_inputs))
+            } else {
+                Answer::Nothing
+            },
+            table: None,
+            has_samples: false,
+        }
     }
 
     async fn divided(
@@ -128,11 +158,15 @@ impl Stages {
             return Ok(None);
         }
         let logical = script.logical(plan_inputs).await?;
-        let mut stages = Self::new(&logical, plan_inputs).await?;
-        let cutter = Cutter::new(plan_inputs.tuning, is_volatile(&logical.plan)?);
+        let mut stages = Self::new(script, &logical, plan_inputs).await?;
+        let is_volatile = has_expression(&logical.plan, Expr::is_volatile_node)?;
+        let cutter = Cutter::new(plan_inputs.tuning, is_volatile);
         let cut = cutter.cut(&stages.whole, parts);
         Ok(cut.map(|mut cut| {
             keys::add_key_filters(&mut cut);
+            if let Some(table) = stages.table.as_ref().filter(|_| parts == Parts::Several) {
+                buckets::add_stage(&mut cut, table.planned_partition(), plan_inputs.tuning);
+            }
             stages.stages = cut;
             stages
         }))
@@ -143,7 +177,7 @@ impl Stages {
             tuning: plan_inputs.tuning.in_one_task(),
             ..plan_inputs.clone()
         };
-        Self::new(&script.logical(&plan_inputs).await?, &plan_inputs).await
+        Self::new(script, &script.logical(&plan_inputs).await?, &plan_inputs).await
     }
 
     /// Adds a stage that divides the rows of the only task, if a number of parts is wanted.
@@ -160,7 +194,7 @@ impl Stages {
         self
     }
 
-    async fn new(logical: &Logical, plan_inputs: &PlanInputs) -> Result<Self> {
+    async fn new(script: &Script, logical: &Logical, plan_inputs: &PlanInputs) -> Result<Self> {
         let (plan, answer) = match &logical.plan {
             LogicalPlan::Explain(explain) => (&*explain.plan, Answer::Lines(String::new())),
             plan @ LogicalPlan::Analyze(_) => (plan, Answer::Analysis),
@@ -169,6 +203,7 @@ impl Stages {
         let whole = logical.physical(plan).await?;
         Ok(Self {
             stages: vec![Stage::undivided(whole.clone())],
+            table: script.table_layout(logical, &whole.schema(), &plan_inputs.target)?,
             whole,
             tuning: plan_inputs.tuning,
             answer,
@@ -231,6 +266,12 @@ impl Stages {
                 Division::None => String::new(),
                 Division::Hash(hashing) => format!(", divides its rows by {hashing}"),
                 Division::Slices(_) => ", samples its rows".to_owned(),
+                Division::Buckets(buckets) => {
+                    format!(
+                        ", puts its rows into buckets by {}",
+                        buckets.columns.names.join(", ")
+                    )
+                }
             };
             let _infallible = writeln!(text, "Stage {number}: {tasks}{division}");
             stage.root.explain(1, &mut text);
@@ -268,21 +309,19 @@ impl Stage {
                 partitions
             },
             inputs,
-            merging: tuning.merging.filter(|_| self.root.may_merge()),
+            merging: if matches!(self.root.role, Role::Buckets { .. }) {
+                Some(tuning.writing())
+            } else {
+                tuning.merging.filter(|_| self.root.may_merge())
+            },
         }
     }
 }
 
-/// Returns true if two runs of some part of the query may give other rows.
-fn is_volatile(plan: &LogicalPlan) -> Result<bool> {
-    let ended = plan.apply_with_subqueries(|plan| {
-        plan.apply_expressions(|expr| {
-            if expr.is_volatile() {
-                Ok(TreeNodeRecursion::Stop)
-            } else {
-                Ok(TreeNodeRecursion::Continue)
-            }
-        })
-    })?;
-    Ok(ended == TreeNodeRecursion::Stop)
+/// Returns the first line of `explain` for a load of only new files.
+fn new_files(plan_inputs: &PlanInputs) -> String {
+    let files = plan_inputs.target.files;
+    files.map_or_else(String::new, |files| {
+        vivat_shared::table_output::new_files(files.new, files.loaded) + "\n"
+    })
 }

@@ -47,6 +47,8 @@ pub(super) enum Role {
     Merge(u32),
     /// It reads one of so many [slices](super::slices) of a stage's output.
     Slices { stage: u32, count: usize },
+    /// It reads its share of so many [buckets](super::buckets), each as a partition.
+    Buckets { stage: u32, count: usize },
     /// It is all of the query, as DataFusion would run it.
     Undivided,
 }
@@ -59,7 +61,8 @@ impl Role {
             | Self::Parts(stage)
             | Self::Whole(stage)
             | Self::Merge(stage)
-            | Self::Slices { stage, .. } => Some(stage),
+            | Self::Slices { stage, .. }
+            | Self::Buckets { stage, .. } => Some(stage),
             Self::Each
             | Self::Broadcast
             | Self::FirstTask
@@ -95,7 +98,7 @@ impl Node {
     pub(super) fn partitions(&self) -> usize {
         match self.role {
             Role::Undivided | Role::Whole(_) | Role::Merge(_) => 1,
-            Role::Slices { count, .. } => count,
+            Role::Slices { count, .. } | Role::Buckets { count, .. } => count,
             Role::Each if let [input] = &self.children[..] => input.partitions(),
             _ => self.plan.properties().partitioning.partition_count(),
         }
@@ -131,7 +134,8 @@ impl Node {
             filter.source.node.inputs(true, inputs);
         }
         if let Some(stage) = self.role.stage() {
-            let is_whole = is_whole || self.role != Role::Partitions(stage);
+            let is_whole =
+                is_whole || !matches!(self.role, Role::Partitions(_) | Role::Buckets { .. });
             let input = StageInput { stage, is_whole };
             if !is_whole || !inputs.contains(&input) {
                 inputs.push(input);
@@ -155,6 +159,9 @@ impl Node {
             Role::Merge(stage) => writeln!(text, "{indent}{own}, over stage {}", stage + 1),
             Role::Slices { stage, .. } => {
                 writeln!(text, "{indent}its slice of stage {}", stage + 1)
+            }
+            Role::Buckets { stage, .. } => {
+                writeln!(text, "{indent}its buckets of stage {}", stage + 1)
             }
             Role::FirstTask => writeln!(text, "{indent}in one task: {own}"),
             _ => writeln!(text, "{indent}{own}"),

@@ -16,7 +16,9 @@ pub(super) fn are_twins(earlier: &Stage, root: &Node, division: &Division) -> bo
     let is_divided_alike = match (&earlier.division, division) {
         (Division::None, Division::None) => true,
         (Division::Hash(one), Division::Hash(other)) => one == other,
-        (Division::None | Division::Hash(_) | Division::Slices(_), _) => false,
+        (Division::None | Division::Hash(_) | Division::Slices(_) | Division::Buckets(_), _) => {
+            false
+        }
     };
     let aggregates = [&earlier.root, root].map(|node| node.plan.downcast_ref::<AggregateExec>());
     is_divided_alike

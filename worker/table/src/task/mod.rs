@@ -7,13 +7,14 @@ pub(crate) mod process;
 pub(crate) mod program;
 mod runtime;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use datafusion::arrow::array::{AsArray, RecordBatch, StringArray};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{FairSpillPool, GreedyMemoryPool, MemoryPool};
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use futures_util::TryStreamExt;
 use vivat_engine::{EngineError, InputProblem, StageTask};
 use vivat_shared::attempt::Counters;
@@ -23,9 +24,8 @@ use self::monitor::{Activity, Consumer, Monitor};
 use crate::plan::question::take_remarks;
 use crate::plan::session;
 use crate::plan::tuning::MemoryStrategy;
-use crate::sink::{Layout, Pieces, Sink};
-use crate::source::Refusal;
-use crate::source::{Access, add_counters};
+use crate::sink::{Layout, Pieces, Sink, TableLayout, TableSink, Unwritable};
+use crate::source::{Access, Refusal, add_counters};
 use crate::stages::exchange::Writer;
 use crate::stages::{Answer, Local, ONE_TASK, Stages};
 use crate::task::runtime::TaskRuntime;
@@ -88,6 +88,7 @@ impl Task<'_> {
         if let Some(refusal) = Refusal::behind(&error, Some(&access.opener)) {
             return Err(refusal);
         }
+        let is_unwritable = Unwritable::behind(&error).is_some();
         let of_input = access.notes.behind(&error);
         let error = of_input.unwrap_or_else(|| runtime.error(&error));
         // With other types the query may have no mistake, such as a division by zero.
@@ -99,7 +100,7 @@ impl Task<'_> {
                     ..
                 }
         );
-        if may_be_of_types && self.stages.has_samples {
+        if may_be_of_types && !is_unwritable && self.stages.has_samples {
             Ok(Ended::Outdated(ReplanReason::WrongTypes(error.to_string())))
         } else {
             Err(error)
@@ -111,22 +112,28 @@ impl Task<'_> {
         let given = self.given;
         let unknown = || DataFusionError::Internal("the plan has no such stage".to_owned());
         let (stage, is_last) = self.stages.get(given.stage).ok_or_else(unknown)?;
-        if let Answer::Lines(text) = &self.stages.answer {
-            return self.write_lines(text.lines());
+        match &self.stages.answer {
+            Answer::Lines(text) => return self.write_lines(text.lines()),
+            Answer::Nothing => return Ok(0),
+            Answer::Rows(_) | Answer::Analysis => {}
         }
+        let context = self.context()?;
         let written = &given.written;
         let monitor = Monitor::new(given, self.stages.tuning.strategy);
         let local = Local {
             stages: self.stages,
             access,
-            context: self.context()?,
+            context: context.clone(),
             memory_bytes: given.setting.memory_bytes,
-            slice: OnceLock::new(),
+            share: Vec::new(),
             written,
             watch: &|operator| monitor.watch(operator),
         };
         let plan = local.plan(stage, given.task, given.tasks).await?;
-        let batches = plan.execute(0, local.context)?;
+        if let Some(table) = self.stages.table.as_ref().filter(|_| is_last) {
+            return self.write_table(table, &plan, &context).await;
+        }
+        let batches = plan.execute(0, context)?;
         if !is_last {
             let how = (given.compression, given.setting.memory_bytes);
             let out = self.out.buffered();
@@ -151,7 +158,24 @@ impl Task<'_> {
         let out = Box::new(self.out.buffered());
         let mut sink = Sink::new(self.parts_format, &plan.schema(), layout, has_header, out)?;
         let rows = each_batch(batches, |batch| sink.write(&batch)).await?;
-        sink.finish().map(|()| rows)
+        sink.finish().map(|_| rows)
+    }
+
+    /// Writes the task's files. No partition of the table is in two of the plan's partitions.
+    async fn write_table(
+        &self,
+        table: &TableLayout,
+        plan: &Arc<dyn ExecutionPlan>,
+        context: &Arc<TaskContext>,
+    ) -> Result<u64> {
+        let memory_bytes = self.given.setting.memory_bytes;
+        let (mut sink, mut rows) = (TableSink::new(table, memory_bytes, self.out.buffered())?, 0);
+        for partition in 0..plan.output_partitioning().partition_count() {
+            let batches = plan.execute(partition, context.clone())?;
+            rows += each_batch(batches, |batch| sink.write(&batch)).await?;
+            sink.end_files()?;
+        }
+        Ok(rows)
     }
 
     fn write_lines<'l>(&self, lines: impl Iterator<Item = &'l str>) -> Result<u64> {
@@ -161,7 +185,7 @@ impl Task<'_> {
         let out = Box::new(self.out.buffered());
         let mut sink = Sink::new(self.parts_format, &lines.schema(), &layout, true, out)?;
         sink.write(&lines)?;
-        sink.finish().map(|()| lines.num_rows() as u64)
+        sink.finish().map(|_| lines.num_rows() as u64)
     }
 
     fn context(&self) -> Result<Arc<TaskContext>> {

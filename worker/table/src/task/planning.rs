@@ -8,15 +8,18 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use serde::{Deserialize, Serialize};
-use vivat_engine::{EngineError, PlanReport, PlanTask, WholeInput};
+use vivat_engine::{EngineError, PlanReport, PlanTask, Target, WholeInput};
 use vivat_shared::attempt::Counters;
 use vivat_shared::stage::ReplanReason;
 use vivat_shared::table_remark::Topic;
 
+use crate::delta;
 use crate::errors::failed;
+use crate::plan::lineage::passed_on;
 use crate::plan::script::{PlanInputs, Script};
 use crate::plan::text_values::TextUses;
 use crate::plan::tuning::{PlanContext, Tuning};
+use crate::sink::Unwritable;
 use crate::source::{InspectedInput, Inspection, Scan, add_counters};
 use crate::sql::SqlError;
 use crate::stages::{Parts, Stages};
@@ -108,7 +111,17 @@ pub(crate) fn plan(
         .reasons
         .iter()
         .any(|reason| matches!(reason, ReplanReason::WrongTypes(_)));
-    let mut needs_all = !may_trust_samples(script, &tables, tuning, runtime)? || is_doubted;
+    let plan_inputs = |tables: &[InspectedInput]| plan_inputs(tables, tuning, &task.target);
+    if task.target.files.is_some_and(|files| files.new == 0) {
+        tables.clear();
+    }
+    if task.target.definition.is_some() && tables.iter().any(InspectedInput::is_text) {
+        let guessed = plan_inputs(&tables)?;
+        declare_types(script, &mut tables, &guessed, runtime)?;
+    }
+    let is_trusted = tables.iter().all(InspectedInput::is_complete)
+        || may_trust_samples(script, &tables, &plan_inputs(&tables)?, runtime)?;
+    let mut needs_all = !is_trusted || is_doubted;
     for table in &mut tables {
         table.cut(tuning.split_bytes(table.bytes()), inspection)?;
     }
@@ -120,7 +133,7 @@ pub(crate) fn plan(
                 table.complete(inspection)?;
             }
         }
-        let plan_inputs = plan_inputs(&tables, tuning)?;
+        let plan_inputs = plan_inputs(&tables)?;
         let planned = runtime.plan(Stages::plan(script, &plan_inputs, wanted.parts))?;
         let is_certain = tables.iter().all(InspectedInput::is_complete);
         // A table that was read to its end may have new tags, and so lead to uses of others.
@@ -133,10 +146,44 @@ pub(crate) fn plan(
             Ok(stages) if is_certain || !is_guess && !stops_early(stages.whole(), false) => {
                 return Ok((report(&tables, plan_inputs, &stages, &uses)?, stages));
             }
+            Err(error) if Unwritable::behind(&error).is_some() => return Err(runtime.error(&error)),
             Err(error) if is_certain => return Err(explained(runtime.error(&error), &uses)),
             Ok(_) | Err(_) => needs_all = true,
         }
     }
+}
+
+/// Gives the columns of texts the types of the Delta table into which the query passes them on.
+fn declare_types(
+    script: &Script,
+    tables: &mut [InspectedInput],
+    guessed: &PlanInputs,
+    runtime: &TaskRuntime<'_>,
+) -> Result<(), EngineError> {
+    let Some(definition) = &guessed.target.definition else {
+        return Ok(());
+    };
+    let columns =
+        delta::write::columns(definition).map_err(|error| runtime.error(&error.into()))?;
+    let logical = runtime.plan(script.logical(guessed))?;
+    let passed_on = logical.map(|logical| passed_on(logical.query(), &columns));
+    for table in tables {
+        let declared = match &passed_on {
+            Ok(all) => all
+                .iter()
+                .filter(|(input, _)| input == table.name())
+                .map(|(_, field)| field.clone())
+                .collect(),
+            // The guesses may be what is wrong with the query, so the names must tell.
+            Err(_) => columns
+                .fields()
+                .iter()
+                .map(|field| (**field).clone())
+                .collect(),
+        };
+        table.declare(declared);
+    }
+    Ok(())
 }
 
 /// Adds to a query's mistake why a column that it needs as a number or a date is text.
@@ -153,11 +200,16 @@ fn explained(mut error: EngineError, uses: &TextUses) -> EngineError {
     error
 }
 
-fn plan_inputs(tables: &[InspectedInput], tuning: Tuning) -> Result<PlanInputs, EngineError> {
+fn plan_inputs(
+    tables: &[InspectedInput],
+    tuning: Tuning,
+    target: &Target,
+) -> Result<PlanInputs, EngineError> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     Ok(PlanInputs {
         now_ns: now.map_or(0, |now| now.as_nanos().try_into().unwrap_or(i64::MAX)),
         tuning,
+        target: target.clone(),
         tables: tables
             .iter()
             .map(InspectedInput::planned)
@@ -182,6 +234,14 @@ fn report(
     let remarks = doubts.into_iter().chain(readings).take(REMARKS_MAX);
     counters.extend(remarks.map(|remark| (remark.counter(), 1)));
 
+    if let Some(table) = &stages.table {
+        let is_guessed = plan_inputs.target.definition.is_none()
+            && tables
+                .iter()
+                .any(|table| table.is_text() && table.bytes() > 0);
+        counters.extend(table.counters(is_guessed));
+    }
+
     let digest = stages.digest();
     Ok(PlanReport {
         stages: stages.specs(),
@@ -199,13 +259,10 @@ fn report(
 fn may_trust_samples(
     script: &Script,
     tables: &[InspectedInput],
-    tuning: Tuning,
+    sampled: &PlanInputs,
     runtime: &TaskRuntime<'_>,
 ) -> Result<bool, EngineError> {
-    if tables.iter().all(InspectedInput::is_complete) {
-        return Ok(true);
-    }
-    match runtime.plan(script.logical(&plan_inputs(tables, tuning)?))? {
+    match runtime.plan(script.logical(sampled))? {
         Ok(_) => Ok(!script.describes()),
         Err(error) if is_wrong_name(&error, tables.iter().all(InspectedInput::has_all_columns)) => {
             Err(runtime.error(&error))

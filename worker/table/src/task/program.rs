@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 
 use parking_lot::Mutex;
-use vivat_engine::program::parameters::{integer, text};
+use vivat_engine::program::parameters::{flag, integer, text};
 use vivat_engine::{
     CloseReport, CloseTask, EngineError, Executable, MapReport, MapTask, PlanReport, PlanTask,
     ReduceReport, ReduceTask, StageEnd, StageTask, StagedProgram, WholeInput,
@@ -19,15 +19,16 @@ use vivat_programs::{
 use vivat_shared::attempt::{PartOutput, counters};
 use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::query::{
-    KEY_ORDER, PARTITIONS, PARTS, PARTS_FORMAT, PARTS_FORMATS, PROGRAM, QUERY, TABLES,
+    APPEND, EXPLAIN_INTO, INPUT, KEY_ORDER, ONLY_NEW, PARTITION_BY, PARTITIONS, PARTS,
+    PARTS_FORMAT, PARTS_FORMATS, PROGRAM, QUERY, TABLES, TASKS_MAX,
 };
 use vivat_shared::stage::{PART_SUFFIX, ReplanReason, is_suffix};
+use vivat_shared::table_output::TableOutput;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::errors::failed;
 use crate::plan::question::ProgramQuery;
 use crate::plan::script::{Request, Script};
-use crate::plan::tuning::TASKS_MAX;
 use crate::sink::Pieces;
 use crate::sql::{self, SqlError};
 use crate::stages::{Parts, Stages};
@@ -36,8 +37,6 @@ use crate::task::process::Isolated;
 use crate::task::runtime::{TaskRuntime, joined};
 use crate::task::{Ended, Task};
 
-/// The name of the table of all inputs, if they have no names of their own.
-const INPUT: &str = "input";
 /// How many pieces of a part may wait for the slot's thread.
 const PIECES_AHEAD: usize = 2;
 
@@ -75,6 +74,19 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
             "the tasks of each stage that joins or groups; 0 leaves it to the plan",
         )
         .or("0"),
+        text(
+            PARTITION_BY,
+            "columns, with commas between them: their values name the folders of the result",
+        ),
+        flag(APPEND, "add the rows to a Delta table, or create it"),
+        text(
+            ONLY_NEW,
+            "the name of a table: read only its files that no earlier load has read",
+        ),
+        text(
+            EXPLAIN_INTO,
+            "for `explain`: the absolute path or URL to which the query would write its table",
+        ),
     ],
     formats: &[Format::WholeFile, Format::Csv, Format::Text],
     example: "vivat run sql data/input/game-logs.csv -p query='select count(*) from input'",
@@ -90,6 +102,7 @@ pub fn install() {
         preview: crate::sink::preview::first_rows,
     });
     vivat_programs::tables::question::install(build_question);
+    vivat_engine::delta_log::install(crate::delta::write::open);
     crate::task::batches::READER.install();
 }
 
@@ -179,14 +192,28 @@ fn from_text(parameters: &Parameters) -> Result<Sql, ParameterError> {
         detail,
     };
     let query = parameters.text(QUERY);
-    sql::check(query).map_err(|error| refused(QUERY, error.to_string()))?;
+    let explains = sql::check(query).map_err(|error| refused(QUERY, error.to_string()))?;
     let tables = Some(parameters.text(TABLES))
         .filter(|list| !list.is_empty())
         .map(serde_json::from_str)
         .transpose();
     let expected = |error| format!("it takes a list like [\"orders\", \"parts\"]: {error}");
+    let tables = tables.map_err(|error| refused(TABLES, expected(error)))?;
+    let table = TableOutput::from_parameters(&parameters.to_map());
+    if let Some(table) = &table {
+        let names = tables.clone().unwrap_or_else(|| vec![INPUT.to_owned()]);
+        table
+            .check(&names)
+            .map_err(|(parameter, detail)| refused(parameter, detail))?;
+        if explains == parameters.text(EXPLAIN_INTO).is_empty() {
+            let detail = "`explain` needs it instead of an output, and no other query takes it";
+            return Err(refused(EXPLAIN_INTO, detail.to_owned()));
+        }
+    }
     let count = usize::try_from(parameters.integer(PARTS)).unwrap_or(0);
     let parts = match (parameters.text(PART_SUFFIX), count) {
+        (_, 0) if table.is_some() => Parts::Several,
+        (_, _) if table.is_some() => Parts::Exactly(count),
         ("", 0 | 1) => Parts::One,
         ("", _) => return Err(refused(PARTS, format!("it needs `{PART_SUFFIX}`"))),
         (suffix, 0) if is_suffix(suffix) => Parts::Several,
@@ -205,8 +232,11 @@ fn from_text(parameters: &Parameters) -> Result<Sql, ParameterError> {
         partitions: partitions.filter(|count| *count > 0),
         planned: Mutex::default(),
         request: Request::Sql(query.to_owned()),
-        tables: tables.map_err(|error| refused(TABLES, expected(error)))?,
-        parts_format: parameters.text(PARTS_FORMAT).to_owned(),
+        tables,
+        // The only part that a query with a table writes has the lines of `explain`.
+        parts_format: table
+            .map_or(parameters.text(PARTS_FORMAT), |_| "csv")
+            .to_owned(),
     })
 }
 

@@ -10,6 +10,7 @@ use tokio::runtime::{Builder, Runtime};
 use vivat_engine::{EngineError, StageSetting, StorageUse};
 
 use super::monitor::{self, Activity, Consumer};
+use crate::sink::Unwritable;
 use crate::source::Refusal;
 use crate::sql::{self, SqlError};
 
@@ -78,6 +79,9 @@ impl<'t> TaskRuntime<'t> {
     pub(crate) fn error(&self, error: &DataFusionError) -> EngineError {
         if let Some(refusal) = Refusal::behind(error, None) {
             return refusal;
+        }
+        if let Some(problem) = Unwritable::behind(error) {
+            return SqlError::new(problem).into();
         }
         // DataFusion has only a text for this.
         if error

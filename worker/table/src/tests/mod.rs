@@ -168,6 +168,7 @@ impl Files {
                 slots: SLOTS,
                 threads: NonZeroUsize::new(2).unwrap(),
                 reasons: &self.ran.borrow().reasons,
+                target: Default::default(),
             })?;
             match self.run_stages(runner.as_staged().unwrap(), &plan, setting)? {
                 Ok(result) => return Ok(result),

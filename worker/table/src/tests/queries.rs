@@ -227,7 +227,7 @@ fn files_are_united_by_name_and_folders_are_columns_that_skip_files() {
 fn result_reads_back_from_every_format() {
     let files = Files::new(&[]);
     let row = "select 'a,\"b\"' t, 1.50 p, date '2026-03-01' d, cast(null as int) n";
-    for format in vivat_shared::query::PARTS_FORMATS {
+    for format in vivat_shared::query::FILE_FORMATS {
         files.save("out", format, row);
         files.gives(
             "select * from 'out'",

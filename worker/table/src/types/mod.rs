@@ -59,6 +59,29 @@ pub(crate) fn contains(data_type: &DataType, test: fn(&DataType) -> bool) -> boo
         || matches!(data_type, DataType::Struct(fields) if fields.iter().any(inside))
 }
 
+/// Returns a type as a cast spells it, or the kind of a nested one.
+pub(crate) fn sql_name(data_type: &DataType) -> String {
+    let name = match data_type {
+        DataType::Int8 => "tinyint",
+        DataType::Int16 => "smallint",
+        DataType::Int32 => "int",
+        DataType::Int64 => "bigint",
+        DataType::Float32 => "real",
+        DataType::Float64 => "double",
+        DataType::Decimal128(digits, places) => return format!("decimal({digits},{places})"),
+        DataType::Date32 => "date",
+        DataType::Timestamp(_, None) => "timestamp",
+        DataType::Timestamp(_, Some(_)) => "timestamptz",
+        DataType::Struct(_) => "struct",
+        DataType::Map(..) => "map",
+        text if text.is_string() => "text",
+        binary if binary.is_binary() => "blob",
+        list if item_of(list).is_some() => "list",
+        other => return other.to_string().to_lowercase(),
+    };
+    name.to_owned()
+}
+
 /// Returns the name of a field for messages, like `user.name`. The items of a list have its path.
 pub(crate) fn path_to(outer: &str, name: &str) -> String {
     if outer.is_empty() {

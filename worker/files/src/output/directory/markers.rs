@@ -7,6 +7,9 @@
 //! _job.CLUSTER.JOB       whose result it is
 //! _job.csv.gz.3-parts    which files belong to it; release 0.3.0 did not write this one
 //! ```
+//!
+//! A result in partitions has `_job.csv.gz.partitioned` as its second marker. Its files are those
+//! with the job's tag in their names.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -20,10 +23,11 @@ use vivat_shared::stage::is_suffix;
 
 use super::{Durability, at, entries, if_present};
 use crate::output::manifest::{Manifest, ManifestError, ManifestPart};
-use crate::output::tag::is_copy_of_part;
-use crate::results::{JOB_MARKER, MANIFEST};
+use crate::output::tag::{is_copy_of_part, is_table_file};
+use crate::results::{JOB_MARKER, MANIFEST, Record, ResultFile};
 
 const COUNT_ENDING: &str = "-parts";
+const PARTITIONED_ENDING: &str = ".partitioned";
 /// How much of a manifest has its cluster and job.
 const OWNER_BYTES: u64 = 128;
 
@@ -66,13 +70,17 @@ impl Manifest {
 
     /// Returns the names of the files that stand for this manifest. The job's comes first.
     pub(in crate::output) fn markers(&self) -> Vec<String> {
-        match self.suffix.strip_prefix('.') {
-            None => vec![MANIFEST.to_owned()],
-            Some(format) => vec![
-                format!("{JOB_MARKER}{}.{}", self.cluster_id, self.job_id),
-                format!("{JOB_MARKER}{format}.{}{COUNT_ENDING}", self.parts.len()),
-            ],
-        }
+        let Some(format) = self.suffix.strip_prefix('.') else {
+            return vec![MANIFEST.to_owned()];
+        };
+        let ending = match self.files {
+            Some(_) => PARTITIONED_ENDING.to_owned(),
+            None => format!(".{}{COUNT_ENDING}", self.parts.len()),
+        };
+        vec![
+            format!("{JOB_MARKER}{}.{}", self.cluster_id, self.job_id),
+            format!("{JOB_MARKER}{format}{ending}"),
+        ]
     }
 
     /// Writes those files into a new tree.
@@ -96,6 +104,20 @@ fn from_markers(directory: &Path) -> io::Result<Option<Manifest>> {
     let Some((cluster, job)) = names.iter().find_map(|name| parse_job(name)) else {
         return Ok(None);
     };
+    let mut manifest = Manifest::default();
+    manifest.cluster_id = cluster.to_string();
+    manifest.job_id = job.to_string();
+
+    if let Some(format) = names.iter().find_map(|name| parse_partitioned(name)) {
+        manifest.suffix = format!(".{format}");
+        let files = partition_files(directory, &manifest)?;
+        manifest.files = Some(files.len() as u64);
+        manifest.inputs = vec![Record {
+            files,
+            ..Record::default()
+        }];
+        return Ok(Some(manifest));
+    }
     let (suffix, count) = names
         .iter()
         .find_map(|name| parse_count(name))
@@ -108,12 +130,37 @@ fn from_markers(directory: &Path) -> io::Result<Option<Manifest>> {
             ..ManifestPart::default()
         }
     };
-    let mut manifest = Manifest::default();
-    manifest.cluster_id = cluster.to_string();
-    manifest.job_id = job.to_string();
     manifest.parts = (0..count).map(part).collect();
     manifest.suffix = suffix;
     Ok(Some(manifest))
+}
+
+/// Returns the format of a result in partitions.
+fn parse_partitioned(name: &str) -> Option<&str> {
+    name.strip_prefix(JOB_MARKER)?
+        .strip_suffix(PARTITIONED_ENDING)
+}
+
+/// Finds the files that the manifest's job has written into the folders of partitions.
+fn partition_files(directory: &Path, manifest: &Manifest) -> io::Result<Vec<ResultFile>> {
+    let tag = manifest.tag();
+    let (mut files, mut folders) = (Vec::new(), vec![String::new()]);
+    while let Some(folder) = folders.pop() {
+        for entry in entries(&directory.join(&folder))? {
+            let (Ok(name), Ok(kind)) = (entry.file_name().into_string(), entry.file_type()) else {
+                continue;
+            };
+            if kind.is_dir() && name.contains('=') {
+                folders.push(format!("{folder}{name}/"));
+            } else if kind.is_file() && is_table_file(&name, &tag, &manifest.suffix) {
+                files.push(ResultFile {
+                    name: format!("{folder}{name}"),
+                    ..ResultFile::default()
+                });
+            }
+        }
+    }
+    Ok(files)
 }
 
 fn parse_job(name: &str) -> Option<(ClusterId, JobId)> {

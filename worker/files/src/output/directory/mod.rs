@@ -17,6 +17,7 @@ mod lock;
 mod markers;
 mod part;
 mod publish;
+mod table;
 mod tree;
 
 use std::fs::{self, File};
@@ -30,11 +31,12 @@ use vivat_shared::dataset::{is_contained, part_name};
 use vivat_store::is_full;
 
 use self::part::PartFile;
+pub(super) use self::table::LocalTable;
 pub use self::tree::{copy_rights, rename_no_replace};
 use super::Owner;
 use super::faults::{point, step};
 use super::part::Part;
-use super::store::{Change, Contents, Layout, StagedFile, Store, Swap};
+use super::store::{Change, Contents, Layout, StagedFile, Staging, Store, Swap};
 use crate::results::{PENDING, ResultFile};
 
 /// What the keys of the files in the staging directory begin with.
@@ -173,32 +175,7 @@ impl Directory {
     }
 }
 
-impl Store for Directory {
-    fn list(&self, _: &Layout) -> io::Result<Contents> {
-        self.contents()
-    }
-
-    fn begin(&self) -> io::Result<()> {
-        if self.staging().is_dir() {
-            return Ok(());
-        }
-        point("staging-create")?;
-        fs::create_dir_all(self.staging()).map_err(at(&self.staging()))?;
-        self.durability.sync(&self.parent)
-    }
-
-    fn part_key(&self, part: Part, _: &str) -> String {
-        let key = format!(
-            "{STAGING}{}.attempt-{}",
-            part_name(part.partition),
-            part.attempt
-        );
-        match part.copied_by {
-            Some(commit) => format!("{key}.copy-{commit}"),
-            None => key,
-        }
-    }
-
+impl Staging for Directory {
     fn allows(&self, name: &str) -> bool {
         name.split('/')
             .all(|component| component.len() <= NAME_BYTES_MAX)
@@ -241,16 +218,58 @@ impl Store for Directory {
         if_present(fs::read(self.staged_path(key)?))
     }
 
-    fn checksum(&self, file: &ResultFile) -> io::Result<u32> {
-        let mut sum = crc32c::Crc32cWriter::new(io::sink());
-        io::copy(&mut File::open(self.path_of(file)?)?, &mut sum)?;
-        Ok(sum.crc32c())
-    }
-
     fn discard(&self, key: &str) {
         if let Ok(path) = self.staged_path(key) {
             discard(&path);
         }
+    }
+
+    fn cause(&self, error: &io::Error) -> FailureCause {
+        if !is_full(error) {
+            return FailureCause::OutputUnwritable {
+                path: self.display.clone(),
+                detail: error.to_string(),
+            };
+        }
+        let mut what = format!("output {} in {}", self.display, describe(&self.parent));
+        if self.pending().is_dir() {
+            let pending = self.pending();
+            what += &format!("; {} has the results of unfinished jobs", pending.display());
+        }
+        FailureCause::DiskFull { what }
+    }
+}
+
+impl Store for Directory {
+    fn list(&self, _: &Layout) -> io::Result<Contents> {
+        self.contents()
+    }
+
+    fn begin(&self) -> io::Result<()> {
+        if self.staging().is_dir() {
+            return Ok(());
+        }
+        point("staging-create")?;
+        fs::create_dir_all(self.staging()).map_err(at(&self.staging()))?;
+        self.durability.sync(&self.parent)
+    }
+
+    fn part_key(&self, part: Part, _: &str) -> String {
+        let key = format!(
+            "{STAGING}{}.attempt-{}",
+            part_name(part.partition),
+            part.attempt
+        );
+        match part.copied_by {
+            Some(commit) => format!("{key}.copy-{commit}"),
+            None => key,
+        }
+    }
+
+    fn checksum(&self, file: &ResultFile) -> io::Result<u32> {
+        let mut sum = crc32c::Crc32cWriter::new(io::sink());
+        io::copy(&mut File::open(self.path_of(file)?)?, &mut sum)?;
+        Ok(sum.crc32c())
     }
 
     fn abandon(&self) -> io::Result<()> {
@@ -269,21 +288,6 @@ impl Store for Directory {
             Some(tag) => self.sweep(&tag),
             None => Ok(()),
         }
-    }
-
-    fn cause(&self, error: &io::Error) -> FailureCause {
-        if !is_full(error) {
-            return FailureCause::OutputUnwritable {
-                path: self.display.clone(),
-                detail: error.to_string(),
-            };
-        }
-        let mut what = format!("output {} in {}", self.display, describe(&self.parent));
-        if self.pending().is_dir() {
-            let pending = self.pending();
-            what += &format!("; {} has the results of unfinished jobs", pending.display());
-        }
-        FailureCause::DiskFull { what }
     }
 }
 

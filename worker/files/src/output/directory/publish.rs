@@ -184,7 +184,7 @@ impl Directory {
 
 /// Returns true if only the manifest changes.
 fn keeps_all_files(change: &Change<'_>) -> bool {
-    let has_names = |result: &Manifest| result.files.is_some();
+    let has_names = |result: &Manifest| result.files.is_some() && result.suffix.is_empty();
     has_names(&change.manifest)
         && change.before.result.as_ref().is_some_and(has_names)
         && change.before.files.contains_key(SUCCESS)

@@ -14,6 +14,7 @@ mod copy;
 mod part;
 mod publish;
 mod read;
+mod table;
 
 use std::io;
 
@@ -30,7 +31,7 @@ pub use self::read::{ObjectResult, ReadError};
 use super::faults::step;
 use super::manifest::{Manifest, ManifestError};
 use super::part::Part;
-use super::store::{Change, Contents, Layout, Listing, StagedFile, Stat, Store, Swap};
+use super::store::{Change, Contents, Layout, Listing, StagedFile, Staging, Stat, Store, Swap};
 use super::tag::{Owner, part_tag, pending_tag};
 use crate::remote::{Location, RemoteError, RemoteObject, Stores, Waiting, retry_for, soon};
 use crate::results::{MANIFEST, PENDING, ResultFile, SUCCESS};
@@ -168,7 +169,7 @@ impl Objects {
         let result = self.manifest().await?.map(|(manifest, _)| manifest);
         let had_named_files = result.as_ref().is_some_and(|result| result.files.is_some());
         let files = self
-            .list_output(had_named_files || *layout == Layout::Files)
+            .list_output(had_named_files || layout.has_named_files())
             .await?;
         let mut contents = Contents::default();
         // Readers would take an object of that name instead of the result.
@@ -229,21 +230,7 @@ impl Objects {
     }
 }
 
-impl Store for Objects {
-    fn list(&self, layout: &Layout) -> io::Result<Contents> {
-        self.wait(self.contents(layout))
-    }
-
-    fn begin(&self) -> io::Result<()> {
-        Ok(())
-    }
-
-    /// Two commit attempts may put the same key: their bytes are the same, and a put is atomic.
-    fn part_key(&self, part: Part, suffix: &str) -> String {
-        let (name, tag) = (part_name(part.partition), self.owner.tag());
-        format!("{name}.{tag}.{}{suffix}", part.attempt)
-    }
-
+impl Staging for Objects {
     fn allows(&self, name: &str) -> bool {
         self.object(name)
             .is_ok_and(|object| object.path.as_ref().len() <= KEY_BYTES_MAX)
@@ -266,16 +253,6 @@ impl Store for Objects {
         Ok(self.wait(self.get(key))?.map(|(bytes, _)| bytes))
     }
 
-    fn checksum(&self, file: &ResultFile) -> io::Result<u32> {
-        let object = self.object(file.staged_at().unwrap_or(&file.name))?;
-        Ok(self.waiting.wait(retry_for(|| copy::checksum(&object)))??)
-    }
-
-    fn detects_rivals(&self) -> bool {
-        // An error tells nothing, and the job will meet it again.
-        self.wait(self.has_conditional_puts()).unwrap_or(true)
-    }
-
     fn discard(&self, key: &str) {
         let (objects, key) = (self.clone(), key.to_owned());
         self.waiting.runtime.spawn(async move {
@@ -283,18 +260,6 @@ impl Store for Objects {
                 tracing::warn!(output = objects.display, key, error = %error, "cannot delete");
             }
         });
-    }
-
-    fn abandon(&self) -> io::Result<()> {
-        self.wait(self.delete_unlisted_parts())
-    }
-
-    fn publish(&self, change: Change<'_>) -> io::Result<Swap> {
-        self.wait(self.swap_and_sweep(change))
-    }
-
-    fn finish(&self) -> io::Result<()> {
-        self.wait(self.finish_current()).map(drop)
     }
 
     fn cause(&self, error: &io::Error) -> FailureCause {
@@ -308,6 +273,44 @@ impl Store for Objects {
                 detail: error.to_string(),
             },
         }
+    }
+}
+
+impl Store for Objects {
+    fn list(&self, layout: &Layout) -> io::Result<Contents> {
+        self.wait(self.contents(layout))
+    }
+
+    fn begin(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Two commit attempts may put the same key: their bytes are the same, and a put is atomic.
+    fn part_key(&self, part: Part, suffix: &str) -> String {
+        let (name, tag) = (part_name(part.partition), self.owner.tag());
+        format!("{name}.{tag}.{}{suffix}", part.attempt)
+    }
+
+    fn checksum(&self, file: &ResultFile) -> io::Result<u32> {
+        let object = self.object(file.staged_at().unwrap_or(&file.name))?;
+        Ok(self.waiting.wait(retry_for(|| copy::checksum(&object)))??)
+    }
+
+    fn detects_rivals(&self) -> bool {
+        // An error tells nothing, and the job will meet it again.
+        self.wait(self.has_conditional_puts()).unwrap_or(true)
+    }
+
+    fn abandon(&self) -> io::Result<()> {
+        self.wait(self.delete_unlisted_parts())
+    }
+
+    fn publish(&self, change: Change<'_>) -> io::Result<Swap> {
+        self.wait(self.swap_and_sweep(change))
+    }
+
+    fn finish(&self) -> io::Result<()> {
+        self.wait(self.finish_current()).map(drop)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{self, Write};
 
+use vivat_engine::table_files::Header;
 use vivat_shared::attempt::{CommittedPart, OutputIdentity};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::part_name;
@@ -12,7 +13,7 @@ use vivat_shared::job::{InputPattern, OutputLocation, Visibility};
 
 use super::place::{Backend, Files, Place};
 use crate::datasets::PlannedFile;
-use crate::output::{Layout, NewResult, Output, Part, PartWriter, PendingFiles};
+use crate::output::{AcceptedTask, Layout, NewResult, Output, Part, PartWriter, PendingFiles};
 use crate::results::{Journal, Recipe};
 use crate::reuse::{Earlier, Input, named_inputs};
 
@@ -25,6 +26,8 @@ pub enum Program {
     Parts(&'static str),
     /// Writes a file for each input, and command 2 a second one.
     Each(u8),
+    /// Writes a partition for each input.
+    Partitions,
     /// Fails at every input.
     Typo,
 }
@@ -46,6 +49,7 @@ pub struct Job {
     /// It writes a journal after each input, and not only at the end.
     pub journals_often: bool,
     parts: Vec<CommittedPart>,
+    tasks: Vec<AcceptedTask>,
 }
 
 fn attempt() -> AttemptId {
@@ -57,6 +61,7 @@ impl Job {
         let layout = match program {
             Program::Parts(suffix) => Layout::Parts(suffix.to_owned()),
             Program::Each(_) | Program::Typo => Layout::Files,
+            Program::Partitions => Layout::Partitions(".csv".to_owned()),
         };
         Self {
             program,
@@ -66,6 +71,7 @@ impl Job {
             reused: 0,
             journals_often: true,
             parts: Vec::new(),
+            tasks: Vec::new(),
         }
     }
 
@@ -86,6 +92,13 @@ impl Job {
     /// Returns the result of a fresh run.
     pub fn expected(&self, place: &Place) -> Files {
         let inputs = place.inputs().into_iter();
+        if self.program == Program::Partitions {
+            let file = |(number, (name, text))| {
+                let last = self.output.owner.table_file(0, number, ".csv");
+                (format!("k={name}/{last}"), text)
+            };
+            return inputs.enumerate().map(file).collect();
+        }
         let Program::Parts(suffix) = self.program else {
             return inputs
                 .flat_map(|(name, text)| self.results_of(&name, &text))
@@ -116,10 +129,32 @@ impl Job {
             }
             return Ok(());
         }
+        if self.program == Program::Partitions {
+            return self.write_partitions(place);
+        }
         let may_keep = |_: &str| self.flag == Flag::Reuse;
         let earlier = Earlier::from_output(&self.output, prepared.contents, may_keep)?;
         self.write_files(place, earlier)
             .map_err(|error| self.output.cause(&error))
+    }
+
+    fn write_partitions(&mut self, place: &Place) -> Result<(), FailureCause> {
+        let mut files = self.output.table_files(attempt());
+        for (name, text) in place.inputs() {
+            let header = Header::File {
+                folder: format!("k={name}/"),
+                bytes: text.len() as u64,
+                facts: None,
+            };
+            header
+                .write(&mut files)
+                .and_then(|()| files.write_all(text.as_bytes()))
+                .map_err(|error| files.cause(&error))?;
+        }
+        let (_, bytes) = files.finish()?;
+        let attempt = attempt();
+        self.tasks.push(AcceptedTask { attempt, bytes });
+        Ok(())
     }
 
     fn write_part(
@@ -174,6 +209,11 @@ impl Job {
     }
 
     pub fn commit(&self) -> Result<(), FailureCause> {
+        if self.program == Program::Partitions {
+            return self
+                .output
+                .commit_table(self.replaces.as_ref(), &self.tasks, &[]);
+        }
         self.output.commit(self.replaces.as_ref(), |_| {
             let journal = self
                 .output

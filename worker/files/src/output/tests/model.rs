@@ -34,7 +34,7 @@ const OWN_NAMES: [&str; 10] = [
     "b.out",
     "part-00003",
 ];
-const PROGRAMS: [Program; 8] = [
+const PROGRAMS: [Program; 9] = [
     Program::Each(0),
     Program::Each(0),
     Program::Each(0),
@@ -42,6 +42,7 @@ const PROGRAMS: [Program; 8] = [
     Program::Each(2),
     Program::Parts(""),
     Program::Parts(".csv"),
+    Program::Partitions,
     Program::Typo,
 ];
 const FLAGS: [Flag; 6] = [

@@ -44,19 +44,10 @@ pub(crate) fn replace_windows(plan: Plan, logical: &LogicalPlan) -> Result<Plan>
 
 /// A physical window function does not tell whether it has a `filter (where ...)`.
 fn has_filtered_window(plan: &LogicalPlan) -> Result<bool> {
-    let is_filtered = |expr: &Expr| {
-        Ok(matches!(expr, Expr::WindowFunction(call) if call.params.filter.is_some()))
-    };
-    let ended = plan.apply_with_subqueries(|plan| {
-        plan.apply_expressions(|expr| {
-            Ok(if expr.exists(is_filtered)? {
-                TreeNodeRecursion::Stop
-            } else {
-                TreeNodeRecursion::Continue
-            })
-        })
-    })?;
-    Ok(ended == TreeNodeRecursion::Stop)
+    super::has_expression(
+        plan,
+        |expr| matches!(expr, Expr::WindowFunction(call) if call.params.filter.is_some()),
+    )
 }
 
 #[derive(Debug)]

@@ -19,7 +19,7 @@ use std::ops::Range;
 
 use datafusion::common::DataFusionError;
 
-pub(crate) use self::read::{PARTS_AT_ONCE, read};
+pub(crate) use self::read::{PARTS_AT_ONCE, partition_sizes, read};
 pub(crate) use self::write::Writer;
 
 const ENTRY_BYTES: usize = 16;

@@ -1,5 +1,6 @@
 //! Reads some partitions of the parts that a stage wrote.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::mpsc;
 use std::thread;
@@ -9,6 +10,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::mpsc::Sender;
 use vivat_engine::WholeFile;
 use vivat_shared::attempt::InputFile;
@@ -46,6 +48,83 @@ pub(crate) fn read(
     };
     stream.spawn(async { on_thread(read).await? });
     stream.build()
+}
+
+/// Returns for each part the size of its partitions.
+pub(crate) async fn partition_sizes(
+    parts: &[InputFile],
+    access: &Access,
+) -> Result<Vec<BTreeMap<usize, u64>>> {
+    let sizes = |file: &InputFile| {
+        let (file, access) = (file.clone(), access.clone());
+        async move {
+            let index = on_thread(move || Part::open(&file, &access)?.index()).await??;
+            let mut sizes = BTreeMap::new();
+            for entry in index {
+                *sizes.entry(entry.partition).or_default() += entry.bytes;
+            }
+            Ok(sizes)
+        }
+    };
+    let all = stream::iter(parts).map(sizes);
+    all.buffered(PARTS_AT_ONCE).try_collect().await
+}
+
+/// What the index of a part says of a run.
+struct Entry {
+    partition: usize,
+    rows: u64,
+    bytes: u64,
+}
+
+/// A part whose end has been fetched.
+struct Part<'a> {
+    whole: WholeFile,
+    access: &'a Access,
+    tail_start: u64,
+    tail: Vec<u8>,
+}
+
+impl<'a> Part<'a> {
+    fn open(file: &InputFile, access: &'a Access) -> Result<Self> {
+        let mut part = Self {
+            whole: WholeFile {
+                file: file.clone(),
+                opener: access.opener.clone(),
+                result: None,
+            },
+            access,
+            tail_start: file.bytes.saturating_sub(TAIL_BYTES),
+            tail: Vec::new(),
+        };
+        part.tail = part.bytes(part.tail_start..file.bytes)?;
+        Ok(part)
+    }
+
+    fn bytes(&self, range: Range<u64>) -> Result<Vec<u8>> {
+        let within = |at: u64| usize::try_from(at.checked_sub(self.tail_start)?).ok();
+        let known = within(range.start)
+            .zip(within(range.end))
+            .and_then(|(start, end)| self.tail.get(start..end));
+        let kept = |error| DataFusionError::Execution(self.access.notes.keep(error));
+        match known {
+            Some(known) => Ok(known.to_vec()),
+            None => self.whole.bytes(range).map_err(kept),
+        }
+    }
+
+    fn index(&self) -> Result<Vec<Entry>> {
+        let runs = u32::from_le_bytes(*self.tail.last_chunk().ok_or_else(damaged)?);
+        let end = self.whole.file.bytes - size_of::<u32>() as u64;
+        let start = end.checked_sub(u64::from(runs) * ENTRY_BYTES as u64);
+        let index = self.bytes(start.ok_or_else(damaged)?..end)?;
+        let entry = |&[a, b, c, d, e, f, g, h, bytes @ ..]: &[u8; ENTRY_BYTES]| Entry {
+            partition: u32::from_le_bytes([a, b, c, d]) as usize,
+            rows: u32::from_le_bytes([e, f, g, h]).into(),
+            bytes: u64::from_le_bytes(bytes),
+        };
+        Ok(index.as_chunks().0.iter().map(entry).collect())
+    }
 }
 
 /// Runs that follow one another in a part.
@@ -101,31 +180,10 @@ impl Reader {
         file: &InputFile,
         take: &mut dyn FnMut(Runs<Vec<u8>>) -> Result<()>,
     ) -> Result<()> {
-        let part = WholeFile {
-            file: file.clone(),
-            opener: self.access.opener.clone(),
-            result: None,
-        };
-        let fetch = |range| {
-            let kept = |error| DataFusionError::Execution(self.access.notes.keep(error));
-            part.bytes(range).map_err(kept)
-        };
-        let tail_start = part.file.bytes.saturating_sub(TAIL_BYTES);
-        let tail = fetch(tail_start..part.file.bytes)?;
-        let bytes = |range: Range<u64>| {
-            let within = |at: u64| usize::try_from(at.checked_sub(tail_start)?).ok();
-            let known = within(range.start)
-                .zip(within(range.end))
-                .and_then(|(start, end)| tail.get(start..end));
-            known.map_or_else(|| fetch(range), |known| Ok(known.to_vec()))
-        };
-        let runs = u32::from_le_bytes(*tail.last_chunk().ok_or_else(damaged)?);
-        let index_end = part.file.bytes - size_of::<u32>() as u64;
-        let index_start = index_end.checked_sub(u64::from(runs) * ENTRY_BYTES as u64);
-        let index = bytes(index_start.ok_or_else(damaged)?..index_end)?;
-        for runs in self.locate(&index) {
+        let part = Part::open(file, &self.access)?;
+        for runs in self.locate(&part.index()?) {
             take(Runs {
-                bytes: bytes(runs.bytes)?,
+                bytes: part.bytes(runs.bytes)?,
                 first_row: runs.first_row,
             })?;
         }
@@ -133,17 +191,17 @@ impl Reader {
     }
 
     /// Returns where the runs with selected rows are.
-    fn locate(&self, index: &[u8]) -> Vec<Runs<Range<u64>>> {
+    fn locate(&self, index: &[Entry]) -> Vec<Runs<Range<u64>>> {
         let Selection { partitions, rows } = &self.selection;
         let (mut found, mut end, mut end_row) = (Vec::<Runs<Range<u64>>>::new(), 0_u64, 0);
-        for [a, b, c, d, e, f, g, h, bytes @ ..] in index.as_chunks::<ENTRY_BYTES>().0 {
+        for entry in index {
             let start = end;
-            end = end.saturating_add(u64::from_le_bytes(*bytes));
-            if !partitions.contains(&(u32::from_le_bytes([*a, *b, *c, *d]) as usize)) {
+            end = end.saturating_add(entry.bytes);
+            if !partitions.contains(&entry.partition) {
                 continue;
             }
             let first_row = end_row;
-            end_row += u64::from(u32::from_le_bytes([*e, *f, *g, *h]));
+            end_row += entry.rows;
             if end_row <= rows.start || rows.end <= first_row {
                 continue;
             }

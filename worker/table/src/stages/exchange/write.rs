@@ -11,6 +11,7 @@ use datafusion::physical_plan::repartition::BatchPartitioner;
 use vivat_engine::SegmentCompression;
 
 use super::{LZ4, PLAIN, SAMPLES_PARTITION, ZSTD};
+use crate::sink::Partitioner;
 use crate::stages::Division;
 use crate::stages::slices::Sampler;
 use crate::types::ipc::encode_into;
@@ -35,11 +36,16 @@ struct Run {
     rows: usize,
 }
 
+enum Divider {
+    None,
+    Hash(BatchPartitioner),
+    Buckets(Partitioner),
+}
+
 /// Divides batches among partitions, and keeps the order of each.
 pub(crate) struct Writer<W> {
     out: W,
-    /// `None` for a single partition.
-    partitioner: Option<BatchPartitioner>,
+    divider: Divider,
     sampler: Option<Sampler>,
     partitions: Vec<Partition>,
     compression: SegmentCompression,
@@ -56,13 +62,17 @@ impl<W: Write> Writer<W> {
         division: &Division,
         (compression, memory_bytes): (SegmentCompression, usize),
     ) -> Result<Self> {
-        let (count, partitioner, sampler) = match division {
-            Division::None => (1, None, None),
+        let (count, divider, sampler) = match division {
+            Division::None => (1, Divider::None, None),
             Division::Hash(hashing) => {
                 let partitioner = BatchPartitioner::try_new(hashing.clone(), Time::new(), 0, 1)?;
-                (hashing.partition_count(), Some(partitioner), None)
+                (hashing.partition_count(), Divider::Hash(partitioner), None)
             }
-            Division::Slices(slicing) => (1, None, Some(Sampler::new(slicing.clone()))),
+            Division::Buckets(buckets) => {
+                let partitioner = Partitioner::new(buckets.columns.clone(), schema)?;
+                (buckets.count, Divider::Buckets(partitioner), None)
+            }
+            Division::Slices(slicing) => (1, Divider::None, Some(Sampler::new(slicing.clone()))),
         };
         let rows = (WAITING_ROWS / count).clamp(BATCH_ROWS.0, BATCH_ROWS.1);
         let partition = |_| Partition {
@@ -71,7 +81,7 @@ impl<W: Write> Writer<W> {
         };
         Ok(Self {
             out,
-            partitioner,
+            divider,
             sampler,
             partitions: (0..count).map(partition).collect(),
             compression,
@@ -86,9 +96,10 @@ impl<W: Write> Writer<W> {
         if let Some(sampler) = &mut self.sampler {
             sampler.add(&batch)?;
         }
-        let pieces = match &mut self.partitioner {
-            Some(partitioner) => partitioner.partition_iter(batch)?.collect::<Result<_>>()?,
-            None => vec![(0, batch)],
+        let pieces = match &mut self.divider {
+            Divider::None => vec![(0, batch)],
+            Divider::Hash(hashing) => hashing.partition_iter(batch)?.collect::<Result<_>>()?,
+            Divider::Buckets(buckets) => buckets.by_bucket(batch, self.partitions.len())?,
         };
         for (number, piece) in pieces {
             let batches = &mut self.partitions[number].batches;

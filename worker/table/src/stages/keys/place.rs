@@ -116,7 +116,11 @@ fn source(stages: &[Stage], address: &Address, column: usize, is_whole: bool) ->
         _ if is_whole => uncounted(node),
         // The first of several origins is only a part of a union.
         Role::Union | Role::Interleave => return None,
-        Role::Scan { .. } | Role::Source | Role::Slices { .. } | Role::Undivided => return None,
+        Role::Scan { .. }
+        | Role::Source
+        | Role::Slices { .. }
+        | Role::Buckets { .. }
+        | Role::Undivided => return None,
         Role::Each | Role::Broadcast | Role::FirstTask => {
             let Origin { child, column } = *origins(&node.plan, column).first()?;
             return source(stages, &address.child(stages, child)?, column, false);

@@ -141,6 +141,7 @@ fn attempt(query: &Sql, order: Order, mut channel: Channel) -> Result<Ending, En
             slots,
             threads,
             reasons,
+            target,
         } => {
             let inputs = inputs
                 .into_iter()
@@ -159,6 +160,7 @@ fn attempt(query: &Sql, order: Order, mut channel: Channel) -> Result<Ending, En
                     slots,
                     threads,
                     reasons,
+                    target,
                 })
                 .map(Ending::Planned)
         }

@@ -185,6 +185,7 @@ impl StagedProgram for Isolated {
             slots: task.slots,
             threads: task.threads,
             reasons: task.reasons.iter().map(ToString::to_string).collect(),
+            target: task.target,
         };
         let server = Server {
             opener,

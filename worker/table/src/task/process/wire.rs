@@ -15,7 +15,7 @@ use rustix::net::{
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use vivat_engine::{PlanReport, ResultKind, SegmentCompression};
+use vivat_engine::{PlanReport, ResultKind, SegmentCompression, Target};
 use vivat_shared::attempt::{Counters, InputFile, PartOutput};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputFormat;
@@ -65,6 +65,7 @@ pub(super) enum Work {
         slots: u32,
         threads: NonZeroUsize,
         reasons: Vec<String>,
+        target: Target,
     },
     Stage {
         plan: Vec<u8>,

@@ -1,0 +1,148 @@
+"""Loads into Delta tables, and queries over them. All sides run in turn, as whole processes.
+
+lake.py load DIR                   1 GiB of CSV into 30 partitions, beside Polars with deltalake
+lake.py nothing-new DIR            a load that finds nothing new among 100,000 files
+lake.py tpch DIR TABLES QUERIES    the queries over Delta tables, and over Parquet
+
+With VIVAT_BENCH_TINY=1 the inputs are tiny.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from statistics import median
+
+BINARY = os.environ.get("VIVAT_BINARY", "vivat")
+IS_TINY = os.environ.get("VIVAT_BENCH_TINY") == "1"
+RUNS = int(os.environ.get("VIVAT_BENCH_RUNS", "1" if IS_TINY else "3"))
+SHRINK = 1_000 if IS_TINY else 1
+FILES, ROWS_PER_FILE = 8, 1_250_000 // SHRINK
+APPEND = ["--only-new=raw", "--parts-format=delta", "--append"]
+# The rows of all days are in every file, so they must move to their partitions.
+REQUESTS = """
+    select timestamp '2026-01-01' + to_seconds((hash(n, 1) % (30 * 86400))::bigint) as time,
+        '10.' || hash(n, 2) % 200 || '.' || hash(n, 3) % 250 || '.' || hash(n, 4) % 250 as client,
+        ['GET', 'GET', 'GET', 'POST'][1 + (hash(n, 5) % 4)::int] as method,
+        '/shop/items/' || hash(n, 6) % 100000 || '?page=' || hash(n, 7) % 20 as url,
+        [200, 200, 200, 304, 404, 500][1 + (hash(n, 8) % 6)::int] as status,
+        hash(n, 9) % 100000 as bytes, (hash(n, 10) % 5000) / 1000 as seconds,
+        'Mozilla/5.0 build ' || hash(n, 11) % 500 as agent, n as id
+    from range({first}, {end}) rows(n)
+"""
+POLARS = """
+import polars
+rows = polars.scan_csv("raw/*.csv", try_parse_dates=True)
+rows = rows.with_columns(day=polars.col("time").dt.date())
+rows.sink_delta("lake", mode="append", delta_write_options={"partition_by": "day"})
+"""
+
+
+def vivat(*words: str) -> str:
+    return subprocess.check_output([BINARY, "-q", *words], text=True)
+
+
+def seconds(side: Callable[[], object]) -> float:
+    began = time.monotonic()
+    side()
+    return time.monotonic() - began
+
+
+@contextmanager
+def cluster() -> Iterator[list[str]]:
+    """Yields the flags for three masters and one worker of two slots."""
+    words = [BINARY, "dev", "--workers=1", "--slots=2", "--port=0"]
+    Path("worker.toml").write_text('[worker]\nmemory = "1GiB"\n')
+    variables = {**os.environ, "VIVAT_CONFIG": os.path.abspath("worker.toml")}
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, env=variables) as dev:
+        try:
+            line = next(line for line in dev.stdout or () if line.startswith("export "))
+            told = re.findall(r"VIVAT_(\w+)=(\S+)", line)
+            yield [f"--{name.lower()}={value}" for name, value in told]
+        finally:
+            dev.terminate()
+            dev.communicate()
+
+
+def load() -> None:
+    import duckdb
+    from deltalake import DeltaTable
+
+    Path("raw").mkdir(exist_ok=True)
+    for number in range(FILES):
+        rows = REQUESTS.format(first=number * ROWS_PER_FILE, end=(number + 1) * ROWS_PER_FILE)
+        if not Path(f"raw/{number}.csv").exists():
+            duckdb.sql(f"copy ({rows}) to 'raw/{number}.csv'")
+    size = sum(file.stat().st_size for file in Path("raw").iterdir())
+
+    query = "select *, cast(time as date) as day from raw"
+    line = ["sql", query, "--table=raw=raw", *APPEND, "--output=lake", "--partition-by=day"]
+    with cluster() as flags:
+        sides = {
+            "Polars": partial(subprocess.check_call, [sys.executable, "-c", POLARS]),
+            "cluster": partial(vivat, *line, *flags),
+            "alone": partial(vivat, *line),
+        }
+        times: dict[str, list[float]] = {name: [] for name in sides}
+        files = {}
+        for _ in range(RUNS):
+            for name, side in sides.items():
+                shutil.rmtree("lake", ignore_errors=True)
+                times[name].append(seconds(side))
+                table = DeltaTable("lake")
+                assert table.count() == FILES * ROWS_PER_FILE, f"{name} has other rows"
+                files[name] = len(table.file_uris())
+    print(f"{size / 2**30:.2f} GiB")
+    for name, own in times.items():
+        ratio = median(own) / median(times["Polars"])
+        print(f"{name}: {median(own):.2f} s, {ratio:.2f} x Polars, {files[name]} files")
+
+
+def nothing_new() -> None:
+    count = 100_000 // SHRINK
+    for number in range(count):
+        folder = Path(f"many/{number % 100}")
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / f"{number}.csv").write_text(f"n\n{number}\n")
+    shutil.rmtree("lake", ignore_errors=True)
+    side = partial(vivat, "sql", "from raw", "--table=raw=many", *APPEND, "--output=lake")
+    first = seconds(side)
+    again = median(seconds(side) for _ in range(RUNS))
+    assert vivat("sql", "select count(*) n from 'lake'") == f"n\n{count}\n"
+    print(f"{count:,} files: loaded in {first:.2f} s, nothing new in {again:.2f} s")
+
+
+def tpch(tables: str, queries: str) -> None:
+    """Both sides have the same files. Their times are the sums of each query's median."""
+    for table in Path(tables).glob("*.parquet"):
+        delta, plain = Path("delta", table.stem), Path("plain", table.stem)
+        if not plain.exists():
+            vivat("sql", f"from '{table}'", f"--output={delta}", "--parts-format=delta")
+            shutil.copytree(delta, plain, ignore=shutil.ignore_patterns("_*"))
+
+    sums = {"delta": 0.0, "plain": 0.0}
+    for query in sorted(Path(queries).glob("*.sql")):
+        sides = {name: partial(vivat, "sql", f"-f{query}", f"--tables={name}") for name in sums}
+        assert sides["delta"]() == sides["plain"](), f"{query.name} has two answers"
+        runs = [{name: seconds(side) for name, side in sides.items()} for _ in range(RUNS)]
+        for name in sums:
+            sums[name] += median(run[name] for run in runs)
+    ratio = sums["delta"] / sums["plain"]
+    print(f"Delta {sums['delta']:.2f} s, Parquet {sums['plain']:.2f} s, ratio {ratio:.2f}")
+
+
+if __name__ == "__main__":
+    name, folder, *others = sys.argv[1:]
+    others = [os.path.abspath(other) for other in others]
+    os.makedirs(folder, exist_ok=True)
+    os.chdir(folder)
+    if name == "tpch":
+        tpch(*others)
+    else:
+        {"load": load, "nothing-new": nothing_new}[name]()

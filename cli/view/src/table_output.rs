@@ -1,0 +1,45 @@
+//! Says what a query has found and done that writes a [table](vivat_shared::table_output).
+
+use vivat_shared::shown::shown;
+use vivat_shared::table_output::{counters, new_files};
+use vivat_shared::view::JobView;
+
+/// Returns the lines for the summary of a job.
+pub fn notes(job: &JobView) -> Vec<String> {
+    let sum = |name| job.counters.get(name).copied();
+    let named = |prefix| {
+        let names = job.counters.keys();
+        names.filter_map(move |name| name.strip_prefix(prefix))
+    };
+    let mut lines = Vec::new();
+
+    if let Some(new) = sum(counters::FILES_NEW) {
+        lines.push(new_files(new, sum(counters::FILES_LOADED).unwrap_or(0)));
+    }
+    for column in named(counters::ABSENT_PREFIX) {
+        let column = shown(column);
+        lines.push(format!(
+            "the query has no `{column}`, so the new rows have nulls there"
+        ));
+    }
+    if let Some(count) = sum(counters::COLUMNS_CREATED) {
+        let columns = named(counters::CREATED_PREFIX);
+        let mut columns: Vec<String> = columns
+            .filter_map(|column| Some(shown(column.split_once('.')?.1).into_owned()))
+            .collect();
+        let more = count.saturating_sub(columns.len() as u64);
+        columns.extend((more > 0).then(|| format!("and {more} more")));
+        lines.push(format!("the new table has: {}", columns.join(", ")));
+        lines.push(
+            "types of text files are guesses, and later loads must fit them; for another type, \
+             create the table with: select * replace (cast(COLUMN as double) as COLUMN)"
+                .to_owned(),
+        );
+    }
+    lines
+}
+
+/// Returns true if a load has found no new files, and so has committed nothing.
+pub fn has_no_new_files(job: &JobView) -> bool {
+    job.counters.get(counters::FILES_NEW) == Some(&0)
+}

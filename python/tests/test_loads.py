@@ -1,0 +1,221 @@
+"""`--only-new` puts the rows of each file into a Delta table once."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pyarrow
+import pytest
+from conftest import ROOT
+from deltalake import DeltaTable, write_deltalake
+from distant_store import Answer, DistantStore, error
+
+from vivat.command import binary
+
+Ended = subprocess.CompletedProcess[str]
+PAGE = (ROOT / "docs/delta.md").read_text()
+
+
+@pytest.fixture(autouse=True)
+def here(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    (tmp_path / "here/raw").mkdir(parents=True)
+    monkeypatch.chdir(tmp_path / "here")
+
+
+def arrive(*numbers: int) -> None:
+    for number in numbers:
+        Path(f"raw/{number}.csv").write_text(f"n\n{number}\n")
+
+
+def load(
+    raw: str = "raw/*.csv", lake: str = "lake", how: str = "--append", query: str = "from raw"
+) -> Ended:
+    words = [f"--table=raw={raw}", "--only-new=raw", f"--output={lake}", "--parts-format=delta"]
+    return subprocess.run([binary(), "sql", query, *words, how], capture_output=True, text=True)
+
+
+def says(ended: Ended, code: int, text: str) -> None:
+    assert ended.returncode == code and text in ended.stderr, ended.stderr
+
+
+def loaded() -> list[int]:
+    return sorted(DeltaTable("lake").to_pyarrow_table()["n"].to_pylist())
+
+
+def test_load_reads_only_new_files_and_commits_nothing_without_one() -> None:
+    says(load(), 3, "raw/*.csv")
+    arrive(1, 2)
+    assert "2 new files, 0 loaded before" in load(query="explain from raw").stdout
+    assert not Path("lake").exists()
+    says(load(), 0, "the new table has: n bigint")
+    Path("raw/empty.csv").touch()
+    says(load(), 0, "no new files, 2 loaded before")
+    arrive(3)
+    assert "1 new file, 2 loaded before" in load(query="explain from raw").stdout
+    assert DeltaTable("lake").version() == 0
+    says(load(), 0, "1 new file, 2 loaded before")
+    assert loaded() == [1, 2, 3]
+
+    for file in Path("raw").iterdir():
+        file.unlink()
+    says(load(), 0, "no new files")
+    says(load("rwa/*.csv"), 3, "rwa")
+    assert not list(Path("lake/_vivat/_pending").iterdir())
+
+
+def test_spellings_of_one_path_are_one_file() -> None:
+    arrive(1)
+    Path("link").symlink_to("raw")
+    Path("raw/latest.csv").symlink_to("1.csv")
+    says(load(), 0, "1 new file")
+    for raw in ("./raw", "link/1.csv", "lake/../raw//*.csv", f"file://{Path.cwd()}/raw/"):
+        says(load(raw), 0, "no new files")
+    assert loaded() == [1]
+
+
+def test_changed_file_is_an_error_and_a_touched_one_is_not() -> None:
+    arrive(1, 2)
+    load()
+    os.utime("raw/1.csv", (0, 0))
+    says(load(), 0, "no new files")
+    Path("raw/2.csv").write_text("n\n7\n")
+    arrive(3)
+    says(load(), 1, "raw/2.csv: it has changed since it was loaded")
+    assert loaded() == [1, 2]
+    says(load(how="--overwrite"), 0, "3 new files")
+    says(load(), 0, "no new files")
+    assert loaded() == [1, 3, 7]
+
+    words = ["select 0 n", "--output=lake", "--parts-format=delta", "--overwrite"]
+    subprocess.run([binary(), "sql", *words], check=True)
+    says(load(), 0, "3 new files")
+
+
+def test_ledger_outlasts_checkpoints_its_own_compaction_and_a_vacuum() -> None:
+    for number in range(35):
+        arrive(number)
+        says(load(), 0, f"1 new file, {number} loaded before")
+    assert len(list(Path("lake/_delta_log").glob("*.checkpoint.parquet"))) == 3
+    assert len(list(Path("lake/_vivat/loads").iterdir())) == 3
+
+    # A reader of the checkpoint needs none of the commits before it.
+    for version in range(30):
+        Path(f"lake/_delta_log/{version:020}.json").unlink()
+    table = DeltaTable("lake")
+    table.optimize.compact()
+    table.create_checkpoint()
+    table.vacuum(0, dry_run=False, enforce_retention_duration=False, full=True)
+    says(load(), 0, "no new files, 35 loaded before")
+    assert loaded() == list(range(35))
+
+    ledger = next(Path("lake/_vivat/loads").iterdir())
+    ledger.write_text(ledger.read_text().replace(".csv", ".tsv"))
+    assert "is damaged" in load().stderr
+    ledger.unlink()
+    says(load(), 4, "is missing")
+
+
+def test_table_that_forgets_transactions_is_refused() -> None:
+    arrive(1)
+    forgets = {"delta.setTransactionRetentionDuration": "interval 1 days"}
+    write_deltalake("lake", pyarrow.table({"n": [0]}), configuration=forgets)
+    says(load(), 4, "setTransactionRetentionDuration")
+
+
+def test_loads_at_once_create_the_table_and_read_each_file_once() -> None:
+    arrive(1, 2, 3)
+    with ThreadPoolExecutor() as pool:
+        codes = sorted(ended.returncode for ended in pool.map(lambda _: load(), range(3)))
+    assert codes[0] == 0 and set(codes) <= {0, 4}
+    assert loaded() == [1, 2, 3] and len(list(Path("lake").glob("part-*"))) == 1
+
+
+def objects_of(store: DistantStore) -> list[int]:
+    """Copies the table of a store, and returns its rows."""
+    for key, (data, _) in store.objects.items():
+        Path(key).parent.mkdir(parents=True, exist_ok=True)
+        Path(key).write_bytes(data)
+    return loaded()
+
+
+def test_store_may_lose_the_answer_to_a_commit_or_let_another_writer_in_first(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with DistantStore(delay_seconds=0) as store:
+        for name, value in store.environment().items():
+            monkeypatch.setenv(name, value)
+        places = ("s3://b/raw/*.csv", "s3://b/lake")
+        struck = []
+
+        def tamper(kind: str, key: str, answer: Answer) -> Answer:
+            if kind == "PUT" and key.endswith("0.json") and "_delta_log" in key and not struck:
+                struck.append(key)
+                return error(500, "InternalError")
+            return answer
+
+        store.tamper = tamper
+        store.put("raw/1.csv", b"n\n1\n")
+        says(load(*places), 0, "1 new file")
+        assert struck and objects_of(store) == [1]
+
+        def let_in(action: dict[str, object]) -> None:
+            """Another writer commits when a task writes its file."""
+
+            def tamper(kind: str, key: str, answer: Answer) -> Answer:
+                if kind == "PUT" and key.startswith("lake/part-"):
+                    version = sum("_delta_log" in name for name in store.objects)
+                    store.put(f"lake/_delta_log/{version:020}.json", json.dumps(action).encode())
+                return answer
+
+            store.tamper = tamper
+
+        let_in({"txn": {"appId": "other", "version": 1}})
+        store.put("raw/2.csv", b"n\n2\n")
+        says(load("s3://b/raw/", places[1]), 0, "1 new file, 1 loaded before")
+        assert objects_of(store) == [1, 2] and DeltaTable("lake").version() == 2
+
+        first = Path(DeltaTable("lake").file_uris()[0]).name
+        let_in({"remove": {"path": first, "dataChange": True}})
+        says(load(*places, how="--overwrite"), 4, "another writer has changed its rows")
+        store.put("raw/2.csv", b"n\n3\n")
+        says(load(*places), 1, "it has changed")
+
+
+def test_store_that_ignores_conditions_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    arrive(1)
+    with DistantStore(delay_seconds=0) as store:
+        for name, value in store.environment().items():
+            monkeypatch.setenv(name, value)
+        store.tamper = lambda _, __, answer: (
+            (200, {"ETag": '"1"'}, b"") if answer[0] == 412 else answer
+        )
+        says(load(lake="s3://b/lake"), 4, "no conditional puts")
+        assert not [key for key in store.objects if "_delta_log" in key]
+
+
+def test_lines_of_the_manual_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("data").symlink_to(ROOT / "data")
+    Path("raw").rmdir()
+    monkeypatch.setenv("PATH", f"{Path(binary()).parent}:{os.environ['PATH']}")
+    script = "".join(re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL))
+    ended = subprocess.run(["bash", "-ec", script], capture_output=True, text=True)
+    says(ended, 0, "no new files, 1 loaded before")
+    exec("".join(re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)), {})
+    Path("load.toml").write_text("".join(re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)))
+    says(
+        subprocess.run([binary(), "run", "load.toml"], capture_output=True, text=True), 0, "no new"
+    )
+
+    # The arguments of the CronJob, with folders in the place of its buckets.
+    (arguments,) = re.findall(r"args:\n((?: +- .*\n)+)", PAGE)
+    words = [shlex.split(line.strip()[2:])[0] for line in arguments.splitlines()]
+    words = [word.replace("s3://logs", "logs").replace("s3://lake", "lake") for word in words]
+    says(subprocess.run([binary(), *words], capture_output=True, text=True), 0, "no new files")
+    lines = len((ROOT / "data/input/access.log").read_text().splitlines())
+    assert DeltaTable("lake/requests").count() == 2 * lines

@@ -1,0 +1,133 @@
+//! Results of queries that are tables of their own: in partitions, in a Delta table, or both.
+//!
+//! The tasks of such a query name their files themselves, instead of writing one part each.
+
+use std::collections::BTreeMap;
+
+use crate::job::{JobSpec, StepSpec};
+use crate::query::{APPEND, DELTA, EXPLAIN_INTO, ONLY_NEW, PARTITION_BY, PARTS_FORMAT, PROGRAM};
+use crate::shown::{shown, thousands};
+
+/// The most partitions that one job writes.
+pub const PARTITIONS_MAX: usize = 10_000;
+
+/// Counters that tell what a load has found. Masters of every release keep them.
+pub mod counters {
+    /// The files of `--only-new` that no earlier load has read.
+    pub const FILES_NEW: &str = "task.files.new";
+    /// Those that one has read.
+    pub const FILES_LOADED: &str = "task.files.loaded";
+    /// The files that the tasks have written.
+    pub const FILES_WRITTEN: &str = "task.files.written";
+    /// The columns of a table that the job creates, if it has guessed some of their types.
+    pub const COLUMNS_CREATED: &str = "task.table.columns";
+    /// The first of them follow this, as `NUMBER.NAME TYPE`.
+    pub const CREATED_PREFIX: &str = "task.table.column.";
+    /// The name of a table's column follows this, if the query lacks it.
+    pub const ABSENT_PREFIX: &str = "task.table.absent.";
+}
+
+/// What a query says of its table.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TableOutput {
+    /// It is a Delta table, and not a plain result.
+    pub is_delta: bool,
+    /// The columns whose values name the folders.
+    pub partition_by: Vec<String>,
+    /// Rows that the Delta table has stay.
+    pub appends: bool,
+    /// The input of which only new files are read.
+    pub only_new: Option<String>,
+}
+
+impl TableOutput {
+    /// Returns `None` unless the parameters of a query ask for such a table.
+    #[must_use]
+    pub fn from_parameters(parameters: &BTreeMap<String, String>) -> Option<Self> {
+        let get = |name| parameters.get(name).map_or("", |value| value.trim());
+        let columns = get(PARTITION_BY).split(',').map(str::trim);
+        let table = Self {
+            is_delta: get(PARTS_FORMAT) == DELTA,
+            partition_by: columns
+                .filter(|column| !column.is_empty())
+                .map(str::to_owned)
+                .collect(),
+            appends: get(APPEND) == "true",
+            only_new: Some(get(ONLY_NEW).to_owned()).filter(|name| !name.is_empty()),
+        };
+        (table != Self::default()).then_some(table)
+    }
+
+    /// Checks that its settings go together. `tables` are the names of the query's inputs.
+    ///
+    /// # Errors
+    ///
+    /// Returns a parameter, and what is wrong with it.
+    pub fn check(&self, tables: &[String]) -> Result<(), (&'static str, String)> {
+        if !self.is_delta && (self.appends || self.only_new.is_some()) {
+            let parameter = if self.appends { APPEND } else { ONLY_NEW };
+            let detail = "it needs a Delta table: add --parts-format delta";
+            return Err((parameter, detail.to_owned()));
+        }
+        let Some(name) = &self.only_new else {
+            return Ok(());
+        };
+        if tables.iter().any(|table| self.reads_only_new(table)) {
+            return Ok(());
+        }
+        let name = shown(name);
+        let detail =
+            format!("the query reads no table `{name}`: name one with --table {name}=INPUT");
+        Err((ONLY_NEW, detail))
+    }
+
+    /// Returns true if only the new files of the input with this name are read.
+    #[must_use]
+    pub fn reads_only_new(&self, table: &str) -> bool {
+        let name = self.only_new.as_ref();
+        name.is_some_and(|name| name.to_lowercase() == table.to_lowercase())
+    }
+
+    /// Returns the table of a step, if it is a query that has one.
+    #[must_use]
+    pub fn from_step(step: &StepSpec) -> Option<Self> {
+        let is_query = step.program == PROGRAM && step.has_stages();
+        is_query.then(|| Self::from_parameters(&step.parameters))?
+    }
+
+    /// Returns the table that a job writes. `explain` only looks at its table.
+    #[must_use]
+    pub fn from_spec(spec: &JobSpec) -> Option<Self> {
+        let last = spec.steps.last()?;
+        Self::from_step(last).filter(|_| explained_table(last).is_none())
+    }
+}
+
+/// Returns the path or URL of the table into which an explained query would write.
+#[must_use]
+pub fn explained_table(step: &StepSpec) -> Option<&str> {
+    let place = step.parameters.get(EXPLAIN_INTO)?;
+    (!place.is_empty()).then_some(place)
+}
+
+/// Says that these columns have more values than [`PARTITIONS_MAX`].
+#[must_use]
+pub fn too_many_partitions(columns: &[String]) -> String {
+    format!(
+        "`{}` gives more than {} partitions: partition by a column with fewer values, like \
+         cast(time as date)",
+        shown(&columns.join(",")),
+        thousands(PARTITIONS_MAX as u64)
+    )
+}
+
+/// Says what `--only-new` has found.
+#[must_use]
+pub fn new_files(new: u64, loaded: u64) -> String {
+    let files = match new {
+        0 => "no new files".to_owned(),
+        1 => "1 new file".to_owned(),
+        _ => format!("{} new files", thousands(new)),
+    };
+    format!("{files}, {} loaded before", thousands(loaded))
+}

@@ -1,0 +1,186 @@
+//! A Delta table as an output, in a directory or below a prefix.
+//!
+//! ```text
+//! day=2026-01-31/part-*.parquet   written in place; only the log makes them visible
+//! _delta_log/                     each commit creates the next version, unless that is taken
+//! _vivat/marker                   says that the folder is a table, also before its first commit
+//! _vivat/loads/ID.json            the ledgers: which inputs were loaded
+//! _vivat/_pending/TAG.*           what a job's plan has seen, and the journals of its attempts
+//! ```
+//!
+//! Every commit raises a transaction id of its job, so a second attempt changes nothing (S21). A
+//! job deletes only its own data files, and only when no commit of it can name them any more. Those
+//! of killed attempts stay until another tool vacuums the table.
+
+mod commit;
+mod ledger;
+mod load;
+
+use std::io;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use vivat_engine::delta_log::{Entry, Needs, TableFolder};
+use vivat_shared::cause::FailureCause;
+use vivat_shared::ids::AttemptId;
+use vivat_shared::job::StepSpec;
+use vivat_shared::query::{INPUT, TABLES};
+use vivat_shared::table_output::TableOutput;
+
+pub use self::load::Load;
+use super::directory::LocalTable;
+use super::objects::Objects;
+use super::store::Staging;
+use super::{Directory, Owner, PendingFiles, TableFiles};
+
+/// The folder with Vivat's own files. Delta's tools leave names alone that begin with `_`.
+const OWN_FOLDER: &str = "_vivat/";
+pub(super) const PENDING_FOLDER: &str = "_vivat/_pending/";
+const MARKER: &str = "_vivat/marker";
+
+/// What a Delta table needs of a directory or a prefix.
+pub(super) trait TableStore: Staging + TableFolder {
+    /// Returns the name of some entry that [is foreign](is_foreign).
+    fn any_name(&self) -> io::Result<Option<String>>;
+
+    /// Does what [`TableFolder::stat`] does, for many files.
+    fn stat_all(&self, names: &[&str]) -> io::Result<Vec<Option<Entry>>>;
+
+    /// Makes a version durable whose writer may have died before it could do that.
+    fn sync_log(&self) -> io::Result<()>;
+
+    /// Deletes files. Some may be gone already.
+    fn remove_all(&self, names: Vec<String>) -> io::Result<()>;
+}
+
+/// Returns true if a name keeps a folder from becoming a table.
+pub(super) fn is_foreign(name: &str) -> bool {
+    let first = name.split('/').next().unwrap_or_default();
+    !first.is_empty() && !first.starts_with('.') && !["_vivat", "_delta_log"].contains(&first)
+}
+
+/// Returns for each of a step's inputs whether only its new files are read.
+pub fn only_new_inputs(step: &StepSpec, inputs: usize) -> Vec<bool> {
+    let table = TableOutput::from_step(step).unwrap_or_default();
+    let names = step.parameters.get(TABLES);
+    let names: Option<Vec<String>> = names.and_then(|json| serde_json::from_str(json).ok());
+    let name = |position| match &names {
+        Some(names) => names.get(position).map(String::as_str),
+        None => Some(INPUT),
+    };
+    let is_only_new = |position| name(position).is_some_and(|name| table.reads_only_new(name));
+    (0..inputs).map(is_only_new).collect()
+}
+
+/// What a job does if the table exists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum IfExists {
+    Refuse,
+    Append,
+    Overwrite,
+}
+
+/// What the first plan of a job has seen. Later plans may read the same inputs, so they keep it.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+struct FirstPlan {
+    /// `None` if there was no table.
+    version: Option<u64>,
+    /// The job's transaction id. It is 0, unless a restored cluster uses the job's number again.
+    commits: i64,
+}
+
+/// The Delta table of one job.
+#[derive(Debug, Clone)]
+pub struct DeltaTable {
+    store: Arc<dyn TableStore>,
+    owner: Owner,
+    display: String,
+    if_exists: IfExists,
+    reads_only_new: bool,
+}
+
+/// Where a table is.
+pub enum Place {
+    /// In a directory.
+    Directory(Directory),
+    /// Below a prefix.
+    Objects(Objects),
+}
+
+impl DeltaTable {
+    /// Returns the table of a job, without reading it.
+    pub fn new(place: Place, output: &TableOutput, overwrites: bool) -> Self {
+        let (owner, display, store): (_, _, Arc<dyn TableStore>) = match place {
+            Place::Directory(directory) => (
+                directory.owner,
+                directory.display.clone(),
+                Arc::new(LocalTable::new(directory)),
+            ),
+            Place::Objects(objects) => (objects.owner, objects.display.clone(), Arc::new(objects)),
+        };
+        let if_exists = if output.appends {
+            IfExists::Append
+        } else if overwrites {
+            IfExists::Overwrite
+        } else {
+            IfExists::Refuse
+        };
+        Self {
+            store,
+            owner,
+            display,
+            if_exists,
+            reads_only_new: output.only_new.is_some(),
+        }
+    }
+
+    /// Begins the files of an attempt.
+    pub fn table_files(&self, attempt: AttemptId) -> TableFiles {
+        let pending = PendingFiles::with_key(self.store.clone(), self.attempt_key(attempt), true);
+        // No two attempts may write the same name, whatever their clusters and jobs are called.
+        let suffix = format!(".{:016x}.parquet", rand::random::<u64>());
+        TableFiles::new(pending, self.owner, attempt.task.index, suffix)
+    }
+
+    fn cause(&self, error: &io::Error) -> FailureCause {
+        self.store.cause(error)
+    }
+
+    fn attempt_key(&self, attempt: AttemptId) -> String {
+        format!("{OWN_FOLDER}{}", self.owner.query_key(attempt))
+    }
+
+    /// Returns what the names of the job's files in [`PENDING_FOLDER`] begin with.
+    fn pending_prefix(&self) -> String {
+        format!("{PENDING_FOLDER}{}.", self.owner.tag())
+    }
+
+    fn first_plan_name(&self) -> String {
+        self.pending_prefix() + "plan"
+    }
+
+    fn first_plan(&self) -> io::Result<Option<FirstPlan>> {
+        let json = self.store.get(&self.first_plan_name())?;
+        Ok(json.map(|json| serde_json::from_slice(&json)).transpose()?)
+    }
+
+    /// Returns the application whose transaction id counts the commits of this job.
+    fn application(&self) -> String {
+        format!("vivat-{}-{}", self.owner.cluster, self.owner.job)
+    }
+
+    fn needs(&self) -> Needs {
+        Needs {
+            overwrites: self.if_exists == IfExists::Overwrite,
+            keeps_transactions: self.reads_only_new,
+        }
+    }
+
+    fn conflict(&self, reason: &str) -> FailureCause {
+        FailureCause::output_conflict(&self.display, reason)
+    }
+
+    fn exists_already(&self) -> FailureCause {
+        self.conflict("it is a Delta table: --append adds rows, and --overwrite replaces them")
+    }
+}

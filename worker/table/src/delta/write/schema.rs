@@ -1,0 +1,72 @@
+//! Maps the types of a query to those of Delta, and a table's definition to Arrow's columns.
+
+use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema, TimeUnit};
+use datafusion::arrow::error::ArrowError;
+use delta_kernel::engine::arrow_conversion::{TryFromArrow, TryFromKernel};
+use delta_kernel::schema::StructType;
+use vivat_engine::table_files::TableDefinition;
+
+use crate::types::{common_decimal, decoded, is_uuid};
+
+/// Returns a column with the nearest type that Delta has. What it has no type for becomes text.
+pub(crate) fn stored_field(field: &Field) -> Field {
+    let field = &decoded(&Fields::from(vec![field.clone()]))[0];
+    let data_type = match field.data_type() {
+        _ if is_uuid(field) => DataType::Utf8,
+        DataType::Struct(fields) if !fields.is_empty() => {
+            DataType::Struct(fields.iter().map(|field| stored_field(field)).collect())
+        }
+        DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => {
+            DataType::List(stored_field(item).into())
+        }
+        DataType::Map(entries, _) => {
+            let entries = stored_field(entries).with_nullable(false);
+            DataType::Map(entries.into(), false)
+        }
+        DataType::UInt8 => DataType::Int16,
+        DataType::UInt16 => DataType::Int32,
+        // Counts and row numbers have this type, so it does not become a decimal.
+        DataType::UInt32 | DataType::UInt64 => DataType::Int64,
+        DataType::Float16 => DataType::Float32,
+        DataType::Date64 => DataType::Date32,
+        DataType::Timestamp(_, zone) => {
+            DataType::Timestamp(TimeUnit::Microsecond, zone.as_ref().map(|_| "UTC".into()))
+        }
+        decimal if decimal.is_decimal() => common_decimal(decimal)
+            .filter(|common| matches!(common, DataType::Decimal128(..)))
+            .unwrap_or(DataType::Utf8),
+        binary if binary.is_binary() => DataType::Binary,
+        kept @ (DataType::Boolean | DataType::Date32) => kept.clone(),
+        number if number.is_numeric() => number.clone(),
+        _ => DataType::Utf8,
+    };
+    Field::new(field.name(), data_type, true)
+}
+
+/// Returns the definition of a new table. Its columns have [stored types](stored_field).
+pub(crate) fn definition(
+    columns: &Schema,
+    partition_by: Vec<String>,
+) -> Result<TableDefinition, ArrowError> {
+    Ok(from_kernel(
+        &StructType::try_from_arrow(columns)?,
+        partition_by,
+    ))
+}
+
+pub(super) fn from_kernel(schema: &StructType, partition_by: Vec<String>) -> TableDefinition {
+    let mut json = serde_json::to_value(schema).expect("a schema has only texts as keys");
+    // Definitions are compared as texts.
+    json.sort_all_objects();
+    TableDefinition {
+        schema: json.to_string(),
+        partition_by,
+    }
+}
+
+/// Returns the columns of a table, with those of its partitions.
+pub(crate) fn columns(definition: &TableDefinition) -> Result<Schema, ArrowError> {
+    let schema: StructType = serde_json::from_str(&definition.schema)
+        .map_err(|error| ArrowError::SchemaError(error.to_string()))?;
+    Schema::try_from_kernel(&schema)
+}

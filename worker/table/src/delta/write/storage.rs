@@ -1,0 +1,107 @@
+//! Gives the kernel the folder of an output. It knows that folder only as [`ROOT`].
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use delta_kernel::{
+    FileMeta, FileSlice, KernelError, KernelResult, KernelResultIteratorStatic, StorageHandler,
+};
+use parking_lot::Mutex;
+use url::Url;
+use vivat_engine::delta_log::{Entry, TableFolder};
+
+pub(super) const ROOT: &str = "memory:///table/";
+/// The one file of a log that is replaced.
+const LAST_CHECKPOINT: &str = "_delta_log/_last_checkpoint";
+
+pub(super) struct FolderStorage {
+    folder: Arc<dyn TableFolder>,
+    /// The kernel replays the log for each question, and a commit asks several.
+    known: Mutex<HashMap<String, Bytes>>,
+}
+
+impl FolderStorage {
+    pub(super) fn new(folder: Arc<dyn TableFolder>) -> Self {
+        Self {
+            folder,
+            known: Mutex::default(),
+        }
+    }
+
+    fn get(&self, url: &Url) -> KernelResult<Bytes> {
+        let name = name_of(url)?;
+        if let Some(bytes) = self.known.lock().get(name) {
+            return Ok(bytes.clone());
+        }
+        let bytes = self.folder.get(name).map_err(KernelError::IOError)?;
+        let bytes = Bytes::from(bytes.ok_or_else(|| KernelError::file_not_found(name))?);
+        if name != LAST_CHECKPOINT {
+            self.known.lock().insert(name.to_owned(), bytes.clone());
+        }
+        Ok(bytes)
+    }
+}
+
+fn name_of(url: &Url) -> KernelResult<&str> {
+    let outside = || KernelError::unsupported(format!("its log names {url}, outside the table"));
+    url.as_str().strip_prefix(ROOT).ok_or_else(outside)
+}
+
+fn file_meta(entry: &Entry) -> KernelResult<FileMeta> {
+    let url = Url::parse(&format!("{ROOT}{}", entry.name))?;
+    Ok(FileMeta::new(url, entry.modified_ms, entry.bytes))
+}
+
+impl StorageHandler for FolderStorage {
+    fn list_from(&self, url: &Url) -> KernelResult<KernelResultIteratorStatic<FileMeta>> {
+        let after = name_of(url)?;
+        let folder = &after[..after.rfind('/').map_or(0, |slash| slash + 1)];
+        let entries = self.folder.list(folder, after);
+        let mut entries = entries.map_err(KernelError::IOError)?;
+        entries.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(Box::new(entries.into_iter().map(|entry| file_meta(&entry))))
+    }
+
+    fn read_files(&self, files: Vec<FileSlice>) -> KernelResult<KernelResultIteratorStatic<Bytes>> {
+        let read = |(url, range): FileSlice| {
+            let bytes = self.get(&url)?;
+            let within =
+                |at: u64| usize::try_from(at).map_or(bytes.len(), |at| at.min(bytes.len()));
+            Ok(match range {
+                Some(range) => bytes.slice(within(range.start)..within(range.end)),
+                None => bytes.clone(),
+            })
+        };
+        let contents: Vec<_> = files.into_iter().map(read).collect();
+        Ok(Box::new(contents.into_iter()))
+    }
+
+    fn put(&self, url: &Url, bytes: Bytes, overwrite: bool) -> KernelResult<()> {
+        let name = name_of(url)?;
+        let is_written = if overwrite {
+            self.folder.put(name, &bytes).map(|()| true)
+        } else {
+            self.folder.put_new(name, &bytes)
+        };
+        if is_written.map_err(KernelError::IOError)? {
+            Ok(())
+        } else {
+            Err(KernelError::FileAlreadyExists(name.to_owned()))
+        }
+    }
+
+    fn head(&self, url: &Url) -> KernelResult<FileMeta> {
+        let name = name_of(url)?;
+        let entry = self.folder.stat(name).map_err(KernelError::IOError)?;
+        file_meta(&entry.ok_or_else(|| KernelError::file_not_found(name))?)
+    }
+
+    fn copy_atomic(&self, _: &Url, _: &Url) -> KernelResult<()> {
+        Err(KernelError::unsupported("only catalogues copy commits"))
+    }
+
+    fn delete(&self, _: &Url) -> KernelResult<()> {
+        Err(KernelError::unsupported("Vivat never cleans a log"))
+    }
+}

@@ -1,0 +1,115 @@
+//! Divides the rows of a batch by the values of the partition columns.
+
+use std::collections::HashMap;
+
+use datafusion::arrow::array::{ArrayRef, RecordBatch, UInt32Array};
+use datafusion::arrow::compute::take_record_batch;
+use datafusion::arrow::datatypes::Schema;
+use datafusion::arrow::row::{RowConverter, SortField};
+use datafusion::common::Result;
+use vivat_shared::table_output::{PARTITIONS_MAX, too_many_partitions};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::Unwritable;
+
+/// The partition columns of some rows.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct PartitionColumns {
+    pub(crate) positions: Vec<usize>,
+    pub(crate) names: Vec<String>,
+}
+
+/// Numbers the partitions that one task meets, and fails as soon as they are too many.
+pub(crate) struct Partitioner {
+    columns: PartitionColumns,
+    converter: RowConverter,
+    numbers: HashMap<Box<[u8]>, usize>,
+    /// The hash of each partition. All tasks find the same one.
+    hashes: Vec<u64>,
+}
+
+impl Partitioner {
+    pub(crate) fn new(columns: PartitionColumns, schema: &Schema) -> Result<Self> {
+        let field = |position: &usize| SortField::new(schema.field(*position).data_type().clone());
+        Ok(Self {
+            converter: RowConverter::new(columns.positions.iter().map(field).collect())?,
+            columns,
+            numbers: HashMap::new(),
+            hashes: Vec::new(),
+        })
+    }
+
+    /// Returns the rows of each partition, with its number. They keep their order.
+    pub(crate) fn by_partition(&mut self, batch: RecordBatch) -> Result<Vec<(usize, RecordBatch)>> {
+        let numbers = self.numbers(&batch)?;
+        divide(batch, &numbers)
+    }
+
+    /// Returns the rows of each of so many buckets. All rows of a partition are in the same one.
+    pub(crate) fn by_bucket(
+        &mut self,
+        batch: RecordBatch,
+        buckets: usize,
+    ) -> Result<Vec<(usize, RecordBatch)>> {
+        let mut numbers = self.numbers(&batch)?;
+        for number in &mut numbers {
+            *number = usize::try_from(self.hashes[*number] % buckets as u64).unwrap_or(0);
+        }
+        divide(batch, &numbers)
+    }
+
+    /// Returns the number of each row's partition.
+    fn numbers(&mut self, batch: &RecordBatch) -> Result<Vec<usize>> {
+        if self.columns.positions.is_empty() {
+            return Ok(vec![0; batch.num_rows()]);
+        }
+        let positions = self.columns.positions.iter();
+        let columns: Vec<ArrayRef> = positions.map(|at| batch.column(*at).clone()).collect();
+        let keys = self.converter.convert_columns(&columns)?;
+
+        // Neighbouring rows often have the same partition.
+        let mut last: Option<(&[u8], usize)> = None;
+        keys.iter()
+            .map(|key| {
+                let number = match last {
+                    Some((last, number)) if last == key.data() => number,
+                    Some(_) | None => self.number(key.data())?,
+                };
+                last = Some((key.data(), number));
+                Ok(number)
+            })
+            .collect()
+    }
+
+    fn number(&mut self, key: &[u8]) -> Result<usize> {
+        if let Some(number) = self.numbers.get(key) {
+            return Ok(*number);
+        }
+        let number = self.numbers.len();
+        if number == PARTITIONS_MAX {
+            return Err(Unwritable(too_many_partitions(&self.columns.names)).into());
+        }
+        self.numbers.insert(key.into(), number);
+        self.hashes.push(xxh3_64(key));
+        Ok(number)
+    }
+}
+
+/// Returns the rows of each group that has some. `groups` has a number for each row.
+fn divide(batch: RecordBatch, groups: &[usize]) -> Result<Vec<(usize, RecordBatch)>> {
+    let Some(&first) = groups.first() else {
+        return Ok(Vec::new());
+    };
+    if groups.iter().all(|group| *group == first) {
+        return Ok(vec![(first, batch)]);
+    }
+    let mut rows = vec![Vec::new(); groups.iter().max().map_or(0, |last| last + 1)];
+    for (row, group) in (0_u32..).zip(groups) {
+        rows[*group].push(row);
+    }
+    rows.into_iter()
+        .enumerate()
+        .filter(|(_, rows)| !rows.is_empty())
+        .map(|(group, rows)| Ok((group, take_record_batch(&batch, &UInt32Array::from(rows))?)))
+        .collect()
+}

@@ -1,0 +1,225 @@
+//! Writes the rows of one task as the files of a table.
+//!
+//! Rows wait by partition until they fill a row group, so only one encoder is at work at a time. A
+//! file stays in memory until it is complete, and is then sent whole. If memory runs short, the
+//! partition that holds most of it ends its row group, or else its file.
+
+use std::collections::{BTreeMap, HashSet};
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, AsArray, RecordBatch};
+use datafusion::arrow::datatypes::{Float32Type, Float64Type, SchemaRef};
+use datafusion::common::Result;
+use parking_lot::Mutex;
+use vivat_engine::table_files::{FileFacts, Header};
+
+use super::partitions::Partitioner;
+use super::table_layout::Partition;
+use super::{Layout, ROW_GROUP_BYTES_MAX, Sink, TableLayout};
+use crate::delta::write::statistics;
+
+/// The part of a slot's memory for waiting rows and unfinished files.
+const MEMORY_PART: usize = 4;
+/// A larger file would not be faster to read.
+const FILE_BYTES_MAX: usize = 256 << 20;
+
+/// The bytes of an unfinished file. One buffer would be copied as it grows.
+#[derive(Clone, Default)]
+struct Chunks(Arc<Mutex<Vec<Vec<u8>>>>);
+
+impl Chunks {
+    fn bytes(&self) -> usize {
+        self.0.lock().iter().map(Vec::len).sum()
+    }
+}
+
+impl Write for Chunks {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().push(bytes.to_vec());
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The next file of a partition.
+struct OpenFile {
+    partition: Partition,
+    waiting: Vec<RecordBatch>,
+    waiting_bytes: usize,
+    /// `None` before the first row group.
+    sink: Option<Sink>,
+    encoded: Chunks,
+    encoded_bytes: usize,
+    /// The columns that have a NaN.
+    with_nan: HashSet<usize>,
+}
+
+/// Writes the files of one task.
+pub(crate) struct TableSink<'l, W> {
+    layout: &'l TableLayout,
+    stored_columns: Vec<usize>,
+    stored: SchemaRef,
+    partitioner: Partitioner,
+    /// By the numbers of their partitions.
+    files: BTreeMap<usize, OpenFile>,
+    held_bytes: usize,
+    held_bytes_max: usize,
+    out: W,
+}
+
+impl<'l, W: Write> TableSink<'l, W> {
+    pub(crate) fn new(layout: &'l TableLayout, memory_bytes: usize, mut out: W) -> Result<Self> {
+        if let Some(definition) = &layout.definition {
+            Header::Table(definition.clone()).write(&mut out)?;
+        }
+        let stored_columns = layout.stored_columns();
+        Ok(Self {
+            layout,
+            stored: Arc::new(layout.schema.project(&stored_columns)?),
+            stored_columns,
+            partitioner: Partitioner::new(layout.partition.clone(), &layout.schema)?,
+            files: BTreeMap::new(),
+            held_bytes: 0,
+            held_bytes_max: memory_bytes / MEMORY_PART,
+            out,
+        })
+    }
+
+    pub(crate) fn write(&mut self, batch: &RecordBatch) -> Result<()> {
+        let batch = self.layout.convert(batch)?;
+        for (number, rows) in self.partitioner.by_partition(batch)? {
+            let mut file = match self.files.remove(&number) {
+                Some(file) => file,
+                None => OpenFile::new(self.layout.partition_of(&rows)?),
+            };
+            let rows = rows.project(&self.stored_columns)?;
+            let bytes = rows.get_array_memory_size();
+            file.waiting.push(rows);
+            file.waiting_bytes += bytes;
+            self.held_bytes += bytes;
+
+            if file.waiting_bytes >= ROW_GROUP_BYTES_MAX {
+                self.encode(&mut file)?;
+            }
+            self.keep(number, file)?;
+        }
+        while self.held_bytes > self.held_bytes_max && self.shrink()? {}
+        Ok(())
+    }
+
+    /// Sends all files. Later rows begin new ones.
+    pub(crate) fn end_files(&mut self) -> Result<()> {
+        for file in std::mem::take(&mut self.files).into_values() {
+            self.send(file)?;
+        }
+        Ok(self.out.flush()?)
+    }
+
+    /// Keeps a file open, unless it is large enough.
+    fn keep(&mut self, number: usize, file: OpenFile) -> Result<()> {
+        if file.encoded_bytes >= FILE_BYTES_MAX {
+            return self.send(file);
+        }
+        self.files.insert(number, file);
+        Ok(())
+    }
+
+    /// Frees some memory. Returns false if no file holds any.
+    fn shrink(&mut self) -> Result<bool> {
+        let largest = self
+            .files
+            .iter()
+            .map(|(number, file)| (file.waiting_bytes.max(file.encoded_bytes / 4), *number))
+            .max();
+        let Some((number, mut file)) = largest.and_then(|(_, at)| self.files.remove_entry(&at))
+        else {
+            return Ok(false);
+        };
+        // Small row groups read slowly, so a file whose rest would be one is ended instead.
+        if file.waiting_bytes > file.encoded_bytes / 4 {
+            self.encode(&mut file)?;
+            self.keep(number, file)?;
+        } else {
+            self.send(file)?;
+        }
+        Ok(true)
+    }
+
+    /// Makes a row group of the waiting rows.
+    fn encode(&mut self, file: &mut OpenFile) -> Result<()> {
+        let sink = match &mut file.sink {
+            Some(sink) => sink,
+            None => {
+                let names = self
+                    .stored
+                    .fields()
+                    .iter()
+                    .map(|field| field.name().clone());
+                let layout = Layout::new(names.collect(), None);
+                let out = Box::new(file.encoded.clone());
+                let sink = Sink::new(&self.layout.format, &self.stored, &layout, true, out)?;
+                file.sink.insert(sink)
+            }
+        };
+        for batch in file.waiting.drain(..) {
+            let columns = batch.columns().iter().enumerate();
+            let with_nan = columns.filter(|(_, column)| has_nan(column));
+            file.with_nan.extend(with_nan.map(|(index, _)| index));
+            sink.write(&batch)?;
+        }
+        sink.end_row_group()?;
+
+        self.held_bytes -= std::mem::take(&mut file.waiting_bytes) + file.encoded_bytes;
+        file.encoded_bytes = file.encoded.bytes() + sink.idle_bytes();
+        self.held_bytes += file.encoded_bytes;
+        Ok(())
+    }
+
+    fn send(&mut self, mut file: OpenFile) -> Result<()> {
+        self.encode(&mut file)?;
+        self.held_bytes -= file.encoded_bytes;
+        let footer = file.sink.map(Sink::finish).transpose()?.flatten();
+        let facts = match footer.filter(|_| self.layout.definition.is_some()) {
+            Some(footer) => Some(FileFacts {
+                partition: file.partition.values,
+                statistics: statistics(&self.stored, &footer, &file.with_nan)?,
+            }),
+            None => None,
+        };
+
+        let header = Header::File {
+            folder: file.partition.folder,
+            bytes: file.encoded.bytes() as u64,
+            facts,
+        };
+        header.write(&mut self.out)?;
+        let mut chunks = std::mem::take(&mut *file.encoded.0.lock()).into_iter();
+        Ok(chunks.try_for_each(|chunk| self.out.write_all(&chunk))?)
+    }
+}
+
+impl OpenFile {
+    fn new(partition: Partition) -> Self {
+        Self {
+            partition,
+            waiting: Vec::new(),
+            waiting_bytes: 0,
+            sink: None,
+            encoded: Chunks::default(),
+            encoded_bytes: 0,
+            with_nan: HashSet::new(),
+        }
+    }
+}
+
+/// The place of a null may hold a NaN, too, which only costs the column its bounds.
+fn has_nan(column: &dyn Array) -> bool {
+    let singles = column.as_primitive_opt::<Float32Type>();
+    let doubles = column.as_primitive_opt::<Float64Type>();
+    singles.is_some_and(|floats| floats.values().iter().any(|float| float.is_nan()))
+        || doubles.is_some_and(|floats| floats.values().iter().any(|float| float.is_nan()))
+}

@@ -1,0 +1,304 @@
+//! Matches the columns of a query with those of the table that it writes.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, ArrayRef, RecordBatch, new_null_array};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema, SchemaRef};
+use datafusion::common::Result;
+use vivat_engine::folders;
+use vivat_engine::table_files::TableDefinition;
+use vivat_shared::attempt::Counters;
+use vivat_shared::shown::shown;
+use vivat_shared::table_output::{TableOutput, counters};
+
+use super::exact::{cast_exact, unknown};
+use super::partitions::PartitionColumns;
+use super::{Layout, Unwritable};
+use crate::delta::write as delta;
+use crate::types::texts::{query_texts, texts};
+use crate::types::{conform, counterpart, is_uuid, map_leaves, sql_name};
+
+/// The usual limit of file systems.
+const FOLDER_BYTES_MAX: usize = 255;
+/// Each column that a job names takes a counter, of which it has few.
+const CREATED_MAX: usize = 40;
+const ABSENT_MAX: usize = 8;
+const NAMED_BYTES_MAX: usize = 64;
+/// In the metadata of a Delta column: writers must put this in for a value that they lack.
+const DEFAULT: &str = "CURRENT_DEFAULT";
+
+/// How the rows of a query become the files of a table.
+#[derive(Debug, Clone)]
+pub(crate) struct TableLayout {
+    /// The format of the files.
+    pub(super) format: String,
+    /// The table's columns, with those of its partitions.
+    pub(super) schema: SchemaRef,
+    /// For each of them, the query's column, if it has one.
+    sources: Vec<Option<usize>>,
+    pub(super) partition: PartitionColumns,
+    /// `None` unless it is a Delta table.
+    pub(super) definition: Option<TableDefinition>,
+}
+
+/// The place of one partition.
+pub(super) struct Partition {
+    /// Like `day=2026-01-31/`.
+    pub(super) folder: String,
+    pub(super) values: BTreeMap<String, Option<String>>,
+}
+
+fn refuse<T>(problem: String) -> Result<T> {
+    Err(Unwritable(problem).into())
+}
+
+impl TableLayout {
+    /// `existing` is the Delta table that is there.
+    pub(crate) fn new(
+        (output, format): (&TableOutput, &str),
+        existing: Option<&TableDefinition>,
+        layout: &Layout,
+        planned: &Schema,
+    ) -> Result<Self> {
+        let format = if output.is_delta { "parquet" } else { format };
+        let mut seen = HashSet::new();
+        let mut names = layout.names.iter();
+        if let Some(name) = names.find(|name| !seen.insert(name.to_lowercase())) {
+            let name = shown(name);
+            return refuse(format!(
+                "two columns are called `{name}`: rename one with `as`"
+            ));
+        }
+        let named = planned.fields().iter().zip(&layout.names);
+        let own: Fields = named
+            .map(|(field, name)| Field::clone(field).with_name(name))
+            .collect();
+
+        let schema = match existing {
+            Some(definition) => delta::columns(definition)?,
+            None if output.is_delta => Schema::new(Fields::from_iter(
+                own.iter().map(|own| delta::stored_field(own)),
+            )),
+            None => without_views(&layout.schema(planned, super::without_packing(format).0)),
+        };
+        let partition = partition_columns(output, existing, &schema)?;
+        let definition = match existing {
+            None if output.is_delta => Some(delta::definition(&schema, partition.names.clone())?),
+            _ => existing.cloned(),
+        };
+        // Delta's own conversion names the items of lists as Parquet's standard does.
+        let schema = definition.as_ref().map_or(Ok(schema), delta::columns)?;
+        Ok(Self {
+            format: format.to_owned(),
+            sources: sources(&own, &schema, &partition)?,
+            schema: Arc::new(schema),
+            partition,
+            definition,
+        })
+    }
+
+    /// Returns the partition columns, with their positions in the query.
+    pub(crate) fn planned_partition(&self) -> PartitionColumns {
+        let positions = self.partition.positions.iter();
+        PartitionColumns {
+            positions: positions.filter_map(|at| self.sources[*at]).collect(),
+            names: self.partition.names.clone(),
+        }
+    }
+
+    /// Returns the positions of the columns that are in the files.
+    pub(super) fn stored_columns(&self) -> Vec<usize> {
+        let all = 0..self.schema.fields().len();
+        all.filter(|at| !self.partition.positions.contains(at))
+            .collect()
+    }
+
+    /// Returns the rows of the query with the table's columns.
+    pub(super) fn convert(&self, batch: &RecordBatch) -> Result<RecordBatch> {
+        let column = |(field, source): (&FieldRef, &Option<usize>)| {
+            let Some(source) = *source else {
+                return Ok(new_null_array(field.data_type(), batch.num_rows()));
+            };
+            let values = batch.column(source);
+            if self.definition.is_some() {
+                cast_exact(values, batch.schema_ref().field(source), field)
+            } else {
+                conform(values, field.data_type(), field.name()).map_err(|error| error.to_string())
+            }
+        };
+        let columns = self.schema.fields().iter().zip(&self.sources).map(column);
+        let columns = columns.collect::<Result<_, _>>().map_err(Unwritable)?;
+        Ok(RecordBatch::try_new(self.schema.clone(), columns)?)
+    }
+
+    /// Returns the partition of the first of these converted rows.
+    pub(super) fn partition_of(&self, batch: &RecordBatch) -> Result<Partition> {
+        let (mut folder, mut values) = (String::new(), BTreeMap::new());
+        for (position, name) in self.partition.positions.iter().zip(&self.partition.names) {
+            let column = batch.column(*position).slice(0, 1);
+            let value = self.partition_value(&column, self.schema.field(*position))?;
+            let own = folders::name_of(name, value.as_deref());
+            if own.len() > FOLDER_BYTES_MAX {
+                return refuse(format!(
+                    "column `{}` has a value that is too long for the name of a folder: partition \
+                     by a part of it",
+                    shown(name)
+                ));
+            }
+            folder.extend([&own, "/"]);
+            values.insert(name.clone(), value);
+        }
+        Ok(Partition { folder, values })
+    }
+
+    fn partition_value(&self, column: &ArrayRef, field: &Field) -> Result<Option<String>> {
+        if column.logical_null_count() > 0 {
+            return Ok(None);
+        }
+        if self.definition.is_none() {
+            let uuid = query_texts(column, field)?.filter(|_| is_uuid(field));
+            let text = uuid.map_or_else(|| texts(column, false), Ok)?;
+            return Ok(Some(text.value(0).to_owned()));
+        }
+        let name = shown(field.name());
+        match delta::partition_value(column) {
+            Ok(None) => refuse(format!(
+                "column `{name}` has an empty text, which Delta reads as null in a partition \
+                 column: write nullif({name}, '') if that is right"
+            )),
+            Err(error) => refuse(format!("column `{name}`: {}", error.message())),
+            value => value,
+        }
+    }
+
+    /// Returns the counters that name the columns which the query lacks, and with `is_guessed` all
+    /// columns and their types.
+    pub(crate) fn counters(&self, is_guessed: bool) -> Counters {
+        let short = |name: &str| {
+            let name = shown(name);
+            name[..name.floor_char_boundary(NAMED_BYTES_MAX)].to_owned()
+        };
+        let fields = self.schema.fields();
+        let absent = fields.iter().zip(&self.sources);
+        let mut named: Counters = absent
+            .filter(|(_, source)| source.is_none())
+            .take(ABSENT_MAX)
+            .map(|(field, _)| {
+                (
+                    format!("{}{}", counters::ABSENT_PREFIX, short(field.name())),
+                    1,
+                )
+            })
+            .collect();
+        if is_guessed && self.definition.is_some() {
+            named.insert(counters::COLUMNS_CREATED.to_owned(), fields.len() as u64);
+            for (number, field) in fields.iter().enumerate().take(CREATED_MAX) {
+                let (name, data_type) = (short(field.name()), sql_name(field.data_type()));
+                let prefix = counters::CREATED_PREFIX;
+                named.insert(format!("{prefix}{number:02}.{name} {data_type}"), 1);
+            }
+        }
+        named
+    }
+}
+
+/// Rows wait in memory for their files, and a view would keep the buffers of other rows.
+fn without_views(schema: &Schema) -> Schema {
+    Schema::new(map_leaves(
+        schema.fields(),
+        &mut |_, leaf| match leaf.data_type() {
+            DataType::Utf8View => leaf.with_data_type(DataType::Utf8),
+            DataType::BinaryView => leaf.with_data_type(DataType::Binary),
+            _ => leaf,
+        },
+    ))
+}
+
+/// Finds the partition columns among those of the table, and checks that they can name folders.
+fn partition_columns(
+    output: &TableOutput,
+    existing: Option<&TableDefinition>,
+    schema: &Schema,
+) -> Result<PartitionColumns> {
+    let asked = &output.partition_by;
+    let wanted = existing.map_or(asked, |table| &table.partition_by);
+    let folded = |names: &[String]| names.join(",").to_lowercase();
+    if !asked.is_empty() && folded(asked) != folded(wanted) {
+        let own = match wanted.as_slice() {
+            [] => "has no partitions".to_owned(),
+            names => format!("is partitioned by `{}`", shown(&names.join(","))),
+        };
+        return refuse(format!(
+            "the table {own}, which cannot change: leave --partition-by out"
+        ));
+    }
+
+    let mut found = PartitionColumns::default();
+    for name in wanted {
+        let position = counterpart(name, &Fields::empty(), schema.fields());
+        let name = shown(name);
+        let Some(position) = position else {
+            let known: Vec<_> = schema
+                .fields()
+                .iter()
+                .map(|field| field.name().as_str())
+                .collect();
+            let known = shown(&known.join(", ")).into_owned();
+            return refuse(format!(
+                "--partition-by: the query has no `{name}`, but {known}"
+            ));
+        };
+        let field = schema.field(position);
+        let data_type = field.data_type();
+        if found.positions.contains(&position) {
+            return refuse(format!("--partition-by names `{name}` twice"));
+        }
+        if data_type.is_nested() || data_type.is_binary() && !is_uuid(field) {
+            let data_type = sql_name(data_type);
+            return refuse(format!(
+                "column `{name}` is {data_type}, which cannot name a folder"
+            ));
+        }
+        if !output.is_delta && !folders::is_column(field.name()) {
+            return refuse(format!(
+                "readers would miss folders called `{name}=`: rename the column with `as`, to a \
+                 letter followed by letters, digits or `_`"
+            ));
+        }
+        found.positions.push(position);
+        found.names.push(field.name().clone());
+    }
+    if found.positions.len() == schema.fields().len() {
+        return refuse("the files need a column that is not in --partition-by".to_owned());
+    }
+    Ok(found)
+}
+
+/// Returns for each column of the table the query's column of that name.
+fn sources(
+    own: &Fields,
+    table: &Schema,
+    partition: &PartitionColumns,
+) -> Result<Vec<Option<usize>>> {
+    let fields = table.fields();
+    let sources: Vec<_> = fields
+        .iter()
+        .map(|field| counterpart(field.name(), fields, own))
+        .collect();
+    if let Some(extra) = (0..own.len()).find(|index| !sources.contains(&Some(*index))) {
+        return refuse(unknown(own[extra].name()));
+    }
+    for (position, field) in fields.iter().enumerate() {
+        let is_needed = !field.is_nullable()
+            || field.metadata().contains_key(DEFAULT)
+            || partition.positions.contains(&position);
+        if is_needed && sources[position].is_none() {
+            let name = shown(field.name());
+            return refuse(format!(
+                "the query lacks `{name}`, which the table needs in each row"
+            ));
+        }
+    }
+    Ok(sources)
+}

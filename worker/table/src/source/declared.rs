@@ -1,0 +1,201 @@
+//! Parses texts as the type that a table declares. A text that would not keep its value is refused,
+//! where [`Column`](super::column::Column) would find a wider type.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{
+    ArrayRef, BooleanBuilder, Decimal128Builder, Float64Builder, Int64Builder,
+};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema, TimeUnit};
+use datafusion::arrow::error::ArrowError;
+use vivat_engine::scalar::{Moment, Numeral, is_missing};
+
+use super::column::short_number;
+use super::tags::TextTag;
+
+/// In the metadata of a column: its type is declared, and not guessed.
+const DECLARED: &str = "vivat:declared";
+const MICROSECOND_NS: i128 = 1_000;
+const DAY_NS: i128 = 86_400_000_000_000;
+
+/// Returns the columns with the types of the `declared` ones, as far as texts can have those.
+pub(super) fn with_declared(guessed: &Schema, declared: &[Field]) -> Schema {
+    let field = |own: &FieldRef| {
+        let is_named = |field: &&Field| field.name().to_lowercase() == own.name().to_lowercase();
+        let mut types = declared.iter().filter(is_named).map(Field::data_type);
+        // A text keeps all that several columns of the table may need.
+        let first = types.next()?;
+        let data_type = if types.all(|other| other == first) {
+            first
+        } else {
+            &DataType::Utf8
+        };
+        let field = Field::new(own.name(), data_type.clone(), true);
+        if *data_type == DataType::Utf8 {
+            // The query may use texts like `$5` by value, as it did when it created the table.
+            let keeps_tag = TextTag::from_field(own).is_some_and(|tag| !tag.is_undecided());
+            return (!keeps_tag).then_some(field);
+        }
+        DeclaredColumn::new(data_type).map(|_| field.with_metadata([(DECLARED, "")]))
+    };
+    let fields = guessed.fields().iter();
+    let fields = fields.map(|own| field(own).map_or_else(|| own.clone(), Arc::new));
+    Schema::new(fields.collect::<Vec<_>>())
+}
+
+#[derive(Debug)]
+enum Builder {
+    /// With the largest value.
+    Integers(Int64Builder, i64),
+    /// With the number of places, and the smallest number of units that is too large.
+    Decimals(Decimal128Builder, usize, i128),
+    /// With the nanoseconds of their unit.
+    Times(Int64Builder, i128),
+    Floats(Float64Builder),
+    Booleans(BooleanBuilder),
+}
+
+/// Collects the values of a column.
+#[derive(Debug)]
+pub(crate) struct DeclaredColumn {
+    builder: Builder,
+    data_type: DataType,
+}
+
+impl DeclaredColumn {
+    /// Returns `None` if texts cannot be parsed as this type, or need no parsing.
+    pub(crate) fn new(data_type: &DataType) -> Option<Self> {
+        let integers = |max: i64| Builder::Integers(Int64Builder::new(), max);
+        let builder = match *data_type {
+            DataType::Int8 => integers(i8::MAX.into()),
+            DataType::Int16 => integers(i16::MAX.into()),
+            DataType::Int32 => integers(i32::MAX.into()),
+            DataType::Int64 => integers(i64::MAX),
+            DataType::Decimal128(digits, places) => Builder::Decimals(
+                Decimal128Builder::new().with_data_type(data_type.clone()),
+                places.try_into().ok()?,
+                10_i128.checked_pow(digits.into())?,
+            ),
+            DataType::Date32 => Builder::Times(Int64Builder::new(), DAY_NS),
+            DataType::Timestamp(TimeUnit::Microsecond, _) => {
+                Builder::Times(Int64Builder::new(), MICROSECOND_NS)
+            }
+            DataType::Float32 | DataType::Float64 => Builder::Floats(Float64Builder::new()),
+            DataType::Boolean => Builder::Booleans(BooleanBuilder::new()),
+            _ => return None,
+        };
+        let data_type = data_type.clone();
+        Some(Self { builder, data_type })
+    }
+
+    /// Returns `None` unless a plan has [declared](with_declared) the column's type.
+    pub(super) fn from_field(field: &Field) -> Option<Self> {
+        let is_declared = field.metadata().contains_key(DECLARED);
+        Self::new(field.data_type()).filter(|_| is_declared)
+    }
+
+    /// Adds a field of a table. An empty one is missing, and so is `NA`. Returns false if it has
+    /// another type.
+    pub(super) fn add_field(&mut self, field: &[u8]) -> bool {
+        let field = field.trim_ascii();
+        let is_null = !field.first().is_some_and(u8::is_ascii_digit)
+            && str::from_utf8(field).is_ok_and(is_missing);
+        self.add((!is_null).then_some(field))
+    }
+
+    /// Adds a value, or a missing one. Returns false if it has another type.
+    pub(crate) fn add(&mut self, text: Option<&[u8]>) -> bool {
+        /// Appends what `parse` makes of the text, unless that is `None`.
+        fn append<T>(
+            builder: &mut impl Extend<Option<T>>,
+            text: Option<&[u8]>,
+            parse: impl FnOnce(&[u8]) -> Option<T>,
+        ) -> bool {
+            let value = text.map(parse);
+            let is_parsed = !matches!(value, Some(None));
+            builder.extend([value.flatten()]);
+            is_parsed
+        }
+
+        let data_type = &self.data_type;
+        match &mut self.builder {
+            Builder::Integers(builder, max) => append(builder, text, |text| {
+                let number = i64::try_from(units(text, 0)?).ok()?;
+                (-*max - 1..=*max).contains(&number).then_some(number)
+            }),
+            Builder::Decimals(builder, places, limit) => append(builder, text, |text| {
+                units(text, *places).filter(|units| units.abs() < *limit)
+            }),
+            Builder::Times(builder, unit_ns) => {
+                append(builder, text, |text| time(text, *unit_ns, data_type))
+            }
+            Builder::Floats(builder) => append(builder, text, |text| float(text, data_type)),
+            Builder::Booleans(builder) => append(builder, text, boolean),
+        }
+    }
+
+    /// Returns the values that were added, and begins anew.
+    pub(crate) fn finish(&mut self) -> Result<ArrayRef, ArrowError> {
+        let values: ArrayRef = match &mut self.builder {
+            Builder::Integers(builder, _) | Builder::Times(builder, _) => {
+                Arc::new(builder.finish())
+            }
+            Builder::Decimals(builder, ..) => Arc::new(builder.finish()),
+            Builder::Floats(builder) => Arc::new(builder.finish()),
+            Builder::Booleans(builder) => Arc::new(builder.finish()),
+        };
+        cast(&values, &self.data_type)
+    }
+}
+
+/// Reads a number in units of its last place, unless it has more places than that.
+fn units(text: &[u8], places: usize) -> Option<i128> {
+    if let Some(units) = short_number(text, places) {
+        return Some(units.into());
+    }
+    let number = Numeral::parse(text)?;
+    let own_places = i64::try_from(number.part.len()).ok()?;
+    let shift =
+        (i64::try_from(places).ok()? - own_places).checked_add(number.exponent.unwrap_or(0))?;
+    let factor = 10_i128.checked_pow(shift.unsigned_abs().try_into().ok()?)?;
+    let units = number.units()?;
+    if shift >= 0 {
+        units.checked_mul(factor)
+    } else {
+        (units % factor == 0).then(|| units / factor)
+    }
+}
+
+/// Reads a date or a time. One without an offset counts as UTC, but an offset needs a type with a
+/// zone.
+fn time(text: &[u8], unit_ns: i128, data_type: &DataType) -> Option<i64> {
+    let has_zone = matches!(data_type, DataType::Timestamp(_, Some(_)));
+    let moment = Moment::iso(text).filter(|moment| has_zone || !moment.has_offset())?;
+    let elapsed_ns = moment.elapsed().as_nanos();
+    (elapsed_ns % unit_ns == 0).then(|| (elapsed_ns / unit_ns).try_into().ok())?
+}
+
+/// Reads a float. Fractions are rounded, as they were when they were printed. A whole number, which
+/// may be an id, must stay as it is.
+fn float(text: &[u8], data_type: &DataType) -> Option<f64> {
+    let written = str::from_utf8(text).ok()?;
+    let value = if *data_type == DataType::Float32 {
+        written.parse::<f32>().ok()?.into()
+    } else {
+        written.parse::<f64>().ok()?
+    };
+    let Some(number) = Numeral::parse(text) else {
+        // These are words like `inf`.
+        return Some(value);
+    };
+    let may_be_rounded = !number.has_point && number.exponent.is_none() && number.whole.len() > 7;
+    let is_kept = !may_be_rounded || units(format!("{value:.0}").as_bytes(), 0) == number.units();
+    (value.is_finite() && is_kept).then_some(value)
+}
+
+fn boolean(text: &[u8]) -> Option<bool> {
+    let is_one_of = |words: [&[u8]; 2]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
+    let is_true = is_one_of([b"true", b"1"]);
+    (is_true || is_one_of([b"false", b"0"])).then_some(is_true)
+}
