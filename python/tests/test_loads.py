@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 import os
 import re
@@ -45,7 +46,7 @@ def says(ended: Ended, code: int, text: str) -> None:
 
 
 def loaded() -> list[int]:
-    return sorted(DeltaTable("lake").to_pyarrow_table()["n"].to_pylist())
+    return sorted(DeltaTable("lake").to_pyarrow_table(engine="datafusion")["n"].to_pylist())
 
 
 def test_load_reads_only_new_files_and_commits_nothing_without_one() -> None:
@@ -55,7 +56,8 @@ def test_load_reads_only_new_files_and_commits_nothing_without_one() -> None:
     assert not Path("lake").exists()
     says(load(), 0, "the new table has: n bigint")
     Path("raw/empty.csv").touch()
-    says(load(), 0, "no new files, 2 loaded before")
+    Path("raw/rotated.gz").write_bytes(gzip.compress(b""))
+    says(load("raw"), 0, "no new files, 2 loaded before")
     arrive(3)
     assert "1 new file, 2 loaded before" in load(query="explain from raw").stdout
     assert DeltaTable("lake").version() == 0

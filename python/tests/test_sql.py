@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import subprocess
 from datetime import date
 from decimal import Decimal
@@ -53,3 +54,9 @@ def test_a_mistake_names_its_place_and_the_nearest_column() -> None:
         vivat.sql("select prise from t", t=pyarrow.table({"price": [1]}))
     with pytest.raises(vivat.UsageError, match="cannot be a list"):
         vivat.sql("select * from t", t=[1])
+
+
+def test_compressed_csv_of_one_column_has_a_header_and_an_empty_one_no_rows(tmp_path: Path) -> None:
+    (tmp_path / "a.csv.gz").write_bytes(gzip.compress(b"n\n1\n"))
+    (tmp_path / "b.gz").write_bytes(gzip.compress(b""))
+    assert vivat.sql("select * from t", t=f"{tmp_path}/*.gz").records() == [{"n": 1}]

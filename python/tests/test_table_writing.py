@@ -74,7 +74,9 @@ def test_deltalake_and_polars_read_every_type_after_a_create_and_an_append() -> 
     )
     assert result.arrow().sort_by("n").to_pylist() == expected
 
-    write_deltalake("lake", DeltaTable("lake").to_pyarrow_table().slice(0, 1), mode="append")
+    write_deltalake(
+        "lake", DeltaTable("lake").to_pyarrow_table(engine="datafusion").slice(0, 1), mode="append"
+    )
     assert of_deltalake("select count(*) n from t") == [{"n": 7}]
 
 
@@ -113,7 +115,7 @@ def test_odd_values_of_partitions_come_back_in_every_reader() -> None:
     assert all(file.parent.parent == Path("plain") for file in files("plain"))
     assert result.arrow().sort_by("n").to_pylist() == expected
     assert polars.read_parquet("plain", hive_partitioning=True).sort("n").to_dicts() == expected
-    assert parquet.read_table("plain").sort_by("n").to_pylist() == expected
+    assert sorted(parquet.read_table("plain").to_pylist(), key=lambda row: row["n"]) == expected
     query = "select n, k from read_parquet('plain/*/*.parquet', hive_partitioning = 1) order by n"
     assert duckdb.sql(query).fetchall() == [tuple(row.values()) for row in expected]
 
@@ -186,7 +188,7 @@ def test_csv_is_parsed_as_the_types_of_the_table() -> None:
         (pa.decimal128(4, 2), "100"),
         (pa.date32(), "timestamp '2026-01-01 10:00:00'"),
         (pa.timestamp("us"), "timestamp '2026-01-01 10:00:00.000000001'"),
-        (pa.timestamp("us"), "timestamptz '2026-01-01 10:00:00+02:00'"),
+        (pa.timestamp("us"), "t"),
         (pa.list_(pa.int8()), "[1, 300]"),
         (POINT, "{'x': 1, 'y': 2}"),
     ],
@@ -194,8 +196,10 @@ def test_csv_is_parsed_as_the_types_of_the_table() -> None:
 )
 def test_value_that_would_change_commits_nothing(kind: pa.DataType, value: str) -> None:
     DeltaTable.create("lake", pa.schema({"the_column": kind}))
+    parquet.write_table(pa.table({"t": [datetime(2026, 1, 1, tzinfo=UTC)]}), "zoned.parquet")
+    query = f"select {value} as the_column from 'zoned.parquet'"
     with pytest.raises(vivat.VivatError, match="`the_column"):
-        vivat.write_sql(f"select {value} as the_column", "lake", "delta", append=True)
+        vivat.write_sql(query, "lake", "delta", append=True)
     assert DeltaTable("lake").version() == 0
 
 

@@ -48,7 +48,7 @@ from deltalake import DeltaTable
 from deltalake.exceptions import CommitFailedError
 
 def check():
-    rows = DeltaTable("lake").to_pyarrow_table().to_pylist()
+    rows = DeltaTable("lake").to_pyarrow_table(engine="datafusion").to_pylist()
     assert len({row["id"] for row in rows}) == len(rows), "a row is there twice"
     counts = collections.Counter(row["file"] for row in rows)
     assert counts == dict.fromkeys(range(len(counts)), int(sys.argv[1])), counts
@@ -150,7 +150,7 @@ impl Lake {
 
 /// Each case is a point, by its number, with who is killed there and whether a rival loads.
 fn survive(cases: impl Iterator<Item = (usize, Victim, bool)>) {
-    let Some(python) = python::with_modules(PACKAGES, "deltalake, pyarrow.dataset") else {
+    let Some(python) = python::with_modules(PACKAGES, "deltalake, pyarrow") else {
         return;
     };
     let mut lake = Lake {

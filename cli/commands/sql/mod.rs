@@ -161,8 +161,9 @@ impl Session<'_> {
     /// Writes partitions or a Delta table. `explain` prints its lines, and only looks at the table.
     async fn write_table(&self, query: Query, args: &SqlArgs) -> Result<(), Failure> {
         let mut args = args.clone();
-        if let Some(typed) = args.job.output.take_if(|_| query.explains) {
-            let place = paths::Location::parse(&typed, "output", &paths::current_dir()?)?;
+        let explains = query.explains;
+        if let Some(typed) = args.job.output.as_ref().filter(|_| explains) {
+            let place = paths::Location::parse(typed, "output", &paths::current_dir()?)?;
             args.job.params.push(Param {
                 key: EXPLAIN_INTO.to_owned(),
                 value: place.path,
@@ -175,7 +176,8 @@ impl Session<'_> {
             );
         }
         let format = args.parts_format.as_deref().unwrap_or(PARQUET);
-        let draft = self.draft(query, &args, format, false)?;
+        let mut draft = self.draft(query, &args, format, false)?;
+        draft.output.take_if(|_| explains);
         if args.detach {
             return submit::submit_as(self.app, draft, false, None).await;
         }

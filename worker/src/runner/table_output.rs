@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use vivat_engine::EngineError;
+use vivat_engine::{EngineError, WholeFile};
 use vivat_failpoint::point;
 use vivat_files::output::delta::{DeltaTable, Load, Place, only_new_inputs};
 use vivat_files::output::objects::Objects;
@@ -97,7 +97,13 @@ impl Runner {
                 if grant.cancel.is_cancelled() {
                     return Err(Fault::Stopped);
                 }
-                if load.is_new(&planned.file)? {
+                let whole = || WholeFile {
+                    file: planned.file.clone(),
+                    opener: self.opener(grant),
+                    result: None,
+                };
+                // An empty file waits for a later load, because its writer may only have begun.
+                if load.is_new(&planned.file)? && !whole().is_empty() {
                     if !is_url(&planned.file.path) {
                         self.sample(&mut planned.file)?;
                     }

@@ -310,8 +310,9 @@ pub(super) fn find_format(
         Some(ResultKind::Table) => Some(b','),
         Some(ResultKind::Lines) => None,
         None => {
-            let endings = [".csv", ".tsv"];
-            let is_named = endings.iter().any(|it| name_of(file).ends_with(it));
+            let name = name_of(file);
+            let name = super::whole::without_compression(&name);
+            let is_named = name.ends_with(".csv") || name.ends_with(".tsv");
             dialect::delimiter_of(front, reading, is_named).map_err(InputError::Problem)?
         }
     };

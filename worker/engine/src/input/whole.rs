@@ -56,6 +56,14 @@ pub trait Rows {
     fn row(&mut self, fields: CsvFields<'_>, offset: u64) -> Result<(), EngineError>;
 }
 
+/// Returns a name without a suffix like `.gz`.
+pub(super) fn without_compression(name: &str) -> &str {
+    let mut suffixes = [".gz", ".zst", ".bz2", ".xz"].into_iter();
+    suffixes
+        .find_map(|suffix| name.strip_suffix(suffix))
+        .unwrap_or(name)
+}
+
 impl WholeFile {
     /// Returns the format that its first bytes show, or `None` if it is plain lines.
     ///
@@ -77,6 +85,23 @@ impl WholeFile {
         let found = PeekedReader::new(input.reader, TABLE_FRONT_BYTES)
             .and_then(|text| find_format(&self.file, text.front(), reading, self.result));
         Ok(found.map_err(|error| self.error(error))?.0)
+    }
+
+    /// Returns true if it has no bytes, or is compressed and unpacks to none, as a rotated log may.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        /// A header of gzip may have the name of the file.
+        const EMPTY_BYTES_MAX: u64 = 512;
+        let unpacks_to_nothing = || {
+            let (opener, range) = (self.opener.as_ref(), 0..self.file.bytes);
+            let input = Input::open(&self.file, opener, lines(&Reading::default()), range).ok()?;
+            Some(PeekedReader::new(input.reader, 1).ok()?.front().is_empty())
+        };
+        let is_compressed = without_compression(&self.file.display) != self.file.display;
+        self.file.bytes == 0
+            || is_compressed
+                && self.file.bytes <= EMPTY_BYTES_MAX
+                && unpacks_to_nothing() == Some(true)
     }
 
     /// Returns the bytes in a range of the file as it is stored.

@@ -151,7 +151,7 @@ impl InspectedInput {
     ) -> Result<Self, EngineError> {
         // An empty file has no format, and no rows.
         let mut files = input.files;
-        files.retain(|whole| whole.file.bytes > 0);
+        files.retain(|whole| !whole.is_empty());
         let mut inspected = Self {
             name,
             format: settings.format_of(&files, inspection.cancel)?,

@@ -65,7 +65,10 @@ impl DeltaTable {
 
     fn inspect_log(&self, log: &mut dyn DeltaLog, is_retry: bool) -> Result<Load, FailureCause> {
         let failed = |error: io::Error| self.cause(&error);
-        let version = log.refresh().map_err(failed)?;
+        let version = log.refresh().map_err(|error| match error.kind() {
+            io::ErrorKind::NotADirectory => self.conflict("it is a file, and a table is a folder"),
+            _ => failed(error),
+        })?;
         if version.is_none() {
             self.check_is_empty(log)?;
         }
@@ -147,7 +150,6 @@ impl Load {
     }
 
     /// Returns true if no load has read this file, and this one has not met it under another name.
-    /// An empty file is not new yet, because its writer may only have begun.
     ///
     /// # Errors
     ///
@@ -157,7 +159,7 @@ impl Load {
         let is_met = self.recorded.contains_key(&now.path);
         let known = self.recorded.get(&now.path);
         let Some(before) = known.or_else(|| self.loaded.get(&now.path)) else {
-            return Ok(file.bytes > 0);
+            return Ok(true);
         };
         self.counts.loaded += u64::from(!is_met);
         if (before.bytes, &before.version) == (now.bytes, &now.version) {
