@@ -36,6 +36,16 @@ pub const MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Attempts per slot that a worker may hold in addition to the running ones. This keeps the slots
 /// busy until the next log entry with grants is on disk.
 pub const PREFETCH_PER_SLOT_MAX: u32 = 256;
+
+/// Returns how many attempts a worker may hold in addition to the running ones.
+///
+/// A small worker may hold as many as one with four slots. Its grants and reports would otherwise
+/// fill only a small part of each log entry, and every entry costs each master an fsync.
+#[must_use]
+pub fn prefetch_max(slots: u32) -> u32 {
+    slots.max(4).saturating_mul(PREFETCH_PER_SLOT_MAX)
+}
+
 /// Slots of one worker.
 pub const SLOTS_MAX: u32 = 1_024;
 /// Bytes in one message of a segment or snapshot stream.

@@ -31,6 +31,7 @@
 //! | 3 | 0.4.0 | a query is planned again in the entry that loses the input of its stage |
 //! | 3 | 0.4.0 | a worker may get a control task beside a plan |
 //! | 3 | 0.4.0 | a plan of maps counts the objects that it leaves out |
+//! | 3 | 0.4.0 | a worker with few slots may prefetch as many attempts as one with four |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!

@@ -1,12 +1,12 @@
 //! Tests of limits that need more submissions than a script can hold.
 
 use vivat_core::command::{Command, Proposal, Rejection, Reply};
-use vivat_core::limits::{OWNER_JOBS_ACTIVE_MAX, SPEC_BYTES_MAX};
-use vivat_core::{State, apply, invariants};
+use vivat_core::limits::{EARLY_REDUCES_PER_SLOT, OWNER_JOBS_ACTIVE_MAX, SPEC_BYTES_MAX};
+use vivat_core::{Level, State, apply, invariants};
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
 
-use crate::script::build;
+use crate::script::{Runner, build};
 
 /// Twelve long paths make about the largest specification that is accepted.
 const PATHS: usize = 12;
@@ -109,4 +109,33 @@ fn submissions_of_one_owner_are_refused_while_those_of_others_are_accepted() {
     };
     let accepted = by(&mut state, alice, submit);
     assert!(matches!(accepted, Reply::Job { .. }), "{accepted:?}");
+}
+
+/// Returns how many of 1,100 maps are granted to a worker with one slot.
+fn maps_granted_at(level: Level) -> usize {
+    let mut runner = Runner::default();
+    for line in [
+        "open 1",
+        &format!("raise-level {}", level.0),
+        "register alpha slots=1",
+        "submit job reducers=1",
+        "assign worker-1 job-1.0.0.plan-0",
+        "chunk worker-1 job-1.0.0.plan-0.1 0 splits=1100",
+        "planned worker-1 job-1.0.0.plan-0.1",
+    ] {
+        runner.run(line);
+    }
+    let maps: Vec<_> = (0..1_100)
+        .map(|index| format!("job-1.0.0.map-{index}"))
+        .collect();
+    let applied = runner.run(&format!("assign worker-1 {}", maps.join(" ")));
+    applied.matches("granted to worker-1").count()
+}
+
+/// The log of an older release must give the same refusals as it did then.
+#[test]
+fn small_worker_holds_more_attempts_only_from_level_3_on() {
+    let started = 1 + EARLY_REDUCES_PER_SLOT as usize + 1;
+    assert_eq!(maps_granted_at(Level::V0_3), started + 256);
+    assert_eq!(maps_granted_at(Level::V0_4), started + 1_024);
 }

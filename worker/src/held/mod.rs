@@ -404,7 +404,7 @@ impl Held {
             control,
         } = self.waits;
         let excess = fetching.saturating_sub(self.slots.saturating_mul(FETCHING_PER_SLOT));
-        let prefetch = self.rate.prefetch_per_slot().saturating_mul(self.slots);
+        let prefetch = self.rate.prefetch(self.slots);
         let idle = self.idle_slots();
         // An idle slot asks for work even if many reduces are fetching, because they may be waiting
         // for a map that this slot could run.

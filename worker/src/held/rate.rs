@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use vivat_shared::limits::PREFETCH_PER_SLOT_MAX;
+use vivat_shared::limits::prefetch_max;
 
 /// Longer than the target for a failover and the poll that follows it.
 const AHEAD: Duration = Duration::from_secs(2);
@@ -34,19 +34,17 @@ impl Rate {
             .is_some_and(|average| average < SHORT.as_secs_f64())
     }
 
-    /// Returns how many attempts to hold for each slot, beyond the running one.
+    /// Returns how many attempts to hold for these slots, beyond the running ones.
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "clamped to a small number before the cast"
+        reason = "it is between 1 and two million"
     )]
-    pub(super) fn prefetch_per_slot(&self) -> u32 {
-        match self.average_s {
-            Some(average) => {
-                let ahead = AHEAD.as_secs_f64() / average.max(1e-6);
-                ahead.clamp(1.0, f64::from(PREFETCH_PER_SLOT_MAX)) as u32
-            }
+    pub(super) fn prefetch(&self, slots: u32) -> u32 {
+        let per_slot = match self.average_s {
+            Some(average) => (AHEAD.as_secs_f64() / average.max(1e-6)).max(1.0) as u32,
             None => 1,
-        }
+        };
+        per_slot.saturating_mul(slots).min(prefetch_max(slots))
     }
 }

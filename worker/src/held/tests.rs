@@ -9,7 +9,7 @@ use vivat_engine::{CancelFlag, Progress};
 use vivat_shared::attempt::{Broadcast, CombinedFiles, InputFile, InputOrigin, SplitRange};
 use vivat_shared::ids::{ClusterId, Epoch, WorkerEpoch, WorkerId};
 use vivat_shared::job::{JobSpec, OutputLocation, StepSpec, Visibility};
-use vivat_shared::limits::PREFETCH_PER_SLOT_MAX;
+use vivat_shared::limits::prefetch_max;
 
 fn id(text: &str) -> AttemptId {
     text.parse().unwrap()
@@ -247,16 +247,18 @@ fn work_for_two_seconds_is_wanted_within_the_bounds() {
     assert_eq!(held.room().want, 20);
     held.take_in(maps(0..5));
     assert_eq!(held.room().want, 15);
-    let mut held = Held::new(2);
-    held.measure(Duration::from_micros(10));
-    assert_eq!(held.room().want, 2 * PREFETCH_PER_SLOT_MAX);
+    for (slots, want) in [(1, 1_024), (4, 1_024), (8, 2_048)] {
+        let mut held = Held::new(slots);
+        held.measure(Duration::from_micros(10));
+        assert_eq!(held.room().want, want);
+    }
 }
 
 #[test]
 fn short_attempts_are_asked_for_when_half_of_what_is_ahead_is_left() {
     let mut held = Held::new(1);
     held.measure(Duration::from_micros(100));
-    let ahead = PREFETCH_PER_SLOT_MAX;
+    let ahead = prefetch_max(1);
     assert_eq!(held.room().want, ahead);
     held.take_in(maps(0..ahead));
     for _ in 1..ahead / 2 {

@@ -80,7 +80,7 @@ fn assign_notice(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, R
         .notice
         .as_ref()
         .is_some_and(|notice| notice.task(id) == task && notice.is_due(age_ms));
-    let takes = holder.held() < holder.held_max()
+    let takes = holder.held() < holder.held_max(state.level())
         && is_control_free(state, task, holder)
         && holder.may_tell_of(job)
         && holder.accepts_work();
@@ -129,7 +129,7 @@ fn verify(state: &State, grant: Grant) -> Result<(), Rejection> {
     if !idle || !fetchable || !may_hold(state, job, task, holder) {
         return Err(Rejection::NotGrantable(task));
     }
-    let held_max = holder.held_max();
+    let held_max = holder.held_max(state.level());
     if holder.held() >= held_max {
         return Err(Rejection::Limit {
             limit: format!("{held_max} attempts of {}", holder.id),

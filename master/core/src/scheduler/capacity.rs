@@ -183,17 +183,17 @@ impl<'a> Capacities<'a> {
 
     /// Returns true if a worker has room for this task.
     pub(super) fn has_place(&self, at: usize, want: &TaskRequest<'_>) -> bool {
-        let room = &self.workers[at];
+        let (room, level) = (&self.workers[at], self.state.level());
         let Some(share) = want.share else {
-            return room.control_free && room.held < room.worker.held_max();
+            return room.control_free && room.held < room.worker.held_max(level);
         };
         let held_max = match want.task.kind {
-            TaskKind::Reduce => room.worker.reduces_held_max(),
+            TaskKind::Reduce => room.worker.reduces_held_max(level),
             TaskKind::Plan
             | TaskKind::Map
             | TaskKind::Close
             | TaskKind::Commit
-            | TaskKind::Notify => room.worker.held_max(),
+            | TaskKind::Notify => room.worker.held_max(level),
         };
         let key = (want.job.id, want.task.kind);
         let placed = room.placed.get(&key).copied().unwrap_or(0);
@@ -208,7 +208,9 @@ impl<'a> Capacities<'a> {
             return earlier.early_reduces + room.early_reduces < slots * EARLY_REDUCES_PER_SLOT;
         }
         let own = earlier.tasks.get(&key).copied().unwrap_or(0) + placed;
-        own < slots.saturating_mul(want.per_slot) && self.has_spare(room, earlier, want)
+        let own_max = slots.saturating_add(room.worker.prefetch_max(level));
+        own < own_max.min(slots.saturating_mul(want.per_slot))
+            && self.has_spare(room, earlier, want)
     }
 
     /// Returns true if the tasks that a worker holds leave some of each resource that this task

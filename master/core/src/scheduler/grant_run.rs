@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use vivat_shared::attempt::counters;
 use vivat_shared::ids::{JobId, TaskId, TaskKind};
-use vivat_shared::limits::PREFETCH_PER_SLOT_MAX;
 
 use super::LivenessView;
 use super::candidates::{Candidates, by_policy};
@@ -421,6 +420,5 @@ fn per_slot(job: &Job, table: &TaskTable, elapsed: &str) -> u32 {
             AHEAD_MS / held_ms.min(ran_ms).max(1)
         }
     };
-    let ahead = ahead.clamp(1, u64::from(PREFETCH_PER_SLOT_MAX));
-    1 + u32::try_from(ahead).unwrap_or(PREFETCH_PER_SLOT_MAX)
+    u32::try_from(1 + ahead.max(1)).unwrap_or(u32::MAX)
 }

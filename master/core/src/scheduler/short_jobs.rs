@@ -142,7 +142,7 @@ fn choose(state: &State, free: &[SpareSlot], job: &Job, task: TaskId) -> Option<
         (slot.takes_commands || !has_commands)
             && state.check_worker(slot.worker).is_ok_and(|worker| {
                 !avoided.contains(&worker.id)
-                    && worker.held() < worker.reduces_held_max()
+                    && worker.held() < worker.reduces_held_max(state.level())
                     && worker.running.iter().any(is_of_others)
                     && can_run(worker)
             })

@@ -6,12 +6,13 @@ use serde::{Deserialize, Serialize};
 use vivat_shared::features::{Feature, Features};
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, Epoch, WorkerEpoch, WorkerId};
-use vivat_shared::limits::PREFETCH_PER_SLOT_MAX;
+use vivat_shared::limits::{PREFETCH_PER_SLOT_MAX, prefetch_max};
 use vivat_shared::notify::Notify;
 
 use super::job::Job;
 use super::throughput::Throughput;
 use crate::command::WorkerInfo;
+use crate::level::Level;
 use crate::limits::EARLY_REDUCES_PER_SLOT;
 
 /// Whether a worker's epoch is current.
@@ -66,20 +67,32 @@ impl Worker {
         }
     }
 
+    /// Returns how many attempts it may hold in addition to the running ones.
+    #[must_use]
+    pub fn prefetch_max(&self, level: Level) -> u32 {
+        if level >= Level::V0_4 {
+            prefetch_max(self.info.slots)
+        } else {
+            self.info.slots.saturating_mul(PREFETCH_PER_SLOT_MAX)
+        }
+    }
+
     /// Returns the maximum number of attempts that it may hold: running and prefetched attempts,
     /// reduces that are only fetching, and one control task.
     #[must_use]
-    pub fn held_max(&self) -> u32 {
-        let per_slot = 1 + PREFETCH_PER_SLOT_MAX + EARLY_REDUCES_PER_SLOT;
-        self.info.slots.saturating_mul(per_slot).saturating_add(1)
+    pub fn held_max(&self, level: Level) -> u32 {
+        let started = self.info.slots.saturating_mul(1 + EARLY_REDUCES_PER_SLOT);
+        started
+            .saturating_add(self.prefetch_max(level))
+            .saturating_add(1)
     }
 
     /// Returns the limit on held attempts that applies when granting a reduce. The rest of
     /// [`Self::held_max`] is for maps, because reduces that wait for a lost map must leave room for
     /// that map to run again.
     #[must_use]
-    pub fn reduces_held_max(&self) -> u32 {
-        self.held_max()
+    pub fn reduces_held_max(&self, level: Level) -> u32 {
+        self.held_max(level)
             .saturating_sub(self.info.slots.saturating_add(1))
     }
 
