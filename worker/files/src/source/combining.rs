@@ -13,9 +13,9 @@ use crate::datasets::PlannedFile;
 const FILES_MIN: usize = 1_000;
 /// Small files are divided among at least this many tasks, so that every slot has work.
 const TASKS_MIN: usize = 500;
-/// The same for objects, however few they are. Each task waits a round trip for its first one, and
-/// fetches the others meanwhile.
-const OBJECT_TASKS_MIN: usize = 32;
+/// Small objects are divided among this many tasks for each slot, however few they are. Each task
+/// waits a round trip for its first one, and fetches the others meanwhile.
+pub const OBJECT_TASKS_PER_SLOT: u32 = 8;
 /// Files that share mappers are divided among at least this many tasks for each slot.
 const TASKS_PER_SLOT_MIN: usize = 2;
 /// Maximum number of files of one task. It bounds the size of an assignment.
@@ -27,7 +27,10 @@ pub enum Sharing {
     /// Nothing: each has a task of its own.
     Nothing,
     /// A task. Each has a mapper of its own.
-    Task,
+    Task {
+        /// Number of slots that can run the job's maps; 0 if that is unknown.
+        slots: u32,
+    },
     /// A task and its mapper.
     Mapper {
         /// Number of slots that can run the job's maps; 0 if that is unknown.
@@ -42,7 +45,7 @@ impl Sharing {
         if format == InputFormat::Text && program.joins_files() {
             Self::Mapper { slots }
         } else if program.combines_files() {
-            Self::Task
+            Self::Task { slots }
         } else {
             Self::Nothing
         }
@@ -68,9 +71,12 @@ impl Combining {
             |planned: &PlannedFile| matches!(planned.file.origin, InputOrigin::Remote { .. });
         let (tasks, bytes) = match sharing {
             Sharing::Nothing => return Self::NONE,
-            Sharing::Task if files.iter().all(is_object) => (OBJECT_TASKS_MIN, split_bytes),
-            Sharing::Task if files.len() < FILES_MIN => return Self::NONE,
-            Sharing::Task | Sharing::Mapper { slots: 0 } => (TASKS_MIN, split_bytes),
+            Sharing::Task { slots } if files.iter().all(is_object) => {
+                let tasks = slots.max(1).saturating_mul(OBJECT_TASKS_PER_SLOT);
+                (tasks as usize, split_bytes)
+            }
+            Sharing::Task { .. } if files.len() < FILES_MIN => return Self::NONE,
+            Sharing::Task { .. } | Sharing::Mapper { slots: 0 } => (TASKS_MIN, split_bytes),
             Sharing::Mapper { slots } => {
                 let tasks = (slots as usize).saturating_mul(TASKS_PER_SLOT_MIN);
                 let all: u64 = files.iter().map(|planned| planned.file.bytes).sum();

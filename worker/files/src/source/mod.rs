@@ -18,8 +18,7 @@ mod urls;
 mod walk;
 
 pub use alone::readable;
-pub use combining::Combining;
-pub use combining::Sharing;
+pub use combining::{Combining, OBJECT_TASKS_PER_SLOT, Sharing};
 pub use describe::{DescribedFiles, describe_files, describe_url, other_table_format};
 pub use hidden::hidden_names;
 pub use list::list_inputs;

@@ -316,7 +316,7 @@ fn small_files_of_a_large_job_share_splits() {
     files.insert(700, file("large", 95));
     let planned: Vec<PlannedFile> = files.iter().cloned().map(PlannedFile::from_file).collect();
     let of = |files: &[PlannedFile], split_bytes| {
-        Combining::for_files(files, split_bytes, Sharing::Task)
+        Combining::for_files(files, split_bytes, Sharing::Task { slots: 4 })
     };
     assert_eq!(of(&planned[..999], 50), Combining::NONE, "few files");
     let none = of(&planned, 1);
@@ -378,7 +378,12 @@ fn small_objects_share_tasks_long_before_files_do() {
                 ..file(&number.to_string(), 10)
             })
         });
-        Combining::for_files(&planned.collect::<Vec<_>>(), 1 << 20, Sharing::Task).files
+        Combining::for_files(
+            &planned.collect::<Vec<_>>(),
+            1 << 20,
+            Sharing::Task { slots: 4 },
+        )
+        .files
     };
     let version = String::new();
     let (local, remote) = (file("", 0).origin, InputOrigin::Remote { version });

@@ -8,7 +8,7 @@ use vivat_failpoint::point;
 use vivat_files::datasets::PlannedFile;
 use vivat_files::results::{Recipe, check_distinct};
 use vivat_files::reuse::{Input, named_inputs};
-use vivat_files::source::{Combining, Sharing};
+use vivat_files::source::{Combining, OBJECT_TASKS_PER_SLOT, Sharing};
 use vivat_shared::attempt::{InputOrigin, Outcome, PlanChunk, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::part_name;
@@ -29,8 +29,6 @@ use crate::runner::{Fault, Runner};
 
 /// A lost worker costs the work on this many files for each slot, unless tasks would be too many.
 const FILES_PER_TASK: usize = 64;
-/// A task over objects waits for the store at its start and at its end.
-const REMOTE_TASKS_PER_SLOT: u32 = 8;
 
 fn tasks_wanted(per_slot: u32, slots: u32, items: &[Item]) -> u32 {
     let tasks = |per_slot: u32| per_slot.saturating_mul(slots.max(1));
@@ -38,7 +36,7 @@ fn tasks_wanted(per_slot: u32, slots: u32, items: &[Item]) -> u32 {
         .iter()
         .filter(|item| matches!(item.input.file.origin, InputOrigin::Remote { .. }));
     if remote.count() > tasks(per_slot) as usize {
-        tasks(per_slot.min(REMOTE_TASKS_PER_SLOT))
+        tasks(per_slot.min(OBJECT_TASKS_PER_SLOT))
     } else {
         tasks(per_slot)
     }
