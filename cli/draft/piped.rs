@@ -15,7 +15,7 @@ use tempfile::{NamedTempFile, TempPath};
 use vivat_view::failure::Failure;
 
 use crate::process::system;
-use crate::process::temporary::SUFFIX;
+use crate::process::temporary::{SUFFIX, lock};
 
 /// The name of standard input, as it is typed and shown.
 pub const TYPED: &str = "-";
@@ -67,7 +67,7 @@ impl Piped {
             );
         }
         let piped = Self::from_reader(&mut input.lock())?;
-        if piped.path().metadata().is_ok_and(|it| it.len() == 0) {
+        if piped.path().metadata().is_ok_and(|copy| copy.len() == 0) {
             crate::process::terminal::note(EMPTY);
         }
         Ok(piped)
@@ -104,15 +104,14 @@ impl Piped {
         };
         // The copy has no name until it is complete, so an early exit leaves nothing behind.
         let mut spool = nameless(&directory).map_err(|error| failed(&error))?;
-        let lock = spool.file().try_clone().map_err(|error| failed(&error))?;
-        let _unsupported = lock.try_lock();
+        let locked = lock(spool.file().try_clone().map_err(|error| failed(&error))?);
         let copied = io::copy(input, spool.file());
         let named = copied.and_then(|_| named(spool, &directory));
         let named = named.map_err(|error| failed(&error))?;
         places().push(named.to_path_buf());
         Ok(Self {
             path: Arc::new(named),
-            _lock: Arc::new(lock),
+            _lock: Arc::new(locked),
         })
     }
 

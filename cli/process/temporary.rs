@@ -9,6 +9,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, Once};
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use tempfile::{Builder, TempDir};
@@ -30,6 +31,31 @@ pub static SUFFIX: LazyLock<String> = LazyLock::new(|| {
 pub struct TemporaryDir {
     directory: TempDir,
     _lock: Option<File>,
+    _sweeper: Sweeper,
+}
+
+/// Sweeps `TMPDIR` beside the command, which would otherwise wait for a long listing before it
+/// begins. Dropping it waits for the end.
+#[derive(Debug)]
+struct Sweeper(Option<JoinHandle<()>>);
+
+impl Sweeper {
+    /// Starts the sweep, unless this process has started it before.
+    fn start_once() -> Self {
+        static STARTED: Once = Once::new();
+        let mut thread = None;
+        STARTED.call_once(|| {
+            let builder = thread::Builder::new().name("sweep".to_owned());
+            thread = builder.spawn(|| sweep(&std::env::temp_dir(), PREFIX)).ok();
+        });
+        Self(thread)
+    }
+}
+
+impl Drop for Sweeper {
+    fn drop(&mut self) {
+        let _panicked = self.0.take().map(JoinHandle::join);
+    }
 }
 
 impl TemporaryDir {
@@ -39,14 +65,13 @@ impl TemporaryDir {
     ///
     /// If the system refuses.
     pub fn new(prefix: &str) -> Result<Self, Failure> {
-        static SWEPT: Once = Once::new();
-        SWEPT.call_once(|| sweep(&std::env::temp_dir(), PREFIX));
-
         let made = Builder::new().prefix(prefix).suffix(&*SUFFIX).tempdir();
         let directory = made.map_err(|error| not_made(&error))?;
+        let opened = File::open(directory.path()).map_err(|error| not_made(&error))?;
         Ok(Self {
-            _lock: Some(lock(directory.path()).map_err(|error| not_made(&error))?),
             directory,
+            _lock: Some(lock(opened)),
+            _sweeper: Sweeper::start_once(),
         })
     }
 
@@ -73,6 +98,7 @@ impl TemporaryDir {
         Ok(Self {
             directory: made.map_err(|error| not_made(&error))?,
             _lock: None,
+            _sweeper: Sweeper(None),
         })
     }
 
@@ -92,15 +118,10 @@ fn not_made(error: &io::Error) -> Failure {
 }
 
 /// Locks a new file or directory for as long as the returned file is open.
-///
-/// # Errors
-///
-/// If it cannot be opened.
-pub fn lock(path: &Path) -> io::Result<File> {
-    let file = File::open(path)?;
+pub fn lock(file: File) -> File {
     // On a file system without locks, `sweep` gets none either.
     let _unsupported = file.try_lock();
-    Ok(file)
+    file
 }
 
 /// Deletes the user's abandoned paths in a directory whose names begin with `prefix`. What cannot
@@ -153,7 +174,7 @@ mod tests {
         fs::create_dir(path("vivat-new+")).unwrap();
         fs::write(path("vivat-file+"), "1").unwrap();
         std::os::unix::fs::symlink(path("other+"), path("vivat-link+")).unwrap();
-        let _live = lock(&path("vivat-live+")).unwrap();
+        let _live = lock(File::open(path("vivat-live+")).unwrap());
 
         sweep(root.path(), PREFIX);
         assert!(!path("vivat-dead+").exists() && !path("vivat-file+").exists());

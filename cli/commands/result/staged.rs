@@ -89,7 +89,7 @@ impl StagedPath {
 
         let failed = |error| Failure::file("write", &self.dest, &error);
         let made = make(&self.temporary).map_err(failed)?;
-        self.lock = Some(lock(&self.temporary).map_err(failed)?);
+        self.lock = Some(lock(File::open(&self.temporary).map_err(failed)?));
         Ok(made)
     }
 
