@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import os
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -70,10 +71,32 @@ def test_pieces_of_a_long_file_grow_and_lose_nothing(monkeypatch: pytest.MonkeyP
 
 
 def test_idle_slots_get_a_remark(
-    cluster: vivat.Cluster, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    cluster: vivat.Cluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
+    remarks: list[str] = []
+
+    def wait_until(condition: Callable[[], object]) -> None:
+        deadline = time.monotonic() + 60
+        while not condition():
+            assert time.monotonic() < deadline
+            time.sleep(0.01)
+
+    def gated(batch: Any) -> Any:
+        # The sandbox hides the test's files, so the gate is in the task's own directory.
+        (gate := Path("gate")).touch()
+        wait_until(lambda: not gate.exists())
+        return batch
+
+    def open_gate(remark: str, **_: Any) -> None:
+        remarks.append(remark)
+        pattern = "cluster*/dir/*/scratch/*/job/*/command/gate"
+        wait_until(lambda: list(tmp_path.parent.glob(pattern)))
+        next(tmp_path.parent.glob(pattern)).unlink()
+
     monkeypatch.setattr(idle_slots, "_PATIENCE_SECONDS", 0)
-    flow = cluster.table("docs.parquet").map_batches(lambda batch: time.sleep(0.3) or batch, 50)
-    assert flow.count() == 100
-    assert "1 of 2 slots" in (said := capsys.readouterr().err) and "divide=True" in said
-    assert flow.count(divide=True) == 100 and not capsys.readouterr().err
+    monkeypatch.setattr(idle_slots, "print", open_gate, raising=False)
+    table = cluster.table("docs.parquet")
+    assert table.map_batches(gated, 100).count() == 100
+    assert table.map_batches(lambda batch: batch, 50).count(divide=True) == 100
+    (remark,) = remarks
+    assert "1 of 2 slots" in remark and "divide=True" in remark
