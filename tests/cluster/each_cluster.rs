@@ -41,7 +41,13 @@ pub fn run(cluster: &Cluster, line: &str, exit: i32) -> Output {
 /// Writes 20 inputs, and returns a command that notes its calls. From the eleventh input on it
 /// waits for the file `open`.
 fn gated(cluster: &Cluster) -> &'static str {
-    (0..20).for_each(|it| write(cluster.dir(), &format!("in/{it:02}"), it.to_string()));
+    for number in 0..20 {
+        write(
+            cluster.dir(),
+            &format!("in/{number:02}"),
+            number.to_string(),
+        );
+    }
     let dir = cluster.dir().display();
     let hold = format!("echo >>{dir}/held; until test -e {dir}/open; do sleep .05; done");
     let wait = format!("test $(wc -l <{dir}/calls) -le 10 || {{ {hold}; }}");
@@ -123,7 +129,7 @@ fn what_a_cancelled_job_has_finished_is_kept_by_reuse_and_by_a_retry() {
         assert!(counts(&again)[1] >= 10, "{}", describe(&again));
         let calls = calls(&cluster);
         assert!(
-            calls[..10].iter().all(|it| !calls[10..].contains(it)),
+            calls[..10].iter().all(|call| !calls[10..].contains(call)),
             "{calls:?}"
         );
         assert_all_copied(&cluster);
@@ -190,7 +196,9 @@ fn workers_that_see_no_files_reuse_a_dataset_and_list_its_failures() {
 #[test]
 fn a_job_waits_for_a_worker_with_its_resources_and_gets_only_its_own_devices() {
     let mut cluster = start(1, 1, &[]);
-    (0..6).for_each(|it| write(cluster.dir(), &format!("in/{it}"), ""));
+    for number in 0..6 {
+        write(cluster.dir(), &format!("in/{number}"), "");
+    }
     // Any user may write to this device, but the sandbox lets commands only read it.
     let script = "echo $CUDA_VISIBLE_DEVICES $(echo 2>/dev/null >/dev/urandom && echo open)";
     let line = |flags| format!("each in {flags} -- sh -c '{script}'");
@@ -235,7 +243,9 @@ fn idle_model_leaves_its_gpu_to_a_task_of_another_job() {
     let mut cluster = start(1, 0, &[]);
     write(cluster.dir(), "gpu", "");
     write(cluster.dir(), "model.py", MODEL);
-    (0..320).for_each(|it| write(cluster.dir(), &format!("in/{it}"), ""));
+    for number in 0..320 {
+        write(cluster.dir(), &format!("in/{number}"), "");
+    }
     let device = cluster.path("gpu").display().to_string();
     cluster.add_worker_with(&["--resources=gpu=1", &format!("--devices=gpu={device}")]);
     let flags = "--needs gpu=1 --max-attempts 1";

@@ -22,9 +22,13 @@ pub fn find(count: u64) -> Result<Vec<Gpu>, Failure> {
         return Ok(Vec::new());
     }
     let folders = fs::read_dir(DRIVER).into_iter().flatten().flatten();
-    let mut files: Vec<_> = folders.map(|it| it.path().join("information")).collect();
+    let mut files: Vec<_> = folders
+        .map(|folder| folder.path().join("information"))
+        .collect();
     files.sort();
-    let texts = files.iter().filter_map(|it| fs::read_to_string(it).ok());
+    let texts = files
+        .iter()
+        .filter_map(|file| fs::read_to_string(file).ok());
     // In a container, the driver also lists the GPUs of others.
     let is_there = |gpu: &Gpu| {
         gpu.minor
@@ -36,7 +40,7 @@ pub fn find(count: u64) -> Result<Vec<Gpu>, Failure> {
 }
 
 fn described(information: &str) -> Option<Gpu> {
-    let field = |name| information.lines().find_map(|it| it.strip_prefix(name));
+    let field = |name| information.lines().find_map(|line| line.strip_prefix(name));
     Some(Gpu {
         name: field("GPU UUID:")?.trim().to_owned(),
         minor: field("Device Minor:")?.trim().parse().ok(),

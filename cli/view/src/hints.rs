@@ -124,11 +124,14 @@ fn hint_of_sandbox(job: &JobView, log: &str) -> Option<&'static str> {
     }
     let log = log.trim_end().to_lowercase();
     log.lines().rev().take(LAST_LINES).find_map(|line| {
-        let is_said = |words: &[&str]| words.iter().any(|it| line.contains(it));
+        let is_said = |words: &[&str]| words.iter().any(|word| line.contains(word));
         if line.contains("/tmp/") && is_said(&["no such file", "nonexistent"]) {
             return Some(HIDDEN);
         }
-        DENIALS.iter().find(|it| is_said(it.0)).map(|it| it.1)
+        DENIALS
+            .iter()
+            .find(|(words, _)| is_said(words))
+            .map(|(_, hint)| *hint)
     })
 }
 

@@ -52,7 +52,7 @@ impl PipSettings {
         let with_files = Vec::from_iter(with_files.chain(CERTIFICATES.map(str::to_owned)));
         let proxies = PROXIES
             .iter()
-            .flat_map(|it| [it.to_uppercase(), (*it).to_owned()]);
+            .flat_map(|name| [name.to_uppercase(), (*name).to_owned()]);
         let others = OTHER_OPTIONS.iter().map(variable).chain(proxies);
         for name in others.chain(with_files.clone()) {
             let Ok(value) = env::var(&name) else { continue };
@@ -65,7 +65,10 @@ impl PipSettings {
         let named = found.variables.get("PIP_CONFIG_FILE").map(PathBuf::from);
         // A job chooses the interpreter, and may have written the files around it. So the paths in
         // this file stay closed.
-        let of_python = python.ancestors().nth(2).map(|it| it.join("pip.conf"));
+        let of_python = python
+            .ancestors()
+            .nth(2)
+            .map(|prefix| prefix.join("pip.conf"));
         let is_plain = |file: &PathBuf| file.is_absolute() && file.is_file() && !file.is_symlink();
         found.files.extend(of_python.filter(is_plain));
         let in_place = OF_MACHINE.map(PathBuf::from).into_iter();
@@ -76,8 +79,10 @@ impl PipSettings {
             }
         }
         let home = env::home_dir().unwrap_or_default();
-        let config = env::var_os("XDG_CONFIG_HOME").filter(|it| !it.is_empty());
-        let own = config.map_or(home.join(OF_USER), |it| Path::new(&it).join("pip/pip.conf"));
+        let config = env::var_os("XDG_CONFIG_HOME").filter(|value| !value.is_empty());
+        let own = config.map_or(home.join(OF_USER), |folder| {
+            Path::new(&folder).join("pip/pip.conf")
+        });
         for (name, file) in [(LEGACY, home.join(LEGACY)), (OF_USER, own)] {
             if let Ok(text) = fs::read_to_string(file) {
                 found.files.extend(paths_in_config(&text));
@@ -100,7 +105,7 @@ fn paths_in_config(text: &str) -> Vec<PathBuf> {
     let (mut paths, mut has_files) = (Vec::new(), false);
     for line in text
         .lines()
-        .filter(|it| !it.trim_start().starts_with(['#', ';']))
+        .filter(|line| !line.trim_start().starts_with(['#', ';']))
     {
         // An indented line continues the value above it.
         let mut value = line;
@@ -120,7 +125,7 @@ mod tests {
 
     #[test]
     fn only_the_sources_of_packages_are_opened() {
-        let text = "[global]\ncache-dir = /home/a\nindex_url = https://b/c\n\
+        let text = "[global]\ncache-dir = /var/cache/pip\nindex_url = https://b/c\n\
             find-links =\n  /srv/d\n  # /srv/e\n  file:///srv/f\nlog = /g\ncert: /h\n";
         let expected = ["/srv/d", "/srv/f", "/h"].map(PathBuf::from);
         assert_eq!(paths_in_config(text), expected);

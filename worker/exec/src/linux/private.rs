@@ -61,7 +61,7 @@ fn mount_memory(place: &Path, mode: u32, bytes: Option<u64>) -> io::Result<()> {
 
 fn named(confinement: &Confinement) -> impl Iterator<Item = &Path> {
     let files = confinement.reads.iter().chain(&confinement.given);
-    files.chain([&confinement.directory]).map(|it| path(it))
+    files.chain([&confinement.directory]).map(|file| path(file))
 }
 
 fn shared_memory(confinement: &Confinement) -> io::Result<()> {
@@ -138,8 +138,11 @@ fn keep(all: &[(PathBuf, Kept)]) -> io::Result<()> {
     // These hold only the way to what is kept, and become read-only.
     let mut passages = Vec::new();
     for (place, kept) in all {
-        let above = place.ancestors().skip(1).take_while(|it| *it != top);
-        for folder in Vec::from_iter(above.filter(|it| !it.exists()))
+        let above = place
+            .ancestors()
+            .skip(1)
+            .take_while(|folder| *folder != top);
+        for folder in Vec::from_iter(above.filter(|folder| !folder.exists()))
             .into_iter()
             .rev()
         {
