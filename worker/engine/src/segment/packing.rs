@@ -9,7 +9,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_output_size};
 use zstd::bulk::{Compressor, Decompressor};
 use zstd::zstd_safe::compress_bound;
 
@@ -85,7 +84,7 @@ pub(super) struct Packer {
 
 enum Method {
     None,
-    Lz4(CompressTable),
+    Lz4,
     Zstd(Box<Compressor<'static>>),
 }
 
@@ -93,7 +92,7 @@ impl fmt::Debug for Packer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.method {
             Method::None => "Packer(none)",
-            Method::Lz4(_) => "Packer(lz4)",
+            Method::Lz4 => "Packer(lz4)",
             Method::Zstd(_) => "Packer(zstd)",
         })
     }
@@ -101,14 +100,13 @@ impl fmt::Debug for Packer {
 
 impl Packer {
     pub fn new(compression: SegmentCompression) -> Self {
-        let lz4 = || Method::Lz4(CompressTable::default());
         let method = match compression {
             SegmentCompression::None => Method::None,
-            SegmentCompression::Lz4 => lz4(),
+            SegmentCompression::Lz4 => Method::Lz4,
             // This fails only if there is not enough memory, and lz4 needs less.
             SegmentCompression::Zstd => match Compressor::new(ZSTD_LEVEL) {
                 Ok(compressor) => Method::Zstd(Box::new(compressor)),
-                Err(_) => lz4(),
+                Err(_) => Method::Lz4,
             },
         };
         Self {
@@ -128,9 +126,10 @@ impl Packer {
         }
         let packed = match &mut self.method {
             Method::None => return (BlockKind::Plain, raw),
-            Method::Lz4(table) => {
-                let room = room(&mut self.packed, get_maximum_output_size(raw.len()));
-                let bytes = compress_into_with_table(raw, room, table).ok();
+            Method::Lz4 => {
+                let bound = lz4::block::compress_bound(raw.len()).unwrap_or_default();
+                let room = room(&mut self.packed, bound);
+                let bytes = lz4::block::compress_to_buffer(raw, None, false, room).ok();
                 bytes.map(|bytes| (BlockKind::Lz4, bytes))
             }
             Method::Zstd(compressor) => {
