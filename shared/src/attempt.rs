@@ -63,6 +63,20 @@ pub enum InputOrigin {
     },
 }
 
+impl InputOrigin {
+    /// Returns true for a file that is read without any request.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        matches!(self, Self::FileSystem { .. })
+    }
+
+    /// Returns true for an object of a store, or a file on the web.
+    #[must_use]
+    pub fn is_remote(&self) -> bool {
+        matches!(self, Self::Remote { .. })
+    }
+}
+
 /// A slice of one input file. Its ends may fall inside a record: the reader starts at the first
 /// record that begins in the slice and reads its last record to the end.
 ///

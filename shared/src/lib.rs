@@ -11,6 +11,7 @@ pub mod cause;
 pub mod commands;
 pub mod compat;
 pub mod dataset;
+pub mod delta;
 pub mod failed_inputs;
 pub mod features;
 pub mod files;

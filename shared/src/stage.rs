@@ -38,6 +38,14 @@ pub enum ReplanReason {
     /// No worker has an earlier stage's output.
     #[display("{LOST}")]
     LostStage,
+    /// It is no reason, but travels with them: an earlier plan has chosen a table's version.
+    #[display("read: {version} {counter}")]
+    ReadVersion {
+        /// It names the table. See [`crate::delta::VERSION_PREFIX`].
+        counter: String,
+        /// The version that the job reads.
+        version: u64,
+    },
 }
 
 impl ReplanReason {
@@ -49,6 +57,13 @@ impl ReplanReason {
             ("types", error) => Some(Self::WrongTypes(error.to_owned())),
             ("version", _) => Some(Self::OtherVersion),
             ("lost", _) => Some(Self::LostStage),
+            ("read", rest) => {
+                let (version, counter) = rest.split_once(' ')?;
+                Some(Self::ReadVersion {
+                    counter: counter.to_owned(),
+                    version: version.parse().ok()?,
+                })
+            }
             _ => None,
         }
     }
@@ -160,7 +175,8 @@ pub struct PlanWork {
     pub slots: u32,
     /// Where a plan is stored that is too large to be inline, as the partition 0.
     pub output: DatasetId,
-    /// Why earlier plans of this step were discarded, in order.
+    /// Why earlier plans of this step were discarded, in order. The versions of Delta tables that
+    /// the job has chosen follow them.
     pub reasons: Vec<String>,
     /// Whether CSV of any dialect may be divided: all workers can read such splits.
     pub may_split_dialects: bool,

@@ -17,6 +17,7 @@ mod data_faults;
 mod dataset_jobs;
 mod datasets;
 mod delta_loads;
+mod delta_reading;
 mod disk_load;
 mod disk_mounts;
 mod each;

@@ -161,6 +161,9 @@ fn oracles(
 fn inputs(draft: &Draft, copies: &Path) -> Result<Vec<OracleInput>, Failure> {
     let first = draft.steps.first().map(|step| step.parameters.clone());
     let reading = draft::reading::reading_of(&mut first.unwrap_or_default())?;
+    if draft.format == InputFormat::Csv {
+        refuse_history(&draft.inputs)?;
+    }
     let files =
         vivat_files::source::readable(expand(&draft.inputs)?, draft.format, &reading, copies);
     let files = files?;
@@ -184,6 +187,19 @@ fn inputs(draft: &Draft, copies: &Path) -> Result<Vec<OracleInput>, Failure> {
         }
     }
     Ok(inputs)
+}
+
+/// Refuses Delta and Iceberg tables, like the plan of a program that reads rows.
+fn refuse_history(places: &[Location]) -> Result<(), Failure> {
+    for place in places
+        .iter()
+        .filter(|place| !Path::new(&place.path).is_file())
+    {
+        let files = expand(std::slice::from_ref(place))?;
+        let pattern = place.clone().input(&host::identity());
+        vivat_files::source::history::refuse(&pattern, &files, &|path| Path::new(path).is_dir())?;
+    }
+    Ok(())
 }
 
 /// Returns the files that a plan of the job would list.

@@ -8,6 +8,7 @@ use std::mem;
 use std::path::{Path, PathBuf};
 
 use vivat_client::{LeaderClient, host};
+use vivat_files::source::delta;
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{BLOCK_BYTES_DEFAULT, REPLICAS_DEFAULT, SCHEME, Shape, is_contained};
@@ -89,8 +90,12 @@ impl Uploads {
         } else {
             draft.format
         };
-        let go_together =
-            |one: &Location, next: &Location| !are_tables && brought.has(one) == brought.has(next);
+        let go_together = |one: &Location, next: &Location| {
+            !are_tables
+                && brought.has(one) == brought.has(next)
+                && !is_delta_table(one)
+                && !is_delta_table(next)
+        };
         for places in typed.chunk_by(go_together) {
             if !brought.has(&places[0]) {
                 draft.inputs.extend_from_slice(places);
@@ -99,6 +104,15 @@ impl Uploads {
             let is_each = draft.steps.first().is_some_and(query::is_each);
             let is_typed = draft.steps.first().is_some_and(query::reads_batches);
             let are_tables = are_tables || is_typed || draft.format == InputFormat::Csv;
+            let reads_logs = is_typed || !is_each && query::has_no_maps(&draft.steps);
+            if let [place] = places
+                && reads_logs
+                && let Some(load) = Load::delta_table(place).await?
+            {
+                let place = self.put(app, key, load, CUT_ANYWHERE).await?;
+                draft.inputs.push(place);
+                continue;
+            }
             let output = draft
                 .output
                 .as_ref()
@@ -166,6 +180,10 @@ impl Uploads {
     }
 }
 
+fn is_delta_table(place: &Location) -> bool {
+    delta::is_local_table(Path::new(&place.path))
+}
+
 fn sum(key: &str) -> u64 {
     let (forth, back) = (key.as_bytes(), key.bytes().rev().collect::<Vec<_>>());
     u64::from(crc32c::crc32c(forth)) << 32 | u64::from(crc32c::crc32c(&back))
@@ -193,6 +211,20 @@ impl Load {
                 bytes,
             }],
         }
+    }
+
+    /// Returns the log and the data of a Delta table, if the place is one.
+    async fn delta_table(place: &Location) -> Result<Option<Self>, Failure> {
+        if !is_delta_table(place) {
+            return Ok(None);
+        }
+        let pattern = place.clone().input(&host::identity());
+        let listed = tokio::task::spawn_blocking(move || delta::local_copy(&pattern))
+            .await
+            .map_err(|_| Failure::failed("listing the input panicked"))?
+            .map_err(|cause| Failure::from(&cause))?;
+        let prefix = place.display.trim_end_matches('/').len() + 1;
+        Ok(grouped_at(listed.into_iter().map(|file| (prefix, file)).collect()).pop())
     }
 
     fn side_file(place: &Location) -> Result<Self, Failure> {

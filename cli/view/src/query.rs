@@ -23,11 +23,7 @@ pub fn is_each(step: &StepSpec) -> bool {
 
 /// Returns true if a step gives typed tables to Python.
 pub fn reads_batches(step: &StepSpec) -> bool {
-    is_each(step)
-        && step
-            .parameters
-            .get("serves")
-            .is_some_and(|it| it == "batches")
+    is_each(step) && vivat_exec::serves_batches(step)
 }
 
 /// Returns true if only queries read the job's input.

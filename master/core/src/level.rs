@@ -29,6 +29,7 @@
 //! | 2 | 0.3.0 | the timeline has every attempt, with its input and measured times |
 //! | 3 | 0.4.0 | a plan has a sample of each local file |
 //! | 3 | 0.4.0 | a query is planned again in the entry that loses the input of its stage |
+//! | 3 | 0.4.0 | a discarded plan leaves the versions of its Delta tables to the next |
 //! | 3 | 0.4.0 | a worker may get a control task beside a plan |
 //! | 3 | 0.4.0 | a plan of maps counts the objects that it leaves out |
 //! | 3 | 0.4.0 | a worker with few slots may prefetch as many attempts as one with four |

@@ -18,7 +18,7 @@ use vivat_shared::job::JobSpec;
 use vivat_shared::logs::{LogEntry, log_block, log_dataset};
 use vivat_shared::notify::{EventId, JobEvent};
 use vivat_shared::size_code::SizeCode;
-use vivat_shared::stage::{PlanWork, StageWork};
+use vivat_shared::stage::{PlanWork, ReplanReason, StageWork};
 use vivat_shared::view::JobState;
 
 use crate::level::Level;
@@ -63,7 +63,13 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
             previous: job.step_read(),
             slots: slots_for(state, job),
             output: active.close_output?,
-            reasons: active.stages.reasons.clone(),
+            reasons: active
+                .stages
+                .reasons
+                .iter()
+                .cloned()
+                .chain(read_versions(job))
+                .collect(),
             may_split_dialects: may_split_dialects(state, job),
         }),
         TaskKind::Reduce if has_stages => stage_work(state, job, active)?,
@@ -162,6 +168,12 @@ pub fn logs(state: &State, job: JobId, from: usize, limit: usize) -> Option<(Vec
     };
     let page = rows.iter().skip(from).take(limit).map(entry).collect();
     Some((page, rows.len() > from.saturating_add(limit)))
+}
+
+/// Returns the versions of Delta tables that earlier plans of a job have chosen.
+fn read_versions(job: &Job) -> impl Iterator<Item = String> {
+    vivat_shared::delta::versions(&job.counters)
+        .map(|(counter, version)| ReplanReason::ReadVersion { counter, version }.to_string())
 }
 
 fn stage_work(state: &State, job: &Job, active: &Active) -> Option<Work> {

@@ -90,18 +90,29 @@ impl Drop for Moto {
 ///
 /// Panics if the store refuses the request.
 pub fn create_bucket(port: u16, bucket: &str) {
-    let status = request(port, "PUT", bucket)
-        .unwrap_or_else(|error| panic!("the store does not answer: {error}"));
-    assert!(status == 200, "{bucket}: {status}");
+    put_object(port, bucket, &[]);
 }
 
-/// Sends a request without a body and returns the status of the answer.
-fn request(port: u16, method: &str, path: &str) -> io::Result<u16> {
+/// Stores an object at a path like `BUCKET/KEY`, which must be percent-encoded.
+///
+/// # Panics
+///
+/// Panics if the store refuses the request.
+pub fn put_object(port: u16, path: &str, bytes: &[u8]) {
+    let status = request(port, "PUT", path, bytes)
+        .unwrap_or_else(|error| panic!("the store does not answer: {error}"));
+    assert!(status == 200, "{path}: {status}");
+}
+
+/// Sends a request and returns the status of the answer.
+fn request(port: u16, method: &str, path: &str, body: &[u8]) -> io::Result<u16> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     write!(
         stream,
-        "{method} /{path} HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\n\r\n"
+        "{method} /{path} HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: {}\r\n\r\n",
+        body.len()
     )?;
+    stream.write_all(body)?;
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer)?;
     let head = String::from_utf8_lossy(&answer);

@@ -55,6 +55,8 @@ pub struct TableFacts {
     pub columns: String,
     /// What every task gets.
     pub plan: Vec<u8>,
+    /// Its files, if a log names them. They replace the inputs that were listed.
+    pub files: Option<Vec<InputFile>>,
 }
 
 /// One input of a task.

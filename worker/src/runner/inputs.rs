@@ -19,7 +19,7 @@ use vivat_shared::limits::INPUT_FILES_MAX;
 use vivat_shared::task_settings::{self, EARLIER, KEEP_GOING, REUSE, is_map_only};
 
 use super::work::step;
-use super::{Fault, Runner, output};
+use super::{Fault, Runner, delta, output};
 use crate::held::Grant;
 
 /// The files of one input.
@@ -109,7 +109,9 @@ impl Runner {
             .saturating_sub(task_settings::has(step, EARLIER).into());
         for (input, is_only_new) in named[..own].iter().zip(only_new_inputs(step, own)) {
             let mut left_out = LeftOut::default();
-            let files = if is_url(&input.path) {
+            let files = if let Some(log) = self.delta_log(grant, step, input)? {
+                Ok(log)
+            } else if is_url(&input.path) {
                 list_remote_and_hidden(&self.stores, input, &self.waiting(grant))
                     .map(|(files, hidden)| {
                         left_out.hidden = hidden;
@@ -124,6 +126,7 @@ impl Runner {
                     detail: format!("{} came without an id: upgrade the masters", input.display),
                 })?;
                 self.dataset_files(grant, *dataset, &input.display)
+                    .map(|files| delta::with_log_entry(step, input, files))
             };
             let files = match files {
                 // The ledger tells whether that is a mistake.
@@ -132,11 +135,13 @@ impl Runner {
                 {
                     Vec::new()
                 }
+                Ok(files) if is_only_new && delta::is_log(&files) => {
+                    return Err(delta::has_no_new_files(input));
+                }
                 files => files?,
             };
             if step.has_stages() && !is_map_only(step) || grant.spec.format == InputFormat::Csv {
-                let files: Vec<_> = files.iter().map(|it| it.file.clone()).collect();
-                self.refuse_history(grant, input, &files)?;
+                self.refuse_history(grant, step, input, &files)?;
             }
             count += files.len();
             if count > INPUT_FILES_MAX as usize {

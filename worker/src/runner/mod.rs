@@ -7,6 +7,7 @@
 mod async_slots;
 mod column_check;
 mod commit;
+mod delta;
 mod fingerprint;
 mod inputs;
 mod json_columns;

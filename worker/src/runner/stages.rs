@@ -11,6 +11,7 @@ use vivat_engine::{
     StagedProgram, Target,
 };
 use vivat_failpoint::point;
+use vivat_shared::attempt::counters::MAP_INPUT_BYTES;
 use vivat_shared::attempt::{Outcome, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::stage::{PlanWork, ReplanReason, StageWork, StagedPlan};
@@ -82,10 +83,13 @@ impl Runner {
         }
         point("plan-done").map_err(self.storage("a plan"))?;
         counters.extend(report.counters);
+        // The listing of a Delta table has only its log.
+        let listed_bytes: u64 = files.iter().map(|planned| planned.file.bytes).sum();
+        let input_bytes = listed_bytes.max(counters.get(MAP_INPUT_BYTES).copied().unwrap_or(0));
         Ok(Outcome::Staged(Box::new(StagedPlan {
             stages: report.stages,
             plan: self.store_broadcast(grant, (work.output, 0), report.plan)?,
-            input_bytes: files.iter().map(|it| it.file.bytes).sum(),
+            input_bytes,
             counters,
             replaces: prepared.replaces,
             findings: PlanFindings {

@@ -4,15 +4,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use vivat_engine::{InputOpener, ResultKind, WholeFile, WholeInput, table_format_of};
+use vivat_files::datasets::PlannedFile;
+use vivat_files::source::delta::table_url;
 use vivat_files::source::{Parts, history, list_remote, part_of};
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::job::{InputFormat, InputPattern, is_url};
+use vivat_shared::job::{InputFormat, InputPattern, StepSpec, is_url};
 use vivat_shared::reading::Reading;
 
 use super::inputs::Listed;
 use super::work::{fault_of, step};
-use super::{Fault, Runner};
+use super::{Fault, Runner, delta};
 use crate::held::Grant;
 
 impl Runner {
@@ -88,10 +90,18 @@ impl Runner {
     pub(super) fn refuse_history(
         &self,
         grant: &Grant,
+        step: &StepSpec,
         pattern: &InputPattern,
-        files: &[InputFile],
+        files: &[PlannedFile],
     ) -> Result<(), FailureCause> {
+        if delta::is_log(files) {
+            return Ok(());
+        }
+        let searched = table_url(pattern).filter(|_| delta::reads_logs(step));
         let exists = |folder: &str| {
+            if searched.as_deref() == folder.strip_suffix("/_delta_log") {
+                return false;
+            }
             if !is_url(folder) {
                 let folder = Path::new(folder);
                 return self.rules.file(folder, &pattern.display).is_ok() && folder.is_dir();
@@ -102,6 +112,7 @@ impl Runner {
             };
             list_remote(&self.stores, &below, &self.waiting(grant)).is_ok()
         };
-        history::refuse(pattern, files, &exists)
+        let files: Vec<_> = files.iter().map(|planned| planned.file.clone()).collect();
+        history::refuse(pattern, &files, &exists)
     }
 }

@@ -35,3 +35,4 @@ pub use sql::{
 };
 pub use task::process::{QUERY_PROCESS_ARGUMENT, isolate_queries, serve_queries};
 pub use task::program::{ENTRY, install};
+pub use task::sample::{DeltaTotals, sample_delta};

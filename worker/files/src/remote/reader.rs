@@ -15,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use vivat_client::Backoff;
 use vivat_engine::{InputError, InputProblem, InputReader};
+use vivat_shared::delta::IMMUTABLE;
 
 use super::ahead::ReadAhead;
 use super::error::RemoteError;
@@ -277,7 +278,7 @@ impl Versioned {
     /// server supports no ranges and all of the object is wanted, the whole object is read again
     /// and its beginning is skipped.
     async fn open(&self, range: Range<u64>, is_all: bool) -> Result<Pieces, Open> {
-        if range != (0..self.planned.bytes) {
+        if range != (0..self.planned.bytes) || self.planned.version == IMMUTABLE {
             let part = self.object.get(Some(range.clone())).await;
             match part {
                 Ok((found, pieces)) => return self.checked(&found).map(|()| pieces),
@@ -292,6 +293,9 @@ impl Versioned {
     }
 
     fn checked(&self, found: &ObjectStat) -> Result<(), Open> {
+        if self.planned.version == IMMUTABLE && found.bytes >= self.planned.bytes {
+            return Ok(());
+        }
         if found.bytes != self.planned.bytes {
             return Err(Open::Changed(InputProblem::SizeChanged {
                 planned: self.planned.bytes,

@@ -67,8 +67,7 @@ impl Combining {
 
     /// Chooses the limits for the files of a round.
     pub fn for_files(files: &[PlannedFile], split_bytes: u64, sharing: Sharing) -> Self {
-        let is_object =
-            |planned: &PlannedFile| matches!(planned.file.origin, InputOrigin::Remote { .. });
+        let is_object = |planned: &PlannedFile| planned.file.origin.is_remote();
         let (tasks, bytes) = match sharing {
             Sharing::Nothing => return Self::NONE,
             Sharing::Task { slots } if files.iter().all(is_object) => {

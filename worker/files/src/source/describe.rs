@@ -66,6 +66,9 @@ pub fn describe_files(
 /// for CSV and for files that are not tables.
 #[must_use]
 pub fn other_table_format(pattern: &InputPattern) -> Option<TableFormat> {
+    if super::delta::is_local_table(pattern.path.as_ref()) {
+        return Some(TableFormat::Parquet);
+    }
     let files = list(std::slice::from_ref(pattern)).ok()?;
     let mut files = files
         .into_iter()

@@ -30,6 +30,10 @@ pub(super) fn is_hidden(name: &str) -> bool {
 /// Returns the paths of such files and folders below a folder, sorted. It ignores what cannot be
 /// read, and enters no folder after the deadline.
 pub fn hidden_names(top: &Path, deadline: Instant) -> Vec<PathBuf> {
+    // The log of a Delta table says which of its files are read.
+    if super::delta::is_local_table(top) {
+        return Vec::new();
+    }
     let (mut found, mut folders) = (Vec::new(), vec![PathBuf::new()]);
     while Instant::now() < deadline
         && let Some(folder) = folders.pop()

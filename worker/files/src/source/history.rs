@@ -1,11 +1,16 @@
 //! Recognizes tables that keep their history. Their folders also hold rows that were changed or
-//! removed, so reading all files would give a wrong answer.
+//! removed, so reading all files would give a wrong answer. Steps that read the log of a Delta
+//! table never come here.
 
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputPattern;
 
 use super::list::above_glob;
+
+const DELTA_ADVICE: &str = "name its whole folder, like 'lake/sales/', in `vivat sql`, in Python's \
+    `table`, or for group-by, join and sort with --format parquet; other programs need a copy, \
+    which `vivat sql` writes with --output";
 
 /// Refuses the folder of a Delta or Iceberg table. `files` are those that the pattern names, and
 /// `exists` says whether there is a folder at a path or URL.
@@ -27,19 +32,17 @@ pub fn refuse(
         folder = above;
     }
     let has = |text: &str| files.iter().any(|file| file.path.contains(text));
-    let format = if has(".metadata.json") && has("/metadata/") {
-        "an Iceberg"
+    let (format, advice) = if has(".metadata.json") && has("/metadata/") {
+        ("an Iceberg", "export it as plain Parquet")
     } else if has("/_delta_log/")
         || pattern.dataset().is_none() && exists(&format!("{folder}/_delta_log"))
     {
-        "a Delta"
+        ("a Delta", DELTA_ADVICE)
     } else {
         return Ok(());
     };
     Err(FailureCause::InvalidInput {
         path: pattern.display.clone(),
-        detail: format!(
-            "it is {format} table, whose files also hold removed rows: export it as plain Parquet"
-        ),
+        detail: format!("it is {format} table, whose files also hold removed rows: {advice}"),
     })
 }

@@ -330,7 +330,7 @@ pub(super) fn is_absent(error: &io::Error) -> bool {
     )
 }
 
-fn unreadable(path: String, error: &io::Error) -> FailureCause {
+pub(super) fn unreadable(path: String, error: &io::Error) -> FailureCause {
     let detail = error.to_string();
     if is_of_the_machine(error) {
         FailureCause::InputUnreachable { path, detail }

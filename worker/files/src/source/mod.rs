@@ -5,6 +5,7 @@
 
 mod alone;
 mod combining;
+pub mod delta;
 mod describe;
 mod hidden;
 pub mod history;

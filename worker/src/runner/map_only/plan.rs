@@ -25,7 +25,7 @@ use crate::runner::log::SlotContext;
 use crate::runner::plan::write_plan;
 use crate::runner::programs::reading_of;
 use crate::runner::work::step;
-use crate::runner::{Fault, Runner};
+use crate::runner::{Fault, Runner, delta};
 
 /// A lost worker costs the work on this many files for each slot, unless tasks would be too many.
 const FILES_PER_TASK: usize = 64;
@@ -151,6 +151,7 @@ impl Runner {
             .executable
             .as_per_file()
             .filter(|it| it.reads_table(setting));
+        let mut log = None;
         let mut inputs = match work.previous {
             None => {
                 let listed: Vec<_> = listed
@@ -158,9 +159,12 @@ impl Runner {
                     .filter_map(|it| Some((it.pattern?, it.files)))
                     .collect();
                 for (pattern, files) in listed.iter().filter(|_| reader.is_some()) {
-                    let files: Vec<_> = files.iter().map(|it| it.file.clone()).collect();
-                    self.refuse_history(grant, pattern, &files)?;
+                    self.refuse_history(grant, step(grant)?, pattern, files)?;
                 }
+                log = listed
+                    .iter()
+                    .find(|(_, files)| delta::is_log(files))
+                    .cloned();
                 named_inputs(listed, &grant.spec.output)
             }
             Some(written) => {
@@ -179,11 +183,13 @@ impl Runner {
             }
         }
         let table = reader.map(|it| self.plan_table(grant, (it, setting), &mut inputs));
+        let mut table = table.transpose()?.unwrap_or_default();
+        if let Some(((pattern, listed), files)) = log.zip(table.files.take()) {
+            let files = delta::as_listed(files, listed);
+            inputs = named_inputs([(pattern, files)], &grant.spec.output);
+        }
         let item = |(number, input)| Item::new(number, input, Vec::new());
-        Ok((
-            (0..).zip(inputs).map(item).collect(),
-            table.transpose()?.unwrap_or_default(),
-        ))
+        Ok(((0..).zip(inputs).map(item).collect(), table))
     }
 
     /// Finds the columns of the inputs, and gives the later parts of a job's result their header.

@@ -4,4 +4,5 @@
 //! networks hold for every byte.
 
 mod engine;
+pub(crate) mod read;
 pub(crate) mod write;

@@ -25,9 +25,11 @@ pub(crate) enum Extra {
     Positions,
 }
 
-/// Returns the columns, with a row for each file. A column of the files themselves wins.
+/// Returns the columns, with a row for each file. A column of the files themselves wins. If a log
+/// states the `partitions`, the names of folders mean nothing.
 pub(super) fn columns(
     files: &[PlannedFile],
+    partitions: Option<&RecordBatch>,
     own: &Schema,
     extra: Extra,
 ) -> Result<RecordBatch, ArrowError> {
@@ -38,9 +40,18 @@ pub(super) fn columns(
         let mut taken = own.chain(columns.iter().map(|(name, _)| *name));
         !taken.any(|taken| taken.eq_ignore_ascii_case(name))
     };
-    for name in paths().flat_map(folders::names) {
-        if is_new(name, &columns) {
-            columns.push((name, column(name, paths())?));
+    if let Some(stated) = partitions {
+        let names = stated
+            .schema_ref()
+            .fields()
+            .iter()
+            .map(|field| field.name().as_str());
+        columns.extend(names.zip(stated.columns().iter().cloned()));
+    } else {
+        for name in paths().flat_map(folders::names) {
+            if is_new(name, &columns) {
+                columns.push((name, column(name, paths())?));
+            }
         }
     }
     if extra == Extra::Filename && is_new(FILENAME, &columns) {

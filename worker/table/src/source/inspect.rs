@@ -18,7 +18,10 @@ use vivat_shared::table_remark::TableRemark;
 use super::declared::with_declared;
 use super::settings::Consumer;
 use super::tags::TextTag;
-use super::{PlannedFile, PlannedTable, Settings, Sizes, add_counters, csv, json, lines, no_table};
+use super::{
+    PlannedFile, PlannedTable, Settings, Sizes, TableKind, Versions, add_counters, csv, json,
+    lines, no_table,
+};
 
 /// How many records of each file a sample has.
 const SAMPLE_RECORDS: u64 = 1_000;
@@ -140,6 +143,7 @@ pub(crate) struct InspectedInput {
     found: Inferred,
     /// The columns that have the types of the table into which they are written.
     declared: Vec<Field>,
+    kind: TableKind,
 }
 
 impl InspectedInput {
@@ -147,8 +151,30 @@ impl InspectedInput {
     pub(crate) fn sample(
         (name, input): (String, WholeInput),
         settings: Settings,
+        versions: &mut Versions,
         inspection: Inspection<'_>,
     ) -> Result<Self, EngineError> {
+        if let Some(folder) = crate::delta::read::name_of(&input.files) {
+            let table = versions.open((folder, &input.files), settings.version, inspection)?;
+            let (found, cuts) = super::delta::inspect(folder, &table, inspection)?;
+            return Ok(Self {
+                name,
+                format: Some(TableFormat::Parquet),
+                settings,
+                files: table.files,
+                cuts,
+                found,
+                declared: Vec::new(),
+                kind: TableKind::Delta(Box::new(table.facts)),
+            });
+        }
+        if settings.version.is_some() {
+            return Err(no_table(
+                &input.display,
+                "only a Delta table has versions".to_owned(),
+            ));
+        }
+
         // An empty file has no format, and no rows.
         let mut files = input.files;
         files.retain(|whole| !whole.is_empty());
@@ -160,6 +186,7 @@ impl InspectedInput {
             found: lines::found(&files),
             declared: Vec::new(),
             files,
+            kind: TableKind::Files,
         };
         match super::decoder(inspected.format) {
             Some(decoder) => {
@@ -253,7 +280,7 @@ impl InspectedInput {
             files: self.planned_files().collect(),
             sizes: sizes.map_err(|error| no_table(&self.name, error.to_string()))?,
             is_complete: self.is_complete(),
-            is_of_spark: false,
+            kind: self.kind.clone(),
         })
     }
 

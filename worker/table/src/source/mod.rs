@@ -5,6 +5,7 @@ mod arrow;
 mod column;
 mod csv;
 mod declared;
+mod delta;
 mod folders;
 mod inspect;
 mod json;
@@ -38,8 +39,10 @@ use vivat_shared::attempt::{Counters, InputFile, counters};
 use vivat_shared::reading::TableFormat;
 
 use self::sizes::Sizes;
+use crate::delta::read::DeltaFacts;
 
 pub(crate) use self::declared::DeclaredColumn;
+pub(crate) use self::delta::Versions;
 pub(crate) use self::folders::Extra;
 pub(crate) use self::inspect::{InspectedInput, Inspection};
 pub(crate) use self::notes::Notes;
@@ -70,11 +73,31 @@ pub(crate) struct PlannedTable {
     /// Every record was seen, or the files state their types. Otherwise the types come from a
     /// sample, and scans check them.
     pub(crate) is_complete: bool,
-    /// Nothing reads this. It keeps the encoding of release 0.3.0.
-    is_of_spark: bool,
+    kind: TableKind,
+}
+
+/// Release 0.3.0 has a boolean in this place. So it decodes the first two kinds, and fails at a
+/// Delta table instead of reading its deleted rows.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+enum TableKind {
+    Files,
+    /// Only that release writes it, and it means the same.
+    FilesOfSpark,
+    Delta(Box<DeltaFacts>),
 }
 
 impl PlannedTable {
+    pub(crate) fn delta(&self) -> Option<&DeltaFacts> {
+        match &self.kind {
+            TableKind::Files | TableKind::FilesOfSpark => None,
+            TableKind::Delta(facts) => Some(facts),
+        }
+    }
+
+    pub(crate) fn files(&self) -> impl Iterator<Item = &InputFile> {
+        self.files.iter().map(|planned| &planned.file)
+    }
+
     /// Returns the samples of its files, which its own encoding lacks.
     pub(crate) fn samples(&self) -> Vec<Option<u32>> {
         self.files

@@ -30,8 +30,11 @@ use vivat_shared::reading::{Layout, TableFormat};
 
 use super::parquet::Adapters;
 use super::{
-    Extra, Notes, PlannedTable, ROW, Settings, csv, folders, json, lines, no_table, text, whole,
+    Extra, Notes, PlannedTable, ROW, Settings, csv, delta, folders, json, lines, no_table, text,
+    whole,
 };
+use crate::delta::read::{Bounds, Deletions, Mapping};
+use crate::types::ipc;
 
 /// Returns how many tasks scan this many bytes.
 type ScanTasks = Arc<dyn Fn(u64) -> u64 + Send + Sync>;
@@ -43,7 +46,13 @@ pub(crate) struct Table {
     settings: Arc<Settings>,
     /// The columns that come from the paths, with a row for each file.
     of_paths: RecordBatch,
+    /// The columns as a scan has them: those of the files, then those of the paths.
     schema: TableSchema,
+    /// The columns as the user sees them. A Delta table has its partition columns anywhere.
+    shown: SchemaRef,
+    /// For each of those, its index in `schema`.
+    order: Vec<usize>,
+    bounds: Option<Bounds>,
     /// The columns of the files, with what the plan has noted about them for messages.
     united: SchemaRef,
     statistics: Statistics,
@@ -59,7 +68,9 @@ impl Table {
         access: &Access,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let entry = self.entry(number, 0..self.planned.files[number].file.bytes)?;
-        let scan = self.scan_builder();
+        let scan = self
+            .scan_builder()
+            .with_projection_indices(self.indices(None))?;
         Ok(Scan(&scan.with_file(entry).build()).for_task(0..1, access, false))
     }
 
@@ -71,7 +82,11 @@ impl Table {
     ) -> Result<Self> {
         let (united, mut statistics) = planned.sizes.open()?;
         let own = Arc::new(Schema::new(united.fields().clone()));
-        let of_paths = folders::columns(&planned.files, &own, extra)?;
+        let delta = planned.delta();
+        let partitions = delta
+            .map(|facts| ipc::decode(facts.partitions.clone()))
+            .transpose()?;
+        let of_paths = folders::columns(&planned.files, partitions.as_ref(), &own, extra)?;
         let row = Field::new(ROW, DataType::Int64, false);
         let schema = match (extra, planned.format) {
             (Extra::None | Extra::Filename, _) => TableSchema::builder(own),
@@ -90,7 +105,19 @@ impl Table {
             schema.table_schema().fields().len(),
             ColumnStatistics::new_unknown(),
         );
+        let all = schema.table_schema();
+        let stated = delta.map_or(&[][..], |facts| &facts.names);
+        let mut order = stated
+            .iter()
+            .map(|name| all.index_of(name))
+            .collect::<Result<Vec<_>, _>>()?;
+        order.extend(stated.len()..all.fields().len());
         Ok(Self {
+            shown: Arc::new(all.project(&order)?),
+            order,
+            bounds: delta
+                .map(|facts| Bounds::decode(&facts.bounds))
+                .transpose()?,
             planned: Arc::new(planned),
             settings: Arc::new(settings),
             of_paths,
@@ -106,15 +133,12 @@ impl Table {
     }
 
     pub(crate) fn columns(&self) -> &Fields {
-        self.schema.table_schema().fields()
+        self.shown.fields()
     }
 
     /// Returns the names of its files.
     pub(crate) fn files(&self) -> impl Iterator<Item = &str> {
-        self.planned
-            .files
-            .iter()
-            .map(|planned| planned.file.display.as_str())
+        self.planned.files().map(|file| file.display.as_str())
     }
 
     /// Returns true if its files state their types.
@@ -187,7 +211,34 @@ impl Table {
                 *wanted &= passes == Some(true);
             }
         }
+        for filter in filters.iter().filter(|filter| self.is_on_bounds(filter)) {
+            let may_pass = self
+                .bounds
+                .as_ref()
+                .and_then(|bounds| delta::may_pass(bounds, filter, &self.shown, session));
+            for (wanted, may_pass) in wanted.iter_mut().zip(may_pass.into_iter().flatten()) {
+                *wanted &= may_pass;
+            }
+        }
         Ok(wanted)
+    }
+
+    fn is_on_bounds(&self, filter: &Expr) -> bool {
+        let Some(bounds) = self.bounds.as_ref().filter(|_| !filter.is_volatile()) else {
+            return false;
+        };
+        filter
+            .column_refs()
+            .iter()
+            .any(|column| bounds.has(&column.name))
+    }
+
+    /// Returns the indices in a scan of some of the table's columns, or of all.
+    fn indices(&self, projection: Option<&[usize]>) -> Option<Vec<usize>> {
+        match projection {
+            Some(columns) => Some(columns.iter().map(|column| self.order[*column]).collect()),
+            None => (!self.order.is_sorted()).then(|| self.order.clone()),
+        }
     }
 
     fn is_on_paths(&self, filter: &Expr) -> bool {
@@ -282,7 +333,7 @@ impl Table {
 #[async_trait]
 impl TableProvider for Table {
     fn schema(&self) -> SchemaRef {
-        self.schema.table_schema().clone()
+        self.shown.clone()
     }
 
     fn table_type(&self) -> TableType {
@@ -294,7 +345,7 @@ impl TableProvider for Table {
         filters: &[&Expr],
     ) -> Result<Vec<TableProviderFilterPushDown>> {
         let support = filters.iter().map(|filter| {
-            if self.is_on_paths(filter) {
+            if self.is_on_paths(filter) || self.is_on_bounds(filter) {
                 TableProviderFilterPushDown::Inexact
             } else {
                 TableProviderFilterPushDown::Unsupported
@@ -315,7 +366,7 @@ impl TableProvider for Table {
             .with_file_groups(self.groups(&self.wanted(session, filters)?)?)
             .with_statistics(self.statistics.clone())
             .with_limit(limit)
-            .with_projection_indices(projection.map(<[usize]>::to_vec))?;
+            .with_projection_indices(self.indices(projection))?;
         Ok(DataSourceExec::from_data_source(scan.build()))
     }
 }
@@ -331,6 +382,10 @@ struct Named {
 }
 
 impl Named {
+    fn deletions(&self) -> Option<&Deletions> {
+        self.table.delta()?.deletions.get(&self.number)
+    }
+
     /// Returns the bytes that its scan begins with.
     fn first_read(&self) -> (&vivat_shared::attempt::InputFile, Range<u64>) {
         let file = &self.table.files[self.number].file;
@@ -350,6 +405,9 @@ pub(super) struct Opened {
     pub(super) notes: Arc<Notes>,
     /// Its rows go into the job's counters.
     pub(super) is_counted: bool,
+    pub(super) mapping: Option<Arc<Mapping>>,
+    /// Why its deletion vector cannot be read. The notes have the error.
+    pub(super) failure: Option<String>,
 }
 
 impl Opened {
@@ -423,6 +481,10 @@ impl<'p> Scan<'p> {
         access: &Access,
         is_counted: bool,
     ) -> Arc<dyn ExecutionPlan> {
+        let mapping = self
+            .table()
+            .and_then(|table| table.delta()?.mapping.clone())
+            .map(Arc::new);
         let open = |entry: &PartitionedFile| {
             let Some(named) = entry.extension::<Named>() else {
                 return entry.clone();
@@ -433,7 +495,16 @@ impl<'p> Scan<'p> {
                 range: named.range.clone(),
                 reading: named.settings.reading(planned.result(), named.table.format),
             };
-            entry.clone().with_extension(Opened {
+            let (mut entry, mut failure) = (entry.clone(), None);
+            if let Some(deletions) = named.deletions() {
+                match delta::remaining_rows(deletions, &split.whole) {
+                    Ok(rows) => entry = entry.with_extension(rows),
+                    Err(error) => failure = Some(access.notes.keep(error)),
+                }
+            }
+            entry.with_extension(Opened {
+                mapping: mapping.clone(),
+                failure,
                 split,
                 options: named.settings.columns.clone(),
                 notes: access.notes.clone(),
@@ -445,7 +516,12 @@ impl<'p> Scan<'p> {
             .iter()
             .flat_map(FileGroup::iter)
             .filter_map(PartitionedFile::extension::<Named>);
-        access.opener.announce(&mut splits.map(Named::first_read));
+        let vectors = splits
+            .clone()
+            .filter_map(|named| named.deletions()?.stored());
+        access
+            .opener
+            .announce(&mut vectors.chain(splits.map(Named::first_read)));
         let entries = groups.iter().flat_map(FileGroup::iter).map(open);
         let scan = FileScanConfigBuilder::from(self.0.clone())
             .with_file_groups(vec![FileGroup::new(entries.collect())]);

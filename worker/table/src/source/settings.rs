@@ -54,6 +54,8 @@ pub(crate) struct Settings {
     format: Named,
     reading: Reading,
     pub(super) consumer: Consumer,
+    /// The version of a Delta table that the query asks for.
+    pub(super) version: Option<u64>,
 }
 
 impl Settings {
@@ -75,6 +77,7 @@ impl Settings {
             format,
             reading,
             consumer: Consumer::Batches,
+            version: None,
         }
     }
 
@@ -104,6 +107,7 @@ impl Settings {
     pub(crate) fn with(&self, flags: &[(String, String)]) -> Result<Self, String> {
         let (mut format, mut parameters) = (self.format, BTreeMap::new());
         self.reading.add_to(&mut parameters);
+        let mut version = self.version;
         for (name, value) in flags {
             match (name.as_str(), value.as_str()) {
                 ("format", "text") => format = Named::Lines,
@@ -113,6 +117,10 @@ impl Settings {
                         format!("`{other}` is not text, csv, jsonl, log, parquet or arrow");
                     format = Named::Table(TableFormat::named(other).ok_or(unknown)?);
                 }
+                ("version", number) => {
+                    let wrong = |_| format!("a version is a whole number, not `{number}`");
+                    version = Some(number.parse().map_err(wrong)?);
+                }
                 ("encoding", label) if !knows_encoding(label) => {
                     return Err(format!("there is no encoding `{label}`"));
                 }
@@ -121,7 +129,9 @@ impl Settings {
                 }
                 (name, _) => {
                     let known = FLAGS.join(", ").replace('-', "_");
-                    return Err(format!("`read` has no `{name}`, but format, {known}"));
+                    return Err(format!(
+                        "`read` has no `{name}`, but format, {known}, version"
+                    ));
                 }
             }
         }
@@ -133,6 +143,7 @@ impl Settings {
         Ok(Self {
             format,
             reading,
+            version,
             ..self.clone()
         })
     }

@@ -23,7 +23,7 @@ use vivat_shared::reading::Reading;
 use crate::errors::failed;
 use crate::source::Refusal;
 use crate::source::{
-    Access, Extra, InspectedInput, Inspection, PlannedTable, Settings, Table, no_table,
+    Access, Extra, InspectedInput, Inspection, PlannedTable, Settings, Table, Versions, no_table,
 };
 use crate::task::runtime::{TaskRuntime, joined};
 use crate::types::map_field;
@@ -43,11 +43,11 @@ fn internal(error: impl std::fmt::Display) -> EngineError {
 }
 
 /// Reads all of a table of text, because no sample may decide on a type.
-fn inspect(
+pub(super) fn inspect(
     files: Vec<WholeFile>,
     threads: NonZeroUsize,
     runtime: &TaskRuntime<'_>,
-) -> Result<PlannedTable, EngineError> {
+) -> Result<InspectedInput, EngineError> {
     let inspection = Inspection {
         runtime: &runtime.tokio,
         threads,
@@ -57,10 +57,11 @@ fn inspect(
     let mut inspected = InspectedInput::sample(
         (display.clone(), WholeInput { display, files }),
         settings(runtime.setting)?,
+        &mut Versions::default(),
         inspection,
     )?;
     inspected.complete(inspection)?;
-    inspected.planned()
+    Ok(inspected)
 }
 
 fn plan(task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError> {
@@ -69,6 +70,8 @@ fn plan(task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError
         .into_iter()
         .flat_map(|input| input.files)
         .collect();
+    // No file of a log can be left out.
+    let keeps_going = keeps_going && crate::delta::read::name_of(&files).is_none();
     let work = |runtime: &TaskRuntime<'_>| {
         let mut has_sifted = false;
         // Each turn but the first leaves a file out, or is the last.
@@ -90,7 +93,8 @@ fn plan(task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError
         }
     };
     let planned =
-        thread::scope(|scope| joined(TaskRuntime::start(scope, (task.setting, ""), work)?))?;
+        thread::scope(|scope| joined(TaskRuntime::start(scope, (task.setting, ""), work)?))?
+            .planned()?;
     let plan = postcard::to_stdvec(&(&planned, planned.samples())).map_err(internal)?;
     let table = table(&plan, task.setting)?;
     let columns = table
@@ -98,7 +102,10 @@ fn plan(task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError
         .iter()
         .map(|field| format!("{} {};", field.name(), field.data_type()));
     Ok(TableFacts {
-        columns: columns.collect(),
+        columns: columns
+            .chain(planned.delta().map(|facts| facts.fingerprint().to_string()))
+            .collect(),
+        files: planned.delta().map(|_| planned.files().cloned().collect()),
         plan,
     })
 }

@@ -6,6 +6,7 @@ mod planning;
 pub(crate) mod process;
 pub(crate) mod program;
 mod runtime;
+pub(crate) mod sample;
 
 use std::sync::Arc;
 

@@ -20,7 +20,7 @@ use crate::plan::script::{PlanInputs, Script};
 use crate::plan::text_values::TextUses;
 use crate::plan::tuning::{PlanContext, Tuning};
 use crate::sink::Unwritable;
-use crate::source::{InspectedInput, Inspection, Scan, add_counters};
+use crate::source::{InspectedInput, Inspection, Scan, Versions, add_counters};
 use crate::sql::SqlError;
 use crate::stages::{Parts, Stages};
 use crate::task::runtime::TaskRuntime;
@@ -88,11 +88,12 @@ pub(crate) fn plan(
         threads: task.threads,
         cancel: task.setting.cancel,
     };
+    let mut versions = Versions::from_reasons(task.reasons);
     let sample = |table: (String, WholeInput)| {
         let settings = script
             .settings(&table.0)
             .map_err(|problem| SqlError::new(&problem))?;
-        InspectedInput::sample(table, settings, inspection)
+        InspectedInput::sample(table, settings, &mut versions, inspection)
     };
     let mut tables = wanted
         .tables
@@ -144,7 +145,9 @@ pub(crate) fn plan(
                 .any(|table| table.has_tags() && !table.is_complete());
         match planned {
             Ok(stages) if is_certain || !is_guess && !stops_early(stages.whole(), false) => {
-                return Ok((report(&tables, plan_inputs, &stages, &uses)?, stages));
+                let mut report = report(&tables, plan_inputs, &stages, &uses)?;
+                report.counters.extend(versions.chosen);
+                return Ok((report, stages));
             }
             Err(error) if Unwritable::behind(&error).is_some() => return Err(runtime.error(&error)),
             Err(error) if is_certain => return Err(explained(runtime.error(&error), &uses)),

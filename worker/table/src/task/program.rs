@@ -262,11 +262,20 @@ impl Sql {
                 let (display, files) = (name.to_owned(), Vec::new());
                 (name.to_owned(), WholeInput { display, files })
             });
-            for file in inputs.into_iter().flat_map(|input| input.files) {
-                let is_left = join
-                    .is_left(&file.file.display)
-                    .map_err(|source| EngineError::Program { source })?;
-                sides[usize::from(!is_left)].1.files.push(file);
+            for input in inputs {
+                // A Delta table is on the side whose pattern fits its data files, or its folder.
+                let of_table = crate::delta::read::name_of(&input.files).map(|folder| {
+                    join.is_left(&format!("{folder}/part.parquet"))
+                        .or_else(|_| join.is_left(folder))
+                });
+                let of_table = of_table.transpose();
+                let of_table = of_table.map_err(|source| EngineError::Program { source })?;
+                for file in input.files {
+                    let is_left = of_table
+                        .map_or_else(|| join.is_left(&file.file.display), Ok)
+                        .map_err(|source| EngineError::Program { source })?;
+                    sides[usize::from(!is_left)].1.files.push(file);
+                }
             }
             return Ok(sides.into());
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use vivat_shared::attempt::{Metric, Metrics, PartOutput};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::runs_commands;
+use vivat_shared::delta;
 use vivat_shared::ids::{DatasetId, JobId, RoundId};
 use vivat_shared::limits::{PLANS_DISCARDED_MAX, STATUS_BYTES_MAX};
 use vivat_shared::stage::{LOST, StageSpec, metrics};
@@ -140,6 +141,7 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason:
     keep_rows(context.state, id);
     let mut reasons = discard(context, id);
     reasons.push(reason.to_owned());
+    let keeps_versions = context.state.level >= Level::V0_4;
     let age_ms = context.state.age_ms;
     let Some(job) = context.state.job_mut(id) else {
         return;
@@ -154,7 +156,11 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason:
     active.phase = Phase::Plan;
     active.stages.reasons = reasons;
     let before = active.before.clone();
-    (job.counters, job.skipped_records) = (before.counters, before.skipped_records);
+    let discarded = std::mem::replace(&mut job.counters, before.counters);
+    job.skipped_records = before.skipped_records;
+    if keeps_versions {
+        job.counters.extend(delta::versions(&discarded));
+    }
     open_output(context, id);
     context.events.push(Event::JobChanged { job: id });
 }

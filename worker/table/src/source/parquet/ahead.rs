@@ -6,13 +6,12 @@ use std::sync::Arc;
 
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 use vivat_engine::{FileSplit, INSPECTED_BYTES, WholeFile};
-use vivat_shared::attempt::InputOrigin;
 
 /// A smaller object is fetched whole, so that its columns need not wait for its footer.
 const WHOLE_BYTES_MAX: u64 = 2 << 20;
 
 /// Returns the end of a file, which holds most footers.
-pub(super) fn tail(bytes: u64) -> Range<u64> {
+pub(in crate::source) fn tail(bytes: u64) -> Range<u64> {
     bytes.saturating_sub(INSPECTED_BYTES)..bytes
 }
 
@@ -34,8 +33,7 @@ pub(super) struct LaterGroups {
 impl LaterGroups {
     pub(super) fn new(split: &FileSplit) -> Option<Self> {
         let file = &split.whole.file;
-        let is_needed =
-            matches!(file.origin, InputOrigin::Remote { .. }) && file.bytes > WHOLE_BYTES_MAX;
+        let is_needed = file.origin.is_remote() && file.bytes > WHOLE_BYTES_MAX;
         is_needed.then_some(Self {
             split_end: split.range.end,
             footer: None,

@@ -13,7 +13,6 @@ use datafusion::datasource::source::DataSource;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{Column, lit};
 use datafusion::physical_expr::utils::collect_columns;
-use vivat_shared::attempt::{InputFile, InputOrigin};
 
 use crate::source::PlannedTable;
 
@@ -51,10 +50,7 @@ pub(in crate::source) fn with_hints(
         .filter(|column| !tested.contains(column))
         .count();
     // From a distant store, each row group would wait for two requests in a row.
-    let is_near = !table
-        .files
-        .iter()
-        .any(|planned| matches!(planned.file.origin, InputOrigin::Remote { .. }));
+    let is_near = !table.files().any(|file| file.origin.is_remote());
     let is_wide = others > tested.len() && (is_selective || others >= OTHER_COLUMNS_MIN);
     if is_near && is_wide {
         // DataFusion turns the filter on only with a new condition.
@@ -62,11 +58,6 @@ pub(in crate::source) fn with_hints(
     } else {
         Ok(hinted)
     }
-}
-
-/// Returns true for a file that is read without any request.
-pub(super) fn is_local(file: &InputFile) -> bool {
-    matches!(file.origin, InputOrigin::FileSystem { .. })
 }
 
 fn push_down(scan: &FileScanConfig, hints: Vec<ExprRef>, rows: bool) -> Result<FileScanConfig> {

@@ -33,18 +33,19 @@ use self::int96::FarTimes;
 use super::inspect::Inspection;
 use super::scan::Opened;
 use super::{Inspected, Notes, no_table, on_thread, stated};
+use crate::delta::read::Mapping;
 use crate::types::FileColumns;
 
 pub(super) use self::adapter::Adapters;
-pub(super) use self::ahead::first_read;
-use self::ahead::{LaterGroups, tail};
+use self::ahead::LaterGroups;
+pub(super) use self::ahead::{first_read, tail};
 pub(super) use self::filters::with_hints;
 pub(super) use self::rows::open;
 
 /// Most footers fit, so that one request is enough.
 const FOOTER_BYTES: usize = 64 << 10;
 /// The footers of a table with more files are not kept for the statistics of its columns.
-const FOOTERS_MAX: usize = 64;
+pub(super) const FOOTERS_MAX: usize = 64;
 
 /// Returns the columns, and for each file where its row groups begin.
 pub(super) fn inspect(files: &[WholeFile], inspection: Inspection<'_>) -> Inspected {
@@ -57,7 +58,7 @@ pub(super) fn inspect(files: &[WholeFile], inspection: Inspection<'_>) -> Inspec
             return Err(EngineError::Cancelled);
         }
         let display = file.file.display.as_str();
-        let (footer, own) = footer(file, &notes, inspection).map_err(|error| {
+        let (footer, own) = footer(file, None, &notes, inspection).map_err(|error| {
             let error = DataFusionError::from(error);
             notes
                 .behind(&error)
@@ -84,6 +85,28 @@ pub(super) fn inspect(files: &[WholeFile], inspection: Inspection<'_>) -> Inspec
     Ok((found, cuts))
 }
 
+/// What the footer of a file says.
+pub(super) struct Summary {
+    pub(super) rows: u64,
+    pub(super) cuts: Vec<u64>,
+    pub(super) statistics: Option<Statistics>,
+}
+
+/// Reads the footer of a file whose table states its columns. Returns `None` if that fails.
+pub(super) fn summary(
+    file: &WholeFile,
+    mapping: Option<&Mapping>,
+    schema: &SchemaRef,
+    inspection: Inspection<'_>,
+) -> Option<Summary> {
+    let (footer, _) = footer(file, mapping, &Arc::default(), inspection).ok()?;
+    Some(Summary {
+        rows: rows_of(&footer).try_into().ok()?,
+        cuts: cuts_of(&footer, file.file.bytes),
+        statistics: DFParquetMetadata::statistics_from_parquet_metadata(&footer, schema).ok(),
+    })
+}
+
 /// Returns where the row groups after the first begin.
 fn cuts_of(footer: &ParquetMetaData, bytes: u64) -> Vec<u64> {
     let firsts = footer
@@ -104,12 +127,14 @@ fn cuts_of(footer: &ParquetMetaData, bytes: u64) -> Vec<u64> {
 
 fn footer(
     file: &WholeFile,
+    mapping: Option<&Mapping>,
     notes: &Arc<Notes>,
     inspection: Inspection<'_>,
 ) -> Result<(ParquetMetaData, Fields), ParquetError> {
     let mut reader = Reader {
         file: file.clone(),
         notes: notes.clone(),
+        mapping: mapping.cloned().map(Arc::new),
         later: None,
         local: None,
     };
@@ -135,11 +160,21 @@ impl ParquetFileReaderFactory for Readers {
         _: Option<usize>,
         _: &ExecutionPlanMetricsSet,
     ) -> Result<Box<dyn AsyncFileReader + Send>> {
-        let Opened { split, notes, .. } = Opened::from_entry(&entry)?;
+        let Opened {
+            split,
+            notes,
+            mapping,
+            failure,
+            ..
+        } = Opened::from_entry(&entry)?;
+        if let Some(failure) = failure {
+            return Err(DataFusionError::Execution(failure));
+        }
         let (later, file) = (LaterGroups::new(&split), split.whole);
         Ok(Box::new(Reader {
             file,
             notes,
+            mapping,
             later,
             local: None,
         }))
@@ -149,6 +184,7 @@ impl ParquetFileReaderFactory for Readers {
 struct Reader {
     file: WholeFile,
     notes: Arc<Notes>,
+    mapping: Option<Arc<Mapping>>,
     later: Option<LaterGroups>,
     /// A file of this machine stays open, and is read without another thread.
     local: Option<Box<dyn InputReader>>,
@@ -171,12 +207,16 @@ impl Reader {
         options: Option<&ArrowReaderOptions>,
     ) -> Result<ParquetMetaData, ParquetError> {
         self.notes.decoding(&self.file.file.display);
-        let bytes = self.file.file.bytes;
-        ParquetMetaDataReader::new()
+        let (bytes, mapping) = (self.file.file.bytes, self.mapping.clone());
+        let footer = ParquetMetaDataReader::new()
             .with_arrow_reader_options(options)
             .with_prefetch_hint(Some(FOOTER_BYTES))
             .load_and_finish(self, bytes)
-            .await
+            .await?;
+        match mapping {
+            Some(mapping) => mapping.rename(footer),
+            None => Ok(footer),
+        }
     }
 }
 
@@ -194,7 +234,7 @@ impl AsyncFileReader for Reader {
         let read = async move {
             let file = self.file.clone();
             self.later.take_if(|later| later.announce(&file, &ranges));
-            let read = if filters::is_local(&file.file) {
+            let read = if file.file.origin.is_local() {
                 Ok(self.read_local(ranges))
             } else {
                 let each = ranges

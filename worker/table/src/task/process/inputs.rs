@@ -12,7 +12,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use vivat_engine::{InputError, InputOpener, InputReader, LocalFiles, SpillSpace};
-use vivat_shared::attempt::{InputFile, InputOrigin};
+use vivat_shared::attempt::InputFile;
 
 use super::wire::{SentFile, receive, send};
 
@@ -131,7 +131,7 @@ impl Client {
 impl InputOpener for Client {
     fn announce(&self, reads: &mut dyn Iterator<Item = (&InputFile, Range<u64>)>) {
         let remote: Vec<_> = reads
-            .filter(|(file, _)| matches!(file.origin, InputOrigin::Remote { .. }))
+            .filter(|(file, _)| file.origin.is_remote())
             .map(|(file, range)| (file.clone(), range))
             .collect();
         if !remote.is_empty()
@@ -144,7 +144,7 @@ impl InputOpener for Client {
     fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
         let mut connection = self.connection()?;
         connection.length = connection.ask(&Request::Open(file.into()))?;
-        if matches!(file.origin, InputOrigin::FileSystem { .. }) {
+        if file.origin.is_local() {
             return LocalFiles.open(file);
         }
         connection.is_open = true;

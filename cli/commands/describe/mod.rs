@@ -1,5 +1,7 @@
 //! `vivat describe`: tells what is in files.
 
+mod delta;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
@@ -37,6 +39,8 @@ struct DescribedInput {
     /// Whether a job can use `name` to read only these files.
     is_input: bool,
     files: DescribedFiles,
+    /// The version, if it is a Delta table.
+    delta_version: Option<u64>,
 }
 
 impl DescribedInput {
@@ -53,6 +57,7 @@ impl DescribedInput {
             // Jobs read datasets as a whole.
             is_input: (is_whole || place.kind != LocationKind::Dataset) && !has_query,
             files,
+            delta_version: None,
         });
         named.collect()
     }
@@ -68,6 +73,16 @@ pub async fn describe(app: &App, args: DescribeArgs) -> Result<(), Failure> {
     let _piped = inputs::take_piped(&mut places)?;
     let mut found = Vec::new();
     for place in places {
+        if let Some((files, version)) = delta::describe(&place).await? {
+            let (name, delta_version) = (place.display, Some(version));
+            found.push(DescribedInput {
+                name,
+                is_input: true,
+                files,
+                delta_version,
+            });
+            continue;
+        }
         let groups = of_place(app, place.clone(), &reading).await?;
         found.extend(DescribedInput::at(&place, groups));
     }
@@ -175,6 +190,7 @@ fn form(found: &DescribedInput) -> Value {
         "files": files.files,
         "bytes": files.bytes,
         "format": format_of(files),
+        "delta_version": found.delta_version,
         "compression": compressions(files),
         "encoding": description.encoding.map(str::to_lowercase),
         "delimiter": description.delimiter.map(String::from),
@@ -203,6 +219,11 @@ fn print(app: &App, found: &DescribedInput, flags: &str) -> Result<(), Failure> 
     let files = &found.files;
     let description = &files.description;
     let mut lines = vec![("format", format_of(files).to_owned())];
+    lines.extend(
+        found
+            .delta_version
+            .map(|version| ("table", format!("Delta, version {version}"))),
+    );
     if let Some(delimiter) = description.delimiter.filter(|delimiter| *delimiter != ',') {
         let sign = match delimiter {
             '\t' => "tab".to_owned(),

@@ -1,0 +1,207 @@
+//! Lists the logs of Delta tables, in the form that [`vivat_shared::delta`] describes. This module
+//! reads no log, and so does not know which data files belong to a table.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use vivat_engine::{InputError, InputOpener, InputReader, LocalFiles, WholeFile};
+use vivat_shared::attempt::{InputFile, InputOrigin};
+use vivat_shared::cause::FailureCause;
+use vivat_shared::delta::{IMMUTABLE, LOG, log_entry};
+use vivat_shared::files::GLOB_CHARACTERS;
+use vivat_shared::job::{InputPattern, is_url};
+
+use super::list::{is_absent, unreadable};
+use super::remote::{RemoteOpener, list_remote};
+use super::walk::{ListError, list_all};
+use crate::remote::{Location, Scheme, Stores, Waiting};
+
+/// A URL that ends like this is taken for a file, which saves a request.
+const FILE_SUFFIXES: [&str; 10] = [
+    ".arrow", ".csv", ".gz", ".json", ".jsonl", ".log", ".parquet", ".tsv", ".txt", ".zst",
+];
+/// The folders of a table that no reader needs: the ledgers of loads, and the change feed.
+const UNREAD_FOLDERS: [&str; 2] = ["_vivat", "_change_data"];
+
+/// Returns true if the path of an input is that of a local folder with a log.
+#[must_use]
+pub fn is_local_table(path: &Path) -> bool {
+    path.is_absolute() && path.join(LOG.trim_matches('/')).is_dir()
+}
+
+/// Lists the log of a local folder, if it has one.
+///
+/// # Errors
+///
+/// The log cannot be listed.
+pub fn local_log(pattern: &InputPattern) -> Result<Option<Vec<InputFile>>, FailureCause> {
+    if !is_local_table(Path::new(&pattern.path)) {
+        return Ok(None);
+    }
+    let origin = InputOrigin::FileSystem { modified_ns: 0 };
+    let entry = log_entry(&pattern.path, &pattern.display, origin);
+    let files = files_below(&entry.path, &entry.display)?;
+    Ok(Some([entry].into_iter().chain(files).collect()))
+}
+
+/// Lists all that a copy of a local table needs, for any of its versions.
+///
+/// # Errors
+///
+/// The folder cannot be listed.
+pub fn local_copy(pattern: &InputPattern) -> Result<Vec<InputFile>, FailureCause> {
+    let [path, display] = [&pattern.path, &pattern.display].map(|text| text.trim_end_matches('/'));
+    // The log comes first, so that the copy has the data files of all its commits.
+    let mut files = files_below(&format!("{path}{LOG}"), &format!("{display}{LOG}"))?;
+    let is_data = |file: &InputFile| {
+        let name = Path::new(&file.path[path.len() + 1..]);
+        !file.path[path.len()..].starts_with(LOG)
+            && !UNREAD_FOLDERS.iter().any(|folder| name.starts_with(folder))
+    };
+    let all = files_below(&format!("{path}/"), &format!("{display}/"))?;
+    files.extend(all.into_iter().filter(is_data));
+    Ok(files)
+}
+
+/// Lists the files below a folder, whose path and name end with a slash. Writers keep their
+/// unfinished files under names with a dot, or rename them meanwhile; those are left out.
+fn files_below(folder: &str, display: &str) -> Result<Vec<InputFile>, FailureCause> {
+    let listed = list_all(Path::new(folder), Some("**")).map_err(|error| match error {
+        ListError::Unreadable(_, error) => unreadable(display.to_owned(), &error),
+        ListError::Pattern(detail) => FailureCause::Internal { detail },
+    })?;
+    let mut paths: Vec<PathBuf> = listed.files;
+    paths.sort();
+
+    let mut files = Vec::new();
+    for path in paths.iter().filter_map(|path| path.to_str()) {
+        let name = path.strip_prefix(folder).unwrap_or(path);
+        if name.split('/').any(|part| part.starts_with('.')) {
+            continue;
+        }
+        let display = format!("{display}{name}");
+        match fs::metadata(path) {
+            Ok(metadata) if metadata.is_file() => {
+                files.push(LocalFiles::planned(path, &metadata, display));
+            }
+            Err(error) if !is_absent(&error) => return Err(unreadable(display, &error)),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Ok(files)
+}
+
+/// Returns the URL of the table that an input names, if it can name one.
+#[must_use]
+pub fn table_url(pattern: &InputPattern) -> Option<String> {
+    // `--tables` asks for each table with a pattern like `lake/{sales.*,sales/**}`.
+    let in_folder = pattern.path.strip_suffix("/**}").and_then(|rest| {
+        let (folder, choices) = rest.rsplit_once("/{")?;
+        let (files, name) = choices.split_once(".*,")?;
+        (files == name).then(|| format!("{folder}/{name}/"))
+    });
+    let url = in_folder.as_ref().unwrap_or(&pattern.path);
+    let is_in_store = Location::parse(url).is_ok_and(|location| location.scheme != Scheme::Web);
+    let is_file = FILE_SUFFIXES.iter().any(|suffix| url.ends_with(suffix));
+    (is_in_store && !is_file && !url.contains(GLOB_CHARACTERS))
+        .then(|| url.trim_end_matches('/').to_owned())
+}
+
+/// Lists the log below a URL, if it has one.
+///
+/// # Errors
+///
+/// The store does not answer.
+pub fn remote_log(
+    stores: &Arc<Stores>,
+    pattern: &InputPattern,
+    waiting: &Waiting,
+) -> Result<Option<Vec<InputFile>>, FailureCause> {
+    let Some(url) = table_url(pattern) else {
+        return Ok(None);
+    };
+    let entry = log_entry(
+        &url,
+        &url,
+        InputOrigin::Remote {
+            version: IMMUTABLE.to_owned(),
+        },
+    );
+    let log = InputPattern {
+        path: format!("{}**", entry.path),
+        ..pattern.clone()
+    };
+    match list_remote(stores, &log, waiting) {
+        Ok(files) => {
+            let files = files.into_iter().map(|planned| planned.file);
+            Ok(Some([entry].into_iter().chain(files).collect()))
+        }
+        // The credentials may allow reading one object but no listing.
+        Err(FailureCause::InputNotFound { .. } | FailureCause::InputUnreadable { .. }) => Ok(None),
+        Err(cause) => Err(cause),
+    }
+}
+
+/// Returns the entry for the log, if the files of a dataset are the copy of a table.
+#[must_use]
+pub fn log_in_dataset<'f>(
+    pattern: &InputPattern,
+    mut files: impl Iterator<Item = &'f InputFile>,
+) -> Option<InputFile> {
+    let log = format!("{}{LOG}", pattern.path);
+    let first = files.find(|file| file.path.starts_with(&log))?;
+    Some(log_entry(
+        &pattern.path,
+        &pattern.display,
+        first.origin.clone(),
+    ))
+}
+
+/// Lists the log of an input for a client, with the credentials of its environment. It must be
+/// called outside the runtime's threads.
+///
+/// # Errors
+///
+/// Returns the cause with which a job would fail.
+pub fn client_log(
+    pattern: &InputPattern,
+    waiting: Waiting,
+) -> Result<Option<Vec<WholeFile>>, FailureCause> {
+    let opener = Arc::new(ClientOpener {
+        stores: Arc::default(),
+        waiting,
+    });
+    let files = if is_url(&pattern.path) {
+        remote_log(&opener.stores, pattern, &opener.waiting)?
+    } else {
+        local_log(pattern)?
+    };
+    let whole = |file| WholeFile {
+        file,
+        opener: opener.clone(),
+        result: None,
+    };
+    Ok(files.map(|files| files.into_iter().map(whole).collect()))
+}
+
+/// Opens local files and objects with the rights of a client's user.
+#[derive(Debug)]
+struct ClientOpener {
+    stores: Arc<Stores>,
+    waiting: Waiting,
+}
+
+impl InputOpener for ClientOpener {
+    fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
+        if file.origin.is_local() {
+            return LocalFiles.open(file);
+        }
+        RemoteOpener {
+            stores: &self.stores,
+            waiting: self.waiting.clone(),
+            ahead: None,
+        }
+        .open(file)
+    }
+}

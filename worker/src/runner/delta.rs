@@ -1,0 +1,91 @@
+//! Lists the logs of Delta tables for the steps that can read them. Other steps refuse such tables.
+
+use std::collections::HashMap;
+use std::path::Path;
+
+use vivat_files::datasets::PlannedFile;
+use vivat_files::source::delta::{is_local_table, local_log, log_in_dataset, remote_log};
+use vivat_shared::attempt::InputFile;
+use vivat_shared::cause::FailureCause;
+use vivat_shared::job::{InputPattern, StepSpec, is_url};
+use vivat_shared::task_settings::is_map_only;
+
+use super::{Fault, Runner, output};
+use crate::held::Grant;
+
+/// Returns true if a step is a query, or gives typed tables to Python.
+pub(super) fn reads_logs(step: &StepSpec) -> bool {
+    step.has_stages() && !is_map_only(step) || vivat_exec::serves_batches(step)
+}
+
+/// Returns true if these files are the listing of a Delta table.
+pub(super) fn is_log(files: &[PlannedFile]) -> bool {
+    files
+        .first()
+        .is_some_and(|first| vivat_shared::delta::table_name(&first.file).is_some())
+}
+
+/// Marks the files of a dataset as a Delta table, if the client has uploaded one.
+pub(super) fn with_log_entry(
+    step: &StepSpec,
+    input: &InputPattern,
+    mut files: Vec<PlannedFile>,
+) -> Vec<PlannedFile> {
+    if reads_logs(step)
+        && let Some(entry) = log_in_dataset(input, files.iter().map(|planned| &planned.file))
+    {
+        files.insert(0, PlannedFile::from_file(entry));
+    }
+    files
+}
+
+/// Refuses `--only-new` for a Delta table.
+pub(super) fn has_no_new_files(input: &InputPattern) -> Fault {
+    let detail = "--only-new takes plain files, and a Delta table moves old rows to new files";
+    FailureCause::InvalidInput {
+        path: input.display.clone(),
+        detail: detail.to_owned(),
+    }
+    .into()
+}
+
+/// Returns the data files of a table, with what its listing knows of them.
+pub(super) fn as_listed(files: Vec<InputFile>, listed: Vec<PlannedFile>) -> Vec<PlannedFile> {
+    let mut listed: HashMap<_, _> = listed
+        .into_iter()
+        .map(|planned| (planned.file.path.clone(), planned))
+        .collect();
+    files
+        .into_iter()
+        .map(|file| {
+            listed
+                .remove(&file.path)
+                .unwrap_or_else(|| PlannedFile::from_file(file))
+        })
+        .collect()
+}
+
+impl Runner {
+    /// Lists the log, if the input is a Delta table outside the cluster and the step can read it.
+    pub(super) fn delta_log(
+        &self,
+        grant: &Grant,
+        step: &StepSpec,
+        input: &InputPattern,
+    ) -> Result<Option<Vec<PlannedFile>>, Fault> {
+        if !reads_logs(step) || input.dataset().is_some() {
+            return Ok(None);
+        }
+        let files = if is_url(&input.path) {
+            remote_log(&self.stores, input, &self.waiting(grant))
+                .map_err(|cause| output::unless_stopped(grant, cause))?
+        } else if is_local_table(Path::new(&input.path)) {
+            // Checked before listing, so that a job cannot learn what a closed directory has.
+            self.rules.file(Path::new(&input.path), &input.display)?;
+            local_log(input)?
+        } else {
+            None
+        };
+        Ok(files.map(|files| files.into_iter().map(PlannedFile::from_file).collect()))
+    }
+}

@@ -1,0 +1,160 @@
+//! Makes a table of Parquet files of one version of a Delta table, and tells its scans which files
+//! and rows to leave out.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::thread;
+
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::catalog::Session;
+use datafusion::common::{DFSchema, Statistics};
+use datafusion::datasource::physical_plan::parquet::ParquetRowSelection;
+use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::expr_rewriter::unnormalize_col;
+use datafusion::physical_optimizer::pruning::PruningPredicateBuilder;
+use vivat_engine::{EngineError, WholeFile};
+use vivat_shared::delta::VERSION_PREFIX;
+use vivat_shared::limits::NAME_BYTES_MAX;
+use vivat_shared::stage::ReplanReason;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::inspect::Inspection;
+use super::{Inspected, no_table, parquet, stated};
+use crate::delta::read::{Bounds, Deletions, DeltaTable};
+
+/// The footers of smaller files tell a plan little that the log does not.
+const FOOTER_FILE_BYTES_MIN: u64 = 1 << 20;
+/// Without its footer, a file is cut this often. A row group belongs to the split where it begins.
+const CUT_BYTES: usize = 16 << 20;
+
+/// The version of each table that a job reads if it names none, by the name of its counter.
+#[derive(Debug, Default)]
+pub(crate) struct Versions {
+    /// Those that an earlier plan has chosen. The job's counters have them already.
+    earlier: BTreeMap<String, u64>,
+    pub(crate) chosen: BTreeMap<String, u64>,
+}
+
+impl Versions {
+    pub(crate) fn from_reasons(reasons: &[ReplanReason]) -> Self {
+        let earlier = reasons.iter().filter_map(|reason| {
+            let ReplanReason::ReadVersion { counter, version } = reason else {
+                return None;
+            };
+            Some((counter.clone(), *version))
+        });
+        Self {
+            earlier: earlier.collect(),
+            chosen: BTreeMap::new(),
+        }
+    }
+
+    /// Opens the version that is asked for, else the job's, else the newest.
+    pub(super) fn open(
+        &mut self,
+        (name, listed): (&str, &[WholeFile]),
+        asked: Option<u64>,
+        inspection: Inspection<'_>,
+    ) -> Result<DeltaTable, EngineError> {
+        let mut counter = format!("{VERSION_PREFIX}{name}");
+        if counter.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
+            counter = format!("{VERSION_PREFIX}{:016x}", xxh3_64(name.as_bytes()));
+        }
+        let known = self.earlier.get(&counter).or(self.chosen.get(&counter));
+        let version = asked.or(known.copied());
+        let table = DeltaTable::open(listed, version, inspection.cancel)?;
+        if version.is_none() {
+            self.chosen.insert(counter, table.facts.version);
+        }
+        Ok(table)
+    }
+}
+
+/// Returns the columns and the statistics of a table, and where its files can be cut.
+pub(super) fn inspect(name: &str, table: &DeltaTable, inspection: Inspection<'_>) -> Inspected {
+    let DeltaTable {
+        schema,
+        files,
+        rows,
+        facts,
+    } = table;
+    let bytes: u64 = files.iter().map(|whole| whole.file.bytes).sum();
+    let is_few = files.len() <= parquet::FOOTERS_MAX;
+    let are_large = bytes > FOOTER_FILE_BYTES_MIN * files.len() as u64;
+    let reads_all = is_few && are_large;
+    let needs_footer = |rows: &Option<u64>| reads_all || rows.is_none();
+    let needed = files
+        .iter()
+        .zip(rows)
+        .filter(|(_, rows)| needs_footer(rows));
+    super::announce(
+        &needed.map(|(whole, _)| whole.clone()).collect::<Vec<_>>(),
+        parquet::tail,
+    );
+
+    let (mut all_rows, mut cuts, mut statistics) = (0_u64, Vec::new(), Vec::new());
+    for (whole, rows) in files.iter().zip(rows) {
+        if inspection.cancel.is_cancelled() {
+            return Err(EngineError::Cancelled);
+        }
+        // A file that cannot be read fails only a scan that does not skip it.
+        let summary = needs_footer(rows)
+            .then(|| parquet::summary(whole, facts.mapping.as_ref(), schema, inspection))
+            .flatten();
+        let rows = summary.as_ref().map(|summary| summary.rows).or(*rows);
+        all_rows = all_rows.saturating_add(rows.unwrap_or(0));
+        if let Some(summary) = summary {
+            cuts.push(summary.cuts);
+            statistics.extend(summary.statistics.filter(|_| reads_all));
+        } else {
+            cuts.push((0..whole.file.bytes).step_by(CUT_BYTES).skip(1).collect());
+        }
+    }
+
+    let deleted = facts.deletions.values().map(|deletions| deletions.count);
+    let all_rows = deleted.fold(all_rows, u64::saturating_sub);
+    let mut found = stated(schema.as_ref().clone(), all_rows, files);
+    if reads_all
+        && statistics.len() == files.len()
+        && let Ok(merged) = Statistics::try_merge_iter(&statistics, schema)
+    {
+        found.statistics = merged.with_num_rows(found.statistics.num_rows);
+    } else {
+        let bounds = Bounds::decode(&facts.bounds);
+        let bounds = bounds.map_err(|error| no_table(name, error.to_string()))?;
+        found.statistics.column_statistics = bounds.statistics(schema);
+    }
+    Ok((found, cuts))
+}
+
+/// Returns for each file whether its bounds allow rows that pass a filter, or `None` if they say
+/// nothing about it.
+pub(super) fn may_pass(
+    bounds: &Bounds,
+    filter: &Expr,
+    schema: &SchemaRef,
+    session: &dyn Session,
+) -> Option<Vec<bool>> {
+    let columns = DFSchema::try_from(schema.clone()).ok()?;
+    let filter = session
+        .create_physical_expr(unnormalize_col(filter.clone()), &columns)
+        .ok()?;
+    let pruning = PruningPredicateBuilder::new().with_file_schema(Arc::clone(schema));
+    pruning.build(filter)?.prune(bounds).ok()
+}
+
+/// Reads which rows of a file remain. The worker's sources refuse to wait on a runtime's thread.
+pub(super) fn remaining_rows(
+    deletions: &Deletions,
+    file: &WholeFile,
+) -> Result<ParquetRowSelection, EngineError> {
+    thread::scope(|scope| {
+        let reading = thread::Builder::new()
+            .spawn_scoped(scope, || deletions.remaining(file))
+            .map_err(|error| crate::errors::failed(format!("cannot start a thread: {error}")))?;
+        let remaining = reading
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        remaining.map(ParquetRowSelection::new)
+    })
+}
