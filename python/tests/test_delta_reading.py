@@ -171,8 +171,8 @@ def test_programs_give_the_right_rows_or_refuse(changed: Path) -> None:
     assert run(folder, *group).stdout == "shop,count\na,3\nb,1\nc,1\n"
     top = run(folder, "run", "sort", "t", "--format=parquet", "-p", "order-by=id", "-p", "limit=2")
     assert top.stdout == "shop,id\na,0\na,2\n"
-    sides = ("-p", "left=t", "-p", "right=shops.csv", "-p", "key=shop", "--reducers=1")
-    joined = run(folder, "run", "join", "t", "shops.csv", "--format=parquet", *sides)
+    sides = ("-p", "left=t", "-p", "right=shops.csv", "-p", "left-columns=shop")
+    joined = run(folder, "run", "join", "t", "shops.csv", "--reducers=1", *sides)
     assert joined.stdout == "shop,id,city\nb,3,Oslo\nc,5,Rome\n", joined.stderr
     assert run(folder, "sql", "select sum(id) n from t", "--tables=.").stdout == "n\n14\n"
 
