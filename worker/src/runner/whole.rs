@@ -104,7 +104,7 @@ impl Runner {
             }
             if !is_url(folder) {
                 let folder = Path::new(folder);
-                return self.rules.file(folder, &pattern.display).is_ok() && folder.is_dir();
+                return folder.is_dir() && self.rules.file(folder, &pattern.display).is_ok();
             }
             let below = InputPattern {
                 path: format!("{folder}/*.json"),

@@ -2,6 +2,8 @@
 //! removed, so reading all files would give a wrong answer. Steps that read the log of a Delta
 //! table never come here.
 
+use std::collections::BTreeSet;
+
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputPattern;
@@ -36,6 +38,7 @@ pub fn refuse(
         ("an Iceberg", "export it as plain Parquet")
     } else if has("/_delta_log/")
         || pattern.dataset().is_none() && exists(&format!("{folder}/_delta_log"))
+        || local_folders(folder, files).any(|below| exists(&format!("{below}/_delta_log")))
     {
         ("a Delta", DELTA_ADVICE)
     } else {
@@ -45,4 +48,19 @@ pub fn refuse(
         path: pattern.display.clone(),
         detail: format!("it is {format} table, whose files also hold removed rows: {advice}"),
     })
+}
+
+/// Returns the folders between `top` and the local files. In a store, each would cost a request.
+fn local_folders<'f>(top: &str, files: &'f [InputFile]) -> impl Iterator<Item = &'f str> {
+    let mut folders = BTreeSet::new();
+    for file in files.iter().filter(|file| file.origin.is_local()) {
+        let mut path = file.path.as_str();
+        while let Some((above, _)) = path.rsplit_once('/')
+            && above.len() > top.len()
+            && folders.insert(above)
+        {
+            path = above;
+        }
+    }
+    folders.into_iter()
 }
