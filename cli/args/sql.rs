@@ -37,7 +37,7 @@ pub struct SqlArgs {
     /// Write the result in this format, as one file; --output names the file
     #[arg(long, value_name = "FORMAT", conflicts_with = "detach")]
     pub output_format: Option<ResultFormat>,
-    /// The format of a result in a folder or dataset; with delta, the output is a Delta table [default: parquet]
+    /// The format of a result in a folder or dataset; delta makes a table of it [default: parquet]
     #[arg(
         long,
         value_name = "FORMAT",

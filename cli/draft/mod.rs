@@ -146,9 +146,7 @@ impl Draft {
             reading.table = table_format(&inputs, &settings.reading);
             check_reading(&reading, format)?;
         }
-        let all = of_text.0.iter_mut().chain(&mut of_types.0);
-        all.filter(|step| step.input == StepInput::Job)
-            .for_each(|step| reading.add_to(&mut step.parameters));
+        add_reading(of_text.0.iter_mut().chain(&mut of_types.0), &reading);
         let is_typed = of_text.0 != of_types.0 && is_typed(&inputs, &steps, &settings, &reading);
         let ((mut expanded, side_files), over_text) = match is_typed {
             true => (of_types, Some(of_text)),
@@ -561,6 +559,13 @@ fn first(steps: &[StepSpec]) -> Result<&'static ProgramEntry, Failure> {
 pub fn local_output(path: PathBuf) -> Result<Location, Failure> {
     let typed = path.to_string_lossy().into_owned();
     Location::parse(&typed, "output", Path::new("/"))
+}
+
+/// Tells the steps that read the job's input how to read it.
+fn add_reading<'s>(steps: impl Iterator<Item = &'s mut StepSpec>, reading: &Reading) {
+    for step in steps.filter(|step| step.input == StepInput::Job) {
+        reading.add_to(&mut step.parameters);
+    }
 }
 
 #[cfg(test)]

@@ -71,6 +71,24 @@ def test_load_reads_only_new_files_and_commits_nothing_without_one() -> None:
     assert not list(Path("lake/_vivat/_pending").iterdir())
 
 
+def test_link_to_nothing_is_an_error_and_hides_no_new_file() -> None:
+    arrive(1)
+    load("raw")
+    arrive(2)
+    Path("raw/3.csv").symlink_to("nowhere")
+    says(load("raw"), 3, "a link to a file that does not exist")
+    Path("raw/3.csv").unlink()
+    says(load("raw"), 0, "1 new file")
+
+
+def test_files_without_rows_do_not_decide_the_types_of_a_new_table() -> None:
+    Path("raw/0.csv").write_text("n\n")
+    says(load(), 0, "a later load will create the table")
+    arrive(1)
+    says(load(), 0, "the new table has: n bigint")
+    assert loaded() == [1]
+
+
 def test_spellings_of_one_path_are_one_file() -> None:
     arrive(1)
     Path("link").symlink_to("raw")

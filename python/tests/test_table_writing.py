@@ -177,6 +177,14 @@ def test_csv_is_parsed_as_the_types_of_the_table() -> None:
     assert DeltaTable("lake").version() == 1
 
 
+def test_strings_of_json_keep_their_form_in_columns_of_text() -> None:
+    DeltaTable.create("lake", pa.schema({"at": pa.string(), "all": pa.list_(pa.string())}))
+    row = {"at": "2026-01-01T10:00:00+02:00", "all": ["2026-01-01T10:00:00.50Z"]}
+    Path("in.jsonl").write_text(json.dumps(row))
+    vivat.write_sql("from 'in.jsonl'", "lake", "delta", append=True)
+    assert of_deltalake() == [row]
+
+
 @pytest.mark.parametrize(
     ("kind", "value"),
     [
@@ -184,7 +192,9 @@ def test_csv_is_parsed_as_the_types_of_the_table() -> None:
         (pa.int64(), "1.5"),
         (pa.int64(), "'x'"),
         (pa.float32(), "16777217"),
+        (pa.float32(), "'1e-60'"),
         (pa.float64(), "9007199254740993"),
+        (pa.float64(), "'9007199254740993.0'"),
         (pa.decimal128(4, 2), "100"),
         (pa.date32(), "timestamp '2026-01-01 10:00:00'"),
         (pa.timestamp("us"), "timestamp '2026-01-01 10:00:00.000000001'"),

@@ -35,8 +35,8 @@ impl Lake {
     pub fn job(&self) -> String {
         let lake = self.0.display();
         format!(
-            "sql --detach --table raw=file://{lake}/raw --only-new raw --output file://{lake}/table \
-             --parts-format delta --append --partition-by shop --split-size 16KiB"
+            "sql --detach --table raw=file://{lake}/raw --only-new raw --split-size 16KiB \
+             --output file://{lake}/table --parts-format delta --append --partition-by shop"
         )
     }
 

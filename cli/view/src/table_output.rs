@@ -22,7 +22,11 @@ pub fn notes(job: &JobView) -> Vec<String> {
             "the query has no `{column}`, so the new rows have nulls there"
         ));
     }
-    if let Some(count) = sum(counters::COLUMNS_CREATED) {
+    let has_loaded_no_rows =
+        sum(counters::FILES_NEW).is_some() && sum(counters::FILES_WRITTEN).unwrap_or(0) == 0;
+    if sum(counters::COLUMNS_CREATED).is_some() && has_loaded_no_rows {
+        lines.push("there are no rows yet, so a later load will create the table".to_owned());
+    } else if let Some(count) = sum(counters::COLUMNS_CREATED) {
         let columns = named(counters::CREATED_PREFIX);
         let mut columns: Vec<String> = columns
             .filter_map(|column| Some(shown(column.split_once('.')?.1).into_owned()))

@@ -33,6 +33,14 @@ impl Compression {
         Self::detect(front, "").is_some()
     }
 
+    /// Returns a name without a suffix like `.gz`.
+    pub(crate) fn strip_suffix(name: &str) -> &str {
+        let stripped = ALL
+            .iter()
+            .find_map(|(_, suffix, _)| name.strip_suffix(suffix));
+        stripped.unwrap_or(name)
+    }
+
     /// Recognizes the compression by the first bytes of a file.
     ///
     /// If they match no format, the extension decides, unless the file is text. A file that is

@@ -40,7 +40,7 @@ pub(super) fn with_log_entry(
 }
 
 /// Refuses `--only-new` for a Delta table.
-pub(super) fn has_no_new_files(input: &InputPattern) -> Fault {
+pub(super) fn refuse_only_new(input: &InputPattern) -> Fault {
     let detail = "--only-new takes plain files, and a Delta table moves old rows to new files";
     FailureCause::InvalidInput {
         path: input.display.clone(),

@@ -7,7 +7,8 @@ use vivat_files::datasets::PlannedFile;
 use vivat_files::output::delta::only_new_inputs;
 use vivat_files::reuse::input_stamp;
 use vivat_files::source::{
-    FoundFile, above_glob, add_sample, for_each_file, leave_empty_tables, list_remote_and_hidden,
+    FoundFile, IfNone, above_glob, add_sample, for_each_file, leave_empty_tables,
+    list_remote_and_hidden,
 };
 use vivat_shared::attempt::counters::{INPUTS_FAILED, INPUTS_HIDDEN};
 use vivat_shared::attempt::{Counters, InputFile};
@@ -109,37 +110,39 @@ impl Runner {
             .saturating_sub(task_settings::has(step, EARLIER).into());
         for (input, is_only_new) in named[..own].iter().zip(only_new_inputs(step, own)) {
             let mut left_out = LeftOut::default();
+            // The ledger of a load tells whether an input without files is a mistake.
+            let if_none = if is_only_new {
+                IfNone::Pass
+            } else {
+                IfNone::Fail
+            };
             let files = if let Some(log) = self.delta_log(grant, step, input)? {
-                Ok(log)
+                log
             } else if is_url(&input.path) {
-                list_remote_and_hidden(&self.stores, input, &self.waiting(grant))
-                    .map(|(files, hidden)| {
-                        left_out.hidden = hidden;
-                        files
-                    })
-                    .map_err(|cause| output::unless_stopped(grant, cause))
+                let (files, hidden) =
+                    list_remote_and_hidden(&self.stores, input, if_none, &self.waiting(grant))
+                        .map_err(|cause| output::unless_stopped(grant, cause))?;
+                left_out.hidden = hidden;
+                files
             } else if input.dataset().is_none() {
                 let opens_late = is_only_new || opens_inputs_late(step);
-                self.local_files(grant, step, input, opens_late, &mut left_out.failed)
+                self.local_files(
+                    grant,
+                    step,
+                    (input, if_none),
+                    opens_late,
+                    &mut left_out.failed,
+                )?
             } else {
                 let dataset = datasets.next().ok_or_else(|| FailureCause::Internal {
                     detail: format!("{} came without an id: upgrade the masters", input.display),
                 })?;
-                self.dataset_files(grant, *dataset, &input.display)
-                    .map(|files| delta::with_log_entry(step, input, files))
+                let files = self.dataset_files(grant, *dataset, &input.display)?;
+                delta::with_log_entry(step, input, files)
             };
-            let files = match files {
-                // The ledger tells whether that is a mistake.
-                Err(Fault::Cause(FailureCause::InputNotFound { path }))
-                    if is_only_new && path.starts_with(&input.display) =>
-                {
-                    Vec::new()
-                }
-                Ok(files) if is_only_new && delta::is_log(&files) => {
-                    return Err(delta::has_no_new_files(input));
-                }
-                files => files?,
-            };
+            if is_only_new && delta::is_log(&files) {
+                return Err(delta::refuse_only_new(input));
+            }
             if step.has_stages() && !is_map_only(step) || grant.spec.format == InputFormat::Csv {
                 self.refuse_history(grant, step, input, &files)?;
             }
@@ -181,7 +184,7 @@ impl Runner {
         &self,
         grant: &Grant,
         step: &StepSpec,
-        input: &InputPattern,
+        (input, if_none): (&InputPattern, IfNone),
         opens_late: bool,
         failed: &mut Vec<FailedInput>,
     ) -> Result<Vec<PlannedFile>, Fault> {
@@ -208,7 +211,8 @@ impl Runner {
         };
         let (mut files, keeps_going) = (Vec::new(), task_settings::has(step, KEEP_GOING));
         let stopped = || grant.cancel.is_cancelled();
-        for_each_file(std::slice::from_ref(input), &stopped, |name, found| {
+        let inputs = std::slice::from_ref(input);
+        for_each_file(inputs, if_none, &stopped, |name, found| {
             match found.and_then(&mut check) {
                 Ok(file) => files.push(file),
                 Err(cause) if keeps_going && is_of_the_input(&cause) => failed.push(FailedInput {

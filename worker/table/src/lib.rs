@@ -12,6 +12,7 @@
 //! - `delta/` reads and writes the logs of Delta tables.
 //! - `types/` unites the types of files, and converts values without changing them.
 //! - `plan/` has DataFusion plan a query, or what `group-by`, `join` and `sort` ask.
+//! - `lineage.rs` follows the columns of such a plan to their sources.
 //! - `stages/` cuts that plan, and carries batches from one stage to the next.
 //! - `task/` makes a step of it all, and runs its plan attempt and its tasks.
 //! - `sink/` encodes the result.
@@ -19,6 +20,7 @@
 mod delta;
 mod errors;
 mod functions;
+mod lineage;
 mod plan;
 mod sink;
 mod source;

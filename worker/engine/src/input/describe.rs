@@ -311,7 +311,7 @@ pub(super) fn find_format(
         Some(ResultKind::Lines) => None,
         None => {
             let name = name_of(file);
-            let name = super::whole::without_compression(&name);
+            let name = crate::Compression::strip_suffix(&name);
             let is_named = name.ends_with(".csv") || name.ends_with(".tsv");
             dialect::delimiter_of(front, reading, is_named).map_err(InputError::Problem)?
         }

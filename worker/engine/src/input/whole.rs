@@ -56,14 +56,6 @@ pub trait Rows {
     fn row(&mut self, fields: CsvFields<'_>, offset: u64) -> Result<(), EngineError>;
 }
 
-/// Returns a name without a suffix like `.gz`.
-pub(super) fn without_compression(name: &str) -> &str {
-    let mut suffixes = [".gz", ".zst", ".bz2", ".xz"].into_iter();
-    suffixes
-        .find_map(|suffix| name.strip_suffix(suffix))
-        .unwrap_or(name)
-}
-
 impl WholeFile {
     /// Returns the format that its first bytes show, or `None` if it is plain lines.
     ///
@@ -90,17 +82,18 @@ impl WholeFile {
     /// Returns true if it has no bytes, or is compressed and unpacks to none, as a rotated log may.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        /// A header of gzip may have the name of the file.
-        const EMPTY_BYTES_MAX: u64 = 512;
+        /// No format needs more for nothing, except that gzip may add the name of the file. A larger
+        /// file is not opened, which would take a request for each small object.
+        const EMPTY_BYTES_MAX: usize = 32;
         let unpacks_to_nothing = || {
             let (opener, range) = (self.opener.as_ref(), 0..self.file.bytes);
             let input = Input::open(&self.file, opener, lines(&Reading::default()), range).ok()?;
             Some(PeekedReader::new(input.reader, 1).ok()?.front().is_empty())
         };
-        let is_compressed = without_compression(&self.file.display) != self.file.display;
+        let name = self.file.display.rsplit('/').next().unwrap_or_default();
         self.file.bytes == 0
-            || is_compressed
-                && self.file.bytes <= EMPTY_BYTES_MAX
+            || crate::Compression::strip_suffix(name) != name
+                && self.file.bytes <= (EMPTY_BYTES_MAX + name.len()) as u64
                 && unpacks_to_nothing() == Some(true)
     }
 

@@ -11,7 +11,8 @@
 //!    that was noted, and only then delete what that one listed and what other jobs have left.
 //!
 //! A file that no manifest lists and no job has tagged is the user's, and is never deleted (S17 to
-//! S20). A [Delta table](delta) has its log in the place of the manifest. This module knows neither grants nor programs.
+//! S20). A [Delta table](delta) has its log in the place of the manifest. This module knows neither
+//! grants nor programs.
 
 mod commit;
 pub mod delta;

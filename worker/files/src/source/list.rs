@@ -36,13 +36,31 @@ pub fn list_inputs(patterns: &[InputPattern]) -> Result<Vec<InputFile>, FailureC
 /// sorted by path.
 pub(super) fn list(patterns: &[InputPattern]) -> Result<Vec<InputFile>, FailureCause> {
     let mut files = Vec::new();
-    for_each_file(patterns, &|| false, |_, found| {
+    for_each_file(patterns, IfNone::Fail, &|| false, |_, found| {
         let mut file = found?.file;
         add_sample(&mut file, None)?;
         files.push(file);
         Ok(())
     })?;
     Ok(files)
+}
+
+/// What a listing does if a pattern matches nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IfNone {
+    /// It reports that the input was not found.
+    Fail,
+    /// It returns no files.
+    Pass,
+}
+
+impl IfNone {
+    pub(super) fn answer<T>(self, path: String) -> Result<Vec<T>, FailureCause> {
+        match self {
+            Self::Fail => Err(FailureCause::InputNotFound { path }),
+            Self::Pass => Ok(Vec::new()),
+        }
+    }
 }
 
 /// A file that a pattern has matched. It has not been opened, so it has no sample.
@@ -64,12 +82,13 @@ pub struct FoundFile {
 /// Those of `take`, and the cause for a pattern that matches nothing.
 pub fn for_each_file(
     patterns: &[InputPattern],
+    if_none: IfNone,
     stopped: &dyn Fn() -> bool,
     mut take: impl FnMut(&str, Result<FoundFile, FailureCause>) -> Result<(), FailureCause>,
 ) -> Result<(), FailureCause> {
     let mut count = 0;
     for pattern in patterns {
-        for found in expand(pattern, stopped)? {
+        for found in expand(pattern, if_none, stopped)? {
             if stopped() {
                 return Ok(());
             }
@@ -122,28 +141,30 @@ struct MatchedPath {
 
 fn expand(
     pattern: &InputPattern,
+    if_none: IfNone,
     stopped: &dyn Fn() -> bool,
 ) -> Result<Vec<MatchedPath>, FailureCause> {
     let path = PathBuf::from(&pattern.path);
     let display = pattern.display.clone();
     // If a file with exactly this name exists, the name is not a pattern.
     match fs::metadata(&path) {
-        Ok(metadata) if metadata.is_dir() => return below(pattern, stopped),
+        Ok(metadata) if metadata.is_dir() => return below(pattern, if_none, stopped),
         Ok(_) => return Ok(vec![MatchedPath { path, display }]),
         Err(_) if path.is_symlink() => return Ok(vec![MatchedPath { path, display }]),
         Err(error) if is_absent(&error) => {}
         Err(error) => return Err(unreadable(display, &error)),
     }
-    let glob = Glob::from_pattern(pattern).ok_or_else(|| FailureCause::InputNotFound {
-        path: display.clone(),
-    })?;
-    glob.expand(stopped)
+    match Glob::from_pattern(pattern) {
+        Some(glob) => glob.expand(if_none, stopped),
+        None => if_none.answer(display),
+    }
 }
 
 /// Returns the files in a directory and in those below it, except names that begin with `_` or a
 /// dot, which programs use for their own purposes.
 fn below(
     pattern: &InputPattern,
+    if_none: IfNone,
     stopped: &dyn Fn() -> bool,
 ) -> Result<Vec<MatchedPath>, FailureCause> {
     let typed = pattern.display.trim_end_matches('/');
@@ -160,7 +181,7 @@ fn below(
     walked.map_err(|(path, error)| unreadable(glob.display_of(&path), &error))?;
     if walk.found.is_empty() && !stopped() {
         let path = format!("{}: this directory contains no files", pattern.display);
-        return Err(FailureCause::InputNotFound { path });
+        return if_none.answer(path);
     }
     Ok(in_order(glob.found(walk.found)))
 }
@@ -208,7 +229,11 @@ impl<'p> Glob<'p> {
         })
     }
 
-    fn expand(&self, stopped: &dyn Fn() -> bool) -> Result<Vec<MatchedPath>, FailureCause> {
+    fn expand(
+        &self,
+        if_none: IfNone,
+        stopped: &dyn Fn() -> bool,
+    ) -> Result<Vec<MatchedPath>, FailureCause> {
         let display = &self.pattern.display;
         let patterns = Pattern::parse(self.rest).map_err(|detail| FailureCause::InvalidInput {
             path: display.clone(),
@@ -220,7 +245,7 @@ impl<'p> Glob<'p> {
             // In `{march,aprl}.log` both names are literal. Each is treated as if the user had
             // typed it alone, so a missing file is an error.
             if let Some(name) = pattern.literal().filter(|name| name != self.rest) {
-                found.append(&mut expand(&self.alone(&name), stopped)?);
+                found.append(&mut expand(&self.alone(&name), if_none, stopped)?);
                 continue;
             }
             let mut walk = Walk::new(pattern, stopped);
@@ -234,7 +259,7 @@ impl<'p> Glob<'p> {
                 true => format!("{display}: only directories match; use {display}/**"),
                 false => display.clone(),
             };
-            return Err(FailureCause::InputNotFound { path });
+            return if_none.answer(path);
         }
         Ok(in_order(found))
     }

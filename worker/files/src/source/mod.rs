@@ -23,7 +23,7 @@ pub use combining::{Combining, OBJECT_TASKS_PER_SLOT, Sharing};
 pub use describe::{DescribedFiles, describe_files, describe_url, other_table_format};
 pub use hidden::hidden_names;
 pub use list::list_inputs;
-pub use list::{FoundFile, above_glob, add_sample, for_each_file, leave_empty_tables};
+pub use list::{FoundFile, IfNone, above_glob, add_sample, for_each_file, leave_empty_tables};
 pub use parts::{Parts, part_of};
 pub use pattern::alternatives;
 pub use preview::files_of;

@@ -20,6 +20,7 @@ use vivat_shared::job::InputPattern;
 use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
 
 use super::hidden::is_hidden;
+use super::list::IfNone;
 use super::pattern::Pattern;
 use crate::datasets::PlannedFile;
 use crate::output::objects;
@@ -91,13 +92,14 @@ pub fn list_remote(
     pattern: &InputPattern,
     waiting: &Waiting,
 ) -> Result<Vec<PlannedFile>, FailureCause> {
-    Ok(list_remote_and_hidden(stores, pattern, waiting)?.0)
+    Ok(list_remote_and_hidden(stores, pattern, IfNone::Fail, waiting)?.0)
 }
 
 /// Like [`list_remote`], but also returns how many objects were left out for a `_`.
 pub fn list_remote_and_hidden(
     stores: &Arc<Stores>,
     pattern: &InputPattern,
+    if_none: IfNone,
     waiting: &Waiting,
 ) -> Result<(Vec<PlannedFile>, u64), FailureCause> {
     let hidden = Cell::new(0);
@@ -113,6 +115,7 @@ pub fn list_remote_and_hidden(
                 location,
                 url: &pattern.path,
                 display: &display,
+                if_none,
                 hidden: &hidden,
             };
             let listed = waiting.wait(listing.run());
@@ -136,6 +139,7 @@ struct Listing<'l> {
     url: &'l str,
     /// The URL as the user typed it, without credentials and queries.
     display: &'l str,
+    if_none: IfNone,
     /// Counts the objects that are left out for a `_`.
     hidden: &'l Cell<u64>,
 }
@@ -290,9 +294,7 @@ impl Listing<'_> {
             }
         }
         if planned.is_empty() {
-            return Err(FailureCause::InputNotFound {
-                path: self.display.to_owned(),
-            });
+            return self.if_none.answer(self.display.to_owned());
         }
         planned.sort_by(|a, b| a.file.path.cmp(&b.file.path));
         Ok(planned)

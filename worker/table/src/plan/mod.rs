@@ -1,6 +1,6 @@
 //! Makes DataFusion's plan of a query, or of a program over typed tables.
 
-pub(crate) mod lineage;
+pub(crate) mod logical;
 pub(crate) mod question;
 pub(crate) mod rules;
 mod running;

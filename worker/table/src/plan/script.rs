@@ -3,29 +3,24 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::Schema;
 use datafusion::arrow::temporal_conversions::timestamp_ns_to_datetime;
 use datafusion::common::{DFSchemaRef, DataFusionError, Result, TableReference};
 use datafusion::execution::SessionState;
 use datafusion::execution::context::SQLOptions;
-use datafusion::logical_expr::LogicalPlan;
-use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionContext;
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{self, DescribeAlias};
 use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 use vivat_engine::{EngineError, StageSetting, Target};
-use vivat_shared::query::PARTS_FORMAT;
 use vivat_shared::reading::Reading;
-use vivat_shared::table_output::TableOutput;
 
+use crate::plan::logical::{Logical, WrittenTable};
 use crate::plan::question::ProgramQuery;
-use crate::plan::rules::{grouping_sets, join_keys, sort_columns};
 use crate::plan::session::session;
 use crate::plan::text_values::TextValues;
 use crate::plan::tuning::Tuning;
-use crate::sink::{Layout, TableLayout};
+use crate::sink::Layout;
 use crate::source::{Extra, PlannedTable, Settings, Table};
 use crate::sql::names::{Spellings, names_files};
 use crate::sql::rewrite::scopes;
@@ -66,34 +61,7 @@ pub(crate) struct Script {
     question: Option<Arc<ProgramQuery>>,
     settings: Settings,
     pub(crate) text_values: TextValues,
-    /// The table that a query writes, with its `parts-format`.
-    table: Option<(TableOutput, String)>,
-}
-
-/// The last statement of a script.
-pub(crate) struct Logical {
-    pub(crate) plan: LogicalPlan,
-    pub(crate) layout: Layout,
-    state: SessionState,
-}
-
-impl Logical {
-    /// Returns the plan of the query itself, also if the statement explains it.
-    pub(crate) fn query(&self) -> &LogicalPlan {
-        match &self.plan {
-            LogicalPlan::Explain(explain) => &explain.plan,
-            plan => plan,
-        }
-    }
-
-    /// Optimizes `plan`, which is this one or a part of it.
-    pub(crate) async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        let named = grouping_sets::name_keys(sort_columns::order_by_name(plan.clone())?)?;
-        let optimized = join_keys::project_join_keys(self.state.optimize(&named)?)?;
-        let planner = self.state.query_planner();
-        let physical = planner.create_physical_plan(&optimized, &self.state);
-        super::running::replace_windows(physical.await?, &optimized)
-    }
+    pub(crate) table: Option<WrittenTable>,
 }
 
 impl Script {
@@ -107,10 +75,7 @@ impl Script {
                 question: None,
                 settings: Settings::of_sql(setting.format, reading),
                 text_values: TextValues::default(),
-                table: TableOutput::from_parameters(setting.parameters).map(|table| {
-                    let format = setting.parameters.get(PARTS_FORMAT);
-                    (table, format.map_or("csv", String::as_str).to_owned())
-                }),
+                table: WrittenTable::from_parameters(setting.parameters),
             },
             Request::Program(asked) => Self {
                 statements: Vec::new(),
@@ -153,33 +118,6 @@ impl Script {
     pub(crate) fn explains(&self) -> bool {
         let last = self.statements.last();
         last.is_some_and(|parsed| parsed.statement.explains())
-    }
-
-    /// Returns how the rows become the files of a table, if the query writes one.
-    pub(crate) fn table_layout(
-        &self,
-        logical: &Logical,
-        planned: &Schema,
-        target: &Target,
-    ) -> Result<Option<TableLayout>> {
-        let Some((output, format)) = &self.table else {
-            return Ok(None);
-        };
-        let layout = match &logical.plan {
-            LogicalPlan::Analyze(_) => return Ok(None),
-            LogicalPlan::Explain(_) => {
-                let names = planned.fields().iter().map(|field| field.name().clone());
-                &Layout::new(names.collect(), None)
-            }
-            _ => &logical.layout,
-        };
-        TableLayout::new(
-            (output, format),
-            target.definition.as_ref(),
-            layout,
-            planned,
-        )
-        .map(Some)
     }
 
     pub(crate) async fn logical(&self, plan_inputs: &PlanInputs) -> Result<Logical> {

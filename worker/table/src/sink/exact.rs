@@ -11,7 +11,7 @@ use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, Float64Typ
 use datafusion::arrow::error::ArrowError;
 use vivat_shared::shown::shown;
 
-use crate::source::DeclaredColumn;
+use crate::source::{DeclaredColumn, advice, misfit};
 use crate::types::texts::{query_texts, texts};
 use crate::types::{conform, counterpart, is_uuid, item_of, path_to, sql_name, strict_cast};
 
@@ -193,21 +193,10 @@ impl Cast<'_> {
     }
 }
 
-/// Says that a value does not fit the column of a table.
-pub(crate) fn misfit(path: &str, value: &str, to: &DataType) -> String {
-    let (path, value) = (shown(path), shown(value));
-    format!("column `{path}` has the value `{value}`: {}", advice(to))
-}
-
 /// Says that a table lacks a column of the query.
 pub(super) fn unknown(path: &str) -> String {
     format!(
         "the table has no column `{}`, and its columns cannot change: leave it out, or rename it",
         shown(path)
     )
-}
-
-fn advice(to: &DataType) -> String {
-    let to = sql_name(to);
-    format!("the table has {to} there; to convert it anyway, use cast or try_cast")
 }

@@ -29,7 +29,6 @@ use parquet::file::properties::WriterProperties;
 use crate::types::texts::{JsonOfQuery, JsonOfTexts, TRIMMED, query_texts, texts, write_rows};
 use crate::types::{conform, strict_cast};
 
-pub(crate) use self::exact::misfit;
 pub(crate) use self::layout::Layout;
 pub(crate) use self::partitions::{PartitionColumns, Partitioner};
 pub(crate) use self::table::TableSink;

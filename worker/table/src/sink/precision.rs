@@ -10,7 +10,7 @@ use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast};
 
-use crate::plan::lineage::{Origin, origin};
+use crate::lineage::{Origin, origin};
 use crate::types::contains;
 
 /// The functions that never return nanoseconds.

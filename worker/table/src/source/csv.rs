@@ -12,12 +12,11 @@ use vivat_shared::passed_over::PassedOver;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::column::Column;
-use super::declared::DeclaredColumn;
+use super::declared::{DeclaredColumn, misfit};
 use super::inspect::{Columns, RecordCounter};
 use super::tags::tagged;
 use super::text::{Batches, NO_UTF_8};
 use super::values::arrow_type;
-use crate::sink::misfit;
 use crate::source::names::distinct;
 
 fn names_of(header: &[Vec<u8>]) -> Vec<String> {

@@ -7,12 +7,14 @@ use datafusion::arrow::array::{
     ArrayRef, BooleanBuilder, Decimal128Builder, Float64Builder, Int64Builder,
 };
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema, TimeUnit};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema, TimeUnit};
 use datafusion::arrow::error::ArrowError;
 use vivat_engine::scalar::{Moment, Numeral, is_missing};
+use vivat_shared::shown::shown;
 
 use super::column::short_number;
 use super::tags::TextTag;
+use crate::types::sql_name;
 
 /// In the metadata of a column: its type is declared, and not guessed.
 const DECLARED: &str = "vivat:declared";
@@ -22,8 +24,8 @@ const DAY_NS: i128 = 86_400_000_000_000;
 /// Returns the columns with the types of the `declared` ones, as far as texts can have those.
 pub(super) fn with_declared(guessed: &Schema, declared: &[Field]) -> Schema {
     let field = |own: &FieldRef| {
-        let is_named = |field: &&Field| field.name().to_lowercase() == own.name().to_lowercase();
-        let mut types = declared.iter().filter(is_named).map(Field::data_type);
+        let named = declared.iter().filter(|field| has_same_name(field, own));
+        let mut types = named.map(Field::data_type);
         // A text keeps all that several columns of the table may need.
         let first = types.next()?;
         let data_type = if types.all(|other| other == first) {
@@ -42,6 +44,36 @@ pub(super) fn with_declared(guessed: &Schema, declared: &[Field]) -> Schema {
     let fields = guessed.fields().iter();
     let fields = fields.map(|own| field(own).map_or_else(|| own.clone(), Arc::new));
     Schema::new(fields.collect::<Vec<_>>())
+}
+
+/// Returns the fields of JSON as texts where the `declared` ones are texts. A string that looks like
+/// a time would otherwise reach the table in another form.
+pub(super) fn with_declared_texts(guessed: &Fields, declared: &Fields) -> Fields {
+    fn as_declared(own: &FieldRef, declared: &DataType) -> FieldRef {
+        let data_type = match (own.data_type(), declared) {
+            (DataType::Struct(own), DataType::Struct(declared)) => {
+                DataType::Struct(with_declared_texts(own, declared))
+            }
+            (DataType::List(own), DataType::List(declared)) => {
+                DataType::List(as_declared(own, declared.data_type()))
+            }
+            (own, DataType::Utf8) if !own.is_nested() => DataType::Utf8,
+            (own, _) => own.clone(),
+        };
+        Arc::new(own.as_ref().clone().with_data_type(data_type))
+    }
+
+    let field = |own: &FieldRef| {
+        let named = declared.iter().filter(|field| has_same_name(field, own));
+        named.fold(own.clone(), |own, field| {
+            as_declared(&own, field.data_type())
+        })
+    };
+    guessed.iter().map(field).collect()
+}
+
+fn has_same_name(one: &Field, other: &Field) -> bool {
+    one.name().to_lowercase() == other.name().to_lowercase()
 }
 
 #[derive(Debug)]
@@ -189,13 +221,27 @@ fn float(text: &[u8], data_type: &DataType) -> Option<f64> {
         // These are words like `inf`.
         return Some(value);
     };
-    let may_be_rounded = !number.has_point && number.exponent.is_none() && number.whole.len() > 7;
-    let is_kept = !may_be_rounded || units(format!("{value:.0}").as_bytes(), 0) == number.units();
-    (value.is_finite() && is_kept).then_some(value)
+    let is_zero = |digits: &[u8]| digits.iter().all(|digit| *digit == b'0');
+    let is_long_whole = number.whole.len() > 7 && is_zero(number.part) && number.exponent.is_none();
+    let is_rounded = is_long_whole && units(format!("{value:.0}").as_bytes(), 0) != units(text, 0);
+    let has_vanished = value == 0.0 && !(is_zero(number.whole) && is_zero(number.part));
+    (value.is_finite() && !is_rounded && !has_vanished).then_some(value)
 }
 
 fn boolean(text: &[u8]) -> Option<bool> {
     let is_one_of = |words: [&[u8]; 2]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
     let is_true = is_one_of([b"true", b"1"]);
     (is_true || is_one_of([b"false", b"0"])).then_some(is_true)
+}
+
+/// Says that a value does not fit the column of a table.
+pub(crate) fn misfit(path: &str, value: &str, to: &DataType) -> String {
+    let (path, value) = (shown(path), shown(value));
+    format!("column `{path}` has the value `{value}`: {}", advice(to))
+}
+
+/// Says what to do about values that do not fit the type of a table.
+pub(crate) fn advice(to: &DataType) -> String {
+    let to = sql_name(to);
+    format!("the table has {to} there; to convert it anyway, use cast or try_cast")
 }

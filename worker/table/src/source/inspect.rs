@@ -15,7 +15,7 @@ use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::reading::TableFormat;
 use vivat_shared::table_remark::TableRemark;
 
-use super::declared::with_declared;
+use super::declared::{with_declared, with_declared_texts};
 use super::settings::Consumer;
 use super::tags::TextTag;
 use super::{
@@ -65,15 +65,20 @@ impl Inferred {
         }
     }
 
-    fn declare(&mut self, declared: &[Field]) {
-        if !declared.is_empty() {
-            self.schema = Arc::new(with_declared(&self.schema, declared));
-            let mut tags = self
-                .schema
-                .fields()
-                .iter()
-                .flat_map(|field| TextTag::from_field(field));
-            self.is_undecided &= tags.any(|tag| tag.is_undecided());
+    fn declare(&mut self, declared: &[Field], format: Option<TableFormat>) {
+        match format {
+            _ if declared.is_empty() => {}
+            Some(TableFormat::Csv | TableFormat::Log) => {
+                self.schema = Arc::new(with_declared(&self.schema, declared));
+                let fields = self.schema.fields().iter();
+                let mut tags = fields.flat_map(|field| TextTag::from_field(field));
+                self.is_undecided &= tags.any(|tag| tag.is_undecided());
+            }
+            Some(TableFormat::JsonLines) => {
+                let fields = with_declared_texts(self.schema.fields(), &declared.to_vec().into());
+                self.schema = Arc::new(Schema::new(fields));
+            }
+            Some(_) | None => {}
         }
     }
 }
@@ -206,12 +211,10 @@ impl InspectedInput {
         !self.format.is_some_and(TableFormat::is_typed)
     }
 
-    /// Lets these columns of CSV or a log be parsed as their types, whatever their values suggest.
+    /// Lets these columns of a text be parsed as their types, whatever their values suggest.
     pub(crate) fn declare(&mut self, columns: Vec<Field>) {
-        if matches!(self.format, Some(TableFormat::Csv | TableFormat::Log)) {
-            self.declared = columns;
-            self.found.declare(&self.declared);
-        }
+        self.declared = columns;
+        self.found.declare(&self.declared, self.format);
     }
 
     /// Finds where the files of a text can be split.
@@ -303,7 +306,7 @@ impl InspectedInput {
             Some(_) => self.columns::<csv::Header>(records_max, inspection)?,
             None => return Ok(()),
         };
-        self.found.declare(&self.declared);
+        self.found.declare(&self.declared, self.format);
         Ok(())
     }
 

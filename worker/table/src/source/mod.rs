@@ -42,7 +42,7 @@ use vivat_shared::reading::TableFormat;
 use self::sizes::Sizes;
 use crate::delta::read::DeltaFacts;
 
-pub(crate) use self::declared::DeclaredColumn;
+pub(crate) use self::declared::{DeclaredColumn, advice, misfit};
 pub(crate) use self::delta::Versions;
 pub(crate) use self::folders::Extra;
 pub(crate) use self::inspect::{InspectedInput, Inspection};

@@ -35,7 +35,8 @@ pub(crate) use self::local::Local;
 use self::node::{Node, Role};
 use self::slices::Slicing;
 use crate::plan::has_expression;
-use crate::plan::script::{Logical, PlanInputs, Script};
+use crate::plan::logical::Logical;
+use crate::plan::script::{PlanInputs, Script};
 use crate::plan::tuning::Tuning;
 use crate::sink::{Layout, TableLayout};
 
@@ -203,7 +204,11 @@ impl Stages {
         let whole = logical.physical(plan).await?;
         Ok(Self {
             stages: vec![Stage::undivided(whole.clone())],
-            table: script.table_layout(logical, &whole.schema(), &plan_inputs.target)?,
+            table: logical.table_layout(
+                script.table.as_ref(),
+                &whole.schema(),
+                &plan_inputs.target,
+            )?,
             whole,
             tuning: plan_inputs.tuning,
             answer,

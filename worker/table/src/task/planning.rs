@@ -15,7 +15,7 @@ use vivat_shared::table_remark::Topic;
 
 use crate::delta;
 use crate::errors::failed;
-use crate::plan::lineage::passed_on;
+use crate::lineage::passed_on;
 use crate::plan::script::{PlanInputs, Script};
 use crate::plan::text_values::TextUses;
 use crate::plan::tuning::{PlanContext, Tuning};

@@ -21,6 +21,7 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::shown::shown;
 
 use super::ledger::{self, Ledger};
+use super::load::Begun;
 use super::{DeltaTable, FirstPlan, IfExists, PENDING_FOLDER};
 use crate::output::AcceptedTask;
 use crate::output::faults::point;
@@ -61,7 +62,7 @@ impl DeltaTable {
     ) -> Result<(), FailureCause> {
         let failed = |error: io::Error| self.cause(&error);
         point("commit-begin").map_err(failed)?;
-        let (commits, ledger_id) = (planned.device.cast_signed(), planned.inode.cast_signed());
+        let Begun { commits, ledger_id } = Begun::from_identity(planned);
         // This comes first, because an attempt that commits meanwhile deletes the journals.
         let staged = self.staged(tasks, ledger_id);
 
@@ -82,6 +83,10 @@ impl DeltaTable {
                 return Err(cause);
             }
             self.check_fits(log.as_ref(), staged)?;
+            // Without values all types are guessed as text, and they could never change.
+            if version.is_none() && self.reads_only_new && staged.files.is_empty() {
+                return Ok(());
+            }
 
             if self
                 .publish(log.as_mut(), staged, commits)

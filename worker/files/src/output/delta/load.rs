@@ -43,6 +43,37 @@ pub struct Load {
     folder: (PathBuf, PathBuf),
 }
 
+/// What a plan tells its commit. It travels in the place of the result that a job replaces.
+pub(super) struct Begun {
+    /// See [`FirstPlan::commits`].
+    pub commits: i64,
+    /// It is 0 if the plan has written no ledger.
+    pub ledger_id: i64,
+}
+
+impl Begun {
+    pub(super) fn from_identity(identity: &OutputIdentity) -> Self {
+        Self {
+            commits: identity.device.cast_signed(),
+            ledger_id: identity.inode.cast_signed(),
+        }
+    }
+
+    fn identity(&self) -> OutputIdentity {
+        OutputIdentity {
+            device: self.commits.cast_unsigned(),
+            inode: self.ledger_id.cast_unsigned(),
+        }
+    }
+}
+
+/// What reading the ledgers has found.
+enum Chain {
+    Whole,
+    /// The ledger with this id is not there.
+    Broken(i64),
+}
+
 impl DeltaTable {
     /// Checks that the job may write the table, and reads its ledgers. It changes nothing.
     pub fn inspect(&self, is_retry: bool) -> Result<Load, FailureCause> {
@@ -52,8 +83,8 @@ impl DeltaTable {
         for _ in 0..READS_MAX {
             let mut load = self.inspect_log(log.as_mut(), is_retry)?;
             match load.read_ledgers(log.as_ref()).map_err(failed)? {
-                Ok(()) => return Ok(load),
-                Err(id) => missing = id,
+                Chain::Whole => return Ok(load),
+                Chain::Broken(id) => missing = id,
             }
         }
         Err(self.conflict(&format!(
@@ -121,24 +152,23 @@ impl DeltaTable {
 }
 
 impl Load {
-    /// Reads the chain of ledgers. The inner error is the id of one that is missing.
-    fn read_ledgers(&mut self, log: &dyn DeltaLog) -> io::Result<Result<(), i64>> {
+    fn read_ledgers(&mut self, log: &dyn DeltaLog) -> io::Result<Chain> {
         let Some(last) = log.transaction(ledger::APPLICATION)? else {
-            return Ok(Ok(()));
+            return Ok(Chain::Whole);
         };
         self.chain = vec![last];
         if !self.table.reads_only_new || self.table.if_exists == IfExists::Overwrite {
-            return Ok(Ok(()));
+            return Ok(Chain::Whole);
         }
         let folder: &dyn TableFolder = self.table.store.as_ref();
         let Some(newest) = Ledger::read(folder, last)? else {
-            return Ok(Err(last));
+            return Ok(Chain::Broken(last));
         };
         let mut files = Vec::new();
         if !newest.is_complete {
             for &id in &newest.earlier {
                 let Some(ledger) = Ledger::read(folder, id)? else {
-                    return Ok(Err(id));
+                    return Ok(Chain::Broken(id));
                 };
                 files.extend(ledger.files);
             }
@@ -146,7 +176,7 @@ impl Load {
         }
         let files = files.into_iter().chain(newest.files);
         self.loaded = files.map(|file| (file.path.clone(), file)).collect();
-        Ok(Ok(()))
+        Ok(Chain::Whole)
     }
 
     /// Returns true if no load has read this file, and this one has not met it under another name.
@@ -293,10 +323,8 @@ impl Load {
         let ledger = self.into_ledger().map(|ledger| ledger.write(folder));
         let ledger = ledger.transpose().map_err(failed)?;
         point("ledger-written").map_err(failed)?;
-        Ok(Some(OutputIdentity {
-            device: commits.cast_unsigned(),
-            inode: ledger.map_or(0, i64::cast_unsigned),
-        }))
+        let ledger_id = ledger.unwrap_or(0);
+        Ok(Some(Begun { commits, ledger_id }.identity()))
     }
 
     /// Returns `None` if the commit leaves the list of loaded files as it is.

@@ -93,9 +93,9 @@ impl Job {
     pub fn expected(&self, place: &Place) -> Files {
         let inputs = place.inputs().into_iter();
         if self.program == Program::Partitions {
-            let file = |(number, (name, text))| {
+            let file = |(number, (name, text)): (_, (String, _))| {
                 let last = self.output.owner.table_file(0, number, ".csv");
-                (format!("k={name}/{last}"), text)
+                (partition(&name) + &last, text)
             };
             return inputs.enumerate().map(file).collect();
         }
@@ -142,7 +142,7 @@ impl Job {
         let mut files = self.output.table_files(attempt());
         for (name, text) in place.inputs() {
             let header = Header::File {
-                folder: format!("k={name}/"),
+                folder: partition(&name),
                 bytes: text.len() as u64,
                 facts: None,
             };
@@ -237,4 +237,9 @@ fn list(place: &Place) -> Vec<Input> {
     let files = crate::source::list_inputs(std::slice::from_ref(&pattern)).unwrap();
     let files = files.into_iter().map(PlannedFile::from_file).collect();
     named_inputs([(pattern, files)], &OutputLocation::Dataset { name: None })
+}
+
+/// Returns the folder of the partition with this value.
+fn partition(value: &str) -> String {
+    format!("k={}/", value.replace('/', "%2F"))
 }

@@ -14,6 +14,8 @@ use vivat_engine::delta_log::{Entry, TableFolder};
 pub(super) const ROOT: &str = "memory:///table/";
 /// The one file of a log that is replaced.
 const LAST_CHECKPOINT: &str = "_delta_log/_last_checkpoint";
+/// A larger file of a log, which is a checkpoint, is not kept in memory.
+const KNOWN_BYTES_MAX: usize = 4 << 20;
 
 pub(super) struct FolderStorage {
     folder: Arc<dyn TableFolder>,
@@ -36,7 +38,7 @@ impl FolderStorage {
         }
         let bytes = self.folder.get(name).map_err(KernelError::IOError)?;
         let bytes = Bytes::from(bytes.ok_or_else(|| KernelError::file_not_found(name))?);
-        if name != LAST_CHECKPOINT {
+        if name != LAST_CHECKPOINT && bytes.len() <= KNOWN_BYTES_MAX {
             self.known.lock().insert(name.to_owned(), bytes.clone());
         }
         Ok(bytes)

@@ -1,0 +1,81 @@
+//! The logical plan of a script, and how its rows are written.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::Schema;
+use datafusion::common::Result;
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::ExecutionPlan;
+use vivat_engine::Target;
+use vivat_shared::query::PARTS_FORMAT;
+use vivat_shared::table_output::TableOutput;
+
+use crate::plan::rules::{grouping_sets, join_keys, sort_columns};
+use crate::sink::{Layout, TableLayout};
+
+/// The last statement of a script.
+pub(crate) struct Logical {
+    pub(crate) plan: LogicalPlan,
+    pub(crate) layout: Layout,
+    pub(super) state: SessionState,
+}
+
+impl Logical {
+    /// Returns the plan of the query itself, also if the statement explains it.
+    pub(crate) fn query(&self) -> &LogicalPlan {
+        match &self.plan {
+            LogicalPlan::Explain(explain) => &explain.plan,
+            plan => plan,
+        }
+    }
+
+    /// Returns how the rows become the files of a table, if the query writes one.
+    pub(crate) fn table_layout(
+        &self,
+        table: Option<&WrittenTable>,
+        planned: &Schema,
+        target: &Target,
+    ) -> Result<Option<TableLayout>> {
+        let Some(WrittenTable { output, format }) = table else {
+            return Ok(None);
+        };
+        let layout = match &self.plan {
+            LogicalPlan::Analyze(_) => return Ok(None),
+            LogicalPlan::Explain(_) => {
+                let names = planned.fields().iter().map(|field| field.name().clone());
+                &Layout::new(names.collect(), None)
+            }
+            _ => &self.layout,
+        };
+        let definition = target.definition.as_ref();
+        TableLayout::new((output, format), definition, layout, planned).map(Some)
+    }
+
+    /// Optimizes `plan`, which is this one or a part of it.
+    pub(crate) async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
+        let named = grouping_sets::name_keys(sort_columns::order_by_name(plan.clone())?)?;
+        let optimized = join_keys::project_join_keys(self.state.optimize(&named)?)?;
+        let planner = self.state.query_planner();
+        let physical = planner.create_physical_plan(&optimized, &self.state);
+        super::running::replace_windows(physical.await?, &optimized)
+    }
+}
+
+/// The table that a query writes.
+pub(crate) struct WrittenTable {
+    output: TableOutput,
+    /// Its `parts-format`.
+    format: String,
+}
+
+impl WrittenTable {
+    pub(super) fn from_parameters(parameters: &BTreeMap<String, String>) -> Option<Self> {
+        let format = parameters.get(PARTS_FORMAT).map_or("csv", String::as_str);
+        Some(Self {
+            output: TableOutput::from_parameters(parameters)?,
+            format: format.to_owned(),
+        })
+    }
+}
