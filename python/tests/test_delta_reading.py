@@ -176,7 +176,7 @@ def test_programs_give_the_right_rows_or_refuse(changed: Path) -> None:
     assert joined.stdout == "shop,id,city\nb,3,Oslo\nc,5,Rome\n", joined.stderr
     assert run(folder, "sql", "select sum(id) n from t", "--tables=.").stdout == "n\n14\n"
 
-    refused = run(folder, "run", "k-means", "t", "-p", "k=2")
+    refused = run(folder, "run", "k-means", "t", "--format=parquet", "-p", "k=2")
     assert refused.returncode == 1 and "it is a Delta table" in refused.stderr
     assert "it is a Delta table" in run(folder, "sql", "from '*/*/*.parquet'").stderr
     with pytest.raises(vivat.VivatError, match="it is a Delta table"):

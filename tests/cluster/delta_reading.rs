@@ -57,8 +57,8 @@ fn commit(table: &Path, version: u64, actions: &[Value]) {
     fs::write(path, lines).expect("the test owns it");
 }
 
-/// Writes the table `t`. Its version 0 has ten rows, of which version 1 deletes four. The files have
-/// a dropped column with the name that the table now gives to another.
+/// Writes the table `t`. Its version 0 has ten rows, of which version 1 deletes four. The files
+/// have a dropped column with the name that the table now gives to another.
 fn write_table(folder: &Path) {
     let table = folder.join("t");
     fs::create_dir_all(table.join("_delta_log")).expect("the test owns it");
@@ -85,7 +85,9 @@ fn write_table(folder: &Path) {
     let metadata = json!({"metaData": {
         "id": "t", "format": {"provider": "parquet", "options": {}},
         "schemaString": schema.to_string(), "partitionColumns": ["shop"],
-        "configuration": {"delta.columnMapping.mode": "name", "delta.columnMapping.maxColumnId": "5"},
+        "configuration": {
+            "delta.columnMapping.mode": "name", "delta.columnMapping.maxColumnId": "5",
+        },
     }});
     let [one, other] = DATA_FILES.map(|name| table.join(name));
     let one = |vector| add("_a%20b.parquet", &one, Some("north"), vector);
@@ -162,6 +164,8 @@ fn deleted_rows_and_dropped_columns_are_in_no_answer() {
         (&json!(6), &json!(1))
     );
 
+    assert!(run(&["sql", "from read('t', version => 7)"]).contains("no version 7"));
+
     let mut damaged = STORED_VECTOR.to_vec();
     damaged[37] = 2;
     fs::write(folder.path().join("t").join(VECTOR_FILE), damaged).expect("the test owns it");
@@ -173,7 +177,6 @@ fn deleted_rows_and_dropped_columns_are_in_no_answer() {
     for (query, refusal) in [
         ("from 't'", "timeMachine"),
         ("from read('t', version => 1)", "checksum"),
-        ("from read('t', version => 7)", "version 7"),
         (
             "from read('t/b.parquet', version => 0)",
             "only a Delta table",

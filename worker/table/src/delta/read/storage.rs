@@ -57,7 +57,12 @@ impl Storage {
         folder.file.path.truncate(log.file.path.len() - LOG.len());
 
         let (prefix, mut listed) = (format!("{}/", folder.file.path), BTreeMap::new());
+        // Only the listing of an upload has more than the log.
+        let is_upload = matches!(log.file.origin, InputOrigin::Dataset { .. });
         for whole in files {
+            if !is_upload && !whole.file.path.starts_with(&log.file.path) {
+                return Err(mixed());
+            }
             let name = whole.file.path.strip_prefix(&prefix);
             let name = name
                 .filter(|_| table_name(&whole.file).is_none())
