@@ -234,7 +234,9 @@ fn table_in_an_object_store_is_read_by_its_log() {
         "aggregate=count",
     ];
     assert!(run(&[&group[..], &["--format=parquet"]].concat()).contains("north,3\n"));
-    for refused in [&group[..], &["sql", "from 's3://lake/shop/t/*.parquet'"]] {
+    let inside = ["sql", "from 's3://lake/shop/t/*.parquet'"];
+    let around = ["sql", "from 's3://lake/shop/**/*.parquet'"];
+    for refused in [&group[..], &inside, &around] {
         assert!(run(refused).contains("it is a Delta table"), "{refused:?}");
     }
 }

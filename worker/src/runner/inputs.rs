@@ -7,7 +7,7 @@ use vivat_files::datasets::PlannedFile;
 use vivat_files::output::delta::only_new_inputs;
 use vivat_files::reuse::input_stamp;
 use vivat_files::source::{
-    FoundFile, IfNone, above_glob, add_sample, for_each_file, leave_empty_tables,
+    FoundFile, IfNone, above_glob, add_sample, for_each_file, history, leave_empty_tables,
     list_remote_and_hidden,
 };
 use vivat_shared::attempt::counters::{INPUTS_FAILED, INPUTS_HIDDEN};
@@ -108,6 +108,8 @@ impl Runner {
         let own = named
             .len()
             .saturating_sub(task_settings::has(step, EARLIER).into());
+        let reads_tables =
+            step.has_stages() && !is_map_only(step) || grant.spec.format == InputFormat::Csv;
         for (input, is_only_new) in named[..own].iter().zip(only_new_inputs(step, own)) {
             let mut left_out = LeftOut::default();
             // The ledger of a load tells whether an input without files is a mistake.
@@ -119,11 +121,14 @@ impl Runner {
             let files = if let Some(log) = self.delta_log(grant, step, input)? {
                 log
             } else if is_url(&input.path) {
-                let (files, hidden) =
+                let listing =
                     list_remote_and_hidden(&self.stores, input, if_none, &self.waiting(grant))
                         .map_err(|cause| output::unless_stopped(grant, cause))?;
-                left_out.hidden = hidden;
-                files
+                if reads_tables && listing.has_delta_files {
+                    return Err(history::delta_refusal(input).into());
+                }
+                left_out.hidden = listing.hidden;
+                listing.files
             } else if input.dataset().is_none() {
                 let opens_late = is_only_new || opens_inputs_late(step);
                 self.local_files(
@@ -143,7 +148,7 @@ impl Runner {
             if is_only_new && delta::is_log(&files) {
                 return Err(delta::refuse_only_new(input));
             }
-            if step.has_stages() && !is_map_only(step) || grant.spec.format == InputFormat::Csv {
+            if reads_tables {
                 self.refuse_history(grant, step, input, &files)?;
             }
             count += files.len();

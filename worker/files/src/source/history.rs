@@ -34,23 +34,32 @@ pub fn refuse(
         folder = above;
     }
     let has = |text: &str| files.iter().any(|file| file.path.contains(text));
-    let (format, advice) = if has(".metadata.json") && has("/metadata/") {
-        ("an Iceberg", "export it as plain Parquet")
+    if has(".metadata.json") && has("/metadata/") {
+        Err(refusal(pattern, "an Iceberg", "export it as plain Parquet"))
     } else if has("/_delta_log/")
         || pattern.dataset().is_none() && exists(&format!("{folder}/_delta_log"))
         || local_folders(folder, files).any(|below| exists(&format!("{below}/_delta_log")))
     {
-        ("a Delta", DELTA_ADVICE)
+        Err(delta_refusal(pattern))
     } else {
-        return Ok(());
-    };
-    Err(FailureCause::InvalidInput {
-        path: pattern.display.clone(),
-        detail: format!("it is {format} table, whose files also hold removed rows: {advice}"),
-    })
+        Ok(())
+    }
 }
 
-/// Returns the folders between `top` and the local files. In a store, each would cost a request.
+/// Says that a pattern names the files of a Delta table.
+#[must_use]
+pub fn delta_refusal(pattern: &InputPattern) -> FailureCause {
+    refusal(pattern, "a Delta", DELTA_ADVICE)
+}
+
+fn refusal(pattern: &InputPattern, format: &str, advice: &str) -> FailureCause {
+    FailureCause::InvalidInput {
+        path: pattern.display.clone(),
+        detail: format!("it is {format} table, whose files also hold removed rows: {advice}"),
+    }
+}
+
+/// Returns the folders between `top` and the local files. A store's listing has seen their logs.
 fn local_folders<'f>(top: &str, files: &'f [InputFile]) -> impl Iterator<Item = &'f str> {
     let mut folders = BTreeSet::new();
     for file in files.iter().filter(|file| file.origin.is_local()) {

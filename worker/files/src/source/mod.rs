@@ -28,7 +28,7 @@ pub use parts::{Parts, part_of};
 pub use pattern::alternatives;
 pub use preview::files_of;
 pub use preview::{Cutting, InputPreview, Preview, preview};
-pub use remote::{RemoteOpener, list_remote, list_remote_and_hidden};
+pub use remote::{RemoteListing, RemoteOpener, list_remote, list_remote_and_hidden};
 pub use splits::{CutOptions, PlanSums, PlanWriter, divided};
 pub use urls::waiting;
 pub use urls::{UrlFile, UrlReader};

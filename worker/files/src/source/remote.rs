@@ -6,7 +6,7 @@
 //! are skipped unless the pattern asks for them, because programs use such names for markers.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use object_store::path::Path;
 use vivat_engine::{InputError, InputOpener, InputReader};
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::delta::LOG;
 use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::job::InputPattern;
 use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
@@ -92,17 +93,28 @@ pub fn list_remote(
     pattern: &InputPattern,
     waiting: &Waiting,
 ) -> Result<Vec<PlannedFile>, FailureCause> {
-    Ok(list_remote_and_hidden(stores, pattern, IfNone::Fail, waiting)?.0)
+    Ok(list_remote_and_hidden(stores, pattern, IfNone::Fail, waiting)?.files)
 }
 
-/// Like [`list_remote`], but also returns how many objects were left out for a `_`.
+/// The files at a URL, and what the listing has seen beside them.
+#[derive(Debug)]
+pub struct RemoteListing {
+    /// What [`list_remote`] returns.
+    pub files: Vec<PlannedFile>,
+    /// How many objects were left out for a `_`.
+    pub hidden: u64,
+    /// Some file is in the folder of a Delta table.
+    pub has_delta_files: bool,
+}
+
+/// Like [`list_remote`], but also returns what was left out.
 pub fn list_remote_and_hidden(
     stores: &Arc<Stores>,
     pattern: &InputPattern,
     if_none: IfNone,
     waiting: &Waiting,
-) -> Result<(Vec<PlannedFile>, u64), FailureCause> {
-    let hidden = Cell::new(0);
+) -> Result<RemoteListing, FailureCause> {
+    let (hidden, has_delta_files) = (Cell::new(0), Cell::new(false));
     let display = shown(&pattern.display);
     let listed = Location::parse(&pattern.path)
         .map_err(|reason| FailureCause::InputUnreadable {
@@ -117,6 +129,7 @@ pub fn list_remote_and_hidden(
                 display: &display,
                 if_none,
                 hidden: &hidden,
+                has_delta_files: &has_delta_files,
             };
             let listed = waiting.wait(listing.run());
             listed.unwrap_or_else(|error| Err(error.of_input(&display)))
@@ -129,7 +142,23 @@ pub fn list_remote_and_hidden(
             });
         }
     }
-    Ok((listed, hidden.get()))
+    Ok(RemoteListing {
+        files: listed,
+        hidden: hidden.get(),
+        has_delta_files: has_delta_files.get(),
+    })
+}
+
+fn has_delta_files(found: &[ObjectMeta], all: &Keys) -> bool {
+    let tables = all.keys().filter_map(|key| Some(key.split_once(LOG)?.0));
+    let tables: BTreeSet<&str> = tables.collect();
+    let is_in_table = |key: &str| {
+        key.match_indices('/')
+            .any(|(end, _)| tables.contains(&key[..end]))
+    };
+    found
+        .iter()
+        .any(|object| is_in_table(object.location.as_ref()))
 }
 
 /// A URL whose files are being listed.
@@ -142,6 +171,7 @@ struct Listing<'l> {
     if_none: IfNone,
     /// Counts the objects that are left out for a `_`.
     hidden: &'l Cell<u64>,
+    has_delta_files: &'l Cell<bool>,
 }
 
 impl Listing<'_> {
@@ -271,6 +301,7 @@ impl Listing<'_> {
         all: &Keys,
     ) -> Result<Vec<PlannedFile>, FailureCause> {
         self.check_commits(&found, all).await?;
+        self.has_delta_files.set(has_delta_files(&found, all));
         let mut results: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let mut planned = Vec::new();
         for object in found {
