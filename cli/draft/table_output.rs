@@ -1,6 +1,9 @@
 //! Checks that a query which writes a [table](vivat_shared::table_output) has a place for it.
 
+use std::path::Path;
+
 use vivat_files::output::delta::only_new_inputs;
+use vivat_files::source::delta::is_local_table;
 use vivat_shared::job::StepSpec;
 use vivat_shared::table_output::{TableOutput, explained_table};
 use vivat_view::failure::Failure;
@@ -53,7 +56,20 @@ impl Draft {
                     .hint("add --output FOLDER, or --output s3://BUCKET/PREFIX"),
             );
         }
-        Ok(())
+        let output = Path::new(self.output.as_ref().map_or("", |place| &place.path));
+        let mut folders = output
+            .ancestors()
+            .skip(1)
+            .take_while(|above| !above.ends_with(".."));
+        match folders.find(|above| is_local_table(above)) {
+            // A vacuum of that table would delete the result.
+            Some(outer) => Err(Failure::usage(format!(
+                "the output is inside the Delta table {}",
+                outer.display()
+            ))
+            .hint("name that table's own folder, or one beside it")),
+            None => Ok(()),
+        }
     }
 
     /// Refuses a Delta table that cannot be written if the job's local files are uploaded.

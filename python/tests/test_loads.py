@@ -89,6 +89,26 @@ def test_files_without_rows_do_not_decide_the_types_of_a_new_table() -> None:
     assert loaded() == [1]
 
 
+def test_file_that_has_moved_is_not_loaded_again() -> None:
+    arrive(1)
+    load()
+    Path("raw").rename("moved")
+    says(load("moved"), 1, "it has the time and the checksum of")
+    assert loaded() == [1]
+
+
+def test_load_refuses_a_limit_or_a_place_in_a_table_and_warns_of_earlier_rows() -> None:
+    arrive(1, 2)
+    says(load(query="from raw order by n limit 1"), 2, "with a limit")
+    write_deltalake("lake", pyarrow.table({"n": ["0"]}))
+    says(load(lake="lake/n=1"), 2, "inside the Delta table")
+    first = load()
+    says(first, 0, "no earlier load has written this table")
+    says(first, 0, "`n` is text, as in the table")
+    arrive(3)
+    assert "no earlier load" not in load().stderr
+
+
 def test_spellings_of_one_path_are_one_file() -> None:
     arrive(1)
     Path("link").symlink_to("raw")
@@ -224,6 +244,7 @@ def test_lines_of_the_manual_run(monkeypatch: pytest.MonkeyPatch) -> None:
     Path("raw").rmdir()
     monkeypatch.setenv("PATH", f"{Path(binary()).parent}:{os.environ['PATH']}")
     script = "".join(re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL))
+    assert "://" not in script, "a test reaches only the stores that it has started"
     ended = subprocess.run(["bash", "-ec", script], capture_output=True, text=True)
     says(ended, 0, "no new files, 1 loaded before")
     exec("".join(re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)), {})

@@ -182,7 +182,7 @@ def test_strings_of_json_keep_their_form_in_columns_of_text() -> None:
     row = {"at": "2026-01-01T10:00:00+02:00", "all": ["2026-01-01T10:00:00.50Z"]}
     Path("in.jsonl").write_text(json.dumps(row))
     vivat.write_sql("from 'in.jsonl'", "lake", "delta", append=True)
-    assert of_deltalake() == [row]
+    assert of_deltalake("select * from t") == [row]
 
 
 @pytest.mark.parametrize(
@@ -251,6 +251,14 @@ def test_flows_and_job_files_write_tables() -> None:
     vivat.run("job.toml", output="lake")
     assert [row["n"] for row in of_deltalake()] == [0, 0, 1, 1, 2, 2, 3, 3, 11]
     assert DeltaTable("lake").metadata().partition_columns == ["odd"]
+
+
+def test_flow_without_records_appends_nothing() -> None:
+    write(pa.table({"n": [1]}))
+    nothing = vivat.items(range(2)).filter(lambda _: False)
+    assert nothing.save("lake", "delta", append=True).records() == [{"n": 1}]
+    with pytest.raises(vivat.UsageError, match="no records"):
+        nothing.save("lake", "delta", overwrite=True)
 
 
 def test_workers_elsewhere_send_partitions_here_and_refuse_a_local_delta_table(

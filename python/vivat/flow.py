@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Callable, Generic, TypeVar
 from vivat import batches, mapreduce, pieces, shuffles, sinks
 from vivat import plan as planned
 from vivat.command import cleaning_up, unknown_keyword
-from vivat.errors import Conflict, UsageError, usage
+from vivat.errors import Conflict, NotFound, UsageError, usage
 from vivat.idle_slots import remarking
 from vivat.job_file import JobFile, slots_of
 from vivat.outputs import files_by_input
@@ -27,6 +27,7 @@ from vivat.plan import Operation, Plan, Step
 from vivat.randomness import Capture
 from vivat.saved import Saved, suffix_of
 from vivat.uniting import unite
+from vivat.written import Table
 
 if TYPE_CHECKING:
     from vivat.cluster import Cluster
@@ -215,14 +216,18 @@ class Flow(Generic[T]):
             folder = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-"))
             flow = replace(self, _options=options)
             rows = self._cluster._saved(flow, f"{folder}/rows", stack, columns)
-            result = self._cluster.write_sql(
-                "select * from saved",
-                output,
-                format,
-                tables={"saved": rows},
-                progress=options.get("progress", True),
-                **table,
+            write = partial(
+                self._cluster.write_sql, progress=options.get("progress", True), **table
             )
+            try:
+                result = write("select * from saved", output, format, tables={"saved": rows})
+            except NotFound as error:
+                if "no files" not in str(error):
+                    raise
+                if not table["append"]:
+                    hint = "only append=True can do without their columns"
+                    raise usage("there are no records", hint) from None
+                result = Table(self._cluster, os.fspath(output), rows.job)
         result.failures = rows.failures
         return result
 

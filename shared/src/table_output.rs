@@ -25,6 +25,18 @@ pub mod counters {
     pub const CREATED_PREFIX: &str = "task.table.column.";
     /// The name of a table's column follows this, if the query lacks it.
     pub const ABSENT_PREFIX: &str = "task.table.absent.";
+    /// The name of an input's column follows this, if only the table makes it a text.
+    pub const TEXT_PREFIX: &str = "task.table.text.";
+    /// It is there if this is the first load into a table that was written in another way.
+    pub const FIRST_LOAD: &str = "task.table.first-load";
+
+    /// Returns a name as it follows one of the prefixes.
+    #[must_use]
+    pub fn short(name: &str) -> String {
+        const BYTES_MAX: usize = 64;
+        let name = crate::shown::shown(name);
+        name[..name.floor_char_boundary(BYTES_MAX)].to_owned()
+    }
 }
 
 /// What a query says of its table.

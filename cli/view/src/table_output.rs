@@ -16,6 +16,19 @@ pub fn notes(job: &JobView) -> Vec<String> {
     if let Some(new) = sum(counters::FILES_NEW) {
         lines.push(new_files(new, sum(counters::FILES_LOADED).unwrap_or(0)));
     }
+    if sum(counters::FIRST_LOAD).is_some() {
+        lines.push(
+            "no earlier load has written this table; if it had the rows of these files, they are \
+             there twice: load once with --overwrite in the place of --append"
+                .to_owned(),
+        );
+    }
+    for column in named(counters::TEXT_PREFIX) {
+        let column = shown(column);
+        lines.push(format!(
+            "`{column}` is text, as in the table: to compare or sort it as a number, cast it"
+        ));
+    }
     for column in named(counters::ABSENT_PREFIX) {
         let column = shown(column);
         lines.push(format!(

@@ -120,7 +120,10 @@ impl Runner {
                 (counters::FILES_LOADED.to_owned(), files.loaded),
             ]
         });
-        Ok(counts.collect())
+        let first = load
+            .is_first_of_old_table()
+            .then(|| (counters::FIRST_LOAD.to_owned(), 1));
+        Ok(counts.chain(first).collect())
     }
 
     /// Runs a task of the last stage, and stages the files that it sends.

@@ -310,8 +310,7 @@ pub(super) fn find_format(
         Some(ResultKind::Table) => Some(b','),
         Some(ResultKind::Lines) => None,
         None => {
-            let name = name_of(file);
-            let name = crate::Compression::strip_suffix(&name);
+            let name = Compression::strip_suffix(name_of(file));
             let is_named = name.ends_with(".csv") || name.ends_with(".tsv");
             dialect::delimiter_of(front, reading, is_named).map_err(InputError::Problem)?
         }

@@ -82,8 +82,8 @@ impl WholeFile {
     /// Returns true if it has no bytes, or is compressed and unpacks to none, as a rotated log may.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        /// No format needs more for nothing, except that gzip may add the name of the file. A larger
-        /// file is not opened, which would take a request for each small object.
+        /// No format needs more for nothing, except that gzip may add the name of the file. A
+        /// larger file is not opened, which would take a request for each small object.
         const EMPTY_BYTES_MAX: usize = 32;
         let unpacks_to_nothing = || {
             let (opener, range) = (self.opener.as_ref(), 0..self.file.bytes);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::Schema;
-use datafusion::common::Result;
+use datafusion::common::{Result, plan_err};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
@@ -43,6 +43,12 @@ impl Logical {
         };
         let layout = match &self.plan {
             LogicalPlan::Analyze(_) => return Ok(None),
+            LogicalPlan::Limit(_) if output.only_new.is_some() => {
+                return plan_err!(
+                    "with a limit, --only-new would count files as loaded whose rows are left \
+                     out: try the query without --output, or put the limit into a subquery"
+                );
+            }
             LogicalPlan::Explain(_) => {
                 let names = planned.fields().iter().map(|field| field.name().clone());
                 &Layout::new(names.collect(), None)

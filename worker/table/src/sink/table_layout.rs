@@ -24,7 +24,6 @@ const FOLDER_BYTES_MAX: usize = 255;
 /// Each column that a job names takes a counter, of which it has few.
 const CREATED_MAX: usize = 40;
 const ABSENT_MAX: usize = 8;
-const NAMED_BYTES_MAX: usize = 64;
 /// In the metadata of a Delta column: writers must put this in for a value that they lack.
 const DEFAULT: &str = "CURRENT_DEFAULT";
 
@@ -175,10 +174,6 @@ impl TableLayout {
     /// Returns the counters that name the columns which the query lacks, and with `is_guessed` all
     /// columns and their types.
     pub(crate) fn counters(&self, is_guessed: bool) -> Counters {
-        let short = |name: &str| {
-            let name = shown(name);
-            name[..name.floor_char_boundary(NAMED_BYTES_MAX)].to_owned()
-        };
         let fields = self.schema.fields();
         let absent = fields.iter().zip(&self.sources);
         let mut named: Counters = absent
@@ -186,7 +181,11 @@ impl TableLayout {
             .take(ABSENT_MAX)
             .map(|(field, _)| {
                 (
-                    format!("{}{}", counters::ABSENT_PREFIX, short(field.name())),
+                    format!(
+                        "{}{}",
+                        counters::ABSENT_PREFIX,
+                        counters::short(field.name())
+                    ),
                     1,
                 )
             })
@@ -194,7 +193,8 @@ impl TableLayout {
         if is_guessed && self.definition.is_some() {
             named.insert(counters::COLUMNS_CREATED.to_owned(), fields.len() as u64);
             for (number, field) in fields.iter().enumerate().take(CREATED_MAX) {
-                let (name, data_type) = (short(field.name()), sql_name(field.data_type()));
+                let (name, data_type) =
+                    (counters::short(field.name()), sql_name(field.data_type()));
                 let prefix = counters::CREATED_PREFIX;
                 named.insert(format!("{prefix}{number:02}.{name} {data_type}"), 1);
             }

@@ -46,8 +46,8 @@ pub(super) fn with_declared(guessed: &Schema, declared: &[Field]) -> Schema {
     Schema::new(fields.collect::<Vec<_>>())
 }
 
-/// Returns the fields of JSON as texts where the `declared` ones are texts. A string that looks like
-/// a time would otherwise reach the table in another form.
+/// Returns the fields of JSON as texts where the `declared` ones are texts. A string that looks
+/// like a time would otherwise reach the table in another form.
 pub(super) fn with_declared_texts(guessed: &Fields, declared: &Fields) -> Fields {
     fn as_declared(own: &FieldRef, declared: &DataType) -> FieldRef {
         let data_type = match (own.data_type(), declared) {

@@ -13,6 +13,7 @@ use tokio::runtime::Runtime;
 use vivat_engine::{CancelFlag, EngineError, FileSplit, ResultKind, WholeFile, WholeInput};
 use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::reading::TableFormat;
+use vivat_shared::table_output::counters::{TEXT_PREFIX, short};
 use vivat_shared::table_remark::TableRemark;
 
 use super::declared::{with_declared, with_declared_texts};
@@ -27,6 +28,8 @@ use super::{
 const SAMPLE_RECORDS: u64 = 1_000;
 /// How many splits each thread looks at before their columns are united.
 const SPLITS_AT_ONCE: usize = 64;
+/// Each column that a job names takes a counter, of which it has few.
+const RETYPED_MAX: usize = 4;
 
 /// What a plan has for looking at its inputs.
 #[derive(Clone, Copy)]
@@ -148,6 +151,8 @@ pub(crate) struct InspectedInput {
     found: Inferred,
     /// The columns that have the types of the table into which they are written.
     declared: Vec<Field>,
+    /// The first of them that are texts, but look like numbers.
+    retyped: Vec<String>,
     kind: TableKind,
 }
 
@@ -170,6 +175,7 @@ impl InspectedInput {
                 cuts,
                 found,
                 declared: Vec::new(),
+                retyped: Vec::new(),
                 kind: TableKind::Delta(Box::new(table.facts)),
             });
         }
@@ -190,6 +196,7 @@ impl InspectedInput {
             cuts: vec![Vec::new(); files.len()],
             found: lines::found(&files),
             declared: Vec::new(),
+            retyped: Vec::new(),
             files,
             kind: TableKind::Files,
         };
@@ -213,8 +220,17 @@ impl InspectedInput {
 
     /// Lets these columns of a text be parsed as their types, whatever their values suggest.
     pub(crate) fn declare(&mut self, columns: Vec<Field>) {
+        let guessed = self.found.schema.clone();
         self.declared = columns;
         self.found.declare(&self.declared, self.format);
+
+        let pairs = guessed.fields().iter().zip(self.found.schema.fields());
+        let texts = pairs
+            .filter(|(guess, now)| guess.data_type().is_numeric() && now.data_type().is_string());
+        let names = texts
+            .take(RETYPED_MAX)
+            .map(|(guess, _)| short(guess.name()));
+        self.retyped = names.collect();
     }
 
     /// Finds where the files of a text can be split.
@@ -272,6 +288,11 @@ impl InspectedInput {
         let bytes = (counters::MAP_INPUT_BYTES.to_owned(), self.bytes());
         read.filter(|(name, _)| self.is_complete() || TableRemark::from_counter(name).is_some())
             .chain([bytes])
+            .chain(
+                self.retyped
+                    .iter()
+                    .map(|name| (format!("{TEXT_PREFIX}{name}"), 1)),
+            )
             .collect()
     }
 

@@ -8,7 +8,9 @@ pub(super) const UNNEST: &str = "write `from t, unnest(list) as u(item)`";
 pub(super) const JSON: &str = "read a field with x ->> 'key'";
 pub(super) const RECURSIVE: &str = "write `with recursive`";
 pub(super) const FORMAT: &str = "--output-format chooses the format";
-pub(super) const WRITE: &str = "write copy (query) to 'file', or add --output";
+pub(super) const WRITE: &str =
+    "write copy (query) to 'file', or add --output; --parts-format delta --append adds rows";
+pub(super) const DELTA: &str = "run the query with --output FOLDER --parts-format delta";
 pub(super) const ASOF: &str = "write `a asof join b match_condition (a.t >= b.t) on a.k = b.k`";
 
 /// Tokens that the parser rejects, the name of that syntax, and what works.
@@ -21,6 +23,11 @@ pub(super) const SYNTAX: &[(&str, &str, &str)] = &[
     ("in [", "in [...]", "write x in (1, 2)"),
     (", lambda", "lambda", UNNEST),
     ("asof", "asof join ... on", ASOF),
+    (
+        "version as of",
+        "version as of",
+        "write read('table', version => 3)",
+    ),
     (
         "exclude current row",
         "exclude current row",

@@ -132,6 +132,9 @@ impl CopyTarget {
                 {
                     self.format = format
                 }
+                ["format", "delta"] => {
+                    return Err(Refusal::unsupported("format delta", super::advice::DELTA));
+                }
                 ["overwrite" | "overwrite_or_ignore"] => self.overwrites = true,
                 ["per_thread_output"] => self.is_folder = true,
                 ["compression" | "codec", "zstd"] => wants_zstd = true,

@@ -49,7 +49,7 @@ impl Reader {
     ) -> Result<Option<Self>, Refusal> {
         let mut reader = Self::default();
         match function.trim_end_matches("_auto") {
-            "read" => {}
+            "read" | "delta_scan" => {}
             "read_csv" => {
                 reader.set("format", "csv");
                 reader.columns.counts_from_0 = true;

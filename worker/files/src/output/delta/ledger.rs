@@ -28,6 +28,15 @@ pub(super) struct LoadedFile {
     pub crc32c: Option<u32>,
 }
 
+/// What a local file keeps when it is moved: its size, time and checksum.
+pub(super) type Marks = (u64, String, u32);
+
+impl LoadedFile {
+    pub(super) fn marks(&self) -> Option<Marks> {
+        Some((self.bytes, self.version.clone(), self.crc32c?))
+    }
+}
+
 /// The record of one load.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Ledger {

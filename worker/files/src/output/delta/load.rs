@@ -1,6 +1,7 @@
 //! The plan's part of a write: it inspects the table, tells new inputs from loaded ones, and notes
 //! what the commit will depend on.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -13,7 +14,7 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::job::is_url;
 use vivat_shared::shown::shown;
 
-use super::ledger::{self, Ledger, LoadedFile};
+use super::ledger::{self, Ledger, LoadedFile, Marks};
 use super::{DeltaTable, FirstPlan, IfExists, MARKER};
 use crate::output::faults::point;
 
@@ -38,6 +39,8 @@ pub struct Load {
     /// What this load's ledger lists: new files, and loaded ones that have another time now.
     recorded: BTreeMap<String, LoadedFile>,
     counts: NewFiles,
+    /// The paths of the loaded files by their marks. Only a load with new files needs them.
+    marked: OnceCell<HashMap<Marks, String>>,
     checksum_bytes: u64,
     /// The last folder of an input, and the same without links.
     folder: (PathBuf, PathBuf),
@@ -127,6 +130,7 @@ impl DeltaTable {
             loaded: HashMap::new(),
             recorded: BTreeMap::new(),
             counts: NewFiles::default(),
+            marked: OnceCell::new(),
             checksum_bytes: 0,
             folder: Default::default(),
         })
@@ -220,15 +224,43 @@ impl Load {
     }
 
     /// Notes that the job reads a new file.
+    ///
+    /// # Errors
+    ///
+    /// It is a loaded file that has moved.
     pub fn add(&mut self, file: &InputFile) -> Result<(), FailureCause> {
         let mut loaded = self.describe(file)?;
         if !is_url(&file.path) && self.checksum_bytes + file.bytes <= CHECKSUM_BYTES_MAX {
             self.checksum_bytes += file.bytes;
             loaded.crc32c = Some(checksum(file)?);
         }
+        let marked = self.marked.get_or_init(|| {
+            let files = self.loaded.values();
+            files
+                .filter_map(|file| Some((file.marks()?, file.path.clone())))
+                .collect()
+        });
+        if let Some(old) = loaded.marks().and_then(|marks| marked.get(&marks)) {
+            return Err(FailureCause::InvalidInput {
+                path: file.display.clone(),
+                detail: format!(
+                    "it has the time and the checksum of {}, whose rows are in {}: if it has \
+                     moved, take it out of the input, or load all files again with --overwrite; \
+                     if it is another file, touch it",
+                    shown(old),
+                    self.table.display
+                ),
+            });
+        }
         self.recorded.insert(loaded.path.clone(), loaded);
         self.counts.new += 1;
         Ok(())
+    }
+
+    /// Returns true if it adds files to a table that exists, but that no load has written.
+    pub fn is_first_of_old_table(&self) -> bool {
+        let appends = self.table.if_exists != IfExists::Overwrite && self.counts.new > 0;
+        appends && self.target.definition.is_some() && self.chain.is_empty()
     }
 
     /// Returns true if an earlier load has read a file at or below this path or URL.

@@ -32,6 +32,9 @@ pub(crate) use self::bounds::Bounds;
 pub(crate) use self::columns::Mapping;
 pub(crate) use self::deletions::Deletions;
 
+/// The largest object of the common stores. A plan cuts a file by the size that the log states.
+const FILE_BYTES_MAX: u64 = 5 << 40;
+
 /// What tasks must know of a Delta table, beside its files and their columns.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct DeltaFacts {
@@ -51,8 +54,7 @@ pub(crate) struct DeltaFacts {
 impl DeltaFacts {
     /// Returns a hash of what changes the rows of a file that stays the same.
     pub(crate) fn fingerprint(&self) -> u64 {
-        let deletions: Vec<_> = self.deletions.values().collect();
-        xxh3_64(format!("{:?}", (&self.mapping, deletions)).as_bytes())
+        xxh3_64(format!("{:?}", (&self.mapping, &self.deletions)).as_bytes())
     }
 }
 
@@ -110,6 +112,12 @@ impl DeltaTable {
         let engine = DeltaEngine::new(storage.clone());
         let snapshot = snapshot(&engine, version)?;
         let added = added_files(&engine, &snapshot)?;
+        if let Some(file) = added.iter().find(|file| file.size > FILE_BYTES_MAX) {
+            let (path, size) = (&file.path, file.size);
+            return Err(KernelError::generic(format!(
+                "no file has {size} bytes, as {path} should"
+            )));
+        }
         let columns = columns::of_table(&snapshot)?;
         let (partition, stored): (Vec<&Column>, Vec<&Column>) =
             columns.iter().partition(|column| column.is_partition);
