@@ -216,11 +216,9 @@ class Flow(Generic[T]):
             folder = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-"))
             flow = replace(self, _options=options)
             rows = self._cluster._saved(flow, f"{folder}/rows", stack, columns)
-            write = partial(
-                self._cluster.write_sql, progress=options.get("progress", True), **table
-            )
+            table = {**table, "tables": {"saved": rows}, "progress": options.get("progress", True)}
             try:
-                result = write("select * from saved", output, format, tables={"saved": rows})
+                result = self._cluster.write_sql("select * from saved", output, format, **table)
             except NotFound as error:
                 if "no files" not in str(error):
                     raise
