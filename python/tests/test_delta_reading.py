@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 import subprocess
+import sys
 from datetime import date, datetime, timezone
 from decimal import Decimal
 from pathlib import Path
@@ -204,4 +205,4 @@ def test_a_table_is_uploaded_to_workers_elsewhere(
     assert far_cluster.sql("select sum(id) n from t", t=changed).records() == [{"n": 14}]
     older = far_cluster.sql(f"select count(*) n from read('{changed}', version => 1)")
     assert older.records() == [{"n": 6}]
-    assert far_cluster.table(changed).count() == 5
+    assert far_cluster.table(changed, python=sys.executable).count() == 5

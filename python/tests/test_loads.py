@@ -258,5 +258,6 @@ def test_lines_of_the_manual_run(monkeypatch: pytest.MonkeyPatch) -> None:
     words = [shlex.split(line.strip()[2:])[0] for line in arguments.splitlines()]
     words = [word.replace("s3://logs", "logs").replace("s3://lake", "lake") for word in words]
     says(subprocess.run([binary(), *words], capture_output=True, text=True), 0, "no new files")
-    lines = len((ROOT / "data/input/access.log").read_text().splitlines())
-    assert DeltaTable("lake/requests").count() == 2 * lines
+    lines = (ROOT / "data/input/access.log").read_text().splitlines()
+    lines.remove("this line is none of an access log")
+    assert DeltaTable("lake/requests").count() == 2 * len(lines)
