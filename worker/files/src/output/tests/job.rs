@@ -241,5 +241,5 @@ fn list(place: &Place) -> Vec<Input> {
 
 /// Returns the folder of the partition with this value.
 fn partition(value: &str) -> String {
-    format!("k={}/", value.replace('/', "%2F"))
+    format!("k={}/", value.replace('/', "-"))
 }
