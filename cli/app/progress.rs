@@ -13,9 +13,9 @@ use vivat_shared::attempt::counters::{self, MAP_INPUT_BYTES};
 use vivat_shared::ids::JobId;
 use vivat_shared::shown::shown;
 use vivat_shared::view::JobView;
-use vivat_view::format;
-use vivat_view::progress::Change;
-use vivat_view::quantity::{ByteSize, TimeSpan};
+use vivat_view::progress::{Change, Position, WHOLE, share};
+use vivat_view::quantity::{ByteSize, TimeSpan, counted};
+use vivat_view::{format, stages};
 
 use crate::app::App;
 use crate::args::ProgressChoice;
@@ -32,13 +32,13 @@ const GAP_SHOWN_AGAIN: Duration = Duration::from_secs(12);
 /// Every job waits for a moment at first. The reason is shown only after this time.
 const WAIT_SHOWN: Duration = Duration::from_secs(1);
 /// The length of the bar, to which tasks and bytes are scaled.
-pub const BAR_LENGTH: u64 = 1_000;
+pub const BAR_LENGTH: u64 = WHOLE;
 
 /// How many counters are shown below a bar, and at the end of a line.
 const COUNTER_LINES_MAX: usize = 12;
 const OWN_COUNTERS_ON_A_LINE: usize = 4;
 /// Prefixes of the counters that every job has.
-const BUILT_IN: [&str; 3] = ["map.", "shuffle.", "reduce."];
+const BUILT_IN: [&str; 4] = ["map.", "shuffle.", "reduce.", "task.inputs."];
 /// The built-in counters that are shown, once they exist.
 const ALWAYS_SHOWN: [&str; 6] = [
     counters::MAP_INPUT_RECORDS,
@@ -197,7 +197,10 @@ impl Progress {
         if waits && self.began.elapsed() >= WAIT_SHOWN {
             text.push_str(&format!(", {}", change.job.reason));
         }
-        if let Some(rate) = self.rate.bytes_per_second() {
+        // The plan of a query counts all of its input at once, which is no rate.
+        if !stages::is_staged(&change.job)
+            && let Some(rate) = self.rate.bytes_per_second()
+        {
             text.push_str(&format!(", {}/s", ByteSize(rate)));
             if let Some(left) = time_left(change, rate) {
                 text.push_str(&format!(", about {} left", TimeSpan(left).coarse()));
@@ -262,14 +265,12 @@ fn tasks(job: &JobView) -> String {
     let word = if job.phase.is_empty() {
         job.state.word()
     } else {
-        job.phase.as_str()
+        format::phase(job)
     };
     let mut text = match word {
         "map" => format!("map {}/{}", job.map.completed, job.map.total),
-        "reduce" if job.counters.contains_key(counters::INPUTS_REUSED) => {
-            format!("tasks {}/{}", job.reduce.completed, job.reduce.total)
-        }
-        "reduce" => format!("reduce {}/{}", job.reduce.completed, job.reduce.total),
+        "tasks" if let Some(position) = Position::new(job) => position.text,
+        "reduce" | "tasks" => format!("{word} {}/{}", job.reduce.completed, job.reduce.total),
         other => other.to_owned(),
     };
     if !job.state.is_final() {
@@ -278,16 +279,23 @@ fn tasks(job: &JobView) -> String {
     let granted = match word {
         "map" => format::granted(job.map.running, job.waiting_on_workers.maps),
         "reduce" => format::granted_of(job),
+        "tasks" => match job
+            .reduce
+            .running
+            .saturating_sub(job.waiting_on_workers.reduces)
+        {
+            0 => String::new(),
+            running => format!("{} running", counted(running.into(), "task")),
+        },
         _ => String::new(),
     };
     if !granted.is_empty() {
         text.push_str(&format!(", {granted}"));
     }
-    if job.attempts.failed > 0 {
-        text.push_str(&format!(", {} failed", job.attempts.failed));
-    }
-    if job.attempts.lost > 0 {
-        text.push_str(&format!(", {} lost", job.attempts.lost));
+    for (count, end) in [(job.attempts.failed, "failed"), (job.attempts.lost, "lost")] {
+        if count > 0 {
+            text.push_str(&format!(", {} {end}", counted(count, "attempt")));
+        }
     }
     text
 }
@@ -299,9 +307,7 @@ fn place(job: &JobView) -> String {
         place = format!("step {}/{}, ", job.step + 1, job.programs.len());
     }
     let repeats = job.round > 0 || job.rounds.iter().any(|round| round.round > 0);
-    if vivat_view::stages::has_stages(job, job.step) {
-        place.extend(vivat_view::stages::current(job).map(|stage| stage + ", "));
-    } else if repeats {
+    if repeats && !stages::is_staged(job) {
         place.push_str(&format!("round {}, ", job.round + 1));
     }
     place
@@ -315,10 +321,14 @@ fn bytes_done(change: &JobChange) -> u64 {
 /// Returns the position on the bar. Maps take its first two thirds.
 fn position(change: &JobChange) -> u64 {
     let job = &change.job;
-    let share = |done: u64, all: u64| match all {
-        0 => 0,
-        all => done.min(all) * BAR_LENGTH / all,
-    };
+    if let Some(position) = Position::new(job) {
+        return position.done;
+    }
+    let reduces = share(job.reduce.completed.into(), job.reduce.total.into());
+    if stages::is_staged(job) {
+        return reduces;
+    }
+
     let by_tasks = share(u64::from(job.map.completed), u64::from(job.map.total));
     let by_bytes = share(bytes_done(change), job.input_bytes);
     let maps = if job.map.total > 0 && job.map.completed == job.map.total {
@@ -326,7 +336,6 @@ fn position(change: &JobChange) -> u64 {
     } else {
         by_tasks.max(by_bytes.min(BAR_LENGTH - 1))
     };
-    let reduces = share(u64::from(job.reduce.completed), u64::from(job.reduce.total));
     (maps * 2 + reduces) / 3
 }
 

@@ -231,7 +231,7 @@ pub struct ListArgs {
     /// Only jobs with this program
     #[arg(long, value_name = "PROGRAM")]
     pub program: Option<String>,
-    /// Only jobs with this text in their id, name, comment, source or output
+    /// Only jobs with this text in their id, name, query, command, comment, source or output
     #[arg(long, value_name = "TEXT")]
     pub text: Option<String>,
     /// Only jobs submitted since then: a date, a time, or how long ago, like 24h

@@ -13,6 +13,7 @@ use vivat_view::cluster::{Cluster, running_first, status, why_no_leader};
 use vivat_view::failure::Failure;
 use vivat_view::job::Job;
 use vivat_view::node::Node;
+use vivat_view::progress::{in_list, maps_and_reduces};
 use vivat_view::quantity::TimeSpan;
 use vivat_view::{format, worker_names};
 
@@ -181,8 +182,7 @@ fn of_node(node: &NodeView) -> String {
 }
 
 fn of_job(job: &JobView) -> String {
-    let done =
-        |done: u32, all: u32| format!("{}/{}", thousands(done.into()), thousands(all.into()));
+    let [maps, reduces] = maps_and_reduces(job);
     let time = format::took(job).map_or_else(
         || format::age(job.submitted_at_ms),
         |took| TimeSpan(took).to_string(),
@@ -191,17 +191,17 @@ fn of_job(job: &JobView) -> String {
         true => String::new(),
         false => shown(&job.reason).into_owned(),
     };
-    let now = [format::granted_of(job), reason];
+    let now = [in_list(job), format::granted_of(job), reason];
     let now: Vec<String> = now.into_iter().filter(|text| !text.is_empty()).collect();
     let now = now.join(", ");
     format!(
         "{:<12} {:<24} {:<10} {:<7} {:>15} {:>15} {time:>8}  {now}",
         job.job_id.to_string(),
-        short(&job.name, 24),
+        short(&format!("{} {}", job.name, job.statement), 24),
         job.state.word(),
-        job.phase,
-        done(job.map.completed, job.map.total),
-        done(job.reduce.completed, job.reduce.total),
+        format::phase(job),
+        maps,
+        reduces,
     )
 }
 

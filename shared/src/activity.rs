@@ -106,7 +106,7 @@ fn ready_ms(span: &AttemptSpan, maps_done: &BTreeMap<RoundId, u32>) -> u32 {
 
 /// Returns when an attempt began to run, if its worker has reported that.
 fn measured_start_ms(span: &AttemptSpan) -> Option<u32> {
-    // The log's clock may stand still while there is no leader, and a worker's does not.
+    // Before level 3, the log's times leave out outages, and a worker's do not.
     let latest_ms = span
         .ended_ms?
         .saturating_sub(span.time.ran_ms()?)
@@ -148,7 +148,7 @@ fn place(
         // Control tasks have their own slot, so that no job's end waits for another job.
         TaskKind::Plan | TaskKind::Close | TaskKind::Commit | TaskKind::Notify => {
             return AttemptRun {
-                ran_from_ms: Some(span.began_ms),
+                ran_from_ms: measured_start_ms(span).or(Some(span.began_ms)),
                 ..waits
             };
         }

@@ -5,6 +5,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::attempt::Counters;
+use crate::attempt::counters::INPUTS_FAILED;
+use crate::view::JobState;
+
 /// A job fails if this many of its first inputs all fail.
 pub const FIRST_INPUTS: u64 = 100;
 
@@ -29,4 +33,10 @@ pub struct FailedInput {
     pub cause: String,
     /// The end of that attempt's log.
     pub log: String,
+}
+
+/// Returns true if a job has succeeded, but without some of its inputs.
+#[must_use]
+pub fn lacks_inputs(state: JobState, counters: &Counters) -> bool {
+    state == JobState::Succeeded && counters.get(INPUTS_FAILED).is_some_and(|count| *count > 0)
 }

@@ -16,7 +16,8 @@ pub struct JobFilter {
     pub owner: String,
     /// A program of one of its steps; empty for all.
     pub program: String,
-    /// A case-insensitive substring of its id, name, comment, source or output; empty for all.
+    /// A case-insensitive substring of its id, name, query, command, comment, source or output;
+    /// empty for all.
     pub text: String,
     /// Submitted at this time or later, in milliseconds since 1970.
     pub since_ms: Option<u64>,

@@ -78,6 +78,10 @@ pub const VALUE_BYTES_MAX: usize = 48 * 1024;
 pub const BLOCKS_LISTED_MAX: usize = 1_000;
 /// Stages that the plan of one step appends. Its report lists all of them.
 pub const STAGES_MAX: usize = 1_024;
+/// The names of the operators of all stages of a step. Masters keep them for ended jobs too.
+pub const OPERATORS_BYTES_MAX: usize = 8 * 1024;
+/// The beginning of a job's query or command, in lists of jobs.
+pub const STATEMENT_BYTES_MAX: usize = 200;
 
 /// How often the plan of one step may be discarded before its job fails.
 pub const PLANS_DISCARDED_MAX: usize = 8;

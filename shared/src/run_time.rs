@@ -19,8 +19,7 @@ pub struct RunTime {
 }
 
 impl RunTime {
-    /// Takes the milliseconds from the arrival of the grant to the start, and from there to the
-    /// end.
+    /// Takes the milliseconds from the grant to the start, and from there to the end.
     #[must_use]
     pub fn from_ms(waited_ms: u32, ran_ms: u32) -> Self {
         Self {

@@ -34,6 +34,15 @@ pub fn shown_lines(text: &str) -> String {
     plain.collect()
 }
 
+/// Cuts a long text at a character boundary and adds an ellipsis.
+pub fn shorten(text: &mut String, bytes_max: usize) {
+    const MARK: char = '…';
+    if text.len() > bytes_max.max(MARK.len_utf8()) {
+        text.truncate(text.floor_char_boundary(bytes_max.saturating_sub(MARK.len_utf8())));
+        text.push(MARK);
+    }
+}
+
 /// Returns the number with commas between thousands.
 #[must_use]
 pub fn thousands(number: u64) -> String {

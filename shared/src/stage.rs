@@ -83,6 +83,16 @@ pub mod metrics {
     pub const ROWS: &str = "rows";
     /// The bytes that they wrote.
     pub const BYTES: &str = "bytes";
+    /// The rows that they read, from tables and from earlier stages.
+    pub const ROWS_READ: &str = "rows_read";
+    /// The bytes that they spilled to disk.
+    pub const SPILLED_BYTES: &str = "spilled_bytes";
+    /// Their CPU time.
+    pub const CPU_MS: &str = "cpu_ms";
+    /// How long the median task ran.
+    pub const MEDIAN_TASK_MS: &str = "median_task_ms";
+    /// How long the slowest task ran.
+    pub const LONGEST_TASK_MS: &str = "longest_task_ms";
 }
 
 /// The output of an earlier stage, as a later one reads it.
@@ -150,6 +160,22 @@ pub struct StagedPlan {
     pub replaces: Option<OutputIdentity>,
     /// What a retry needs to know.
     pub findings: PlanFindings,
+    /// What each stage does, for people, with a line for each operator. It may be empty.
+    #[serde(skip)]
+    pub operators: Vec<String>,
+}
+
+/// What a stage does, for people.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct StageOutline {
+    /// Its step, from 0.
+    pub step: u16,
+    /// The round as which it runs.
+    pub round: u32,
+    /// The stages whose outputs it reads, from 0.
+    pub reads: Vec<u32>,
+    /// A line for each operator, in the order in which rows pass them.
+    pub operators: String,
 }
 
 impl StagedPlan {

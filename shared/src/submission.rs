@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::job::JobSpec;
 use crate::limits::{SUBMISSION_BYTES_MAX, SUBMISSION_INPUTS_MAX, SUBMISSION_TEXT_BYTES_MAX};
+use crate::shown::shorten;
 
 /// A job as it was typed.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -84,15 +85,6 @@ impl Submission {
         let steps = self.steps.iter().flat_map(|step| &step.parameters);
         let steps = steps.map(|(name, value)| name.len() + value.len());
         self.inputs.iter().map(String::len).chain(steps).sum()
-    }
-}
-
-/// Cuts a long text at a character boundary and adds an ellipsis.
-fn shorten(text: &mut String, bytes_max: usize) {
-    const MARK: char = '…';
-    if text.len() > bytes_max.max(MARK.len_utf8()) {
-        text.truncate(text.floor_char_boundary(bytes_max.saturating_sub(MARK.len_utf8())));
-        text.push(MARK);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Which worker ran which attempt, and when.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +35,7 @@ impl AttemptEnd {
     }
 }
 
-/// The start of a new leader's term.
+/// A master began to lead, or had a majority again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderChange {
     /// When it became leader, in milliseconds as in [`AttemptSpan`].
@@ -43,6 +44,17 @@ pub struct LeaderChange {
     pub term: u64,
     /// The master that leads.
     pub seat: Seat,
+    /// For how many milliseconds before that the job had no leader; 0 if that is not known.
+    #[serde(default)]
+    pub outage_ms: u32,
+}
+
+impl LeaderChange {
+    /// Returns the time without a leader that ended with this change.
+    #[must_use]
+    pub fn outage(&self) -> Range<u32> {
+        self.at_ms.saturating_sub(self.outage_ms)..self.at_ms
+    }
 }
 
 /// A term in which a master led.
@@ -69,8 +81,8 @@ pub struct Timeline {
     pub inputs: BTreeMap<TaskId, String>,
 }
 
-/// One attempt of a job. Times are milliseconds since the job's submission, measured on the
-/// cluster's age: from the log entry that granted the attempt to the one that ended it.
+/// One attempt of a job. Times are milliseconds since the job's submission, with the time
+/// without a leader: from the log entry that granted the attempt to the one that ended it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptSpan {
     /// The attempt.

@@ -9,6 +9,7 @@ use crate::identity::Name;
 use crate::ids::{AttemptId, Epoch, JobId, WorkerId};
 use crate::notify::NotifyState;
 use crate::sharing::SharedWith;
+use crate::stage::StageOutline;
 use crate::submission::Submission;
 
 /// The worker label that names its release. Workers of 0.1.0 don't have it.
@@ -85,6 +86,18 @@ pub struct WaitingOnWorkers {
     pub maps: u32,
     /// Reduce tasks.
     pub reduces: u32,
+}
+
+/// What running attempts have done so far, by their heartbeats. A job's counters get it only when
+/// the attempts are accepted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct RunningCounts {
+    /// Records or rows read.
+    pub records: u64,
+    /// Inputs of a step without a shuffle that have succeeded.
+    pub inputs_succeeded: u64,
+    /// Those that have failed.
+    pub inputs_failed: u64,
 }
 
 /// Numbers of attempts of the whole job.
@@ -198,7 +211,7 @@ pub struct RoundView {
     pub step: u16,
     /// Its number in the step, from 0.
     pub round: u32,
-    /// Milliseconds that it took, measured on the cluster's age.
+    /// Milliseconds that it took.
     pub elapsed_ms: u64,
     /// The figures that its close reported.
     pub metrics: Metrics,
@@ -293,6 +306,18 @@ pub struct JobView {
     /// What the user typed, or a reconstruction from the specification. In a list of jobs only
     /// `submitted_by` is set.
     pub submission: Submission,
+    /// Its query or command; empty if it has none. A list of jobs has the beginning, in one line.
+    #[serde(default)]
+    pub statement: String,
+    /// The stages of each step's latest plan. Empty in a list of jobs.
+    #[serde(default)]
+    pub stages: Vec<StageOutline>,
+    /// The stage that runs, with the figures of its finished tasks.
+    #[serde(default)]
+    pub running_stage: Option<RoundView>,
+    /// What the running tasks of that stage have done, as far as this leader knows.
+    #[serde(default)]
+    pub running_counts: RunningCounts,
 }
 
 impl JobView {

@@ -190,5 +190,9 @@ fn links_lead_through_all_pages_and_each_fits_a_phone() {
             "document.querySelector({place:?})?.innerText.includes({text:?})"
         ));
         browser.await_true("document.documentElement.scrollWidth <= 390");
+        browser.await_true(
+            "[...document.querySelectorAll('.timeline :is(rect, text)')]\
+             .every(shape => shape.getBoundingClientRect().right <= 390)",
+        );
     }
 }

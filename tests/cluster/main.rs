@@ -95,6 +95,8 @@ mod tickets;
 mod timeline;
 mod top;
 mod transport;
+mod true_figures;
+mod true_progress;
 mod upgrade;
 mod worker_loss;
 mod worker_names;

@@ -101,12 +101,20 @@ fn death_of_the_leader_repeats_no_task_and_the_stages_are_shown() {
         "{shown}\n{plan}"
     );
     assert!(
-        stages.len() >= 4 && stages[stages.len() - 1].contains("rows 4,"),
+        stages.len() >= 4
+            && shown
+                .rsplit("\nstage")
+                .next()
+                .unwrap()
+                .contains("rows out 4,"),
         "{shown}"
     );
     assert!(shown.contains("left join shops"), "{shown}");
     let page = Ui::start(&cluster).page("/jobs/job-1");
-    assert!(page.contains(&format!("2 of {}", stages.len())), "{page}");
+    assert!(
+        page.matches("<strong>Stage ").count() == stages.len(),
+        "{page}"
+    );
     assert!(page.contains("left join shops"), "{page}");
 }
 

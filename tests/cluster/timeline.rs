@@ -10,7 +10,7 @@ use crate::harness::{Cluster, Extras, Shape, Ui, parse};
 /// Each map takes at least a second.
 const MAPPER: &str = "-pmapper=read line; echo $line; sleep 1";
 
-fn timeline(cluster: &Cluster, job: &str) -> Vec<Value> {
+pub fn timeline(cluster: &Cluster, job: &str) -> Vec<Value> {
     serde_json::from_slice(&cluster.run(&["job", "timeline", job, "-o=json"])).expect("a list")
 }
 
@@ -70,7 +70,9 @@ fn no_attempt_is_forgotten_when_a_worker_and_the_leader_die() {
     assert_eq!(ids.len() as u64, ended.attempts("started"), "{rows:#?}");
     assert!(ended.attempts("lost") > 0 && ended.attempts("reruns_of_completed") > 0);
     for row in before.iter().filter(is_done) {
-        assert!(rows.contains(row), "{row}");
+        let mut row = row.clone();
+        row["discarded"] = (row["worker_name"] == victim).into();
+        assert!(rows.contains(&row), "{row}");
     }
     for row in rows.iter().filter(is_done) {
         let number = row["task"].as_str().unwrap().rsplit('-').next().unwrap();
@@ -90,7 +92,9 @@ fn no_attempt_is_forgotten_when_a_worker_and_the_leader_die() {
     );
     let page = Ui::start(&cluster).page(&format!("/jobs/{job}"));
     assert!(
-        page.contains(" leads<title>") && page.contains("worker lost"),
+        page.contains(" leads<title>")
+            && page.contains("worker lost")
+            && page.contains("output discarded"),
         "{page}"
     );
 }

@@ -7,11 +7,12 @@ use toml::Table;
 
 use crate::tree::{SourceFile, Tree};
 
-/// The only dependencies of `vivat-core`: data types, an encoding and checksums. None
+/// The only dependencies of `vivat-core`: data types, encodings and checksums. None
 /// of them can do I/O, sleep, log or produce random numbers.
-const CORE_MAY_USE: [&str; 6] = [
+const CORE_MAY_USE: [&str; 7] = [
     "vivat-shared",
     "serde",
+    "serde_json",
     "postcard",
     "xxhash-rust",
     "thiserror",

@@ -2,14 +2,12 @@
 
 mod check;
 mod cutting;
-mod front;
 mod get;
 mod prune;
 mod put;
 mod sources;
 mod table;
 
-pub use front::front;
 pub use get::{Download, cat, download, get};
 pub use put::{put, put_sources};
 pub use sources::{Origin, Source, Sources};

@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use vivat_client::host;
 use vivat_engine::{ColumnDescription, UNKNOWN_ENCODING};
-use vivat_files::source::{DescribedFiles, describe_files, describe_url};
-use vivat_shared::job::{InputFormat, InputPattern, Visibility};
+use vivat_files::source::{
+    DescribedFiles, LOOKED_BYTES, describe_dataset, describe_files, describe_url,
+};
+use vivat_shared::job::{InputFormat, InputPattern};
 use vivat_shared::reading::{PREFIX, Reading, TableFormat};
 use vivat_shared::shown::{shown, thousands};
 use vivat_view::failure::Failure;
@@ -20,15 +22,10 @@ use crate::app::table::{TextTable, facts, number, text};
 use crate::args::Print;
 use crate::args::describe::DescribeArgs;
 use crate::args::reading::ReadingArgs;
-use crate::commands::data;
 use crate::draft::inputs;
 use crate::draft::paths::{self, Location, LocationKind};
 use crate::draft::reading::check_reading;
-use crate::process::temporary::TemporaryDir;
 
-/// How much of a dataset is fetched. This is more than is inspected, so the reader never hits the
-/// end of a truncated compressed file.
-const FETCHED_BYTES: u64 = 80 * 1024 * 1024;
 /// Characters of an example that are shown in a table.
 const EXAMPLE_CHARACTERS: usize = 30;
 
@@ -131,30 +128,17 @@ async fn of_pattern(
     described.map_err(|cause| Failure::from(&cause))
 }
 
-/// Fetches the beginning of a dataset, and describes that.
 async fn of_dataset(
     app: &App,
     place: &Location,
     reading: &Reading,
 ) -> Result<Vec<DescribedFiles>, Failure> {
     let name = place.path.trim_start_matches(vivat_shared::dataset::SCHEME);
-    let directory = TemporaryDir::new("vivat-")?;
-    let front = data::front(app, name, directory.path().to_owned(), FETCHED_BYTES).await?;
-    let pattern = InputPattern {
-        path: front.place.to_string_lossy().into_owned(),
-        display: place.display.clone(),
-        visibility: Visibility::Everyone,
-    };
-    let mut found = of_pattern(pattern, false, reading).await?;
-    if front.fetched < front.bytes {
-        for files in &mut found {
-            files.scale(front.bytes, front.fetched);
-        }
-        if let [all] = found.as_mut_slice() {
-            all.files = front.files;
-        }
-    }
-    Ok(found)
+    let client = app.client()?;
+    let (view, _) = client.get_dataset(name).await?;
+    describe_dataset(&client, &view, reading.clone(), LOOKED_BYTES)
+        .await
+        .map_err(|cause| Failure::from(&cause))
 }
 
 fn format_of(files: &DescribedFiles) -> &'static str {

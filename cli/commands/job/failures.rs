@@ -3,7 +3,7 @@
 use vivat_client::LeaderClient;
 use vivat_shared::ids::JobId;
 use vivat_shared::shown::shown;
-use vivat_view::failed_inputs;
+use vivat_view::failed_inputs::{self, InputCounts};
 use vivat_view::failure::{Failure, exit};
 
 use crate::app::App;
@@ -31,7 +31,7 @@ pub async fn failures(app: &App, client: &LeaderClient, job: JobId) -> Result<()
             }
         }
     }
-    let [.., failed] = failed_inputs::counts(&view);
+    let failed = InputCounts::new(&view).failed;
     if failed == 0 {
         let cause = view
             .failure

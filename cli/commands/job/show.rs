@@ -2,16 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use comfy_table::{Cell, Color};
 use vivat_client::{JobPage, LeaderClient};
 use vivat_shared::attempt::counters;
+use vivat_shared::failed_inputs::lacks_inputs;
 use vivat_shared::ids::JobId;
 use vivat_shared::job_query::JobQuery;
 use vivat_shared::shown::{shown_lines, thousands};
 use vivat_shared::table_output::counters::FILES_WRITTEN;
-use vivat_shared::view::{JobView, TaskCounts};
+use vivat_shared::view::JobView;
 use vivat_view::cluster::not_stored;
+use vivat_view::failed_inputs::{self, InputCounts};
 use vivat_view::failure::Failure;
 use vivat_view::job::Job;
+use vivat_view::progress::{in_list, maps_and_reduces};
 use vivat_view::quantity::{ByteSize, TimeSpan, counted};
 use vivat_view::table_output;
 use vivat_view::{compat, format, job_text, stages};
@@ -22,9 +26,9 @@ use crate::app::table::{Column, facts, number, or_dash, state, text};
 const COLUMNS: &[Column<JobView>] = &[
     Column::Usual("JOB", |it| text(it.job_id)),
     Column::Usual("NAME", |it| text(&it.name)),
-    Column::Usual("STATE", |it| state(it.state.word())),
-    Column::Usual("MAP", |it| text(done(&it.map))),
-    Column::Usual("REDUCE", |it| text(done(&it.reduce))),
+    Column::Usual("STATE", state_cell),
+    Column::Usual("MAP", |it| text(&maps_and_reduces(it)[0])),
+    Column::Usual("REDUCE", |it| text(&maps_and_reduces(it)[1])),
     Column::Usual("AGE", |it| text(format::age(it.submitted_at_ms))),
     Column::Usual("TOOK", |it| or_dash(format::took(it).map(TimeSpan))),
     Column::Usual("OWNER", |it| or_dash(it.owner.as_ref())),
@@ -33,7 +37,21 @@ const COLUMNS: &[Column<JobView>] = &[
     Column::Wide("OUTPUT", |it| text(&it.output)),
     Column::Wide("REASON", |it| text(&it.reason)),
     Column::Usual("GRANTED", |it| text(format::granted_of(it))),
+    Column::Usual("PROGRESS", |job| text(in_list(job))),
+    Column::Usual("STATEMENT", |job| {
+        text(format::statement(job, STATEMENT_BYTES))
+    }),
 ];
+const STATEMENT_BYTES: usize = 48;
+
+fn state_cell(job: &JobView) -> Cell {
+    let cell = state(job.state.word());
+    if lacks_inputs(job.state, &job.counters) {
+        cell.fg(Color::Yellow)
+    } else {
+        cell
+    }
+}
 
 /// Prints the jobs that match a query.
 pub async fn list(app: &App, client: &LeaderClient, query: JobQuery) -> Result<(), Failure> {
@@ -88,10 +106,6 @@ pub async fn find(client: &LeaderClient, mut query: JobQuery) -> Result<JobPage,
     }
 }
 
-fn done(counts: &TaskCounts) -> String {
-    format!("{}/{}", counts.completed, counts.total)
-}
-
 /// Prints one job.
 pub async fn show(app: &App, client: &LeaderClient, id: JobId) -> Result<(), Failure> {
     let (view, spec) = client.get_submitted_job(id).await?;
@@ -100,7 +114,9 @@ pub async fn show(app: &App, client: &LeaderClient, id: JobId) -> Result<(), Fai
         return app.data(&job_text::job_file(spec, &view.submission));
     }
     let names = format::names_in(client, std::slice::from_ref(&view)).await;
-    let job = Job::new(&view, &names);
+    let mut job = Job::new(&view, &names);
+    // The count is known even if the logs cannot be read.
+    job.failed_inputs = failed_inputs::list(client, &view).await.unwrap_or_default();
     let mut text = facts(job.facts(), 10);
     if let Some(failure) = &job.failure {
         text += &format!("\n\n{}", failure.text);
@@ -121,7 +137,12 @@ pub fn summary(job: &JobView) -> String {
     let sum = |name| job.counters.get(name).copied().unwrap_or_default();
     let work = match job.step {
         0 if job.counters.contains_key(counters::INPUTS_REUSED) => {
-            let [succeeded, reused, failed] = vivat_view::failed_inputs::counts(job);
+            let InputCounts {
+                succeeded,
+                reused,
+                failed,
+                ..
+            } = InputCounts::new(job);
             let without = sum(counters::INPUTS_WITHOUT_RESULT);
             let more = [
                 (reused, "reused"),
@@ -140,7 +161,7 @@ pub fn summary(job: &JobView) -> String {
         }
         0 if table_output::has_no_new_files(job) => "nothing to load".to_owned(),
         // A query has no maps, and reads its input itself.
-        0 if stages::has_stages(job, 0) && job.map.total == 0 => {
+        0 if stages::is_staged(job) => {
             let rows = counted(sum(counters::REDUCE_OUTPUT_RECORDS), "row");
             let files = job.counters.get(FILES_WRITTEN);
             let files = files.map_or_else(String::new, |files| {

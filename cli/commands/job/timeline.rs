@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use vivat_client::LeaderClient;
 use vivat_shared::activity::AttemptRun;
 use vivat_shared::ids::JobId;
-use vivat_view::chart::{self, Drawing};
+use vivat_view::chart;
 use vivat_view::failure::Failure;
-use vivat_view::timeline::{Attempt, Attempts, all_runs, seconds};
+use vivat_view::timeline::{Attempt, Attempts, all_runs, describe_change, seconds};
 use vivat_view::worker_names::{self, WorkerNames};
 
 use crate::app::App;
@@ -24,7 +24,7 @@ const COLUMNS: &[Column<Attempt>] = &[
     Column::Usual("END", |it| {
         number(it.end_ms.map_or_else(String::new, seconds))
     }),
-    Column::Usual("RESULT", |it| text(it.result)),
+    Column::Usual("RESULT", |it| text(it.word())),
     Column::Usual("INPUT", |it| text(it.input.as_deref().unwrap_or_default())),
 ];
 
@@ -52,8 +52,7 @@ pub async fn timeline(
     print(app, &shown, &names)?;
     if !app.print.is_json() {
         for change in shown.leaders {
-            let (at, seat, term) = (seconds(change.at_ms), change.seat.0, change.term);
-            app.note(&format!("seat {seat} led from {at} on (term {term})"));
+            app.note(&describe_change(&change));
         }
     }
     Ok(())
@@ -66,14 +65,7 @@ fn draw(
     names: &WorkerNames,
     path: &Path,
 ) -> Result<(), Failure> {
-    let drawing = chart::svg(&Drawing {
-        title: &job.to_string(),
-        runs: &shown.runs,
-        leaders: &shown.leaders,
-        end_ms: shown.end_ms,
-        names,
-        alone: true,
-    });
+    let drawing = chart::file(&job.to_string(), shown, names);
     std::fs::write(path, drawing).map_err(|error| Failure::file("write", path, &error))?;
     let (count, path) = (shown.runs.len(), path.display());
     app.note(&format!("{count} attempts drawn into {path}"));

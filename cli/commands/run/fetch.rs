@@ -14,7 +14,7 @@ use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind};
 use vivat_shared::table_output::TableOutput;
 use vivat_shared::view::JobView;
-use vivat_view::failed_inputs;
+use vivat_view::failed_inputs::{self, InputCounts};
 use vivat_view::failure::Failure;
 
 use super::directory::{directory_output, first_attempt};
@@ -97,7 +97,8 @@ impl Fetch {
             .count();
         let owner = vivat_view::result::owner(client, job.job_id).await?;
         let output = directory_output(&self.place, owner, layout.clone())?;
-        let has_all_failed = matches!(failed_inputs::counts(job), [0, 0, 1..=u64::MAX]);
+        let inputs = InputCounts::new(job);
+        let has_all_failed = inputs.failed > 0 && inputs.failed == inputs.done();
 
         let (writer, replaces) = (output.clone(), self.replaces.clone());
         let write = move |download| {

@@ -18,7 +18,7 @@ use vivat_client::{LeaderClient, host};
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::JobId;
 use vivat_shared::view::JobView;
-use vivat_view::failed_inputs;
+use vivat_view::failed_inputs::{self, InputCounts};
 use vivat_view::failure::{Failure, exit};
 use vivat_view::hints::check_success;
 use vivat_view::quantity::TimeSpan;
@@ -268,8 +268,7 @@ impl Run<'_> {
         }
         // Programs read failures and progress from standard error, and expect only JSON beside
         // them.
-        let is_whole =
-            check_success(&job).is_ok() && matches!(failed_inputs::counts(&job), [.., 0]);
+        let is_whole = check_success(&job).is_ok() && InputCounts::new(&job).failed == 0;
         if job.output.is_empty()
             && is_whole
             && !self.app.quiet
@@ -284,9 +283,9 @@ impl Run<'_> {
 
     /// Returns a failure if the job has no result. Its failed inputs may be the reason.
     async fn check_end(&self, draft: &Draft, job: &JobView) -> Result<(), Failure> {
-        match ((self.ended)(job), failed_inputs::counts(job)) {
-            (Err(_), [.., 1..=u64::MAX]) => self.check_inputs(draft, job).await,
-            (ended, _) => ended,
+        match (self.ended)(job) {
+            Err(_) if InputCounts::new(job).failed > 0 => self.check_inputs(draft, job).await,
+            ended => ended,
         }
     }
 

@@ -8,10 +8,12 @@ use serde_json::json;
 use vivat_client::data::Workers;
 use vivat_client::json::timestamp;
 use vivat_shared::ids::{AttemptId, WorkerId};
+use vivat_shared::limits::LOGS_OF_OTHERS_MAX;
 use vivat_shared::logs::LogEntry;
 use vivat_shared::shown::{shown_lines, thousands};
-use vivat_view::failure::Failure;
+use vivat_view::failure::{Failure, exit};
 use vivat_view::logs;
+use vivat_view::timeline::seconds;
 use vivat_view::worker_names::{self, WorkerNames};
 
 use super::Page;
@@ -32,7 +34,13 @@ pub async fn page(site: &Site, attempt: AttemptId) -> Result<Page, Failure> {
         attempt.number
     );
     let Some(entry) = find(site, attempt).await? else {
-        return running(site, attempt, command).await;
+        return match Running::find(site, attempt).await {
+            Ok(found) => Ok(running(found, attempt, command)),
+            Err(failure) if failure.exit == exit::NOT_FOUND => {
+                without_log(site, attempt).await?.ok_or(failure)
+            }
+            Err(failure) => Err(failure),
+        };
     };
     let (content, problem) = read(site, &entry).await?;
     let from = content.floor_char_boundary(content.len().saturating_sub(SHOWN_BYTES_MAX));
@@ -139,12 +147,43 @@ impl Running {
     }
 }
 
+/// Shows an attempt that has ended without a log; `None` if its job's page does not list it.
+async fn without_log(site: &Site, attempt: AttemptId) -> Result<Option<Page>, Failure> {
+    let job = attempt.job();
+    let has_ended = site.client().get_job(job).await?.state.is_final();
+    let summary = site.summary(job, has_ended).await?;
+    let attempts = super::job::attempts(site, job, &summary).await?;
+    let Some(run) = attempts.runs.iter().find(|run| run.span.attempt == attempt) else {
+        return Ok(None);
+    };
+    let row = attempts.row(run, &worker_names::from_nodes(&site.nodes().await));
+    Ok(Some(Page {
+        title: attempt.to_string(),
+        command: format!("vivat job timeline {job}"),
+        body: html! {
+            h1 { (attempt) }
+            p {
+                (state(row.word())) " on " (text(&row.worker_label)) ". It waited "
+                (seconds(row.waited_ms)) " and ran " (row.ran()) "."
+                @if let Some(input) = &row.input { " It read " (text(input)) "." }
+            }
+            p { a href={ "/jobs/" (job) } { (job) } }
+            p {
+                "It has no log. A log is kept if an attempt writes to its standard error and ends "
+                "by itself, for the first " (LOGS_OF_OTHERS_MAX) " such attempts of a job."
+            }
+        },
+        // Its log may arrive with its report.
+        is_live: !has_ended,
+        json: Box::new(move || json!(row)),
+    }))
+}
+
 /// Shows what an attempt has written so far.
-async fn running(site: &Site, attempt: AttemptId, command: String) -> Result<Page, Failure> {
-    let running = Running::find(site, attempt).await?;
+fn running(running: Running, attempt: AttemptId, command: String) -> Page {
     let job = attempt.job();
     let so_far = running.log.as_deref().unwrap_or_default();
-    Ok(Page {
+    Page {
         title: attempt.to_string(),
         command,
         body: html! {
@@ -171,5 +210,5 @@ async fn running(site: &Site, attempt: AttemptId, command: String) -> Result<Pag
                 "text": running.log,
             })
         }),
-    })
+    }
 }

@@ -140,10 +140,11 @@ fn copies(dataset: &DatasetView) -> Markup {
     }
 }
 
-/// Makes the page of one dataset, with a paginated list of its blocks.
+/// Makes the page of one dataset, with its contents and a paginated list of its blocks.
 pub async fn dataset(site: &Site, address: &Address, name: &str) -> Result<Page, Failure> {
     let (client, first) = (site.client(), from(address)?);
     let (view, _) = client.get_dataset(name).await?;
+    let contents = site.contents(&view).await;
     let blocks = client.list_blocks(view.id, first, BLOCKS_MAX).await?;
     let names = worker_names::from_nodes(&site.nodes().await);
     let shown = Vec::from_iter(blocks.items.iter().map(|it| Block::new(it, &view, &names)));
@@ -162,6 +163,8 @@ pub async fn dataset(site: &Site, address: &Address, name: &str) -> Result<Page,
                 (ByteSize(view.bytes)) " in " (counted(view.files, "file")) " and "
                 (counted(blocks.total.into(), "block")) ". Copies wanted: " (copies(&view)) "."
             }
+            (contents.markup(&view))
+            h2 { "Blocks" }
             (part.links(address))
             (table("Blocks", &heads(&["Block", ">Size", "Workers"]), &html! {
                 @for block in &shown {
@@ -177,6 +180,8 @@ pub async fn dataset(site: &Site, address: &Address, name: &str) -> Result<Page,
         json: Box::new(move || {
             json!({
                 "dataset": Dataset::new(&view, &names),
+                "files": contents.files,
+                "columns": contents.columns,
                 "blocks": shown,
                 "from": first,
                 "total": blocks.total,

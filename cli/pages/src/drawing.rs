@@ -8,19 +8,15 @@ use std::fmt::Write as _;
 use vivat_shared::activity::{JobSummary, WorkerActivity};
 use vivat_shared::ids::WorkerId;
 use vivat_shared::shown::thousands;
-use vivat_shared::view::JobView;
-use vivat_view::chart::{
-    self, Drawing, Scale, WIDTH, axis, begin, change_of_leader, line, worker_name,
-};
+use vivat_view::chart::axis::{ABOVE, BELOW, Scale};
+use vivat_view::chart::{self, NAME, line, worker_name};
 use vivat_view::timeline::Attempts;
 
 /// Maximum number of attempts that are drawn as bars.
 const BARS_MAX: u32 = 1_200;
 /// Maximum number of workers that get a curve. Those with the longest attempts come first.
 const WORKERS_MAX: usize = 50;
-const TOP: u32 = 70;
 const CURVE: u32 = 18;
-const GAP: u32 = 6;
 
 /// Returns true if a job has too many attempts to draw one bar for each.
 pub fn is_summed_up(summary: &JobSummary) -> bool {
@@ -29,27 +25,19 @@ pub fn is_summed_up(summary: &JobSummary) -> bool {
 
 /// Draws the timeline of a job as a part of a page.
 pub fn timeline(
-    job: &JobView,
     summary: &JobSummary,
     shown: &Attempts,
     names: &BTreeMap<WorkerId, String>,
 ) -> String {
-    let title = job.job_id.to_string();
     if is_summed_up(summary) {
-        return curves(&title, summary, names);
+        curves(summary, names)
+    } else {
+        chart::in_page(shown, names)
     }
-    chart::svg(&Drawing {
-        title: &title,
-        runs: &shown.runs,
-        leaders: &shown.leaders,
-        end_ms: summary.end_ms.max(shown.end_ms),
-        names,
-        alone: false,
-    })
 }
 
 /// Draws a curve for each worker.
-fn curves(title: &str, summary: &JobSummary, names: &BTreeMap<WorkerId, String>) -> String {
+fn curves(summary: &JobSummary, names: &BTreeMap<WorkerId, String>) -> String {
     let scale = Scale {
         end_ms: summary.end_ms.max(1),
     };
@@ -58,57 +46,46 @@ fn curves(title: &str, summary: &JobSummary, names: &BTreeMap<WorkerId, String>)
     let all = workers.len();
     workers.truncate(WORKERS_MAX);
     let count = u32::try_from(workers.len()).unwrap_or(u32::MAX);
-    let bottom = TOP + count * (CURVE + GAP);
-    let mut text = begin(WIDTH, bottom + 30, "Timeline", false);
-    let which = match all > workers.len() {
-        true => format!(" ({} of {} workers)", workers.len(), thousands(all as u64)),
-        false => String::new(),
-    };
-    let attempts = thousands(summary.attempts.into());
-    line(
-        &mut text,
-        &format!(
-            "<text x='8' y='20' font-size='15'>{title}: busy slots of each worker{which}, \
-             {attempts} attempts</text>"
-        ),
-    );
-    axis(&mut text, &scale, TOP, bottom);
-    let mut top = TOP;
-    for worker in workers {
-        worker_name(&mut text, worker.worker, names, top + CURVE - 4);
-        line(&mut text, &curve(&scale, worker, top));
-        text.extend(
+    let bottom = ABOVE + count * (NAME + CURVE);
+
+    let mut body = String::new();
+    scale.draw_marks(&mut body, ABOVE, bottom);
+    scale.draw_leaders(&mut body, &summary.leaders, ABOVE, bottom);
+    for (worker, top) in workers
+        .iter()
+        .zip((ABOVE..).step_by((NAME + CURVE) as usize))
+    {
+        worker_name(&mut body, worker.worker, names, top);
+        line(&mut body, &curve(&scale, worker, top + NAME));
+        body.extend(
             worker
                 .lost_ms
-                .map(|at_ms| chart::loss_of_worker(&scale, at_ms, top, CURVE)),
+                .map(|at_ms| scale.loss_of_worker(at_ms, top + NAME, CURVE)),
         );
-        top += CURVE + GAP;
     }
-    for change in &summary.leaders {
-        line(&mut text, &change_of_leader(&scale, change, bottom));
-    }
-    text.push_str("</svg>\n");
-    text
+
+    let which = if all > workers.len() {
+        format!(" ({count} of {} workers)", thousands(all as u64))
+    } else {
+        String::new()
+    };
+    let attempts = thousands(summary.attempts.into());
+    format!("<p class='legend quiet'>busy slots of each worker{which}, {attempts} attempts</p>")
+        + &chart::stretched(bottom + BELOW, &body)
 }
 
 /// Draws how busy a worker was, as an area.
 fn curve(scale: &Scale, worker: &WorkerActivity, top: u32) -> String {
-    let columns = u64::try_from(worker.busy.len()).unwrap_or(u64::MAX).max(1);
-    let at = |column: u64| {
-        let at_ms = u64::from(scale.end_ms) * column / columns;
-        scale.x(u32::try_from(at_ms).unwrap_or(u32::MAX))
-    };
-    let bottom = top + CURVE;
-    let mut path = format!("M{} {bottom}", at(0));
-    for (column, busy) in (0_u64..).zip(&worker.busy) {
-        let y = bottom - busy.min(&1_000) * CURVE / 1_000;
-        // Writing to a string cannot fail.
-        let _infallible = write!(path, "V{y}H{}", at(column + 1));
+    let mut path = format!("M0 {CURVE}");
+    for busy in &worker.busy {
+        let _infallible = write!(path, "V{}h1", CURVE - busy.min(&1_000) * CURVE / 1_000);
     }
+    let (place, columns) = (scale.between(0, scale.end_ms), worker.busy.len().max(1));
     let (attempts, longest_ms) = (thousands(worker.attempts.into()), worker.longest_ms);
     format!(
-        "<path d='{path}V{bottom}Z' fill='hsl(210,60%,45%)'>\
-         <title>{attempts} attempts, the longest ran {longest_ms} ms</title></path>"
+        "<svg {place} y='{top}' height='{CURVE}' viewBox='0 0 {columns} {CURVE}' \
+         preserveAspectRatio='none'><path d='{path}V{CURVE}Z' fill='hsl(210,60%,45%)'>\
+         <title>{attempts} attempts, the longest ran {longest_ms} ms</title></path></svg>"
     )
 }
 
@@ -152,7 +129,7 @@ mod tests {
         let spans = million();
         let began = Instant::now();
         let summary = JobSummary::of(&spans, &BTreeMap::new(), 1_000_000, 120, 10);
-        let drawing = curves("job-1", &summary, &BTreeMap::new());
+        let drawing = curves(&summary, &BTreeMap::new());
         let took = began.elapsed();
         assert_eq!(summary.attempts, 1_000_000);
         assert_eq!(

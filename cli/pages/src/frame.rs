@@ -2,6 +2,9 @@
 
 use maud::{DOCTYPE, Markup, html};
 use serde_json::Value;
+use vivat_shared::failed_inputs::lacks_inputs;
+use vivat_shared::view::JobView;
+use vivat_view::failed_inputs;
 use vivat_view::failure::Failure;
 
 use super::Page;
@@ -84,6 +87,20 @@ pub fn text(text: &str) -> std::borrow::Cow<'_, str> {
 /// Returns a word for a state, in its colour.
 pub fn state(word: &str) -> Markup {
     html! { span class={ "state " (word) } { (word) } }
+}
+
+/// Returns the state of a job. A success without some inputs must not look like any other.
+pub fn job_state(job: &JobView) -> Markup {
+    let failed = failed_inputs::summary(job).filter(|_| lacks_inputs(job.state, &job.counters));
+    match failed {
+        Some(failed) => html! { span.state.partial { "succeeded, but " (failed) } },
+        None => state(job.state.word()),
+    }
+}
+
+/// Returns the beginning of a job's query or command, for a list.
+pub fn statement(job: &JobView) -> Markup {
+    html! { @if !job.statement.is_empty() { code.statement.quiet { (text(&job.statement)) } } }
 }
 
 /// Returns a table. Screen readers read its caption. A table that is wider than the window gets its

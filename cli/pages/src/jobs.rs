@@ -9,15 +9,15 @@ use vivat_shared::job_query::{JobFilter, JobOrder, JobQuery};
 use vivat_shared::shown::thousands;
 use vivat_shared::view::{JobState, JobView};
 use vivat_view::failure::Failure;
-use vivat_view::format;
 use vivat_view::job::Job;
 use vivat_view::parse::parse_state;
 use vivat_view::quantity::{Moment, TimeSpan};
 use vivat_view::worker_names::{self, WorkerNames};
+use vivat_view::{format, progress, stages};
 
 use super::Page;
 use super::address::Address;
-use super::frame::{state, table, text};
+use super::frame::{job_state, statement, table, text};
 use super::site::Site;
 use crate::pagination;
 
@@ -123,7 +123,7 @@ fn command(asked: &JobQuery, address: &Address) -> String {
 fn filters(address: &Address) -> Markup {
     let value = |name: &str| address.get(name).unwrap_or_default().to_owned();
     let fields = [
-        ("text", "Text", "id, name, comment, output"),
+        ("text", "Text", "name, query, command"),
         ("owner", "Owner", ""),
         ("program", "Program", ""),
         ("since", "Since", "24h or 2026-11-20"),
@@ -143,7 +143,7 @@ fn filters(address: &Address) -> Markup {
             @for (name, label, example) in fields {
                 label {
                     (label) " "
-                    input name=(name) value=(value(name)) placeholder=(example) size="14";
+                    input name=(name) value=(value(name)) placeholder=(example) size="18";
                 }
             }
             @for kept in ["sort", "ascending"] {
@@ -204,13 +204,16 @@ fn row(job: &JobView) -> Markup {
     html! {
         tr {
             th scope="row" { a href={ "/jobs/" (job.job_id) } { (job.job_id) } }
-            td { (text(&job.name)) }
-            td { (state(job.state.word())) }
-            td.number {
-                (thousands(job.map.completed.into())) "/" (thousands(job.map.total.into()))
-            }
-            td.number {
-                (thousands(job.reduce.completed.into())) "/" (thousands(job.reduce.total.into()))
+            td { (text(&job.name)) (statement(job)) }
+            td { (job_state(job)) }
+            @if stages::is_staged(job) {
+                td.number colspan="2" { (progress::in_list(job)) }
+            } @else {
+                @for tasks in [job.map, job.reduce] {
+                    td.number {
+                        (thousands(tasks.completed.into())) "/" (thousands(tasks.total.into()))
+                    }
+                }
             }
             td { (text(&job.programs.join(" + "))) }
             td { (text(owner)) }

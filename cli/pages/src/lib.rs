@@ -11,6 +11,7 @@ mod address;
 mod attempt;
 mod change;
 mod cluster;
+mod contents;
 mod data;
 mod drawing;
 mod frame;

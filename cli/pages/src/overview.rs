@@ -9,10 +9,11 @@ use vivat_shared::shown::thousands;
 use vivat_shared::view::{JobState, JobView, WaitReason, WorkerLimit, WorkerState};
 use vivat_view::cluster::{newest_jobs, not_stored, running_first, why_no_leader};
 use vivat_view::format::{self, now_ms};
+use vivat_view::progress::{Position, WHOLE, share};
 use vivat_view::quantity::{ByteSize, TimeSpan, counted};
-use vivat_view::worker_names;
+use vivat_view::{failed_inputs, stages, worker_names};
 
-use super::frame::{card, state, text};
+use super::frame::{card, job_state, statement, text};
 use super::site::Site;
 use super::usage;
 
@@ -39,15 +40,17 @@ impl Overview {
             return overview;
         }
         let client = site.client();
-        let (jobs, failed, datasets, usage) = tokio::join!(
+        let (jobs, failed, partial, datasets, usage) = tokio::join!(
             running_first(client, JOBS_MAX),
             newest_jobs(client, &[JobState::Failed], NAMED_MAX),
+            client.jobs_with_failed_inputs(NAMED_MAX),
             site.datasets(),
             client.usage(None)
         );
         overview.usage = usage.unwrap_or_default();
         overview.check_members(view, nodes);
-        let (Ok(jobs), Ok(failed), Ok(datasets)) = (jobs, failed, datasets) else {
+        let (Ok(jobs), Ok(failed), Ok(partial), Ok(datasets)) = (jobs, failed, partial, datasets)
+        else {
             overview.note("/jobs", "The leader did not answer in time".to_owned());
             return overview;
         };
@@ -69,15 +72,10 @@ impl Overview {
             .iter()
             .filter(|it| !it.state.is_final())
             .chain(&failed.jobs)
+            .chain(&partial)
         {
-            let problem = match (job.finished_at_ms, WaitReason::of_word(&job.reason)) {
-                (Some(at_ms), _) if now_ms().saturating_sub(at_ms) < RECENT_MS => {
-                    format!("failed at {}", format::clock(at_ms))
-                }
-                (None, Some(reason)) if reason != WaitReason::SlotsBusy => {
-                    format!("waits: {}", reason.word())
-                }
-                _ => continue,
+            let Some(problem) = problem(job) else {
+                continue;
             };
             overview.note(
                 &format!("/jobs/{}", job.job_id),
@@ -170,21 +168,51 @@ impl Overview {
     }
 }
 
+/// Says why a job that has not simply succeeded needs attention, if it does.
+fn problem(job: &JobView) -> Option<String> {
+    let failed = failed_inputs::summary(job);
+    let Some(at_ms) = job.finished_at_ms else {
+        return match WaitReason::of_word(&job.reason) {
+            Some(reason) if reason != WaitReason::SlotsBusy => {
+                Some(format!("waits: {}", reason.word()))
+            }
+            Some(_) | None => Some(format!("runs, but {}", failed?)),
+        };
+    };
+    if now_ms().saturating_sub(at_ms) >= RECENT_MS {
+        return None;
+    }
+    let ended = format!("{} at {}", job.state.word(), format::clock(at_ms));
+    Some(match failed.filter(|_| job.state == JobState::Succeeded) {
+        Some(failed) => format!("{ended}, but {failed}"),
+        None => ended,
+    })
+}
+
 fn job(job: &JobView) -> Markup {
     let (done, all) = (
         job.map.completed + job.reduce.completed,
         job.map.total + job.reduce.total,
     );
+    let position = Position::new(job).unwrap_or_else(|| Position {
+        text: format!(
+            "{} of {} tasks",
+            thousands(done.into()),
+            thousands(all.into())
+        ),
+        done: share(done.into(), all.into()),
+    });
     html! {
         div.job {
             div.ends {
                 span { a.id href={ "/jobs/" (job.job_id) } { (job.job_id) } " " (text(&job.name)) }
-                (state(job.state.word()))
+                (job_state(job))
             }
+            (statement(job))
             @if job.state == JobState::Running {
-                progress aria-label="Tasks" max=(all.max(1)) value=(done) {}
+                progress aria-label="Progress" max=(WHOLE) value=(position.done) {}
                 div.ends.quiet {
-                    span { (thousands(done.into())) " of " (thousands(all.into())) " tasks" }
+                    span { (position.text) }
                     span { (pace(job).unwrap_or_default()) }
                 }
             }
@@ -204,9 +232,11 @@ pub fn pace(job: &JobView) -> Option<String> {
         return None;
     }
     let earlier_ms: u64 = job.rounds.iter().map(|it| it.elapsed_ms).sum();
-    let elapsed_ms = now_ms()
-        .checked_sub(job.started_at_ms? + earlier_ms)?
-        .max(1);
+    let elapsed_ms = match &job.running_stage {
+        Some(stage) => stage.elapsed_ms,
+        None => now_ms().checked_sub(job.started_at_ms? + earlier_ms)?,
+    }
+    .max(1);
     let elapsed = Duration::from_millis(elapsed_ms);
     let left = TimeSpan(
         elapsed
@@ -216,7 +246,7 @@ pub fn pace(job: &JobView) -> Option<String> {
     let bytes = job
         .counters
         .get(MAP_INPUT_BYTES)
-        .filter(|_| job.rounds.is_empty());
+        .filter(|_| job.rounds.is_empty() && !stages::is_staged(job));
     let rate = match bytes.map(|bytes| bytes.saturating_mul(1_000) / elapsed_ms) {
         Some(rate @ 1_024..) => format!("{}/s", ByteSize(rate)),
         _ => format!(

@@ -1,10 +1,15 @@
 //! A cache for an answer that several pages need. Concurrent callers share one request.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+
+/// With more keys than this, those with stale answers are dropped.
+const KEYS_MAX: usize = 64;
 
 /// The cached answer to one request.
 pub struct Recent<T> {
@@ -44,6 +49,28 @@ impl<T: Clone> Recent<T> {
         let last = self.last.lock();
         let good = last.as_ref().filter(|(_, until)| *until > Instant::now());
         good.map(|(answer, _)| answer.clone())
+    }
+}
+
+/// A [`Recent`] answer for each key.
+pub struct RecentByKey<K, T>(Mutex<BTreeMap<K, Arc<Recent<T>>>>);
+
+impl<K: Ord, T: Clone> RecentByKey<K, T> {
+    pub fn new() -> Self {
+        Self(Mutex::default())
+    }
+
+    /// Returns the cache of one key.
+    pub fn entry(&self, key: K) -> Arc<Recent<T>> {
+        let mut answers = self.0.lock();
+        if answers.len() >= KEYS_MAX {
+            answers.retain(|_, recent| recent.last().is_some());
+        }
+        Arc::clone(
+            answers
+                .entry(key)
+                .or_insert_with(|| Arc::new(Recent::new())),
+        )
     }
 }
 

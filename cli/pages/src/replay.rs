@@ -77,6 +77,13 @@ impl Moment {
         before.find(|change| change.at_ms <= self.then.at_ms)
     }
 
+    fn is_in_outage(&self) -> bool {
+        self.summary
+            .leaders
+            .iter()
+            .any(|change| change.outage().contains(&self.then.at_ms))
+    }
+
     /// Returns what happened to an attempt later.
     fn later(span: &AttemptSpan) -> &'static str {
         span.end.map_or("not ended yet", AttemptEnd::word)
@@ -123,7 +130,8 @@ impl Moment {
             "job_id": self.job.to_string(),
             "at_ms": then.at_ms,
             "end_ms": self.summary.end_ms,
-            "leader_id": self.leader().map(|change| change.seat.0),
+            "leader_id": self.leader().filter(|_| !self.is_in_outage()).map(|change| change.seat.0),
+            "outage": self.is_in_outage(),
             "workers": workers.collect::<Vec<_>>(),
             "attempts": held.collect::<Vec<_>>(),
             "more": self.has_more(),
@@ -151,6 +159,7 @@ impl Moment {
             }
             p {
                 @match self.leader() {
+                    _ if self.is_in_outage() => "No master led.",
                     Some(change) => {
                         "Seat " (change.seat.0) " led, since " (timeline::seconds(change.at_ms)) "."
                     },

@@ -12,11 +12,14 @@ use tokio::time::Instant;
 use vivat_client::data::DatasetView;
 use vivat_client::{ClientOptions, LeaderClient, NodeView};
 use vivat_shared::activity::JobSummary;
-use vivat_shared::ids::JobId;
+use vivat_shared::failed_inputs::FailedInput;
+use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::logs::LogEntry;
+use vivat_shared::view::JobView;
 use vivat_view::failure::Failure;
 
-use super::recent::Recent;
+use super::contents::Contents;
+use super::recent::{Recent, RecentByKey};
 
 /// How long a page waits for a leader. After that it says that there is none.
 const BUDGET: Duration = Duration::from_millis(1_500);
@@ -44,8 +47,8 @@ const LOGS_MAX: usize = 32;
 const SUMMARY_REST: u32 = 50;
 /// Maximum time for which a summary is cached.
 const SUMMARY_FOR_MAX: Duration = Duration::from_secs(60);
-/// Maximum number of jobs whose summaries are cached.
-const SUMMARIES_MAX: usize = 64;
+/// How long the contents of a dataset are cached. They never change, but may become readable.
+const CONTENTS_FOR: Duration = Duration::from_secs(60);
 
 /// A job, and whether it had ended.
 type SummaryKey = (JobId, bool);
@@ -79,7 +82,10 @@ struct Shared {
     applied_index: watch::Sender<u64>,
     nodes: Recent<Arc<Vec<NodeView>>>,
     datasets: Recent<Datasets>,
-    summaries: Mutex<BTreeMap<SummaryKey, Arc<Recent<Summary>>>>,
+    summaries: RecentByKey<SummaryKey, Summary>,
+    /// By job, and by when it has ended.
+    failed_inputs: RecentByKey<(JobId, Option<u64>), Arc<Vec<FailedInput>>>,
+    contents: RecentByKey<DatasetId, Arc<Contents>>,
     logs: Mutex<BTreeMap<JobId, KnownLogs>>,
 }
 
@@ -110,7 +116,9 @@ impl Site {
             applied_index: watch::Sender::new(0),
             nodes: Recent::new(),
             datasets: Recent::new(),
-            summaries: Mutex::default(),
+            summaries: RecentByKey::new(),
+            failed_inputs: RecentByKey::new(),
+            contents: RecentByKey::new(),
             logs: Mutex::default(),
         }))
     }
@@ -187,15 +195,11 @@ impl Site {
         let ask = async {
             let began = Instant::now();
             match self.0.client.summarize_job(job, COLUMNS, SLOWEST).await {
-                Ok(summary) => {
-                    let rest = began.elapsed() * SUMMARY_REST;
-                    let good_for = rest.clamp(SHARED_FOR, SUMMARY_FOR_MAX);
-                    (Ok(Arc::new(summary)), good_for)
-                }
+                Ok(summary) => (Ok(Arc::new(summary)), rest_after(began)),
                 Err(error) => (Err(Failure::from(error)), FAILURE_FOR),
             }
         };
-        self.recent_summary((job, has_ended)).get(ask).await
+        self.0.summaries.entry((job, has_ended)).get(ask).await
     }
 
     /// Returns the attempts of a job that failed or left a log. The entries are cached, so the
@@ -224,14 +228,35 @@ impl Site {
         Ok(entries)
     }
 
-    fn recent_summary(&self, key: SummaryKey) -> Arc<Recent<Summary>> {
-        let mut summaries = self.0.summaries.lock();
-        if summaries.len() >= SUMMARIES_MAX {
-            summaries.retain(|_, recent| recent.last().is_some());
-        }
-        let recent = summaries.entry(key);
-        Arc::clone(recent.or_insert_with(|| Arc::new(Recent::new())))
+    /// Returns a job's failed inputs, as far as their logs can be read.
+    pub async fn failed_inputs(&self, job: &JobView) -> Arc<Vec<FailedInput>> {
+        let ask = async {
+            let began = Instant::now();
+            let failed = vivat_view::failed_inputs::list(&self.0.client, job).await;
+            (Arc::new(failed.unwrap_or_default()), rest_after(began))
+        };
+        self.0
+            .failed_inputs
+            .entry((job.job_id, job.finished_at_ms))
+            .get(ask)
+            .await
     }
+
+    /// Returns the files and columns of a dataset.
+    pub async fn contents(&self, view: &DatasetView) -> Arc<Contents> {
+        let ask = async {
+            (
+                Arc::new(Contents::fetch(&self.0.client, view).await),
+                CONTENTS_FOR,
+            )
+        };
+        self.0.contents.entry(view.id).get(ask).await
+    }
+}
+
+/// Returns how long to cache an answer whose request began then.
+fn rest_after(began: Instant) -> Duration {
+    (began.elapsed() * SUMMARY_REST).clamp(SHARED_FOR, SUMMARY_FOR_MAX)
 }
 
 /// Returns how long to cache a list of this length.

@@ -27,9 +27,9 @@ pub fn figure(
         figure.card {
             figcaption {
                 h2 { (title) }
-                @match points.last() {
-                    Some((_, value)) => strong { (value) (unit) },
-                    None => span.quiet { "not known yet" },
+                @match usage.samples.last().and_then(value) {
+                    Some(value) => strong { (value) (unit) },
+                    None => span.quiet { "not known" },
                 }
             }
             svg.usage viewBox={ "0 0 " (SECONDS) " " (full) } preserveAspectRatio="none"

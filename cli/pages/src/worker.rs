@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use serde_json::json;
-use vivat_client::{NodeView, Usage};
+use vivat_client::{NodeView, Usage, UsageSample};
 use vivat_view::failure::Failure;
 use vivat_view::node::Node;
 use vivat_view::quantity::ByteSize;
@@ -30,7 +30,17 @@ pub async fn page(site: &Site, name: &str) -> Result<Page, Failure> {
         .usage(Some(node.worker.worker_id))
         .await
         .unwrap_or_default();
-    usage.running.retain(|_| node.worker.state.is_connected());
+    if !node.worker.state.is_connected() {
+        usage.running.clear();
+        // The last sample is shown as the present: no busy slots, and no other figures.
+        let seconds_ago = usage.samples.last().map_or(0, |last| last.seconds_ago);
+        usage
+            .samples
+            .extend([seconds_ago, 0].map(|seconds_ago| UsageSample {
+                seconds_ago,
+                ..UsageSample::default()
+            }));
+    }
     Ok(Page {
         title: worker_names::label_of(&node),
         command: format!("vivat node show {}", node.worker.worker_id),

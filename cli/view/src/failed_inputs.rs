@@ -3,26 +3,73 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
+use serde::Serialize;
 use vivat_client::LeaderClient;
 use vivat_client::data::Workers;
-use vivat_shared::attempt::counters::{INPUTS_FAILED, INPUTS_REUSED, INPUTS_SUCCEEDED};
+use vivat_shared::attempt::counters::{
+    INPUTS_FAILED, INPUTS_REUSED, INPUTS_SUCCEEDED, INPUTS_TOTAL,
+};
 use vivat_shared::failed_inputs::{FailedInput, FailedInputs, LOG_PREFIX};
 use vivat_shared::logs::LogEntry;
 use vivat_shared::shown::shown;
 use vivat_shared::timeline::AttemptEnd;
-use vivat_shared::view::{JobState, JobView};
+use vivat_shared::view::{JobState, JobView, RunningCounts};
 
 use crate::failure::{Failure, exit};
 use crate::logs;
 
 /// How many an error names, if all can be found elsewhere.
-const NAMED_MAX: usize = 10;
+pub const NAMED_MAX: usize = 10;
 const LOGS_AT_ONCE: usize = 8;
 
-/// Returns how many inputs have succeeded, were reused, and have failed.
-pub fn counts(job: &JobView) -> [u64; 3] {
-    [INPUTS_SUCCEEDED, INPUTS_REUSED, INPUTS_FAILED]
-        .map(|name| job.counters.get(name).copied().unwrap_or(0))
+/// What has become of the inputs of a job whose first step has no shuffle.
+#[derive(Debug, Clone, Copy, Default, Serialize)]
+pub struct InputCounts {
+    /// All inputs.
+    pub total: u64,
+    /// Those that have run with success.
+    pub succeeded: u64,
+    /// Those whose earlier results were kept.
+    pub reused: u64,
+    /// Those that were left out.
+    pub failed: u64,
+}
+
+impl InputCounts {
+    /// Counts them, also in tasks that still run. All counts are 0 for any other job.
+    pub fn new(job: &JobView) -> Self {
+        let sum = |name| job.counters.get(name).copied().unwrap_or(0);
+        // The inputs of later steps are not the user's.
+        let running = if job.step == 0 {
+            job.running_counts
+        } else {
+            RunningCounts::default()
+        };
+        let counts = Self {
+            total: sum(INPUTS_TOTAL),
+            succeeded: sum(INPUTS_SUCCEEDED).saturating_add(running.inputs_succeeded),
+            reused: sum(INPUTS_REUSED),
+            failed: sum(INPUTS_FAILED).saturating_add(running.inputs_failed),
+        };
+        // Workers of release 0.3.0 report no total.
+        Self {
+            total: counts.total.max(counts.done()),
+            ..counts
+        }
+    }
+
+    /// Returns how many need no more work.
+    pub fn done(&self) -> u64 {
+        self.succeeded
+            .saturating_add(self.reused)
+            .saturating_add(self.failed)
+    }
+}
+
+/// Says how many inputs have failed, if any have.
+pub fn summary(job: &JobView) -> Option<String> {
+    let InputCounts { total, failed, .. } = InputCounts::new(job);
+    (failed > 0).then(|| format!("{failed} of {total} inputs failed"))
 }
 
 /// Returns the failed inputs in their order, as far as their logs can be read.
@@ -72,13 +119,12 @@ pub async fn check_with(
     job: &JobView,
     others: Option<String>,
 ) -> Result<(), Failure> {
-    let [succeeded, reused, failed] = counts(job);
+    let InputCounts { total, failed, .. } = InputCounts::new(job);
     let mut failure = match crate::hints::check_success(job) {
         ended if failed == 0 || job.state == JobState::Cancelled => return ended,
         Err(failure) => failure,
         Ok(()) => {
-            let all = succeeded + reused + failed;
-            let message = format!("{failed} of {all} inputs failed, and the result lacks them");
+            let message = format!("{failed} of {total} inputs failed, and the result lacks them");
             Failure::new("inputs-failed", exit::INPUTS_FAILED, message)
                 .hint(others.clone().unwrap_or_default())
         }

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use vivat_client::{LeaderClient, NodeView};
+use vivat_shared::attempt::counters::{MAP_CPU_US, REDUCE_CPU_US};
 use vivat_shared::commands::{PROGRAMS_LABEL, SANDBOX_LABEL, SANDBOX_MISSING_LABEL};
 use vivat_shared::files::OPEN_FILES_LABEL;
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::settings;
-use vivat_shared::shown::thousands;
+use vivat_shared::shown::{shorten, shown, thousands};
 use vivat_shared::view::{HOST_NAME_LABEL, JobView, RELEASE_LABEL};
 
 use crate::quantity::TimeSpan;
@@ -56,6 +57,31 @@ pub fn took(job: &JobView) -> Option<Duration> {
     Some(Duration::from_millis(
         end.saturating_sub(job.submitted_at_ms),
     ))
+}
+
+/// Returns the CPU time of a job's accepted attempts, once there is one.
+pub fn cpu_time(job: &JobView) -> Option<TimeSpan> {
+    [MAP_CPU_US, REDUCE_CPU_US]
+        .into_iter()
+        .filter_map(|name| job.counters.get(name).copied())
+        .reduce(u64::saturating_add)
+        .map(|us| TimeSpan(Duration::from_micros(us)))
+}
+
+/// Returns a job's phase. Masters call that of a stage `reduce`.
+pub fn phase(job: &JobView) -> &str {
+    if job.phase == "reduce" && crate::stages::is_staged(job) {
+        "tasks"
+    } else {
+        &job.phase
+    }
+}
+
+/// Returns the beginning of a job's query or command.
+pub fn statement(job: &JobView, bytes_max: usize) -> String {
+    let mut text = shown(&job.statement).into_owned();
+    shorten(&mut text, bytes_max);
+    text
 }
 
 /// Says how many of the granted tasks run, and how many wait on their workers. Returns an empty

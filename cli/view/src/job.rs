@@ -7,21 +7,25 @@ use std::fmt::Write as _;
 use serde::Serialize;
 use vivat_client::json::{self, timestamp};
 use vivat_shared::cause::{FailureCause, InputRange};
+use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::AttemptId;
 use vivat_shared::notify::NotifyState;
+use vivat_shared::query;
 use vivat_shared::sharing::SharedWith;
 use vivat_shared::shown::shown;
 use vivat_shared::submission::Submission;
 use vivat_shared::view::{AttemptCounts, JobState, JobView, RoundView};
 
+use crate::failed_inputs::{self, InputCounts, NAMED_MAX};
 use crate::failure::cause_code;
 use crate::format::{self, quoted};
-use crate::progress::{Progress, Round};
+use crate::hints;
+use crate::progress::{Position, Progress, Round, Tasks};
 use crate::quantity::{ByteSize, TimeSpan};
 use crate::remarks::{self, Remark};
+use crate::stages::{self, Stage};
 use crate::worker_names::{NamedWorker, WorkerNames, in_failure};
-use crate::{hints, stages};
 
 /// A job with the names of its workers, its remarks and the hint for its failure.
 #[derive(Serialize)]
@@ -37,6 +41,11 @@ pub struct Job<'a> {
     /// What running attempts last reported.
     pub statuses: Vec<Status<'a>>,
     rounds: Vec<Round>,
+    /// The stages of its queries.
+    pub stages: Vec<Stage>,
+    /// The inputs that it has left out. Only workers have them, so the caller fetches them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failed_inputs: Vec<FailedInput>,
     skipped: Vec<Skipped<'a>>,
     notify: Option<Notification<'a>>,
 }
@@ -69,6 +78,7 @@ struct Stored {
     reduce_resets: u32,
     comment: String,
     source: String,
+    statement: String,
     #[serde(flatten)]
     submission: Submission,
 }
@@ -173,6 +183,8 @@ impl<'a> Job<'a> {
             passed_over: remarks::remarks(view),
             statuses: statuses.collect(),
             rounds: view.rounds.iter().map(Round::new).collect(),
+            stages: stages::of_queries(view),
+            failed_inputs: Vec::new(),
             skipped: skipped.collect(),
             notify,
         }
@@ -200,11 +212,7 @@ impl<'a> Job<'a> {
             lines.push(("finished", finished));
         }
         lines.push(("input", ByteSize(job.input_bytes).to_string()));
-        lines.push(("map", self.progress.map.to_string()));
-        lines.push(("reduce", self.progress.reduce.to_string()));
-        let others = stages::other_rounds(job);
-        lines.extend(others.last().map(|it| ("rounds", rounds(others.len(), it))));
-        lines.extend(stages::rows(job).into_iter().map(|it| ("stage", stage(it))));
+        lines.extend(self.work());
         lines.push(("attempts", attempts(&job.attempts)));
         if job.reduce_resets > 0 {
             let resets = format!("{}: {}", job.reduce_resets, format::WHY_RESET);
@@ -231,6 +239,59 @@ impl<'a> Job<'a> {
             let record = format!("{} at byte {place}: {}: {bytes}", it.input, it.problem);
             lines.push(("skipped", record));
         }
+        lines.extend(self.left_out().into_iter().map(|input| ("failed", input)));
+        lines
+    }
+
+    /// Returns the lines about its tasks, rounds and stages.
+    fn work(&self) -> Vec<(&'static str, String)> {
+        let job = self.view;
+        let mut lines =
+            Vec::from_iter(Position::new(job).map(|position| ("progress", position.text)));
+        if stages::is_staged(job) {
+            let tasks = Tasks {
+                counts: stages::tasks(job),
+                ..self.progress.reduce
+            };
+            lines.push(("tasks", tasks.to_string()));
+        } else {
+            lines.push(("map", self.progress.map.to_string()));
+            lines.push(("reduce", self.progress.reduce.to_string()));
+        }
+        let others = stages::other_rounds(job);
+        lines.extend(
+            others
+                .last()
+                .map(|last| ("rounds", rounds(others.len(), last))),
+        );
+        for stage in &self.stages {
+            let figures: Vec<String> = stage
+                .figures()
+                .iter()
+                .map(|(label, figure)| format!("{label} {figure}"))
+                .collect();
+            lines.push(("stage", stage_heading(job, stage)));
+            lines.push(("", figures.join(", ")));
+        }
+        lines.extend(format::cpu_time(job).map(|time| ("processor", time.to_string())));
+        lines
+    }
+
+    /// Names the first failed inputs, and says where all are listed.
+    fn left_out(&self) -> Vec<String> {
+        let mut lines: Vec<String> = self
+            .failed_inputs
+            .iter()
+            .take(NAMED_MAX)
+            .map(|failed| format!("{}: {}", failed.input, failed.cause))
+            .collect();
+        let failed = InputCounts::new(self.view).failed;
+        if failed > lines.len() as u64 {
+            lines.push(format!(
+                "{failed} in all; `vivat job failures {}` lists those of finished tasks",
+                self.view.job_id
+            ));
+        }
         lines
     }
 }
@@ -248,16 +309,26 @@ fn submitted(job: &JobView) -> String {
 /// Returns what the user typed: parameters of each step, inputs, and remarks for people.
 fn typed(job: &JobView) -> Vec<(&'static str, String)> {
     let typed = &job.submission;
-    let mut lines = Vec::new();
+    let labels = std::iter::once("statement").chain(std::iter::repeat(""));
+    let statement = job
+        .statement
+        .trim()
+        .lines()
+        .map(|line| line.replace('\t', "    "));
+    let mut lines: Vec<_> = labels.zip(statement).collect();
     for step in &typed.steps {
-        let values = step.parameters.iter();
+        let mut parameters = step.parameters.clone();
+        if step.program == query::PROGRAM && !job.statement.is_empty() {
+            parameters.remove(query::QUERY);
+        }
+        let values = parameters.iter();
         let mut text = values.fold(String::new(), |text, (name, value)| {
             format!("{text} {}", quoted(&format!("{name}={value}")))
         });
         if typed.steps.len() > 1 {
             text = format!("{}:{text}", step.program);
         }
-        if !step.parameters.is_empty() {
+        if !parameters.is_empty() {
             lines.push(("params", shown(text.trim_start()).into_owned()));
         }
     }
@@ -284,8 +355,18 @@ fn attempts(counts: &AttemptCounts) -> String {
     )
 }
 
-fn stage([stage, tasks, rows, bytes, time]: [String; 5]) -> String {
-    format!("{stage}: tasks {tasks}, rows {rows}, {bytes}, {time}")
+fn stage_heading(job: &JobView, stage: &Stage) -> String {
+    let mut text = stage.number.to_string();
+    if job.programs.len() > 1 {
+        text += &format!(" of step {}", stage.step + 1);
+    }
+    text += &format!(" {}", stage.state);
+    let reads = stage.reads.iter().map(|read| format!("read stage {read}"));
+    let work: Vec<String> = reads.chain(stage.operators.iter().cloned()).collect();
+    if !work.is_empty() {
+        text += &format!(": {}", work.join("; "));
+    }
+    text
 }
 
 /// Says how many rounds are over, and the metrics of the last one.
@@ -304,6 +385,15 @@ fn rounds(over: usize, last: &RoundView) -> String {
 
 fn state(job: &JobView) -> String {
     match job.state {
+        JobState::Succeeded if let Some(failed) = failed_inputs::summary(job) => {
+            format!("succeeded, but {failed}")
+        }
+        JobState::Running if stages::is_staged(job) => format!(
+            "running: {} (step {} of {})",
+            format::phase(job),
+            job.step + 1,
+            job.programs.len()
+        ),
         JobState::Running if !job.phase.is_empty() => {
             format!(
                 "running: {} (step {} of {}, round {})",

@@ -5,8 +5,95 @@ use std::time::Duration;
 
 use serde::Serialize;
 use vivat_client::JobChange;
-use vivat_shared::attempt::counters::settled;
+use vivat_shared::attempt::counters::{INPUTS_TOTAL, settled};
+use vivat_shared::commands::EACH_PROGRAM;
+use vivat_shared::shown::thousands;
 use vivat_shared::view::{JobState, JobView, RoundView, TaskCounts};
+
+use crate::failed_inputs::{self, InputCounts};
+use crate::stages;
+
+/// The length of a whole bar.
+pub const WHOLE: u64 = 1_000;
+
+/// How far a query or a step without a shuffle is, in its own units.
+pub struct Position {
+    /// Like `stage 2 of 5, 1,000 rows read` or `37 of 200 files, 2 failed`.
+    pub text: String,
+    /// The part of [`WHOLE`] that is done. Each stage has an equal share.
+    pub done: u64,
+}
+
+impl Position {
+    /// Returns `None` for maps and reduces, and for a query of which no stage runs.
+    pub fn new(job: &JobView) -> Option<Self> {
+        if let Some(stage) = stages::running(job) {
+            let tasks = share(job.reduce.completed.into(), job.reduce.total.into());
+            let rows = if stage.rows_read == 1 { "row" } else { "rows" };
+            return Some(Self {
+                text: format!(
+                    "stage {} of {}, {} {rows} read",
+                    stage.number,
+                    stage.stages,
+                    thousands(stage.rows_read)
+                ),
+                done: (stage.number.saturating_sub(1) * WHOLE + tasks) / stage.stages.max(1),
+            });
+        }
+        if job.step > 0 || !job.counters.contains_key(INPUTS_TOTAL) {
+            return None;
+        }
+
+        let counts = InputCounts::new(job);
+        // Other programs may take a large file in several pieces.
+        let unit = if job.programs.first()? == EACH_PROGRAM {
+            "files"
+        } else {
+            "inputs"
+        };
+        let mut text = format!(
+            "{} of {} {unit}",
+            thousands(counts.done()),
+            thousands(counts.total)
+        );
+        for (count, what) in [(counts.reused, "reused"), (counts.failed, "failed")] {
+            if count > 0 {
+                text += &format!(", {} {what}", thousands(count));
+            }
+        }
+        Some(Self {
+            text,
+            done: share(counts.done(), counts.total),
+        })
+    }
+}
+
+/// Returns a part of [`WHOLE`].
+pub fn share(done: u64, all: u64) -> u64 {
+    done.min(all)
+        .saturating_mul(WHOLE)
+        .checked_div(all)
+        .unwrap_or(0)
+}
+
+/// Says in a list of jobs what maps and reduces do not tell. It is empty if they tell all.
+pub fn in_list(job: &JobView) -> String {
+    Position::new(job)
+        .map(|position| position.text)
+        .or_else(|| failed_inputs::summary(job))
+        .unwrap_or_default()
+}
+
+/// Returns the maps and the reduces for a list of jobs, like `3/8`. Stages have neither.
+pub fn maps_and_reduces(job: &JobView) -> [String; 2] {
+    [job.map, job.reduce].map(|tasks| {
+        if stages::is_staged(job) {
+            "-".to_owned()
+        } else {
+            format!("{}/{}", tasks.completed, tasks.total)
+        }
+    })
+}
 
 /// What changes while a job runs.
 #[derive(Serialize)]
@@ -20,6 +107,7 @@ pub(crate) struct Progress<'a> {
     pub(crate) map: Tasks,
     pub(crate) reduce: Tasks,
     counters: BTreeMap<String, i128>,
+    input_counts: Option<InputCounts>,
 }
 
 impl<'a> Progress<'a> {
@@ -38,6 +126,7 @@ impl<'a> Progress<'a> {
             map: tasks(job.map, job.waiting_on_workers.maps),
             reduce: tasks(job.reduce, job.waiting_on_workers.reduces),
             counters: settled(&job.counters),
+            input_counts: Some(InputCounts::new(job)).filter(|counts| counts.total > 0),
         }
     }
 }
@@ -49,8 +138,8 @@ impl<'a> Progress<'a> {
 )]
 pub(crate) struct Tasks {
     #[serde(flatten)]
-    counts: TaskCounts,
-    waiting_on_workers: u32,
+    pub(crate) counts: TaskCounts,
+    pub(crate) waiting_on_workers: u32,
 }
 
 /// One change of a job that is watched.

@@ -1,14 +1,150 @@
-//! The finished stages of a job's queries, as people see them.
+//! The stages of a job's queries, as people see them: those that are done, run and wait.
 
+use std::collections::BTreeMap;
+
+use serde::Serialize;
 use vivat_shared::attempt::counters::INPUTS_REUSED;
 use vivat_shared::shown::thousands;
 use vivat_shared::stage::{PROGRAMS, metrics};
-use vivat_shared::view::{JobView, RoundView};
+use vivat_shared::view::{JobState, JobView, RoundView, TaskCounts};
 
 use crate::quantity::{ByteSize, TimeSpan};
 
-/// The names of the cells of [`rows`].
-pub const COLUMNS: [&str; 5] = ["Stage", "Tasks", "Rows", "Bytes", "Time"];
+/// A stage is skewed if its slowest task takes this many times as long as the median one,
+const SKEWED_RATIO: u64 = 3;
+/// and at least this much longer.
+const SKEWED_MS: u64 = 1_000;
+
+/// How far a stage is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, derive_more::Display)]
+#[serde(rename_all = "lowercase")]
+#[display(rename_all = "lowercase")]
+pub enum StageState {
+    /// Earlier stages run first.
+    #[default]
+    Waiting,
+    /// Its tasks run, or wait for slots.
+    Running,
+    /// All of its tasks are done.
+    Succeeded,
+    /// The job has failed in it.
+    Failed,
+    /// The job was cancelled in it.
+    Cancelled,
+    /// The job has ended before it.
+    Skipped,
+    /// It was done, but the query was planned again.
+    Discarded,
+}
+
+/// One stage. A figure is `None` until a task has reported it.
+#[derive(Debug, Default, Serialize)]
+pub struct Stage {
+    /// Its step, from 0.
+    pub step: u16,
+    /// The round in the ids of its tasks.
+    pub round: u32,
+    /// Its number in its plan, from 1.
+    pub number: u64,
+    /// How far it is.
+    pub state: StageState,
+    /// The numbers of the stages that it reads.
+    pub reads: Vec<u64>,
+    /// What it does, in order.
+    pub operators: Vec<String>,
+    /// Its tasks; 0 until it begins.
+    pub tasks: u64,
+    /// Those that are done.
+    pub tasks_done: u64,
+    rows_read: Option<u64>,
+    rows: Option<u64>,
+    bytes: Option<u64>,
+    spilled_bytes: Option<u64>,
+    elapsed_ms: Option<u64>,
+    cpu_ms: Option<u64>,
+    median_task_ms: Option<u64>,
+    longest_task_ms: Option<u64>,
+}
+
+impl Stage {
+    /// Takes the figures of a round whose tasks are all done.
+    fn measure(&mut self, round: &RoundView) {
+        (self.step, self.round) = (round.step, round.round);
+        self.state = StageState::Succeeded;
+        self.number = count(round, metrics::STAGE).unwrap_or(1);
+        self.tasks = count(round, metrics::TASKS).unwrap_or(0);
+        self.tasks_done = self.tasks;
+        self.rows_read = count(round, metrics::ROWS_READ);
+        self.rows = count(round, metrics::ROWS);
+        self.bytes = count(round, metrics::BYTES);
+        self.spilled_bytes = count(round, metrics::SPILLED_BYTES);
+        self.elapsed_ms = Some(round.elapsed_ms);
+        self.cpu_ms = count(round, metrics::CPU_MS);
+        self.median_task_ms = count(round, metrics::MEDIAN_TASK_MS);
+        self.longest_task_ms = count(round, metrics::LONGEST_TASK_MS);
+    }
+
+    /// Makes it the stage that a job is in, or has ended in.
+    fn make_current(&mut self, job: &JobView) {
+        self.state = match job.state {
+            JobState::Queued | JobState::Running => StageState::Running,
+            JobState::Succeeded => StageState::Succeeded,
+            JobState::Failed => StageState::Failed,
+            JobState::Cancelled => StageState::Cancelled,
+        };
+        (self.tasks, self.tasks_done) = (job.reduce.total.into(), job.reduce.completed.into());
+        self.rows_read = running(job).map(|stage| stage.rows_read);
+    }
+
+    /// Returns a value that the stages of one plan share.
+    pub fn plan(&self) -> (u16, u64) {
+        (
+            self.step,
+            (u64::from(self.round) + 1).saturating_sub(self.number),
+        )
+    }
+
+    /// Returns true if one task has kept the stage waiting.
+    pub fn is_skewed(&self) -> bool {
+        self.median_task_ms
+            .zip(self.longest_task_ms)
+            .is_some_and(|(median_ms, longest_ms)| {
+                longest_ms >= (median_ms * SKEWED_RATIO).max(median_ms + SKEWED_MS)
+            })
+    }
+
+    /// Returns the figures that are known, with their labels.
+    pub fn figures(&self) -> Vec<(&'static str, String)> {
+        let size = |bytes| ByteSize(bytes).to_string();
+        let time = |ms| TimeSpan::from_ms(ms).to_string();
+        let tasks = format!(
+            "{} of {}",
+            thousands(self.tasks_done),
+            thousands(self.tasks)
+        );
+        let skew = self
+            .median_task_ms
+            .zip(self.longest_task_ms)
+            .filter(|_| self.tasks_done > 1)
+            .map(|(median_ms, longest_ms)| {
+                format!("{:.1}×", longest_ms.max(1) as f64 / median_ms.max(1) as f64)
+            });
+        let figures = [
+            ("tasks", Some(tasks).filter(|_| self.tasks > 0)),
+            ("rows in", self.rows_read.map(thousands)),
+            ("rows out", self.rows.map(thousands)),
+            ("written", self.bytes.map(size)),
+            ("time", self.elapsed_ms.map(time)),
+            ("processor", self.cpu_ms.map(time)),
+            ("spilled", self.spilled_bytes.map(size)),
+            ("skew", skew),
+        ];
+        figures
+            .into_iter()
+            .filter_map(|(label, figure)| Some((label, figure?)))
+            .collect()
+    }
+}
 
 fn count(round: &RoundView, name: &str) -> Option<u64> {
     #[expect(clippy::cast_possible_truncation, reason = "it was a count")]
@@ -17,46 +153,129 @@ fn count(round: &RoundView, name: &str) -> Option<u64> {
 
 /// Returns true if a step of the job may have stages.
 pub fn has_stages(job: &JobView, step: u16) -> bool {
-    let program = job.programs.get(usize::from(step));
     // The plan of every step without a shuffle sets this counter.
-    program.is_some_and(|program| PROGRAMS.contains(&program.as_str()))
-        || job.counters.contains_key(INPUTS_REUSED)
+    is_query(job, step) || job.counters.contains_key(INPUTS_REUSED)
+}
+
+/// Returns true if the job's current or last step runs as stages. Their tasks are reduces only to
+/// masters.
+pub fn is_staged(job: &JobView) -> bool {
+    has_stages(job, job.step) && job.map.total == 0
+}
+
+fn is_stage(job: &JobView, round: &RoundView) -> bool {
+    has_stages(job, round.step) && count(round, metrics::STAGE).is_some()
 }
 
 /// Returns the finished rounds that are not stages.
 pub fn other_rounds(job: &JobView) -> Vec<RoundView> {
-    let rounds = job.rounds.iter();
-    let is_stage = |it: &RoundView| has_stages(job, it.step) && count(it, metrics::STAGE).is_some();
-    rounds.filter(|it| !is_stage(it)).cloned().collect()
+    job.rounds
+        .iter()
+        .filter(|round| !is_stage(job, round))
+        .cloned()
+        .collect()
 }
 
-/// Returns a row for each finished stage. After a new plan, the numbers begin again.
-pub fn rows(job: &JobView) -> Vec<[String; 5]> {
-    let row = |round: &RoundView| {
-        let (stage, stages) = (
-            count(round, metrics::STAGE)?,
-            count(round, metrics::STAGES)?,
-        );
-        let step = match job.programs.len() {
-            1 => String::new(),
-            _ => format!(" in step {}", round.step + 1),
-        };
-        Some([
-            format!("{stage} of {stages}{step}"),
-            thousands(count(round, metrics::TASKS)?),
-            thousands(count(round, metrics::ROWS)?),
-            ByteSize(count(round, metrics::BYTES)?).to_string(),
-            TimeSpan::from_ms(round.elapsed_ms).to_string(),
-        ])
-    };
-    let rounds = job.rounds.iter().filter(|it| has_stages(job, it.step));
-    rounds.filter_map(row).collect()
+/// Returns the stages of the job's queries, in order. After a new plan, the numbers begin again.
+pub fn of_queries(job: &JobView) -> Vec<Stage> {
+    let mut stages = all(job);
+    stages.retain(|stage| is_query(job, stage.step));
+    stages
 }
 
-/// Returns which stage runs, like `stage 2/5`, if one has finished before it.
-pub fn current(job: &JobView) -> Option<String> {
-    let last = job.rounds.last().filter(|_| job.phase == "reduce")?;
-    let (stage, stages) = (count(last, metrics::STAGE)?, count(last, metrics::STAGES)?);
-    let follows = (last.step, last.round + 1) == (job.step, job.round);
-    follows.then(|| format!("stage {}/{stages}", stage + 1))
+fn is_query(job: &JobView, step: u16) -> bool {
+    job.programs
+        .get(usize::from(step))
+        .is_some_and(|program| PROGRAMS.contains(&program.as_str()))
+}
+
+/// Also returns the stages of steps without a shuffle.
+fn all(job: &JobView) -> Vec<Stage> {
+    let mut stages = BTreeMap::<(u16, u32), Stage>::new();
+    for plan in job.stages.chunk_by(|one, next| one.step == next.step) {
+        for (outline, number) in plan.iter().zip(1..) {
+            let stage = Stage {
+                step: outline.step,
+                round: outline.round,
+                number,
+                state: if job.state.is_final() {
+                    StageState::Skipped
+                } else {
+                    StageState::Waiting
+                },
+                reads: outline
+                    .reads
+                    .iter()
+                    .map(|read| u64::from(*read) + 1)
+                    .collect(),
+                operators: outline.operators.lines().map(str::to_owned).collect(),
+                ..Stage::default()
+            };
+            stages.insert((stage.step, stage.round), stage);
+        }
+    }
+    if let Some(round) = &job.running_stage {
+        stages
+            .entry((round.step, round.round))
+            .or_default()
+            .measure(round);
+    }
+    if let Some(stage) = stages.get_mut(&(job.step, job.round)) {
+        stage.make_current(job);
+    }
+    for round in job.rounds.iter().filter(|round| is_stage(job, round)) {
+        stages
+            .entry((round.step, round.round))
+            .or_default()
+            .measure(round);
+    }
+
+    let latest: BTreeMap<u16, u64> = stages.values().map(Stage::plan).collect();
+    for stage in stages.values_mut() {
+        let (step, plan) = stage.plan();
+        if latest[&step] != plan || (step == job.step && job.phase == "plan") {
+            stage.state = StageState::Discarded;
+        }
+    }
+    stages.into_values().collect()
+}
+
+/// Returns the reduces of the current round, or the tasks of all stages of its step so far.
+pub fn tasks(job: &JobView) -> TaskCounts {
+    let earlier: u64 = all(job)
+        .iter()
+        .filter(|stage| {
+            stage.step == job.step
+                && stage.round < job.round
+                && stage.state == StageState::Succeeded
+        })
+        .map(|stage| stage.tasks)
+        .sum();
+    let earlier = u32::try_from(earlier).unwrap_or(0);
+    TaskCounts {
+        total: job.reduce.total + earlier,
+        completed: job.reduce.completed + earlier,
+        ..job.reduce
+    }
+}
+
+/// The stage of a query that runs.
+pub(crate) struct RunningStage {
+    pub(crate) number: u64,
+    pub(crate) stages: u64,
+    pub(crate) rows_read: u64,
+}
+
+pub(crate) fn running(job: &JobView) -> Option<RunningStage> {
+    let round = job
+        .running_stage
+        .as_ref()
+        .filter(|round| is_query(job, round.step))?;
+    Some(RunningStage {
+        number: count(round, metrics::STAGE)?,
+        stages: count(round, metrics::STAGES)?,
+        rows_read: count(round, metrics::ROWS_READ)
+            .unwrap_or(0)
+            .saturating_add(job.running_counts.records),
+    })
 }

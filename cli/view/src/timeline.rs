@@ -1,12 +1,12 @@
 //! Fetches the attempts of a job, and describes each in JSON or in words.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use vivat_client::{LeaderClient, NodeView, json};
 use vivat_shared::activity::{AttemptRun, JobSummary, runs};
-use vivat_shared::ids::{AttemptId, JobId, TaskId, WorkerId};
-use vivat_shared::timeline::{AttemptEnd, LeaderChange};
+use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind, WorkerId};
+use vivat_shared::timeline::{AttemptEnd, AttemptSpan, LeaderChange};
 
 use crate::failure::Failure;
 use crate::worker_names::{WorkerNames, label};
@@ -15,11 +15,14 @@ use crate::worker_names::{WorkerNames, label};
 const RUNNING: &str = "running";
 /// The word for an attempt that still waits for a slot.
 const WAITING: &str = "waiting";
+/// The word for an accepted attempt whose output was lost or replaced.
+pub(crate) const DISCARDED: &str = "discarded";
 
 /// Maximum number of unfinished attempts to request.
 const LIVE_MAX: u32 = 1_000;
 
 /// What is printed or drawn.
+#[derive(Debug, Default)]
 pub struct Attempts {
     /// Sorted by worker.
     pub runs: Vec<AttemptRun>,
@@ -29,6 +32,8 @@ pub struct Attempts {
     pub end_ms: u32,
     /// What tasks read, as far as that is known.
     pub inputs: BTreeMap<TaskId, String>,
+    /// Accepted attempts whose work had to be done again. A summary does not tell.
+    pub discarded: BTreeSet<AttemptId>,
 }
 
 impl Attempts {
@@ -54,6 +59,7 @@ impl Attempts {
             input: self.inputs.get(&task).cloned(),
             slot: run.slot,
             result: result(run),
+            discarded: self.discarded.contains(&span.attempt),
         }
     }
 
@@ -64,6 +70,7 @@ impl Attempts {
             leaders: summary.leaders.clone(),
             end_ms: summary.end_ms,
             inputs: summary.inputs.clone(),
+            discarded: BTreeSet::new(),
         }
     }
 }
@@ -86,8 +93,63 @@ pub async fn all_runs(
         runs: runs(&timeline.attempts, &slots(nodes)),
         leaders: timeline.leaders,
         inputs: timeline.inputs,
+        discarded: discarded(&timeline.attempts),
         end_ms,
     })
+}
+
+/// Returns the rounds that have maps. The reduces of all others are the tasks of stages.
+pub(crate) fn shuffles<'s>(spans: impl Iterator<Item = &'s AttemptSpan>) -> BTreeSet<RoundId> {
+    spans
+        .map(|span| span.attempt.task)
+        .filter(|task| task.kind == TaskKind::Map)
+        .map(|task| task.round)
+        .collect()
+}
+
+/// Finds the accepted maps and reduces that ran again, and the tasks of stages whose query was
+/// planned again. The spans must be sorted by attempt.
+fn discarded(spans: &[AttemptSpan]) -> BTreeSet<AttemptId> {
+    let shuffles = shuffles(spans.iter());
+    let last_plans: BTreeMap<u16, u32> = spans
+        .iter()
+        .map(|span| span.attempt.task)
+        .filter(|task| task.kind == TaskKind::Plan)
+        .map(|task| (task.round.step, task.round.round))
+        .collect();
+
+    let mut discarded = BTreeSet::new();
+    for attempts in spans.chunk_by(|one, next| one.attempt.task == next.attempt.task) {
+        let TaskId { round, kind, .. } = attempts[0].attempt.task;
+        // A rerun is killed if the lost output comes back.
+        let is_good = |span: &AttemptSpan| matches!(span.end, None | Some(AttemptEnd::Accepted));
+        let replaced = if kind.is_control() {
+            0
+        } else if shuffles.contains(&round) {
+            attempts.iter().rposition(is_good).unwrap_or(0)
+        } else if last_plans.get(&round.step) > Some(&round.round) {
+            attempts.len()
+        } else {
+            0
+        };
+        discarded.extend(
+            attempts[..replaced]
+                .iter()
+                .filter(|span| span.end == Some(AttemptEnd::Accepted))
+                .map(|span| span.attempt),
+        );
+    }
+    discarded
+}
+
+/// Says when a master began to lead, and for how long none did before.
+pub fn describe_change(change: &LeaderChange) -> String {
+    let (at, seat, term) = (seconds(change.at_ms), change.seat.0, change.term);
+    let led = format!("seat {seat} led from {at} on (term {term})");
+    match change.outage_ms {
+        0 => led,
+        outage_ms => format!("{led}, after {} without a leader", seconds(outage_ms)),
+    }
 }
 
 /// Returns a job's unfinished attempts. In large jobs some are left out.
@@ -157,9 +219,19 @@ pub struct Attempt {
     slot: Option<u32>,
     /// How it ended, or what it does.
     pub result: &'static str,
+    discarded: bool,
 }
 
 impl Attempt {
+    /// Returns the result for people. In JSON, a discarded attempt is still `accepted`.
+    pub fn word(&self) -> &'static str {
+        if self.discarded {
+            DISCARDED
+        } else {
+            self.result
+        }
+    }
+
     /// Returns how long it ran. `~` marks an estimate.
     pub fn ran(&self) -> String {
         let mark = if self.measured { "" } else { "~" };

@@ -33,6 +33,9 @@
 //! | 3 | 0.4.0 | a worker may get a control task beside a plan |
 //! | 3 | 0.4.0 | a plan of maps counts the objects that it leaves out |
 //! | 3 | 0.4.0 | a worker with few slots may prefetch as many attempts as one with four |
+//! | 3 | 0.4.0 | outages are recorded, and count in the times of attempts and rounds |
+//! | 3 | 0.4.0 | a job keeps the outline of its stages, and more of their figures |
+//! | 3 | 0.4.0 | credit counts only time in a slot |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!

@@ -93,7 +93,7 @@ impl JobService for Services {
         if !view.state.is_final() {
             let leader = self.leader()?;
             view.statuses = leader.statuses(job);
-            leader.add_waiting_on_workers(slice::from_mut(&mut view));
+            leader.add_heartbeats(slice::from_mut(&mut view));
         }
         let mut spec = spec.as_ref().clone();
         if !is_theirs {
@@ -121,15 +121,24 @@ impl JobService for Services {
                 ..v1::ListJobsResponse::default()
             }));
         }
+        let only_with_failed_inputs = request.only_with_failed_inputs;
         let query = JobQuery::try_from(request)?;
         let limit = match query.limit {
             0 => JOBS_DEFAULT,
             limit => JOBS_MAX.min(limit as usize),
         };
         let leader = self.leader()?;
-        let found = leader.find_jobs(&caller, &query, limit).await;
+        let found = if only_with_failed_inputs {
+            leader
+                .read_decided(|state, liveness| {
+                    view::with_failed_inputs(state, liveness, &caller, limit)
+                })
+                .await
+        } else {
+            leader.find_jobs(&caller, &query, limit).await
+        };
         let mut found = found.map_err(|error| self.status(error))?;
-        leader.add_waiting_on_workers(&mut found.jobs);
+        leader.add_heartbeats(&mut found.jobs);
         let stuck = match caller.is_admin() {
             true => leader.stuck_jobs(),
             false => None,

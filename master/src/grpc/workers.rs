@@ -22,7 +22,7 @@ use vivat_shared::features::Features;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, WorkerEpoch};
 use vivat_shared::job::HostIdentity;
 use vivat_shared::run_time::RunReport;
-use vivat_shared::view::WorkerLimit;
+use vivat_shared::view::{RunningCounts, WorkerLimit};
 
 use super::jobs::unexpected;
 use super::{Services, opened};
@@ -142,7 +142,11 @@ impl WorkerService for Services {
                     attempt,
                     Progress {
                         bytes_done: progress.bytes_done,
-                        records_done: progress.records_done,
+                        counts: RunningCounts {
+                            records: progress.records_done,
+                            inputs_succeeded: progress.inputs_succeeded,
+                            inputs_failed: progress.inputs_failed,
+                        },
                         status: progress.status,
                     },
                 ))
@@ -221,7 +225,11 @@ impl WorkerService for Services {
             short_jobs,
         } = delivery;
         let specs = specs.into_iter();
-        let (assignments, rounds) = assignments_to_wire(assignments);
+        let waits_ms = leader.waits_ms(&assignments);
+        let (mut assignments, rounds) = assignments_to_wire(assignments);
+        for (assignment, waited_ms) in assignments.iter_mut().zip(waits_ms) {
+            assignment.waited_ms = waited_ms;
+        }
         Ok(Response::new(v1::PullAttemptsResponse {
             assignments,
             specs: specs.map(|(job, spec)| (job.0, spec.into())).collect(),

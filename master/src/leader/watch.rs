@@ -75,7 +75,7 @@ impl Leader {
         let mut view = self
             .raft
             .read(|state| vivat_core::view::job(state, job, &liveness))?;
-        self.add_waiting_on_workers(slice::from_mut(&mut view));
+        self.add_heartbeats(slice::from_mut(&mut view));
         Some(JobUpdate {
             view,
             running_bytes,

@@ -1,11 +1,12 @@
-//! Tells users which granted tasks are queued on their workers. Only heartbeats say what runs in a
-//! slot, so this is not part of the replicated state.
+//! Tells users which granted tasks are queued on their workers, and how far the others are. Only
+//! heartbeats say what runs in a slot, so this is not part of the replicated state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use vivat_core::view;
-use vivat_shared::ids::{AttemptId, JobId};
-use vivat_shared::view::{JobView, WaitingOnWorkers};
+use vivat_shared::attempt::Assignment;
+use vivat_shared::ids::{AttemptId, JobId, TaskId};
+use vivat_shared::view::{JobView, RunningCounts, WaitingOnWorkers};
 
 use super::Leader;
 
@@ -15,8 +16,43 @@ impl Leader {
         self.sessions().running_beside(&BTreeSet::from([job]))
     }
 
-    /// Fills in how many tasks of each job wait on workers.
-    pub fn add_waiting_on_workers(&self, views: &mut [JobView]) {
+    /// Returns how long ago each attempt was granted.
+    pub(crate) fn waits_ms(&self, assignments: &[Assignment]) -> Vec<u32> {
+        let age_ms = self.raft.age_ms(self.term);
+        self.raft.read(|state| {
+            assignments
+                .iter()
+                .map(|granted| view::held_ms(state, granted.attempt, age_ms).unwrap_or(0))
+                .collect()
+        })
+    }
+
+    /// Adds up what the running tasks of each job have done.
+    fn running_counts(&self, jobs: &BTreeSet<JobId>) -> BTreeMap<JobId, RunningCounts> {
+        let mut attempts = self.sessions().counts(jobs);
+        // An attempt that was accepted since its heartbeat is in the job's counters.
+        self.raft.read(|state| {
+            attempts.retain(|(attempt, _)| view::held_ms(state, *attempt, 0).is_some())
+        });
+        // Of a task and its backup, the one that is ahead comes last, and stays.
+        attempts.sort_by_key(|(_, counts)| counts.records);
+        let tasks: BTreeMap<TaskId, RunningCounts> = attempts
+            .into_iter()
+            .map(|(attempt, counts)| (attempt.task, counts))
+            .collect();
+
+        let mut sums = BTreeMap::<JobId, RunningCounts>::new();
+        for (task, counts) in tasks {
+            let sum = sums.entry(task.round.job).or_default();
+            sum.records = sum.records.saturating_add(counts.records);
+            sum.inputs_succeeded = sum.inputs_succeeded.saturating_add(counts.inputs_succeeded);
+            sum.inputs_failed = sum.inputs_failed.saturating_add(counts.inputs_failed);
+        }
+        sums
+    }
+
+    /// Fills in how many tasks of each job wait on workers, and what the others have done.
+    pub fn add_heartbeats(&self, views: &mut [JobView]) {
         let jobs: BTreeSet<JobId> = views
             .iter()
             .filter(|view| !view.state.is_final())
@@ -30,7 +66,9 @@ impl Leader {
         let counts = self
             .raft
             .read(|state| view::waiting_on_workers(state, &jobs, &running));
+        let mut done = self.running_counts(&jobs);
         for view in views {
+            view.running_counts = done.remove(&view.job_id).unwrap_or_default();
             if let Some(counts) = counts.get(&view.job_id) {
                 // The state may have changed since the view was made.
                 view.waiting_on_workers = WaitingOnWorkers {

@@ -147,7 +147,7 @@ impl Worker {
             attempt: Some(attempt.into()),
             bytes_done: 10,
             records_done: 1,
-            status: String::new(),
+            ..v1::AttemptProgress::default()
         });
         let request = v1::HeartbeatRequest {
             worker: Some(self.epoch.into()),

@@ -166,6 +166,7 @@ pub fn assignments_to_wire(
                 rounds.entry(id).or_insert(broadcast);
             }
             v1::Assignment {
+                waited_ms: 0,
                 attempt: Some(attempt.into()),
                 work: Some(work),
             }

@@ -71,6 +71,7 @@ impl From<JobQuery> for v1::ListJobsRequest {
             ascending: query.ascending,
             from: query.from,
             only_index: false,
+            only_with_failed_inputs: false,
         }
     }
 }

@@ -2,9 +2,11 @@
 
 use vivat_shared::attempt::{Broadcast, ClosedBroadcast, PlanFindings};
 use vivat_shared::ids::DatasetId;
-use vivat_shared::stage::{Merging, PlanWork, StageInput, StageSpec, StageWork, StagedPlan};
+use vivat_shared::stage::{
+    Merging, PlanWork, StageInput, StageOutline, StageSpec, StageWork, StagedPlan,
+};
 
-use crate::error::{WireError, collect, required};
+use crate::error::{WireError, collect, narrow, required};
 use crate::v1;
 use crate::v1::staged_outcome::Plan;
 
@@ -101,6 +103,7 @@ impl From<StagedPlan> for v1::StagedOutcome {
                     blocks: blocks.into_iter().map(Into::into).collect(),
                 }),
             }),
+            operators: staged.operators,
             input_bytes: staged.input_bytes,
             counters: staged.counters.into_iter().collect(),
             replaces: staged.replaces.map(Into::into),
@@ -120,6 +123,7 @@ impl TryFrom<v1::StagedOutcome> for StagedPlan {
                 Plan::Inline(bytes) => ClosedBroadcast::Inline(bytes.into()),
                 Plan::Stored(stored) => ClosedBroadcast::Stored(collect(stored.blocks)?),
             },
+            operators: staged.operators,
             input_bytes: staged.input_bytes,
             counters: staged.counters.into_iter().collect(),
             replaces: staged.replaces.map(Into::into),
@@ -128,6 +132,30 @@ impl TryFrom<v1::StagedOutcome> for StagedPlan {
                 staging_is_new: staged.staging_is_new,
                 hidden_inputs: 0,
             },
+        })
+    }
+}
+
+impl From<StageOutline> for v1::StageOutline {
+    fn from(stage: StageOutline) -> Self {
+        Self {
+            step: stage.step.into(),
+            round: stage.round,
+            reads: stage.reads,
+            operators: stage.operators,
+        }
+    }
+}
+
+impl TryFrom<v1::StageOutline> for StageOutline {
+    type Error = WireError;
+
+    fn try_from(stage: v1::StageOutline) -> Result<Self, WireError> {
+        Ok(Self {
+            step: narrow(stage.step, "step")?,
+            round: stage.round,
+            reads: stage.reads,
+            operators: stage.operators,
         })
     }
 }

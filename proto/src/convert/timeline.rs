@@ -90,6 +90,7 @@ impl From<LeaderChange> for v1::LeaderChange {
             at_ms: change.at_ms,
             term: change.term,
             seat: change.seat.0,
+            outage_ms: change.outage_ms,
         }
     }
 }
@@ -100,6 +101,7 @@ impl From<v1::LeaderChange> for LeaderChange {
             at_ms: change.at_ms,
             term: change.term,
             seat: Seat(change.seat),
+            outage_ms: change.outage_ms,
         }
     }
 }

@@ -6,8 +6,8 @@ use vivat_shared::identity::Name;
 use vivat_shared::ids::{Epoch, JobId, WorkerId};
 use vivat_shared::sharing::SharedWith;
 use vivat_shared::view::{
-    AttemptCounts, AttemptStatus, JobState, JobView, RoundView, TaskCounts, WaitingOnWorkers,
-    WorkerState, WorkerView,
+    AttemptCounts, AttemptStatus, JobState, JobView, RoundView, RunningCounts, TaskCounts,
+    WaitingOnWorkers, WorkerState, WorkerView,
 };
 
 use super::outcome::{metrics_from_wire, metrics_to_wire};
@@ -175,6 +175,12 @@ impl From<JobView> for v1::Job {
             comment: view.comment,
             source: view.source,
             submission: Some(view.submission.into()),
+            statement: view.statement,
+            stages: view.stages.into_iter().map(Into::into).collect(),
+            running_stage: view.running_stage.map(Into::into),
+            running_records: view.running_counts.records,
+            running_inputs_succeeded: view.running_counts.inputs_succeeded,
+            running_inputs_failed: view.running_counts.inputs_failed,
         }
     }
 }
@@ -224,6 +230,14 @@ impl TryFrom<v1::Job> for JobView {
             source: job.source,
             // Leaders of release 0.1.0 don't send it.
             submission: job.submission.map(Into::into).unwrap_or_default(),
+            statement: job.statement,
+            stages: collect(job.stages)?,
+            running_stage: job.running_stage.map(TryInto::try_into).transpose()?,
+            running_counts: RunningCounts {
+                records: job.running_records,
+                inputs_succeeded: job.running_inputs_succeeded,
+                inputs_failed: job.running_inputs_failed,
+            },
         })
     }
 }

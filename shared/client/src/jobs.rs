@@ -7,6 +7,7 @@ use vivat_proto::convert::timeline::inputs_from_wire;
 use vivat_proto::error::collect;
 use vivat_proto::v1;
 use vivat_shared::activity::{JobMoment, JobSummary};
+use vivat_shared::failed_inputs::lacks_inputs;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
 use vivat_shared::job_query::JobQuery;
@@ -155,6 +156,23 @@ impl LeaderClient {
             total: answer.total,
             unstored: answer.unstored_jobs.map(Into::into),
         })
+    }
+
+    /// Returns up to `limit` jobs that have succeeded without some inputs, the latest end first.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`LeaderClient::call`].
+    pub async fn jobs_with_failed_inputs(&self, limit: u32) -> Result<Vec<JobView>, ClientError> {
+        let message = v1::ListJobsRequest {
+            limit,
+            only_with_failed_inputs: true,
+            ..v1::ListJobsRequest::default()
+        };
+        let mut jobs: Vec<JobView> = collect(self.ask(Jobs::list_jobs, message).await?.jobs)?;
+        // Older leaders return the newest jobs instead.
+        jobs.retain(|job| lacks_inputs(job.state, &job.counters));
+        Ok(jobs)
     }
 
     /// Returns the index of the last log entry that the leader has applied, or 0 if the leader is

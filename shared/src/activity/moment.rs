@@ -59,7 +59,9 @@ impl JobMoment {
         if span.began_ms > self.at_ms {
             return;
         }
-        let has_ended = span.ended_ms.is_some_and(|ended_ms| ended_ms <= self.at_ms);
+        // During an outage, an attempt ends long before a leader has its report.
+        let has_ended = span.ended_ms.is_some_and(|ended_ms| ended_ms <= self.at_ms)
+            || span.time.is_measured() && run.ran_until_ms(self.at_ms) <= self.at_ms;
         let count = match span.end.filter(|_| has_ended) {
             None => return self.add_held(run),
             Some(AttemptEnd::Accepted) => {

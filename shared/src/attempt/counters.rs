@@ -30,7 +30,7 @@ pub const MAP_SPILLED_BYTES: &str = "map.spilled.bytes";
 pub const MAP_MERGE_PASSES: &str = "map.merge.passes";
 /// Microseconds that maps took, by the wall clock.
 pub const MAP_ELAPSED_US: &str = "map.elapsed.us";
-/// Microseconds of CPU time of the maps' threads.
+/// Microseconds of CPU time of maps with their commands, and of the plans of queries.
 pub const MAP_CPU_US: &str = "map.cpu.us";
 /// Bytes of segments fetched by reduces.
 pub const SHUFFLE_BYTES: &str = "shuffle.bytes";
@@ -47,20 +47,22 @@ pub const SHUFFLE_ELAPSED_US: &str = "shuffle.elapsed.us";
 pub const REDUCE_MERGE_PASSES: &str = "reduce.merge.passes";
 /// Records written by the reduces' extra merge passes.
 pub const REDUCE_SPILLED_RECORDS: &str = "reduce.spilled.records";
-/// Bytes written by the reduces' extra merge passes, compressed.
+/// Bytes written by the reduces' extra merge passes, or spilled by queries, compressed.
 pub const REDUCE_SPILLED_BYTES: &str = "reduce.spilled.bytes";
 /// Microseconds that reduces took, by the wall clock, without fetching.
 pub const REDUCE_ELAPSED_US: &str = "reduce.elapsed.us";
-/// Microseconds of CPU time of the reduces' threads.
+/// Microseconds of CPU time of reduces and tasks of stages, with their commands and processes.
 pub const REDUCE_CPU_US: &str = "reduce.cpu.us";
 /// Keys that reduces saw.
 pub const REDUCE_INPUT_KEYS: &str = "reduce.input.keys";
-/// Records that reduces read.
+/// Records that reduces read, and rows that the tasks of queries read.
 pub const REDUCE_INPUT_RECORDS: &str = "reduce.input.records";
 /// Records that reduces wrote.
 pub const REDUCE_OUTPUT_RECORDS: &str = "reduce.output.records";
 /// Bytes that reduces wrote.
 pub const REDUCE_OUTPUT_BYTES: &str = "reduce.output.bytes";
+/// The job's inputs, if its first step has no shuffle. Each succeeds, fails or is reused.
+pub const INPUTS_TOTAL: &str = "task.inputs.total";
 /// Inputs over which a step without a shuffle has run its program with success.
 pub const INPUTS_SUCCEEDED: &str = "task.inputs.succeeded";
 /// Those of them that gave no file, or printed nothing if the job writes no files.

@@ -410,6 +410,7 @@ fn query_entries() -> Vec<Vec<Command>> {
         is_whole: false,
     };
     let staged = Outcome::Staged(Box::new(StagedPlan {
+        operators: Vec::new(),
         stages: vec![stage(Vec::new()), stage(vec![first])],
         plan: ClosedBroadcast::Inline(vec![1]),
         input_bytes: 9,

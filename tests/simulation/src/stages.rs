@@ -39,6 +39,7 @@ pub fn of(spec: &JobSpec) -> Vec<StageSpec> {
 #[must_use]
 pub fn planned(spec: &JobSpec, plan: ClosedBroadcast, findings: PlanFindings) -> StagedPlan {
     StagedPlan {
+        operators: vec!["scan input".to_owned()],
         stages: of(spec),
         plan,
         input_bytes: 0,

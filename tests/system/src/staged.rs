@@ -38,6 +38,7 @@ impl StagedProgram for Words {
         };
         Ok(PlanReport {
             stages: vec![stage],
+            operators: Vec::new(),
             plan: paths.join("\n").into_bytes(),
             counters: Counters::new(),
         })

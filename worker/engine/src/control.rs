@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use vivat_shared::view::RunningCounts;
+
 use vivat_mapreduce::StopSignal;
 
 use crate::error::EngineError;
@@ -12,6 +14,8 @@ use crate::error::EngineError;
 pub struct Progress {
     bytes: AtomicU64,
     records: AtomicU64,
+    inputs_succeeded: AtomicU64,
+    inputs_failed: AtomicU64,
 }
 
 impl Progress {
@@ -25,6 +29,26 @@ impl Progress {
     #[must_use]
     pub fn records(&self) -> u64 {
         self.records.load(Ordering::Relaxed)
+    }
+
+    /// Returns the records, and the whole inputs that are done.
+    #[must_use]
+    pub fn counts(&self) -> RunningCounts {
+        RunningCounts {
+            records: self.records(),
+            inputs_succeeded: self.inputs_succeeded.load(Ordering::Relaxed),
+            inputs_failed: self.inputs_failed.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Counts a whole input as done.
+    pub fn end_input(&self, has_failed: bool) {
+        let count = if has_failed {
+            &self.inputs_failed
+        } else {
+            &self.inputs_succeeded
+        };
+        count.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Resets the progress to an earlier value, because the work since then is repeated.

@@ -14,6 +14,7 @@
 mod close;
 mod compression;
 mod control;
+pub mod cpu;
 pub mod delta_log;
 pub mod disk;
 mod error;

@@ -11,6 +11,7 @@ use vivat_shared::job::InputFormat;
 use vivat_shared::stage::{ReplanReason, StageSpec};
 
 use crate::control::CancelFlag;
+use crate::control::Progress;
 use crate::error::EngineError;
 use crate::input::{InputOpener, WholeInput};
 use crate::segment::SegmentCompression;
@@ -91,6 +92,8 @@ pub struct NewFiles {
 pub struct PlanReport {
     /// The stages, in the order in which they run.
     pub stages: Vec<StageSpec>,
+    /// What each of them does, for people, with a line for each operator.
+    pub operators: Vec<String>,
     /// What each of their tasks gets.
     pub plan: Vec<u8>,
     /// Sums of what the plan has read.
@@ -117,6 +120,8 @@ pub struct StageTask<'t> {
     pub opener: Arc<dyn InputOpener + Send>,
     /// Counts its spills.
     pub spills: Arc<dyn SpillSpace>,
+    /// Counts the rows that it has read.
+    pub progress: Arc<Progress>,
     /// How the worker wants data compressed that only later tasks read.
     pub compression: SegmentCompression,
 }

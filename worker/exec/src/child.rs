@@ -193,6 +193,7 @@ impl<'t> Child<'t> {
 
     /// Lets the command run on for another attempt. Returns `None` if it has ended.
     pub fn detach(mut self) -> Option<Process> {
+        self.supervisor.as_mut()?.count_cpu();
         Some(Process {
             supervisor: self.supervisor.take().filter(|_| self.answer.is_empty())?,
             pipes: [self.input.take()?, self.output.take()?, self.errors.take()?],
@@ -402,10 +403,11 @@ impl<'t> Child<'t> {
     }
 
     fn read_report(&mut self) -> Result<(), ProgramError> {
-        let Some(Supervisor { socket, .. }) = &self.supervisor else {
+        let Some(supervisor) = &mut self.supervisor else {
             return Ok(());
         };
-        match read(socket, &mut self.buffer[..]) {
+        supervisor.count_cpu();
+        match read(&supervisor.socket, &mut self.buffer[..]) {
             // The supervisor has ended.
             Ok(0) | Err(Errno::CONNRESET) => self.supervisor = None,
             Ok(bytes) => {

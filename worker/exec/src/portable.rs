@@ -7,7 +7,7 @@
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags};
@@ -55,6 +55,11 @@ pub(super) fn end_of(child: Pid) -> io::Result<OwnedFd> {
         drop(open);
     })?;
     Ok(ended.into())
+}
+
+/// Returns no time: only Linux tells that of another process.
+pub(super) fn cpu_time(_: u32) -> Duration {
+    Duration::ZERO
 }
 
 /// Returns no limit for processes.

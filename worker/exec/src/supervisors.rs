@@ -61,6 +61,8 @@ thread_local! {
 pub(super) struct Supervisor {
     process: Child,
     pub socket: UnixStream,
+    /// The CPU time of it and its commands that attempts have counted.
+    counted: Duration,
 }
 
 impl Supervisor {
@@ -74,7 +76,18 @@ impl Supervisor {
         let (socket, theirs) = UnixStream::pair()?;
         // Ctrl-C must not reach the supervisor. The worker stops it by closing the socket.
         let process = command(theirs).process_group(0).spawn()?;
-        Ok(Self { process, socket })
+        Ok(Self {
+            process,
+            socket,
+            counted: Duration::ZERO,
+        })
+    }
+
+    /// Counts the CPU time since the last call for the attempt of this thread.
+    pub fn count_cpu(&mut self) {
+        let more = system::cpu_time(self.process.id()).saturating_sub(self.counted);
+        self.counted += more;
+        vivat_engine::cpu::add(more);
     }
 
     /// Keeps one that has said that it waits for another request.

@@ -204,7 +204,7 @@ pub fn from_client_error(path: &str, error: &ClientError) -> FailureCause {
     }
 }
 
-fn of_data(path: &str, error: &DataError) -> FailureCause {
+pub(crate) fn of_data(path: &str, error: &DataError) -> FailureCause {
     match error {
         DataError::Leader(error) => from_client_error(path, error),
         error => FailureCause::InputUnreachable {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -43,7 +44,9 @@ pub(crate) struct Grant {
     /// The registration under which it was granted.
     pub(crate) worker: WorkerEpoch,
     pub(crate) cluster: ClusterId,
-    pub(crate) progress: Progress,
+    /// The time from its grant to its delivery.
+    pub(crate) waited: Duration,
+    pub(crate) progress: Arc<Progress>,
     pub(crate) status: Arc<StatusLine>,
     pub(crate) log_end: Arc<LogEnd>,
     /// The objects that its openers have fetched ahead. They go with the last opener.

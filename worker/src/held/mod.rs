@@ -239,7 +239,8 @@ impl Held {
         let Some(entry) = self.entries.get_mut(&attempt) else {
             return false;
         };
-        entry.time = RunTime::new(taken.began - entry.arrived, taken.began.elapsed());
+        let waited = taken.grant.waited + (taken.began - entry.arrived);
+        entry.time = RunTime::new(waited, taken.began.elapsed());
         if outcome.is_result() {
             self.sums.results += 1;
         } else {

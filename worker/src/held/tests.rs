@@ -5,7 +5,7 @@ use super::spare::SPARE_TIME;
 use super::*;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
-use vivat_engine::{CancelFlag, Progress};
+use vivat_engine::CancelFlag;
 use vivat_shared::attempt::{Broadcast, CombinedFiles, InputFile, InputOrigin, SplitRange};
 use vivat_shared::ids::{ClusterId, Epoch, WorkerEpoch, WorkerId};
 use vivat_shared::job::{JobSpec, OutputLocation, StepSpec, Visibility};
@@ -80,7 +80,8 @@ fn grant(text: &str) -> Arc<Grant> {
             epoch: Epoch(1),
         },
         cluster: ClusterId(1),
-        progress: Progress::default(),
+        waited: Duration::ZERO,
+        progress: Arc::default(),
         status: Arc::default(),
         log_end: Arc::default(),
         read_ahead: Default::default(),

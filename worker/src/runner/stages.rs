@@ -11,7 +11,7 @@ use vivat_engine::{
     StagedProgram, Target,
 };
 use vivat_failpoint::point;
-use vivat_shared::attempt::counters::MAP_INPUT_BYTES;
+use vivat_shared::attempt::counters::{MAP_CPU_US, MAP_INPUT_BYTES};
 use vivat_shared::attempt::{Outcome, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::stage::{PlanWork, ReplanReason, StageWork, StagedPlan};
@@ -21,6 +21,7 @@ use vivat_store::Spills;
 
 use super::inputs::{LeftOut, all_files};
 use super::programs::BuiltProgram;
+use super::times::Times;
 use super::work::{fault_of, step};
 use super::{Fault, Runner, SlotContext};
 use crate::held::Grant;
@@ -35,7 +36,7 @@ impl Runner {
         if is_map_only(step(grant)?) {
             return self.plan_map_only(grant, work, slot);
         }
-        let program = self.program(grant)?;
+        let (times, program) = (Times::start(self.dir.threads()), self.program(grant)?);
         // An input may be the table itself, and must not be older than what the job replaces.
         let mut load = self.inspect_table(grant)?;
         let mut listed = match work.previous {
@@ -63,18 +64,13 @@ impl Runner {
         super::plan_progress::report(&grant.status, &mut inputs);
         let scratch = self.dir.slot_scratch(slot.cell);
         let scratch = scratch.map_err(self.storage("a plan"))?;
-        let reasons: Vec<_> = work
-            .reasons
-            .iter()
-            .filter_map(|text| ReplanReason::from_stored(text))
-            .collect();
         let report = staged(&program)?.plan(PlanTask {
             setting: self.setting(grant, &program, &scratch)?,
             inputs,
             split_bytes: grant.spec.split_bytes,
             slots: work.slots,
             threads: self.threads_of_plan(),
-            reasons: &reasons,
+            reasons: &reasons(work),
             target,
         });
         let report = report.map_err(|error| self.stage_fault(grant, error))?;
@@ -83,11 +79,13 @@ impl Runner {
         }
         point("plan-done").map_err(self.storage("a plan"))?;
         counters.extend(report.counters);
+        times.count_cpu(&mut counters, MAP_CPU_US);
         // The listing of a Delta table has only its log.
         let listed_bytes: u64 = files.iter().map(|planned| planned.file.bytes).sum();
         let input_bytes = listed_bytes.max(counters.get(MAP_INPUT_BYTES).copied().unwrap_or(0));
         Ok(Outcome::Staged(Box::new(StagedPlan {
             stages: report.stages,
+            operators: report.operators,
             plan: self.store_broadcast(grant, (work.output, 0), report.plan)?,
             input_bytes,
             counters,
@@ -131,6 +129,7 @@ impl Runner {
             spills: Arc::new(TaskSpills(Mutex::new(Spills::new(
                 self.blocks.store().clone(),
             )))),
+            progress: grant.progress.clone(),
             compression: self.segment_compression,
         };
         match staged(&program)?.run(task, output) {
@@ -164,6 +163,13 @@ impl Runner {
             cancel: &grant.cancel,
         })
     }
+}
+
+fn reasons(work: &PlanWork) -> Vec<ReplanReason> {
+    work.reasons
+        .iter()
+        .filter_map(|text| ReplanReason::from_stored(text))
+        .collect()
 }
 
 fn staged(program: &BuiltProgram) -> Result<&dyn StagedProgram, FailureCause> {

@@ -12,7 +12,7 @@ use vivat_shared::view::WorkerLimit;
 
 use super::cleanup::Cleanup;
 use super::{Registration, Session, SessionEnd, after_error};
-use crate::held::Held;
+use crate::held::{Grant, Held};
 use crate::limits::Shortages;
 
 const BEAT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -88,15 +88,7 @@ impl Session {
         v1::HeartbeatRequest {
             worker: Some(registration.worker.into()),
             held: held.into_iter().map(Into::into).collect(),
-            progress: running
-                .into_iter()
-                .map(|grant| v1::AttemptProgress {
-                    attempt: Some(grant.attempt.into()),
-                    bytes_done: grant.progress.bytes(),
-                    records_done: grant.progress.records(),
-                    status: grant.status.get(),
-                })
-                .collect(),
+            progress: running.iter().map(|grant| progress(grant)).collect(),
             jobs: jobs
                 .into_iter()
                 .take(JOBS_ASKED_MAX)
@@ -129,6 +121,18 @@ impl Session {
         }
         let jobs = |jobs: Vec<u64>| jobs.into_iter().map(JobId).collect();
         self.clean_up(jobs(answer.ended_jobs), jobs(answer.kept_jobs), cleanup);
+    }
+}
+
+fn progress(grant: &Grant) -> v1::AttemptProgress {
+    let counts = grant.progress.counts();
+    v1::AttemptProgress {
+        attempt: Some(grant.attempt.into()),
+        bytes_done: grant.progress.bytes(),
+        records_done: counts.records,
+        inputs_succeeded: counts.inputs_succeeded,
+        inputs_failed: counts.inputs_failed,
+        status: grant.status.get(),
     }
 }
 

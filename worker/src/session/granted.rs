@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
-use vivat_engine::{CancelFlag, Progress};
+use vivat_engine::CancelFlag;
 use vivat_proto::convert::attempt::{assignment_from_wire, rounds_from_wire};
 use vivat_proto::error::{WireError, required};
 use vivat_proto::v1;
@@ -131,6 +132,7 @@ impl PullContext {
         }
         let job = required(self.jobs.get(&id.job), "specs")?;
         let job = job.as_ref().map_err(Clone::clone)?;
+        let waited = Duration::from_millis(assignment.waited_ms.into());
         let assignment = assignment_from_wire(assignment, &self.rounds)?;
         Ok(Grant {
             attempt: assignment.attempt,
@@ -144,7 +146,8 @@ impl PullContext {
             tickets: self.tickets.clone(),
             worker: registration.worker,
             cluster: registration.cluster,
-            progress: Progress::default(),
+            waited,
+            progress: Arc::default(),
             status: Arc::default(),
             log_end: Arc::default(),
             read_ahead: Default::default(),
@@ -197,6 +200,7 @@ mod tests {
     fn reduce(attempt: &str) -> v1::Assignment {
         let attempt: AttemptId = attempt.parse().unwrap();
         v1::Assignment {
+            waited_ms: 0,
             attempt: Some(attempt.into()),
             work: Some(v1::assignment::Work::Reduce(v1::ReduceWork::default())),
         }

@@ -1,6 +1,7 @@
 //! One job: what was submitted, its progress, why it waits, how it used its workers, what failed,
 //! and the beginning of its result.
 
+mod stages;
 mod steps;
 mod tasks;
 
@@ -12,7 +13,7 @@ use vivat_client::Explanation;
 use vivat_shared::activity::JobSummary;
 use vivat_shared::attempt::counters::{group_of, settled};
 use vivat_shared::failed_inputs::FailedInput;
-use vivat_shared::ids::{AttemptId, JobId, WorkerId};
+use vivat_shared::ids::{JobId, WorkerId};
 use vivat_shared::job::JobSpec;
 use vivat_shared::logs::LogEntry;
 use vivat_shared::shown::{shown_lines, thousands};
@@ -20,19 +21,20 @@ use vivat_shared::timeline::AttemptEnd;
 use vivat_shared::view::{JobState, JobView, WaitReason};
 use vivat_view::failure::Failure;
 use vivat_view::job::{Job, JobError};
-use vivat_view::quantity::{ByteSize, TimeSpan};
+use vivat_view::quantity::{ByteSize, TimeSpan, counted};
+use vivat_view::stages::{is_staged, other_rounds};
 use vivat_view::timeline::{Attempts, all_runs};
 use vivat_view::worker_names::{self, WorkerNames};
-use vivat_view::{curve, failed_inputs, format, job_text, stages};
+use vivat_view::{curve, failed_inputs, format, job_text};
 
 use super::address::Address;
 use super::cluster::span;
-use super::frame::{heads, lines, state, table, text};
+use super::frame::{heads, job_state, lines, table, text};
 use super::result::{self, ResultPreview};
 use super::site::Site;
 use super::{Page, drawing, overview};
 
-/// Maximum number of failed attempts shown with the tail of their log.
+/// Maximum number of failed attempts, and of failed inputs, shown with the tail of their log.
 const FAILURES_MAX: usize = 20;
 /// Maximum number of links to logs.
 const LINKS_MAX: usize = 100;
@@ -52,7 +54,7 @@ pub struct Facts {
     /// All attempts, or the slowest if there are many.
     pub attempts: Attempts,
     result: Option<ResultPreview>,
-    failed: Vec<FailedInput>,
+    failed: Arc<Vec<FailedInput>>,
     drawing: String,
     /// False for a report file, which has no other pages to link to.
     pub is_served: bool,
@@ -78,16 +80,9 @@ impl Facts {
         );
         let summary = summary?;
         let names = worker_names::from_nodes(&nodes);
-        let attempts = match drawing::is_summed_up(&summary) {
-            true => Attempts::slowest(&summary),
-            false => all_runs(client, id, &nodes).await?,
-        };
-        let drawing = drawing::timeline(&job, &summary, &attempts, &names);
-        // A page that is drawn every second must not read all logs. Without them, it has the count.
-        let failed = match job.state.is_final() {
-            true => failed_inputs::list(client, &job).await.unwrap_or_default(),
-            false => Vec::new(),
-        };
+        let attempts = attempts(site, id, &summary).await?;
+        let drawing = drawing::timeline(&summary, &attempts, &names);
+        let failed = site.failed_inputs(&job).await;
         let succeeded = job.state == JobState::Succeeded;
         let result = match succeeded {
             true => result::preview(client, &job, spec.as_ref()).await,
@@ -107,6 +102,16 @@ impl Facts {
             is_served: true,
         })
     }
+}
+
+/// Returns all attempts of a job, or the slowest if there are many.
+pub async fn attempts(site: &Site, id: JobId, summary: &JobSummary) -> Result<Attempts, Failure> {
+    if drawing::is_summed_up(summary) {
+        return Ok(Attempts::slowest(summary));
+    }
+    let mut attempts = all_runs(site.client(), id, &site.nodes().await).await?;
+    attempts.end_ms = attempts.end_ms.max(summary.end_ms);
+    Ok(attempts)
 }
 
 /// Makes the page.
@@ -131,6 +136,8 @@ fn json(facts: &Facts) -> Value {
     let slowest = summary.slowest.iter().take(SLOWEST_IN_JSON);
     let slowest = slowest.map(|run| json!(facts.attempts.row(run, &facts.names)));
     json["slowest"] = slowest.collect();
+    json["leaders"] = json!(summary.leaders);
+    json["end_ms"] = json!(summary.end_ms);
     json["median_ms"] = json!(summary.median_ms);
     json["partition_bytes"] = json!(summary.partition_bytes);
     let why = facts.explanation.as_ref().map(|it| it.lines.as_slice());
@@ -146,27 +153,27 @@ pub fn body(facts: &Facts, address: Option<&Address>) -> Markup {
     let job = &facts.job;
     let shown = Job::new(job, &facts.names);
     html! {
-        h1 { span.id { (job.job_id) } " " (text(&job.name)) " " (state(job.state.word())) }
+        h1 { span.id { (job.job_id) } " " (text(&job.name)) " " (job_state(job)) }
         (headline(job))
+        (steps::statement(job))
         @if let Some(why) = &facts.explanation { (waiting(why, &facts.names)) }
         @if let Some(error) = &shown.failure { (failure(error)) }
+        (left_out(facts))
         (steps::picture(job, facts.spec.as_ref()))
         (progress(facts, &shown))
-        (left_out(facts))
+        (stages::graphs(job, &shown.stages))
         @if let Some(result) = &facts.result { (result.markup(job.job_id)) }
         (rounds(job))
         h2 { "Timeline" }
         (covered(facts))
         @if facts.summary.attempts > 0 {
-            div.wide tabindex="0" role="region" aria-label="Timeline" {
-                (PreEscaped(&facts.drawing))
-            }
+            div.timeline { (PreEscaped(&facts.drawing)) }
         }
         @if facts.is_served {
             p { a href={ "/jobs/" (job.job_id) "/replay" } { "Replay: what ran where, and when" } }
         }
         (steps::durations(job, &facts.summary))
-        (tasks::attempts(facts, address))
+        (tasks::attempts(facts, &shown.stages, address))
         (logs(facts))
         div.row {
             section { (submitted(facts)) (partitions(facts)) }
@@ -180,11 +187,17 @@ fn covered(facts: &Facts) -> Markup {
     let (job, summary) = (&facts.job, &facts.summary);
     let (known, all) = (u64::from(summary.attempts), job.attempts.started);
     let workers = summary.workers.len() as u64;
+    let outage_ms: u64 = summary
+        .leaders
+        .iter()
+        .map(|change| u64::from(change.outage_ms))
+        .sum();
     html! {
         @if known > 0 {
             p {
-                (thousands(known)) " attempts on " (thousands(workers)) " workers, until "
+                (thousands(known)) " attempts on " (counted(workers, "worker")) ", until "
                 (span(summary.end_ms.into())) " after the submission."
+                @if outage_ms > 0 { " There was no leader for " (span(outage_ms)) "." }
                 @if drawing::is_summed_up(summary) {
                     " The curves sum up how busy the slots of each worker were."
                 }
@@ -204,11 +217,11 @@ fn headline(job: &JobView) -> Markup {
             @if !job.submission.submitted_by.is_empty() {
                 " by " (text(&job.submission.submitted_by))
             }
-            @if !job.phase.is_empty() { ", phase " (job.phase) }
+            @if !job.phase.is_empty() { ", phase " (format::phase(job)) }
             @if job.programs.len() > 1 { ", step " (job.step + 1) " of " (job.programs.len()) }
-            @if stages::has_stages(job, job.step) {
-                @if let Some(stage) = stages::current(job) { ", " (stage) }
-            } @else if job.round > 0 || job.rounds.len() > 1 { ", round " (job.round + 1) }
+            @if !is_staged(job) && (job.round > 0 || job.rounds.len() > 1) {
+                ", round " (job.round + 1)
+            }
             @if let Some(pace) = overview::pace(job) { ", " (pace) }
             @if let Some(took) = format::took(job) { ", took " (TimeSpan(took)) }
         }
@@ -232,20 +245,13 @@ fn progress(facts: &Facts, shown: &Job<'_>) -> Markup {
                     "; the last retry " (start)
                 }
             }
+            @if let Some(time) = format::cpu_time(job) { dt { "Processor time" } dd { (time) } }
             @for status in &shown.statuses {
-                dt { (running(facts, status.attempt)) " on " (status.worker) }
+                dt { (tasks::link(facts, &shown.stages, status.attempt)) " on " (status.worker) }
                 dd { (text(status.status)) }
             }
             @for remark in &shown.passed_over { dt { "Remark" } dd { (remark.text()) } }
         }
-    }
-}
-
-/// Returns a running attempt, with a link to its log.
-pub fn running(facts: &Facts, attempt: AttemptId) -> Markup {
-    html! {
-        @if facts.is_served { a.id href={ "/attempts/" (attempt) } { (attempt) } }
-        @else { (attempt) }
     }
 }
 
@@ -279,7 +285,7 @@ fn submitted(facts: &Facts) -> Markup {
             @for step in &job.submission.steps {
                 dt { "Program" } dd { (text(&step.program)) }
                 @for (name, value) in &step.parameters {
-                    dt { (text(name)) } dd { code { (text(value)) } }
+                    dt { (text(name)) } dd { code.lines { (shown_lines(value)) } }
                 }
             }
             dt { "Inputs" }
@@ -350,18 +356,9 @@ fn partitions(facts: &Facts) -> Markup {
 }
 
 fn rounds(job: &JobView) -> Markup {
-    let (rounds, stages) = (stages::other_rounds(job), stages::rows(job));
+    let rounds = other_rounds(job);
     let has_metrics = rounds.iter().any(|round| !round.metrics.is_empty());
     html! {
-        @if !stages.is_empty() {
-            h2 { "Stages" }
-            div.wide tabindex="0" role="region" aria-label="Finished stages" {
-                table {
-                    thead { tr { @for name in stages::COLUMNS { th scope="col" { (name) } } } }
-                    tbody { @for row in stages { tr { @for cell in row { td { (cell) } } } } }
-                }
-            }
-        }
         @if has_metrics {
             h2 { "Rounds" }
             div.wide tabindex="0" role="region" aria-label="Metrics by round" {
@@ -438,17 +435,18 @@ fn counter(name: &str, sum: i128) -> String {
 }
 
 fn left_out(facts: &Facts) -> Markup {
-    let [.., count] = failed_inputs::counts(&facts.job);
     html! {
-        @if count > 0 {
-            h2 { "Failed inputs: " (count) }
-            @for failed in &facts.failed {
-                details {
-                    summary { (text(&failed.input)) ": " (text(&failed.cause)) }
-                    (lines("End of the log", &shown_lines(&failed.log)))
+        @if let Some(summary) = failed_inputs::summary(&facts.job) {
+            section.warning aria-label="Failed inputs" {
+                p { strong { (summary) } }
+                @for failed in facts.failed.iter().take(FAILURES_MAX) {
+                    details {
+                        summary { (text(&failed.input)) ": " (text(&failed.cause)) }
+                        (lines("End of the log", &shown_lines(&failed.log)))
+                    }
                 }
+                p { code { "vivat job failures " (facts.job.job_id) } " lists all of them." }
             }
-            p { code { "vivat job failures " (facts.job.job_id) } " lists them." }
         }
     }
 }

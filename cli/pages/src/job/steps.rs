@@ -1,16 +1,17 @@
-//! The picture of a job's steps, and the quartiles of their durations.
+//! A job's steps: their queries and commands, their picture, and the quartiles of their durations.
 
 use maud::{Markup, html};
 use vivat_shared::activity::{Durations, JobSummary};
 use vivat_shared::job::{JobSpec, StepInput};
-use vivat_shared::shown::thousands;
+use vivat_shared::shown::{shown_lines, thousands};
 use vivat_shared::view::{JobState, JobView, TaskCounts};
 use vivat_view::job_text::is_temporary_result;
+use vivat_view::progress::{Position, WHOLE};
 use vivat_view::quantity::ByteSize;
 use vivat_view::{format, stages};
 
 use crate::cluster::span;
-use crate::frame::{heads, state, table, text};
+use crate::frame::{heads, job_state, state, table, text};
 
 const COLUMNS: [&str; 7] = [
     "Phase",
@@ -21,6 +22,17 @@ const COLUMNS: [&str; 7] = [
     ">75 %",
     ">Longest",
 ];
+
+/// Shows the query or command of each step, as it was typed.
+pub fn statement(job: &JobView) -> Markup {
+    html! {
+        @if !job.statement.is_empty() {
+            pre.lines tabindex="0" role="group" aria-label="Query or command" {
+                (shown_lines(job.statement.replace("\r\n", "\n").trim_end()))
+            }
+        }
+    }
+}
 
 /// Shows the way from the input through the steps to the output.
 pub fn picture(job: &JobView, spec: Option<&JobSpec>) -> Markup {
@@ -42,10 +54,10 @@ pub fn picture(job: &JobView, spec: Option<&JobSpec>) -> Markup {
 }
 
 fn step(job: &JobView, spec: Option<&JobSpec>, number: u16, program: &str) -> Markup {
-    let word = match number.cmp(&job.step) {
-        std::cmp::Ordering::Less => JobState::Succeeded.word(),
-        std::cmp::Ordering::Equal => job.state.word(),
-        std::cmp::Ordering::Greater => "not started",
+    let badge = match number.cmp(&job.step) {
+        std::cmp::Ordering::Less => state(JobState::Succeeded.word()),
+        std::cmp::Ordering::Equal => job_state(job),
+        std::cmp::Ordering::Greater => state("not started"),
     };
     let input = spec
         .and_then(|it| it.steps.get(usize::from(number)))
@@ -53,15 +65,20 @@ fn step(job: &JobView, spec: Option<&JobSpec>, number: u16, program: &str) -> Ma
     let rounds = job.rounds.iter().filter(|it| it.step == number);
     let waiting = &job.waiting_on_workers;
     html! {
-        div.ends { strong { (number + 1) ". " (text(program)) } (state(word)) }
+        div.ends { strong { (number + 1) ". " (text(program)) } (badge) }
         @match input {
             Some(StepInput::Job) if number > 0 => p.quiet { "reads the input" },
             Some(StepInput::Step(it)) if it + 1 < number => p.quiet { "reads step " (it + 1) },
             _ => {},
         }
         @if number == job.step {
-            (bar("Maps", job.map, waiting.maps))
-            (bar(reduces(job, number), job.reduce, waiting.reduces))
+            @if let Some(position) = Position::new(job) {
+                p.ends.quiet { span { (position.text) } span { (format::granted_of(job)) } }
+                progress aria-label="Progress" max=(WHOLE) value=(position.done) {}
+            } @else {
+                (bar("Maps", job.map, waiting.maps))
+                (bar(reduces(job, number), stages::tasks(job), waiting.reduces))
+            }
         } @else if let took_ms @ 1.. = rounds.map(|it| it.elapsed_ms).sum::<u64>() {
             p.quiet { "took " (span(took_ms)) }
         }
@@ -70,7 +87,9 @@ fn step(job: &JobView, spec: Option<&JobSpec>, number: u16, program: &str) -> Ma
 
 /// The tasks of stages are reduces only to masters.
 fn reduces(job: &JobView, step: u16) -> &'static str {
-    if stages::has_stages(job, step) && job.map.total == 0 {
+    if job.stages.iter().any(|stage| stage.step == step)
+        || (step == job.step && stages::is_staged(job))
+    {
         "Tasks"
     } else {
         "Reduces"

@@ -1,9 +1,11 @@
 //! The table of a job's attempts. Its order and the part that is shown are in the address.
 
 use maud::{Markup, html};
+use vivat_shared::ids::{AttemptId, TaskKind};
+use vivat_view::stages::Stage;
 use vivat_view::timeline::{Attempt, seconds};
 
-use super::{Facts, running};
+use super::Facts;
 use crate::address::Address;
 use crate::drawing::is_summed_up;
 use crate::frame::{state, table, text};
@@ -23,7 +25,7 @@ const COLUMNS: [(&str, bool); 7] = [
 
 /// Shows the attempts, the slowest first unless the address says otherwise. A report has no
 /// address.
-pub fn attempts(facts: &Facts, address: Option<&Address>) -> Markup {
+pub fn attempts(facts: &Facts, stages: &[Stage], address: Option<&Address>) -> Markup {
     let shown = &facts.attempts;
     let order = address.and_then(|it| it.get("sort")).unwrap_or("ran");
     let ascends = address.is_some_and(|it| it.get("ascending").is_some());
@@ -31,7 +33,7 @@ pub fn attempts(facts: &Facts, address: Option<&Address>) -> Markup {
     runs.sort_by_key(|run| run.id);
     match order {
         "attempt" => {}
-        "result" => runs.sort_by_key(|run| run.result),
+        "result" => runs.sort_by_key(Attempt::word),
         "input" => runs.sort_by(|one, other| one.input.cmp(&other.input)),
         "worker" => runs.sort_by_key(|run| run.worker),
         "granted" => runs.sort_by_key(|run| run.start_ms),
@@ -59,7 +61,7 @@ pub fn attempts(facts: &Facts, address: Option<&Address>) -> Markup {
         html! { th.number[is_number] scope="col" aria-sort=[sorted] { a href=[link] { (name) } } }
     };
     let heads = html! { thead { tr { @for it in COLUMNS { (head(it.0, it.1)) } } } };
-    let rows = html! { @for run in &runs[part.shown.clone()] { (row(facts, run)) } };
+    let rows = html! { @for run in &runs[part.shown.clone()] { (row(facts, stages, run)) } };
     html! {
         @if !runs.is_empty() {
             h2 #attempts { "Tasks" }
@@ -76,15 +78,38 @@ pub fn attempts(facts: &Facts, address: Option<&Address>) -> Markup {
     }
 }
 
-fn row(facts: &Facts, run: &Attempt) -> Markup {
+/// Names an attempt, with a link to its log. The task of a stage is a reduce only in its id.
+pub fn link(facts: &Facts, stages: &[Stage], attempt: AttemptId) -> Markup {
+    let (job, task) = (&facts.job, attempt.task);
+    let round = (task.round.step, task.round.round);
+    let stage = stages
+        .iter()
+        .find(|stage| (stage.step, stage.round) == round);
+    let outline = job
+        .stages
+        .iter()
+        .find(|stage| (stage.step, stage.round) == round);
+    let page = facts.is_served.then(|| format!("/attempts/{attempt}"));
+    html! {
+        a.id href=[page] title=(attempt) {
+            @if task.kind == TaskKind::Reduce && (stage.is_some() || outline.is_some()) {
+                @if job.programs.len() > 1 { "step " (task.round.step + 1) ", " }
+                @if let Some(stage) = stage { "stage " (stage.number) ", " }
+                @else if outline.is_some_and(|stage| !stage.reads.is_empty()) { "storing, " }
+                "task " (task.index)
+                @if attempt.number > 1 { ", attempt " (attempt.number) }
+            } @else { (attempt) }
+        }
+    }
+}
+
+fn row(facts: &Facts, stages: &[Stage], run: &Attempt) -> Markup {
     let page = facts.is_served.then(|| format!("/workers/{}", run.worker));
     html! {
         tr {
-            th scope="row" {
-                @if run.end_ms.is_none() { (running(facts, run.id)) } @else { (run.id) }
-            }
+            th scope="row" { (link(facts, stages, run.id)) }
             td.number { (run.ran()) }
-            td { (state(run.result)) }
+            td { (state(run.word())) }
             td { (text(run.input.as_deref().unwrap_or_default())) }
             td { a href=[page] { (text(&run.worker_label)) } }
             td.number { (seconds(run.start_ms)) }

@@ -129,6 +129,11 @@ pub(super) fn finish_stages(
         active.stages.first_round = round.round;
         active.stages.plan = plan;
     }
+    if context.state.level >= Level::V0_4
+        && let Some(job) = context.state.job_mut(id)
+    {
+        job.keep_outline(round, staged);
+    }
     begin_stage(context, id);
     use_findings(context, round, staged.findings);
     Ok(())

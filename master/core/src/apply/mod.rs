@@ -64,6 +64,10 @@ struct Context<'a> {
     caller: Caller,
     /// Jobs that this entry created.
     made: Vec<JobId>,
+    /// The time of the entry before, in milliseconds since 1970.
+    previous_at_ms: u64,
+    /// The cluster's age then.
+    previous_age_ms: u64,
 }
 
 impl Context<'_> {
@@ -136,6 +140,7 @@ pub fn not_yours(what: impl std::fmt::Display) -> Rejection {
 
 /// Applies one entry. Its index must be above [`State::applied_index`].
 pub fn apply(state: &mut State, index: u64, proposal: &Proposal) -> Applied {
+    let (previous_at_ms, previous_age_ms) = (state.now_ms, state.age_ms);
     state.now_ms = proposal.proposed_at_ms;
     if proposal.term == state.term {
         state.age_ms = state.age_ms.max(proposal.age_ms);
@@ -146,6 +151,8 @@ pub fn apply(state: &mut State, index: u64, proposal: &Proposal) -> Applied {
         events: Vec::new(),
         caller: Caller::Local,
         made: Vec::new(),
+        previous_at_ms,
+        previous_age_ms,
     };
     let replies = (0..)
         .zip(&proposal.commands)

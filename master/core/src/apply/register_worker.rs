@@ -13,6 +13,7 @@ use super::effects::{crash_failure, end_job, expire, replan_lost_stages};
 use super::{Context, not_yours};
 use crate::command::{Event, Rejection, Reply, WorkerInfo};
 use crate::limits::{WORKER_INFO_BYTES_MAX, WORKERS_LIVE_MAX};
+use crate::state::credit::SlotEnds;
 use crate::state::{JobEnd, Presence, Worker};
 
 pub(super) fn apply(
@@ -52,6 +53,7 @@ pub(super) fn apply(
         registered_age_ms: state.age_ms,
         drained_by_age_ms: None,
         running: BTreeSet::new(),
+        slot_ends: SlotEnds::default(),
         throughput: state
             .worker(id)
             .map(|old| old.throughput)

@@ -67,6 +67,7 @@ pub(super) fn apply(
         counts: AttemptCounts::default(),
         reduce_resets: 0,
         reuse: Reuse::default(),
+        outline: Arc::default(),
         counters: BTreeMap::new(),
         input_bytes: 0,
         history: History::default(),

@@ -28,6 +28,8 @@ pub(super) enum Added {
     Samples(Vec<Option<u32>>),
     /// Of the findings, which precede it.
     HiddenInputs(u64),
+    /// Of the stages of a plan.
+    Operators(Vec<String>),
 }
 
 impl Added {
@@ -37,7 +39,7 @@ impl Added {
             Self::MapDigest(_) | Self::PlanFindings(_) | Self::PassedOver(..) | Self::Run(_) => {
                 Level::V0_3
             }
-            Self::Samples(_) | Self::HiddenInputs(_) => Level::V0_4,
+            Self::Samples(_) | Self::HiddenInputs(_) | Self::Operators(_) => Level::V0_4,
         }
     }
 }
@@ -67,6 +69,11 @@ impl Command {
             let hidden = findings.hidden_inputs;
             added.extend((hidden > 0).then_some(Added::HiddenInputs(hidden)));
         }
+        if let Outcome::Staged(staged) = outcome
+            && !staged.operators.is_empty()
+        {
+            added.push(Added::Operators(staged.operators.clone()));
+        }
         added.extend(run.time.is_measured().then(|| Added::Run(run.clone())));
         added.into_iter()
     }
@@ -81,6 +88,7 @@ impl Command {
         };
         match (added, outcome) {
             (Added::Run(value), _) => *run = value,
+            (Added::Operators(value), Outcome::Staged(staged)) => staged.operators = value,
             (Added::MapDigest(value), Outcome::Mapped { digest, .. }) => *digest = value,
             (Added::PlanFindings(value), Outcome::Planned { findings, .. }) => *findings = value,
             (Added::HiddenInputs(count), Outcome::Planned { findings, .. }) => {
@@ -94,7 +102,8 @@ impl Command {
                 | Added::PlanFindings(_)
                 | Added::PassedOver(..)
                 | Added::Samples(_)
-                | Added::HiddenInputs(_),
+                | Added::HiddenInputs(_)
+                | Added::Operators(_),
                 _,
             ) => {
                 return None;

@@ -17,9 +17,12 @@ use vivat_shared::ids::{JobId, TaskId, WorkerId};
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::plan::{samples, set_samples};
 use vivat_shared::run_time::RunTime;
+use vivat_shared::stage::StageOutline;
 
 use super::v9;
 use crate::state::clock::ClockMarks;
+use crate::state::credit::SlotEnds;
+use crate::state::outages::Outages;
 use crate::state::timeline::Span;
 use crate::state::times::RunTimes;
 use crate::state::{Job, Repeats, Reuse, Round, Stages, State};
@@ -48,6 +51,9 @@ enum Added<'s> {
     Samples(JobId, Vec<Option<u32>>),
     /// The same for the round that is kept for a retry.
     KeptSamples(JobId, Vec<Option<u32>>),
+    Outages(Cow<'s, Outages>),
+    Outline(JobId, Arc<[StageOutline]>),
+    SlotEnds(WorkerId, Cow<'s, SlotEnds>),
 }
 
 /// Appends version and body to `bytes`.
@@ -61,6 +67,15 @@ pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
     }
     if timeline.clock != ClockMarks::default() {
         added.push(Added::Clock(Cow::Borrowed(&timeline.clock)));
+    }
+    if timeline.outages != Outages::default() {
+        added.push(Added::Outages(Cow::Borrowed(&timeline.outages)));
+    }
+    for worker in state
+        .workers()
+        .filter(|worker| worker.slot_ends != SlotEnds::default())
+    {
+        added.push(Added::SlotEnds(worker.id, Cow::Borrowed(&worker.slot_ends)));
     }
     postcard::to_extend(&added, v9::encode_body(state, bytes))
         .expect("the state is integers, strings, sequences of known length and enums")
@@ -115,6 +130,9 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
         }
         added.extend(times(active.mishaps.iter()).map(|times| Added::MishapTimes(id, times)));
     }
+    if !job.outline.is_empty() {
+        added.push(Added::Outline(id, job.outline.clone()));
+    }
     if job.reduce_resets > 0 {
         added.push(Added::ReduceResets(id, job.reduce_resets));
     }
@@ -162,6 +180,11 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
             )?;
         }
         Added::Clock(clock) => state.timeline.clock = clock.into_owned(),
+        Added::Outages(outages) => state.timeline.outages = outages.into_owned(),
+        Added::Outline(id, outline) => job(state, id)?.outline = outline,
+        Added::SlotEnds(id, ends) => {
+            state.workers.get_mut(&id).map(Arc::make_mut)?.slot_ends = ends.into_owned()
+        }
         Added::Repeats(id, repeats) => {
             job(state, id)?.active_mut()?.round_mut().repeats = repeats.into_owned();
         }

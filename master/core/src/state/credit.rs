@@ -3,7 +3,8 @@
 //! Each member has one record, which disappears with the member. A worker's record says what it
 //! gave, and a client's record what its jobs used.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::caller::Principal;
@@ -25,6 +26,23 @@ impl Credit {
     pub(crate) fn add(&mut self, more: Self) {
         self.ran_ms = self.ran_ms.saturating_add(more.ran_ms);
         self.bytes = self.bytes.saturating_add(more.bytes);
+    }
+}
+
+/// The cluster's ages at which the last attempts in a worker's slots ended, the earliest first.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(crate) struct SlotEnds(VecDeque<u64>);
+
+impl SlotEnds {
+    /// Gives an attempt that ends now one of `slots` slots: the last one that was free when it
+    /// began, or else the first that was free at all. Returns the part of `ran` that fits there.
+    pub(crate) fn fill(&mut self, slots: u32, ran: Range<u64>) -> u64 {
+        let free_ms = match self.0.partition_point(|end_ms| *end_ms <= ran.start) {
+            0 if self.0.len() < slots as usize => None,
+            free => self.0.remove(free.saturating_sub(1)),
+        };
+        self.0.push_back(ran.end);
+        ran.end.saturating_sub(ran.start.max(free_ms.unwrap_or(0)))
     }
 }
 

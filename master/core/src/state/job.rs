@@ -32,6 +32,7 @@ use vivat_shared::job::{HostIdentity, JobSpec, OutputLocation, StepInput, StepSp
 use vivat_shared::limits::COUNTERS_MAX;
 use vivat_shared::limits::NAME_BYTES_MAX;
 use vivat_shared::logs::log_dataset;
+use vivat_shared::stage::StageOutline;
 use vivat_shared::view::{AttemptCounts, JobState, TaskCounts};
 
 use super::history::History;
@@ -224,6 +225,9 @@ pub struct Job {
     /// What it remembers for retries. Snapshots have it in their list of added fields.
     #[serde(skip)]
     pub reuse: Reuse,
+    /// The stages of each step's latest plan. Snapshots have them in their list of added fields.
+    #[serde(skip)]
+    pub outline: Arc<[StageOutline]>,
 }
 
 impl Active {

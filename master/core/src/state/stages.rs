@@ -1,13 +1,16 @@
 //! The stages that the plan of the current step has appended. Each runs as one round.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use vivat_shared::ids::DatasetId;
-use vivat_shared::stage::StageSpec;
+use vivat_shared::attempt::{Metric, Metrics, PartOutput, counters};
+use vivat_shared::ids::{DatasetId, RoundId, TaskKind};
+use vivat_shared::limits::OPERATORS_BYTES_MAX;
+use vivat_shared::stage::{StageOutline, StageSpec, StagedPlan, metrics};
 
-use super::job::{Active, StoredBroadcast};
+use super::job::{Active, Job, StoredBroadcast};
+use crate::level::Level;
 
 /// The stages of a step. They are empty if it has none, before its plan, and after its last stage.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -46,11 +49,86 @@ impl Active {
         Some((number, self.stages.planned.get(number as usize)?))
     }
 
+    /// Returns the figures of the finished tasks of the stage that its current round is.
+    pub(crate) fn stage_metrics(&self, level: Level) -> Option<Metrics> {
+        let (round, (stage, _)) = (self.round(), self.stage()?);
+        let sum =
+            |of: fn(&PartOutput) -> u64| round.outputs.iter().map(of).fold(0, u64::saturating_add);
+        let mut counts = vec![
+            (metrics::STAGE, u64::from(stage) + 1),
+            (metrics::STAGES, self.stages.planned.len() as u64),
+            (metrics::TASKS, round.outputs.len() as u64),
+            (metrics::ROWS, sum(|part| part.records)),
+            (metrics::BYTES, sum(|part| part.bytes)),
+        ];
+
+        if level >= Level::V0_4 {
+            let counter = |name: &str| round.repeats.reduce_counters.get(name).copied();
+            let ran_ms = self.run_times.sorted_ms(TaskKind::Reduce);
+            // Of two tasks, the faster one is the median, so that skew shows.
+            let median_ms = ran_ms.get(ran_ms.len().saturating_sub(1) / 2);
+            let measured = [
+                (metrics::ROWS_READ, counter(counters::REDUCE_INPUT_RECORDS)),
+                (
+                    metrics::SPILLED_BYTES,
+                    counter(counters::REDUCE_SPILLED_BYTES),
+                ),
+                (
+                    metrics::CPU_MS,
+                    counter(counters::REDUCE_CPU_US).map(|us| us / 1_000),
+                ),
+                (metrics::MEDIAN_TASK_MS, median_ms.copied().map(u64::from)),
+                (
+                    metrics::LONGEST_TASK_MS,
+                    ran_ms.last().copied().map(u64::from),
+                ),
+            ];
+            counts.extend(
+                measured
+                    .into_iter()
+                    .filter_map(|(name, count)| Some((name, count?))),
+            );
+        }
+        let named = counts
+            .into_iter()
+            .map(|(name, count)| (name.to_owned(), Metric::from(count)));
+        Some(named.collect())
+    }
+
     /// Returns true if its current round is a stage that another one follows.
     #[must_use]
     pub fn has_later_stage(&self) -> bool {
         let planned = self.stages.planned.len();
         self.stage()
             .is_some_and(|(number, _)| number as usize + 1 < planned)
+    }
+}
+
+impl Job {
+    /// Keeps the outline of a plan whose first stage is the round `first`.
+    pub(crate) fn keep_outline(&mut self, first: RoundId, plan: &StagedPlan) {
+        let fits = plan.operators.iter().map(String::len).sum::<usize>() <= OPERATORS_BYTES_MAX;
+        let mut operators = plan.operators.iter().filter(|_| fits).cloned();
+        let added = plan.stages.iter().zip(first.round..).map(|(stage, round)| {
+            let reads: BTreeSet<u32> = stage.inputs.iter().map(|input| input.stage).collect();
+            StageOutline {
+                step: first.step,
+                round,
+                reads: reads.into_iter().collect(),
+                operators: operators.next().unwrap_or_default(),
+            }
+        });
+        self.forget_outline(first.step);
+        self.outline = self.outline.iter().cloned().chain(added).collect();
+    }
+
+    /// Forgets the outline of a step and of those after it, because they are planned again.
+    pub(crate) fn forget_outline(&mut self, step: u16) {
+        self.outline = self
+            .outline
+            .iter()
+            .filter(|stage| stage.step < step)
+            .cloned()
+            .collect();
     }
 }

@@ -16,6 +16,7 @@ use vivat_shared::timeline::{AttemptEnd, AttemptSpan, Election, LeaderChange};
 
 use super::clock::ClockMarks;
 use super::job::{Active, Job};
+use super::outages::Outages;
 use crate::limits::{LEADER_CHANGES_MAX, TASK_INPUT_BYTES_MAX, TASK_INPUTS_MAX, TIMELINE_ROWS_MAX};
 
 /// One attempt that ended. Times are milliseconds since the job's submission.
@@ -75,6 +76,8 @@ pub(crate) struct Timeline {
     leaders: VecDeque<(u64, u64, Seat)>,
     #[serde(skip)]
     pub(crate) clock: ClockMarks,
+    #[serde(skip)]
+    pub(crate) outages: Outages,
     /// What the newest tasks read. A round's plan knows that only until the round ends.
     #[serde(skip)]
     pub(crate) inputs: VecDeque<(TaskId, String)>,
@@ -106,6 +109,12 @@ impl Timeline {
         self.inputs.push_back((task, shortened(input)));
     }
 
+    /// Returns what the current command says about the time of an attempt.
+    pub(crate) fn reported_time(&self, attempt: AttemptId) -> RunTime {
+        let reported = self.reported.filter(|(ended, _)| *ended == attempt);
+        reported.map_or_else(RunTime::default, |(_, time)| time)
+    }
+
     /// Returns the rows of all finished rounds.
     pub(crate) fn all_rows(&self) -> impl Iterator<Item = &Span> {
         self.rounds.iter().flat_map(|kept| &kept.spans)
@@ -135,14 +144,19 @@ impl Timeline {
                 .max()
                 .unwrap_or(0),
         };
-        let later = self.leaders.iter();
-        later
+        let clock = self.outages.clock(job);
+        // Terms that began before level 3 have no outage.
+        self.leaders
+            .iter()
             .filter(|(age_ms, ..)| *age_ms >= job.submitted_age_ms)
+            .filter(|(age_ms, term, _)| !self.outages.has_opening(*term, *age_ms))
             .map(|&(age_ms, term, seat)| LeaderChange {
                 at_ms: job.since_submission_ms(age_ms),
                 term,
                 seat,
+                outage_ms: 0,
             })
+            .chain(clock.changes())
             .filter(|change| change.at_ms <= last_ms)
             .collect()
     }
@@ -181,15 +195,41 @@ impl Timeline {
             })
     }
 
-    /// Returns what is known about a job's attempts. After the job has ended, the order of rows no
-    /// longer changes.
+    /// Returns what is known about a job's attempts, in real time. After the job has ended, the
+    /// order of rows no longer changes.
     pub(crate) fn spans<'a>(&'a self, job: &'a Job) -> impl Iterator<Item = AttemptSpan> + 'a {
         let current = job.active().into_iter().flat_map(|active| {
             let round = active.round().id;
             let ended = ended_spans(active).map(move |span| span.in_round(round));
             ended.chain(running_spans(active))
         });
-        self.finished(job.id).chain(current)
+        let clock = self.outages.clock(job);
+        self.finished(job.id)
+            .chain(current)
+            .map(move |span| clock.span(span))
+    }
+
+    /// Returns the real time from the grant of a running attempt until the age `age_ms`.
+    pub(crate) fn held_ms(&self, job: &Job, attempt: AttemptId, age_ms: u64) -> Option<u32> {
+        let AttemptId { task, number } = attempt;
+        let granted_ms = job
+            .active()?
+            .table(task)?
+            .granted_at_ms(task.index, number)?;
+        Some(
+            self.outages
+                .clock(job)
+                .between_ms(granted_ms, job.since_submission_ms(age_ms)),
+        )
+    }
+
+    /// Returns the real time from the beginning of a job's current round until the age `age_ms`.
+    pub(crate) fn round_elapsed_ms(&self, job: &Job, age_ms: u64) -> Option<u64> {
+        let began_age_ms = job.active()?.round().began_age_ms;
+        // A job's own times end after 49 days, so only the missed time comes from them.
+        let [from_ms, until_ms] = [began_age_ms, age_ms].map(|age| job.since_submission_ms(age));
+        let real_ms = self.outages.clock(job).between_ms(from_ms, until_ms);
+        Some(age_ms.saturating_sub(began_age_ms).max(real_ms.into()))
     }
 }
 

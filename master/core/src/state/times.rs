@@ -33,6 +33,14 @@ impl RunTimes {
         }
     }
 
+    /// Returns how long the measured tasks of a kind ran, the shortest first.
+    pub(crate) fn sorted_ms(&self, kind: TaskKind) -> Vec<u32> {
+        let times = self.0.get(&kind).into_iter().flatten();
+        let mut ran_ms: Vec<u32> = times.filter_map(|time| time.ran_ms()).collect();
+        ran_ms.sort_unstable();
+        ran_ms
+    }
+
     pub(crate) fn get(&self, kind: TaskKind, index: u32) -> RunTime {
         let column = self.0.get(&kind);
         column

@@ -9,6 +9,7 @@ use vivat_shared::ids::{AttemptId, Epoch, WorkerEpoch, WorkerId};
 use vivat_shared::limits::{PREFETCH_PER_SLOT_MAX, prefetch_max};
 use vivat_shared::notify::Notify;
 
+use super::credit::SlotEnds;
 use super::job::Job;
 use super::throughput::Throughput;
 use crate::command::WorkerInfo;
@@ -55,6 +56,9 @@ pub struct Worker {
     pub running: BTreeSet<AttemptId>,
     /// How fast it runs maps.
     pub throughput: Throughput,
+    /// Until when its slots have got credit. Snapshots have it in their list of added fields.
+    #[serde(skip)]
+    pub(crate) slot_ends: SlotEnds,
 }
 
 impl Worker {

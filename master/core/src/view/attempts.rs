@@ -1,8 +1,9 @@
 //! Reads the attempts of a job in steps, so that entries can be applied between them.
 
-use vivat_shared::ids::{JobId, RoundId};
+use vivat_shared::ids::{AttemptId, JobId, RoundId};
 use vivat_shared::timeline::AttemptSpan;
 
+use crate::state::outages::JobClock;
 use crate::state::timeline::{map_spans, other_spans, running_spans};
 use crate::state::{Job, State};
 
@@ -37,6 +38,8 @@ impl AttemptReader {
         job: JobId,
         mut found: impl FnMut(AttemptSpan),
     ) -> Step {
+        let clock = clock(state, job);
+        let mut found = |span| found(clock.span(span));
         let active = state.job(job).and_then(Job::active);
         let round = active.map(|active| active.round().id);
         let from = match self.next {
@@ -68,5 +71,24 @@ impl AttemptReader {
 #[must_use]
 pub fn running(state: &State, job: JobId) -> Vec<AttemptSpan> {
     let active = state.job(job).and_then(Job::active);
-    active.map_or_else(Vec::new, |active| running_spans(active).collect())
+    let clock = clock(state, job);
+    active
+        .into_iter()
+        .flat_map(running_spans)
+        .map(|span| clock.span(span))
+        .collect()
+}
+
+/// Returns how long ago a running attempt was granted, when the cluster's age is `age_ms`.
+#[must_use]
+pub fn held_ms(state: &State, attempt: AttemptId, age_ms: u64) -> Option<u32> {
+    state
+        .timeline
+        .held_ms(state.job(attempt.job())?, attempt, age_ms)
+}
+
+fn clock(state: &State, job: JobId) -> JobClock {
+    state
+        .job(job)
+        .map_or_else(JobClock::default, |job| state.timeline.outages.clock(job))
 }

@@ -1,11 +1,13 @@
 //! Filters, sorts and paginates the list of jobs.
 
 use vivat_shared::caller::Caller;
+use vivat_shared::failed_inputs::lacks_inputs;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::JobId;
 use vivat_shared::job_query::{JobFilter, JobOrder, JobQuery};
 use vivat_shared::view::{JobState, JobView, TaskCounts};
 
+use super::statement::{self, in_one_line};
 use super::{submitted_by, view_of};
 use crate::scheduler::LivenessView;
 use crate::state::{Job, Life, State};
@@ -76,13 +78,10 @@ impl TextSearch {
         }
         let matching = found.len();
         let page = page_of(&mut found, query, limit);
-        let jobs = page.into_iter().filter_map(|id| state.job(id)).map(|job| {
-            let view = view_of(state, job, liveness);
-            match caller.may_have(job.owner.as_ref()) {
-                true => view,
-                false => view.for_others(),
-            }
-        });
+        let jobs = page
+            .into_iter()
+            .filter_map(|id| state.job(id))
+            .map(|job| view_for(state, job, liveness, caller));
         JobsFound {
             jobs: jobs.collect(),
             matching,
@@ -106,6 +105,37 @@ impl TextSearch {
     }
 }
 
+/// Returns up to `limit` jobs that have succeeded without some inputs, the latest end first.
+#[must_use]
+pub fn with_failed_inputs(
+    state: &State,
+    liveness: &LivenessView,
+    caller: &Caller,
+    limit: usize,
+) -> JobsFound {
+    let jobs = state
+        .ended
+        .iter()
+        .rev()
+        .filter_map(|id| state.job(*id))
+        .filter(|job| lacks_inputs(job.state(), &job.counters) && state.may_see(caller, job))
+        .take(limit)
+        .map(|job| view_for(state, job, liveness, caller));
+    JobsFound {
+        jobs: jobs.collect(),
+        ..JobsFound::default()
+    }
+}
+
+fn view_for(state: &State, job: &Job, liveness: &LivenessView, caller: &Caller) -> JobView {
+    let view = view_of(state, job, liveness);
+    if caller.may_have(job.owner.as_ref()) {
+        view
+    } else {
+        view.for_others()
+    }
+}
+
 /// `text` must be in lower case.
 fn has_text(job: &Job, text: &str) -> bool {
     let is_in = |own: &str| own.to_lowercase().contains(text);
@@ -115,6 +145,9 @@ fn has_text(job: &Job, text: &str) -> bool {
         || is_in(&spec.source)
         || is_in(&job.id.to_string())
         || is_in(&spec.output.display(job.id))
+        || in_one_line(&statement::whole(spec))
+            .to_lowercase()
+            .contains(&in_one_line(text))
 }
 
 /// Returns the jobs of one page. Only these are sorted.

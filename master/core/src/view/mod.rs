@@ -4,22 +4,25 @@
 mod attempts;
 mod find;
 mod mark;
+mod statement;
 mod tasks_waiting;
 mod timeline;
 mod waiting;
 mod worker_queues;
 
+use vivat_shared::cause::JobFailure;
 use vivat_shared::ids::JobId;
 use vivat_shared::submission::Submission;
 use vivat_shared::view::{
-    JobState, JobView, TaskCounts, WaitingOnWorkers, WorkerState, WorkerView,
+    JobState, JobView, RoundView, RunningCounts, TaskCounts, WaitingOnWorkers, WorkerState,
+    WorkerView,
 };
 
 use crate::scheduler::LivenessView;
 use crate::state::{Active, Ended, Job, JobEnd, Life, Notice, Phase, Presence, State, Worker};
 
-pub use attempts::{AttemptReader, Step, running};
-pub use find::{JobsFound, TextSearch};
+pub use attempts::{AttemptReader, Step, held_ms, running};
+pub use find::{JobsFound, TextSearch, with_failed_inputs};
 pub use mark::JobMark;
 pub use tasks_waiting::tasks_waiting;
 pub use timeline::{
@@ -37,6 +40,8 @@ pub fn job(state: &State, job: JobId, liveness: &LivenessView) -> Option<JobView
         submission: typed.unwrap_or_else(|| Submission::of_spec(&known.spec)),
         rounds: known.history.view(),
         skipped: known.skipped.clone(),
+        stages: known.outline.to_vec(),
+        statement: statement::whole(&known.spec),
         ..view_of(state, known, liveness)
     })
 }
@@ -55,17 +60,6 @@ fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
             JobEnd::Succeeded | JobEnd::Cancelled => None,
         },
     };
-    let unsettled = unsettled(job);
-    let step = failure.as_ref().and_then(|failure| failure.attempt);
-    let step = step.and_then(|attempt| job.spec.steps.get(usize::from(attempt.task.round.step)));
-    let program = step.map(|step| step.program.as_str());
-    let reason = match (&failure, job.state()) {
-        (Some(failure), _) if unsettled.is_empty() => failure.describe_for(job.id, program),
-        (Some(failure), _) => format!("{}; {unsettled}", failure.describe_for(job.id, program)),
-        (None, JobState::Queued | JobState::Running) => wait_reason(state, job.id, liveness)
-            .map_or_else(String::new, |reason| reason.word().to_owned()),
-        (None, JobState::Succeeded | JobState::Failed | JobState::Cancelled) => unsettled,
-    };
     JobView {
         job_id: job.id,
         owner: job.owner.clone(),
@@ -79,7 +73,7 @@ fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
             .map(|step| step.program.clone())
             .collect(),
         state: job.state(),
-        reason,
+        reason: reason(state, job, failure.as_ref(), liveness),
         failure,
         submitted_at_ms: job.submitted_at_ms,
         started_at_ms: job.started_at_ms,
@@ -107,6 +101,10 @@ fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
         notify: job.notice.as_ref().map(Notice::view),
         // Workers report these to the leader, not to the log. The leader fills them in.
         statuses: Vec::new(),
+        running_counts: RunningCounts::default(),
+        running_stage: running_stage(state, job),
+        stages: Vec::new(),
+        statement: statement::beginning(&job.spec),
         comment: job.spec.comment.clone(),
         source: job.spec.source.clone(),
         // The other fields may be long, and a list doesn't need them.
@@ -115,6 +113,36 @@ fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
             ..Submission::default()
         },
     }
+}
+
+/// Says why a job waits or has failed.
+fn reason(
+    state: &State,
+    job: &Job,
+    failure: Option<&JobFailure>,
+    liveness: &LivenessView,
+) -> String {
+    let unsettled = unsettled(job);
+    let step = failure.and_then(|failure| failure.attempt);
+    let step = step.and_then(|attempt| job.spec.steps.get(usize::from(attempt.task.round.step)));
+    let program = step.map(|step| step.program.as_str());
+    match (failure, job.state()) {
+        (Some(failure), _) if unsettled.is_empty() => failure.describe_for(job.id, program),
+        (Some(failure), _) => format!("{}; {unsettled}", failure.describe_for(job.id, program)),
+        (None, JobState::Queued | JobState::Running) => wait_reason(state, job.id, liveness)
+            .map_or_else(String::new, |reason| reason.word().to_owned()),
+        (None, JobState::Succeeded | JobState::Failed | JobState::Cancelled) => unsettled,
+    }
+}
+
+fn running_stage(state: &State, job: &Job) -> Option<RoundView> {
+    let round = job.round_id();
+    Some(RoundView {
+        step: round.step,
+        round: round.round,
+        metrics: job.active()?.stage_metrics(state.level)?,
+        elapsed_ms: state.timeline.round_elapsed_ms(job, state.age_ms)?,
+    })
 }
 
 fn submitted_by(state: &State, job: JobId) -> &str {

@@ -55,10 +55,11 @@ pub fn facts(state: &State, job: JobId, age_ms: u64) -> Option<TimelineFacts> {
     let known = state.job(job)?;
     let age_ms = age_ms.max(state.age_ms);
     let active = known.active();
+    let clock = state.timeline.outages.clock(known);
     let workers = state.workers();
     Some(TimelineFacts {
         slots: workers.map(|it| (it.id, it.info.slots)).collect(),
-        end_ms: active.map(|_| known.since_submission_ms(age_ms)),
+        end_ms: active.map(|_| clock.real_ms(known.since_submission_ms(age_ms))),
         leaders: state.timeline.leaders(known),
     })
 }

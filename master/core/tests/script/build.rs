@@ -159,6 +159,7 @@ pub fn staged(stages: &str, plan: ClosedBroadcast, findings: PlanFindings) -> Ou
         }
     };
     Outcome::Staged(Box::new(StagedPlan {
+        operators: Vec::new(),
         stages: stages.split(',').map(stage).collect(),
         plan,
         input_bytes: 30,

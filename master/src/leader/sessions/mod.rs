@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use vivat_core::{AttemptLiveness, LastTurns, SpareSlot};
-use vivat_shared::ids::{AttemptId, Epoch, JobId, TaskId, WorkerEpoch, WorkerId};
+use vivat_shared::ids::{AttemptId, Epoch, JobId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::limits::{STATUS_BYTES_MAX, STATUSES_SHOWN_MAX};
-use vivat_shared::view::AttemptStatus;
+use vivat_shared::view::{AttemptStatus, RunningCounts};
 
 pub(super) use self::room::{Holder, Idle};
 pub use self::waiting::Delivery;
@@ -35,8 +35,8 @@ const CONNECTING: Duration = Duration::from_millis(2);
 pub struct Progress {
     /// Bytes of input read.
     pub bytes_done: u64,
-    /// Records read.
-    pub records_done: u64,
+    /// Its records and inputs.
+    pub counts: RunningCounts,
     /// The status text that the attempt reported, or empty.
     pub status: String,
 }
@@ -53,6 +53,8 @@ struct Session {
     progress: BTreeMap<AttemptId, AttemptLiveness>,
     /// The status texts of those attempts that have one.
     statuses: BTreeMap<AttemptId, String>,
+    /// What its tasks of stages had done at the last heartbeat. Some may have ended since.
+    counts: Vec<(AttemptId, RunningCounts)>,
     /// Grants that were proposed for this worker and not answered yet. They count against its
     /// `want`, so that the same room is not filled twice.
     granting: u32,
@@ -79,6 +81,7 @@ impl Session {
             held: BTreeSet::new(),
             progress: BTreeMap::new(),
             statuses: BTreeMap::new(),
+            counts: Vec::new(),
             granting: 0,
             granting_control: 0,
             orders: Orders::default(),
@@ -303,6 +306,11 @@ impl Sessions {
                 (*attempt, told.status[..end].to_owned())
             })
             .collect();
+        session.counts = progress
+            .iter()
+            .filter(|(attempt, _)| attempt.task.kind == TaskKind::Reduce)
+            .map(|(attempt, told)| (*attempt, told.counts))
+            .collect();
         let known = std::mem::take(&mut session.progress);
         session.progress = progress
             .iter()
@@ -332,6 +340,16 @@ impl Sessions {
         of_job.sort_by_key(|status| status.attempt);
         of_job.truncate(STATUSES_SHOWN_MAX);
         of_job
+    }
+
+    /// Returns what the attempts of some jobs had done at their last heartbeats.
+    pub(super) fn counts(&self, jobs: &BTreeSet<JobId>) -> Vec<(AttemptId, RunningCounts)> {
+        self.by_worker
+            .values()
+            .flat_map(|session| &session.counts)
+            .filter(|(attempt, _)| jobs.contains(&attempt.job()))
+            .copied()
+            .collect()
     }
 
     /// Returns how many bytes the running map attempts of a job have read.

@@ -318,7 +318,7 @@ fn sum_of_huge_progress_does_not_overflow() {
     let mut sessions = sessions(Instant::now());
     let progress = Progress {
         bytes_done: u64::MAX,
-        records_done: 1,
+        counts: Default::default(),
         status: "counting".to_owned(),
     };
     let told = [(attempt(0), progress.clone()), (attempt(1), progress)];

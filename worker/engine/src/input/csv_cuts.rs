@@ -226,7 +226,8 @@ fn count_right<'t>(
     thread::scope(|scope| {
         for _ in 1..threads.get().min(splits.len()) {
             // Without the thread, the others do its share.
-            let _refused = thread::Builder::new().spawn_scoped(scope, || check(&|| false));
+            let _refused = thread::Builder::new()
+                .spawn_scoped(scope, crate::cpu::delegated(|| check(&|| false)));
         }
         check(stopped);
     });

@@ -28,7 +28,7 @@ pub(super) use files::is_supported as confines_files;
 pub(super) use group::Group;
 pub use group::delegated;
 pub(super) use private::private_folders;
-pub(super) use processes::{below, kill_all};
+pub(super) use processes::{below, cpu_time, kill_all};
 pub(super) use user::{Lease, can_change_users};
 
 use super::confinement::Confinement;

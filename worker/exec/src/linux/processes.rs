@@ -1,10 +1,13 @@
-//! Finds and kills the descendants of this process.
+//! Finds, measures and kills the descendants of this process.
 
 use std::collections::HashMap;
 use std::os::unix::fs::MetadataExt;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, getpid, kill_process};
+
+/// Limit for the processes of one measurement, in case they multiply faster than they are read.
+const MEASURED_MAX: usize = 1_000;
 
 /// A process, as described by `/proc/PID/stat`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +64,30 @@ fn memory_files(pid: i32) -> impl Iterator<Item = (u64, u64)> {
         let file = std::fs::metadata(entry.path()).ok()?;
         Some((file.ino(), file.blocks().saturating_mul(BLOCK_BYTES)))
     })
+}
+
+/// Returns the CPU time of a child and of all its descendants, also of those that have ended.
+pub(crate) fn cpu_time(child: u32) -> Duration {
+    // A parent is read before its children, so one that it reaps meanwhile does not count twice.
+    let (mut pids, mut ticks) = (vec![child.to_string()], 0);
+    for _ in 0..MEASURED_MAX {
+        let Some(pid) = pids.pop() else { break };
+        let stat = std::fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
+        // These are the times in user and kernel mode, of itself and of its reaped children.
+        let times = fields(&stat).into_iter().flatten().skip(11).take(4);
+        ticks += times
+            .filter_map(|time| time.parse::<u64>().ok())
+            .sum::<u64>();
+
+        let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
+        pids.extend(
+            children
+                .unwrap_or_default()
+                .split_whitespace()
+                .map(str::to_owned),
+        );
+    }
+    Duration::from_millis(ticks * 1_000 / rustix::param::clock_ticks_per_second())
 }
 
 /// Kills all current descendants of this process.
@@ -146,13 +173,19 @@ fn look(pid: i32) -> Option<Process> {
     parse(pid, &std::fs::read(format!("/proc/{pid}/stat")).ok()?)
 }
 
-/// Parses `stat`. The name may contain anything, so fields are counted from its end: state is the
-/// first, parent the second, and pages in memory the 22nd.
-fn parse(pid: i32, stat: &[u8]) -> Option<Process> {
+/// Returns the fields of `stat` after the name, which may contain anything.
+fn fields(stat: &[u8]) -> Option<impl Iterator<Item = &str>> {
     let name_end = memchr::memrchr(b')', stat)?;
-    let mut fields = str::from_utf8(&stat[name_end + 1..])
-        .ok()?
-        .split_ascii_whitespace();
+    Some(
+        str::from_utf8(&stat[name_end + 1..])
+            .ok()?
+            .split_ascii_whitespace(),
+    )
+}
+
+/// Parses `stat`. The parent is the second field, and pages in memory are the 22nd.
+fn parse(pid: i32, stat: &[u8]) -> Option<Process> {
+    let mut fields = fields(stat)?;
     let parent = fields.nth(1)?.parse().ok()?;
     // Two fields were already read.
     let pages = fields.nth(19)?.parse().ok()?;

@@ -3,21 +3,25 @@
 use std::sync::Arc;
 use std::thread;
 
+use vivat_client::LeaderClient;
+use vivat_client::data::DatasetView;
 use vivat_engine::{Description, InputOpener, LocalFiles, ResultKind, describe, table_format_of};
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::dataset::SCHEME;
 use vivat_shared::job::{InputFormat, InputPattern};
 use vivat_shared::reading::{Reading, TableFormat};
 
+use super::dataset::DatasetOpener;
 use super::list::{leave_empty_tables, list};
 use super::parts::{Parts, part_of};
 use super::remote::{RemoteOpener, list_remote};
 use super::urls;
-use crate::datasets::PlannedFile;
+use crate::datasets::{self, PlannedFile};
 use crate::remote::Stores;
 
 /// Approximate number of bytes of an input that are sampled.
-const LOOKED_BYTES: u64 = 64 * 1024 * 1024;
+pub const LOOKED_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Files of the same format, with the same columns.
 #[derive(Debug, Clone, PartialEq)]
@@ -30,20 +34,6 @@ pub struct DescribedFiles {
     pub bytes: u64,
     /// Their format, columns and record count.
     pub description: Description,
-}
-
-impl DescribedFiles {
-    /// Extrapolates the numbers from a sample of `seen` bytes to an input of `bytes` bytes.
-    pub fn scale(&mut self, bytes: u64, seen: u64) {
-        let scaled = |number: u64| {
-            let all = u128::from(number) * u128::from(bytes) / u128::from(seen.max(1));
-            u64::try_from(all).unwrap_or(u64::MAX)
-        };
-        self.bytes = scaled(self.bytes);
-        let records = &mut self.description.records;
-        records.all = scaled(records.all);
-        records.is_estimate = true;
-    }
 }
 
 /// Describes the files of this machine that a pattern names.
@@ -59,7 +49,7 @@ pub fn describe_files(
     let mut planned: Vec<_> = files.into_iter().map(PlannedFile::from_file).collect();
     leave_empty_tables(&mut planned);
     let files = planned.into_iter().map(|planned| planned.file);
-    described(files.collect(), &LocalFiles, reading)
+    described(files.collect(), &LocalFiles, reading, LOOKED_BYTES)
 }
 
 /// Returns the table format of the first non-empty local file that a pattern names. Returns `None`
@@ -100,7 +90,7 @@ pub fn describe_url(
             waiting,
         };
         let files = planned.into_iter().map(|planned| planned.file);
-        described(files.collect(), &opener, &reading)
+        described(files.collect(), &opener, &reading, LOOKED_BYTES)
     });
     let panicked = |_| FailureCause::Internal {
         detail: "reading a URL panicked".to_owned(),
@@ -108,15 +98,42 @@ pub fn describe_url(
     described.join().map_err(panicked)?
 }
 
+/// Describes the files of a dataset, from about `bytes_max` of them.
+///
+/// # Errors
+///
+/// Returns the cause with which a job would fail.
+pub async fn describe_dataset(
+    client: &LeaderClient,
+    view: &DatasetView,
+    reading: Reading,
+    bytes_max: u64,
+) -> Result<Vec<DescribedFiles>, FailureCause> {
+    let display = format!("{SCHEME}{}", view.name);
+    let mut planned = datasets::files(client, view.id, &display).await?;
+    leave_empty_tables(&mut planned);
+    let files = planned.into_iter().map(|planned| planned.file).collect();
+    let opener = DatasetOpener::new(client, view)
+        .await
+        .map_err(|error| datasets::of_data(&display, &error))?;
+
+    let describing =
+        tokio::task::spawn_blocking(move || described(files, &opener, &reading, bytes_max));
+    describing.await.map_err(|_| FailureCause::Internal {
+        detail: format!("reading {display} panicked"),
+    })?
+}
+
 fn described(
     files: Vec<InputFile>,
     opener: &dyn InputOpener,
     reading: &Reading,
+    bytes_max: u64,
 ) -> Result<Vec<DescribedFiles>, FailureCause> {
     let mut groups: Vec<DescribedFiles> = Vec::new();
     let mut parts = Parts::default();
     let mut results = Results::default();
-    let mut left = LOOKED_BYTES;
+    let mut left = bytes_max;
     for (place, file) in files.iter().enumerate() {
         if left == 0 {
             // The sample is complete. Estimate the remaining files from their sizes.

@@ -5,6 +5,7 @@
 
 mod alone;
 mod combining;
+mod dataset;
 pub mod delta;
 mod describe;
 mod hidden;
@@ -20,7 +21,10 @@ mod walk;
 
 pub use alone::readable;
 pub use combining::{Combining, OBJECT_TASKS_PER_SLOT, Sharing};
-pub use describe::{DescribedFiles, describe_files, describe_url, other_table_format};
+pub use describe::{
+    DescribedFiles, LOOKED_BYTES, describe_dataset, describe_files, describe_url,
+    other_table_format,
+};
 pub use hidden::hidden_names;
 pub use list::list_inputs;
 pub use list::{FoundFile, IfNone, above_glob, add_sample, for_each_file, leave_empty_tables};

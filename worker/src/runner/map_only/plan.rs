@@ -9,6 +9,7 @@ use vivat_files::datasets::PlannedFile;
 use vivat_files::results::{Recipe, check_distinct};
 use vivat_files::reuse::{Input, named_inputs};
 use vivat_files::source::{Combining, OBJECT_TASKS_PER_SLOT, Sharing};
+use vivat_shared::attempt::counters::INPUTS_TOTAL;
 use vivat_shared::attempt::{InputOrigin, Outcome, PlanChunk, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::part_name;
@@ -75,10 +76,16 @@ impl Runner {
         let splits = last_split.map_or(0, |it| it.0 + 1);
         let prepared = prepared.unwrap_or_else(|| self.prepare_output(grant))?;
         let earlier = self.earlier(grant, work, prepared.contents)?;
-        let (reused, counters) = match amends {
+        let (reused, mut counters) = match amends {
             Some(schema) => amend::choose(&mut items, earlier, schema),
             None => choose(&mut items, left_out, earlier, &recipe, per_file),
         };
+        if grant.attempt.task.round.step == 0 {
+            counters.insert(
+                INPUTS_TOTAL.to_owned(),
+                (items.len() + reused.inputs.len()) as u64,
+            );
+        }
         self.add_samples(&mut items, task_settings::has(step, KEEP_GOING))?;
         let wanted = per_file.map_or(REDUCERS_MAX, |program| {
             tasks_wanted(program.tasks_per_slot(), work.slots, &items)
@@ -91,15 +98,6 @@ impl Runner {
             reused: &compress_prepend_size(&reused.encode()),
             tasks: tasks.iter().map(Vec::as_slice).collect(),
         };
-        let tasks_max = u32::try_from(tasks.len()).map_err(unreadable)?;
-        let mut stages = vec![StageSpec {
-            tasks_max,
-            inputs: Vec::new(),
-            merging: None,
-        }];
-        if names_results(step) && matches!(grant.spec.output, OutputLocation::Dataset { .. }) {
-            stages.push(dataset::stage(work.slots));
-        }
         // A job of one step keeps nothing for a retry that its records do not cover.
         let has_steps = grant.spec.steps.len() > 1;
         let fingerprint = has_steps
@@ -107,7 +105,8 @@ impl Runner {
             .flatten();
         point("plan-done").map_err(self.storage("a plan"))?;
         Ok(Outcome::Staged(Box::new(StagedPlan {
-            stages,
+            stages: stages(grant, work, tasks.len())?,
+            operators: Vec::new(),
             plan: self.store_broadcast(grant, (work.output, 0), encode(&plan)?)?,
             input_bytes,
             counters,
@@ -274,6 +273,18 @@ impl Runner {
         });
         Ok(items.collect())
     }
+}
+
+fn stages(grant: &Grant, work: &PlanWork, tasks: usize) -> Result<Vec<StageSpec>, Fault> {
+    let mut stages = vec![StageSpec {
+        tasks_max: u32::try_from(tasks).map_err(unreadable)?,
+        inputs: Vec::new(),
+        merging: None,
+    }];
+    if names_results(step(grant)?) && matches!(grant.spec.output, OutputLocation::Dataset { .. }) {
+        stages.push(dataset::stage(work.slots));
+    }
+    Ok(stages)
 }
 
 fn encode_tasks(tasks: &[&[Item]]) -> Result<Vec<Vec<u8>>, Fault> {

@@ -229,6 +229,7 @@ impl Task<'_> {
             sums,
             dropped.map(|count| (RESULTS_DROPPED.to_owned(), count)),
         );
+        self.grant.progress.end_input(record.failure.is_some());
         if writer.has_names || record.failure.is_some() {
             writer.journal.inputs.push(record);
         }

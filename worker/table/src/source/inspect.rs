@@ -441,7 +441,11 @@ fn in_parallel<T: Send>(
     };
     let mut done = thread::scope(|scope| {
         // This thread does the work of one that cannot start.
-        let start = |_| thread::Builder::new().spawn_scoped(scope, work).ok();
+        let start = |_| {
+            thread::Builder::new()
+                .spawn_scoped(scope, vivat_engine::cpu::delegated(work))
+                .ok()
+        };
         let others: Vec<_> = (1..threads.get().min(splits.len()))
             .filter_map(start)
             .collect();

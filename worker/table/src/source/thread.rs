@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 pub(crate) async fn on_thread<T: Send + 'static>(
     read: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
+    let read = vivat_engine::cpu::delegated(read);
     let (sender, ended) = oneshot::channel();
     thread::Builder::new()
         .name("table".to_owned())

@@ -12,6 +12,7 @@ mod keys;
 mod leaf;
 mod local;
 mod node;
+mod outline;
 mod share;
 mod slices;
 mod sort;

@@ -61,10 +61,12 @@ impl Task<'_> {
             opener: self.given.opener.clone(),
             notes: Arc::default(),
         };
-        let error = match runtime.wait(self.write(access.clone()))? {
+        let monitor = Monitor::new(self.given, self.stages.tuning.strategy);
+        let error = match runtime.wait(self.write(access.clone(), &monitor))? {
             Ok(rows) => {
                 let mut counters = access.notes.counters();
                 add_counters(&mut counters, take_remarks());
+                add_counters(&mut counters, monitor.counters());
                 return Ok(Ended::Done {
                     rows,
                     counters,
@@ -109,7 +111,7 @@ impl Task<'_> {
     }
 
     /// Writes the task's part, and returns the number of its rows.
-    async fn write(&self, access: Access) -> Result<u64> {
+    async fn write(&self, access: Access, monitor: &Arc<Monitor>) -> Result<u64> {
         let given = self.given;
         let unknown = || DataFusionError::Internal("the plan has no such stage".to_owned());
         let (stage, is_last) = self.stages.get(given.stage).ok_or_else(unknown)?;
@@ -120,7 +122,6 @@ impl Task<'_> {
         }
         let context = self.context()?;
         let written = &given.written;
-        let monitor = Monitor::new(given, self.stages.tuning.strategy);
         let local = Local {
             stages: self.stages,
             access,

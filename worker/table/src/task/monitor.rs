@@ -1,5 +1,6 @@
 //! Watches the batches between the operators of a task: to name the one that has filled the
-//! memory, to cut large batches, and to count spills. The limit itself is that of `process`.
+//! memory, to cut large batches, and to count rows and spills. The limit itself is that of
+//! `process`.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use datafusion::physical_plan::{
 use futures_util::{Stream, StreamExt};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use vivat_engine::{CancelFlag, EngineError, SpillSpace, StageTask};
+use vivat_engine::{CancelFlag, EngineError, Progress, SpillSpace, StageTask};
+use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::stage::ReplanReason;
 
 use crate::plan::tuning::MemoryStrategy;
@@ -137,9 +139,16 @@ pub(crate) struct Monitor {
     memory_bytes: usize,
     cancel: CancelFlag,
     spills: Arc<dyn SpillSpace>,
-    spilled_bytes: Mutex<u64>,
+    spilled: Mutex<Spilled>,
+    progress: Arc<Progress>,
     /// The operators that are being polled, from the outermost in.
     polled: Mutex<Vec<Operator>>,
+}
+
+#[derive(Debug, Default)]
+struct Spilled {
+    on_disk_bytes: u64,
+    written_bytes: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -147,6 +156,8 @@ struct Operator {
     consumer: Consumer,
     /// Its input since its last output.
     taken_bytes: usize,
+    /// No operator below it is watched, so its rows are those that the task reads.
+    is_source: bool,
 }
 
 impl Monitor {
@@ -156,7 +167,8 @@ impl Monitor {
             memory_bytes: task.setting.memory_bytes,
             cancel: task.setting.cancel.clone(),
             spills: task.spills.clone(),
-            spilled_bytes: Mutex::new(0),
+            spilled: Mutex::default(),
+            progress: task.progress.clone(),
             polled: Mutex::default(),
         };
         monitor.blame(&[]);
@@ -169,6 +181,20 @@ impl Monitor {
             input,
             monitor: self.clone(),
         })
+    }
+
+    /// Returns the rows that the task has read, and the bytes that it has spilled.
+    pub(crate) fn counters(&self) -> Counters {
+        Counters::from([
+            (
+                counters::REDUCE_INPUT_RECORDS.to_owned(),
+                self.progress.records(),
+            ),
+            (
+                counters::REDUCE_SPILLED_BYTES.to_owned(),
+                self.spilled.lock().written_bytes,
+            ),
+        ])
     }
 
     /// Publishes the innermost operator that hoards its input, or else the one that runs.
@@ -192,8 +218,12 @@ impl Monitor {
             return exec_err!("the query was cancelled");
         }
         let disk = &task.runtime_env().disk_manager;
-        let spilled = disk.used_disk_space().next_multiple_of(SPILL_UNIT_BYTES);
-        if std::mem::replace(&mut *self.spilled_bytes.lock(), spilled) != spilled {
+        let (bytes, mut known) = (disk.used_disk_space(), self.spilled.lock());
+        let bytes_before = std::mem::replace(&mut known.on_disk_bytes, bytes);
+        known.written_bytes += bytes.saturating_sub(bytes_before);
+
+        let spilled = bytes.next_multiple_of(SPILL_UNIT_BYTES);
+        if bytes_before.next_multiple_of(SPILL_UNIT_BYTES) != spilled {
             let full = io::Error::from(io::ErrorKind::StorageFull);
             // Other tasks take and free space too.
             disk.set_max_temp_directory_size(self.spills.resize(spilled).ok_or(full)?)?;
@@ -258,6 +288,11 @@ impl ExecutionPlan for MonitorExec {
             operator: Operator {
                 consumer,
                 taken_bytes: 0,
+                is_source: self
+                    .input
+                    .children()
+                    .iter()
+                    .all(|child| child.name() != NAME),
             },
             monitor: self.monitor.clone(),
             task,
@@ -278,6 +313,10 @@ struct MonitorStream {
 impl MonitorStream {
     fn poll_input(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<RecordBatch>>> {
         let mut polled = self.monitor.polled.lock();
+        // Some of our own operators do not name their children.
+        if let Some(taker) = polled.last_mut() {
+            taker.is_source = false;
+        }
         polled.push(self.operator);
         self.monitor.blame(&polled);
         drop(polled);
@@ -288,6 +327,9 @@ impl MonitorStream {
         self.operator = polled.pop().unwrap_or(self.operator);
         if let Poll::Ready(Some(Ok(batch))) = &next {
             self.operator.taken_bytes = 0;
+            if self.operator.is_source {
+                self.monitor.progress.add(0, batch.num_rows() as u64);
+            }
             if let Some(taker) = polled.last_mut() {
                 taker.taken_bytes += batch.get_array_memory_size();
             }

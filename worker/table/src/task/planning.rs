@@ -248,6 +248,7 @@ fn report(
     let digest = stages.digest();
     Ok(PlanReport {
         stages: stages.specs(),
+        operators: stages.operators(),
         plan: StoredPlan {
             plan_inputs,
             digest,

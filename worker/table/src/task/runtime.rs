@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use datafusion::common::DataFusionError;
 use tokio::runtime::{Builder, Runtime};
-use vivat_engine::{EngineError, StageSetting, StorageUse};
+use vivat_engine::{EngineError, StageSetting, StorageUse, cpu};
 
 use super::monitor::{self, Activity, Consumer};
 use crate::sink::Unwritable;
@@ -44,7 +44,7 @@ impl<'t> TaskRuntime<'t> {
             })
         };
         sql::deep_thread()
-            .spawn_scoped(scope, run)
+            .spawn_scoped(scope, cpu::delegated(run))
             .map_err(|error| spill_error(setting, error))
     }
 

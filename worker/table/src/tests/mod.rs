@@ -215,6 +215,7 @@ impl Files {
                     written: read.collect(),
                     opener: Arc::new(LocalFiles),
                     spills: Arc::new(AnySize),
+                    progress: Arc::default(),
                     compression: SegmentCompression::ALL[task as usize % 3],
                 };
                 let mut part = Vec::new();

@@ -50,7 +50,13 @@ pub(in crate::apply) fn accept(
 ) {
     note_pace(context.state, attempt, worker);
     note_accepted(context.state, attempt);
-    give_credit(context.state, attempt, worker, counters);
+    give_credit(
+        context.state,
+        attempt,
+        worker,
+        AttemptEnd::Accepted,
+        counters,
+    );
     stop_other(context, attempt);
     context.state.unlink(attempt, worker);
     let age_ms = context.state.age_ms;

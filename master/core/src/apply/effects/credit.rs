@@ -1,15 +1,16 @@
 //! Adds each finished attempt to the credit of its worker and of its job's owner.
 //!
-//! Attempts may queue on their worker, so the time since the grant overstates how long they ran.
-//! Accepted maps and reduces therefore count the run time that they report, capped at the time
-//! since the grant. All other attempts count the time since the grant.
+//! Attempts queue on their worker, so the time since the grant overstates how long they ran. An
+//! attempt counts the time that its worker measured. One that is killed has no report, and counts
+//! from when a slot was free for it. One that is lost counts nothing: nobody knows when it stopped.
 
 use vivat_shared::attempt::{Counters, counters as names};
 use vivat_shared::caller::{Principal, Sort};
 use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
+use vivat_shared::timeline::AttemptEnd;
 
 use crate::level::Level;
-use crate::state::{Credit, Job, State};
+use crate::state::{Credit, State, Worker};
 
 /// Adds an attempt that ends now to the credit of its worker and of its job's owner. Must be called
 /// while it is still granted. The counters are those of its outcome, or empty.
@@ -17,15 +18,18 @@ pub(super) fn give_credit(
     state: &mut State,
     attempt: AttemptId,
     worker: WorkerEpoch,
+    end: AttemptEnd,
     counters: &Counters,
 ) {
     if state.level < Level::V0_2 {
         return;
     }
-    let Some(job) = state.job(attempt.job()) else {
-        return;
+    let ran_ms = if state.level >= Level::V0_4 {
+        slot_time_ms(state, attempt, worker, end, counters)
+    } else {
+        ran_ms_at_most(state, attempt, counters)
     };
-    let Some(ran_ms) = ran_ms(state, job, attempt, counters) else {
+    let (Some(ran_ms), Some(job)) = (ran_ms, state.job(attempt.job())) else {
         return;
     };
     let bytes = [names::MAP_INPUT_BYTES, names::REDUCE_OUTPUT_BYTES];
@@ -44,14 +48,59 @@ pub(super) fn give_credit(
     }
 }
 
-/// Returns for how long a granted attempt ran; `None` if it isn't granted.
-fn ran_ms(state: &State, job: &Job, attempt: AttemptId, counters: &Counters) -> Option<u64> {
-    let AttemptId { task, number } = attempt;
-    let table = job.active()?.table(task)?;
-    let granted_ms = table.granted_at_ms(task.index, number)?;
-    let held_ms = job.since_submission_ms(state.age_ms);
-    let held_ms = u64::from(held_ms.saturating_sub(granted_ms));
-    let reported = match task.kind {
+/// Returns for how long a granted attempt was in a slot; `None` if it counts nothing.
+fn slot_time_ms(
+    state: &mut State,
+    attempt: AttemptId,
+    worker: WorkerEpoch,
+    end: AttemptEnd,
+    counters: &Counters,
+) -> Option<u64> {
+    let measured_ms = state.timeline.reported_time(attempt).ran_ms();
+    let ran_ms = match measured_ms {
+        Some(ran_ms) => ran_ms.min(held_ms(state, attempt)?).into(),
+        None if end == AttemptEnd::Lost || state.only_fetches(attempt) => return None,
+        None => ran_ms_at_most(state, attempt, counters)?,
+    };
+    if attempt.task.kind.is_control() {
+        return Some(ran_ms);
+    }
+
+    let is_estimate = measured_ms.is_none() && end != AttemptEnd::Accepted;
+    if is_estimate && waits_behind_others(state, attempt, state.worker(worker.worker)?) {
+        return None;
+    }
+    let ran = state.age_ms.saturating_sub(ran_ms)..state.age_ms;
+    let holder = state.worker_mut(worker.worker)?;
+    let free_ms = holder.slot_ends.fill(holder.info.slots, ran);
+    Some(if is_estimate { free_ms } else { ran_ms })
+}
+
+/// Returns true if older attempts of other jobs have all slots of the worker.
+fn waits_behind_others(state: &State, attempt: AttemptId, worker: &Worker) -> bool {
+    let own_ms = held_ms(state, attempt);
+    let mut older = worker.running.iter().filter(|other| {
+        other.job() != attempt.job()
+            && !other.task.kind.is_control()
+            && !state.only_fetches(**other)
+            && held_ms(state, **other) > own_ms
+    });
+    older
+        .nth(worker.info.slots.saturating_sub(1) as usize)
+        .is_some()
+}
+
+fn held_ms(state: &State, attempt: AttemptId) -> Option<u32> {
+    state
+        .timeline
+        .held_ms(state.job(attempt.job())?, attempt, state.age_ms)
+}
+
+/// Returns the time in an attempt's counters, or else that since its grant; `None` if it isn't
+/// granted. Before level 3 this is its credit.
+fn ran_ms_at_most(state: &State, attempt: AttemptId, counters: &Counters) -> Option<u64> {
+    let held_ms = u64::from(held_ms(state, attempt)?);
+    let reported = match attempt.task.kind {
         TaskKind::Map => counters.get(names::MAP_ELAPSED_US),
         TaskKind::Reduce => counters.get(names::REDUCE_ELAPSED_US),
         TaskKind::Plan | TaskKind::Close | TaskKind::Commit | TaskKind::Notify => None,

@@ -2,7 +2,7 @@
 
 use vivat_shared::attempt::Counters;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind, WorkerEpoch};
-use vivat_shared::run_time::{RunReport, RunTime};
+use vivat_shared::run_time::RunReport;
 use vivat_shared::timeline::AttemptEnd;
 
 use super::credit::give_credit;
@@ -27,11 +27,6 @@ pub(in crate::apply) fn note_run(state: &mut State, attempt: AttemptId, run: &Ru
         .keep_input(attempt.task, planned.as_ref().unwrap_or(&run.input));
 }
 
-fn reported_time(state: &State, attempt: AttemptId) -> RunTime {
-    let reported = state.timeline.reported.filter(|it| it.0 == attempt);
-    reported.map_or_else(RunTime::default, |it| it.1)
-}
-
 fn mishaps_max(active: &Active, level: Level) -> usize {
     if level < Level::V0_3 {
         return MISHAPS_MAX;
@@ -43,7 +38,11 @@ fn mishaps_max(active: &Active, level: Level) -> usize {
 /// Records an attempt that is about to be accepted. If its task was accepted before, that attempt
 /// must leave the task's columns.
 pub(in crate::apply) fn note_accepted(state: &mut State, attempt: AttemptId) {
-    let (time, level, task) = (reported_time(state, attempt), state.level, attempt.task);
+    let (time, level, task) = (
+        state.timeline.reported_time(attempt),
+        state.level,
+        attempt.task,
+    );
     let Some(active) = state.active_mut(attempt.job()) else {
         return;
     };
@@ -65,8 +64,8 @@ pub(in crate::apply) fn note_mishap(
     worker: WorkerEpoch,
     end: AttemptEnd,
 ) {
-    give_credit(state, attempt, worker, &Counters::new());
-    let (time, level) = (reported_time(state, attempt), state.level);
+    give_credit(state, attempt, worker, end, &Counters::new());
+    let (time, level) = (state.timeline.reported_time(attempt), state.level);
     let age_ms = state.age_ms;
     let Some(job) = state.job_mut(attempt.job()) else {
         return;

@@ -173,15 +173,13 @@ pub(in crate::apply) fn let_go(context: &mut Context<'_>, id: JobId, dataset: Da
 }
 
 pub(super) fn end_round(context: &mut Context<'_>, id: JobId, metrics: &Metrics) {
-    let age_ms = context.state.age_ms;
-    let Some(job) = context.state.job_mut(id) else {
-        return;
-    };
-    let Some(round) = job.active().map(|active| active.round()) else {
-        return;
-    };
-    let (round, elapsed_ms) = (round.id, age_ms.saturating_sub(round.began_age_ms));
-    job.history.push(round, elapsed_ms, metrics);
+    let state = &mut *context.state;
+    let elapsed_ms = state
+        .job(id)
+        .and_then(|job| state.timeline.round_elapsed_ms(job, state.age_ms));
+    if let (Some(elapsed_ms), Some(job)) = (elapsed_ms, state.job_mut(id)) {
+        job.history.push(job.round_id(), elapsed_ms, metrics);
+    }
 }
 
 /// Starts the next round of the step with the same plan.

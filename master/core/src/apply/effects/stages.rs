@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
-use vivat_shared::attempt::{Metric, Metrics, PartOutput};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::runs_commands;
 use vivat_shared::delta;
 use vivat_shared::ids::{DatasetId, JobId, RoundId};
 use vivat_shared::limits::{PLANS_DISCARDED_MAX, STATUS_BYTES_MAX};
-use vivat_shared::stage::{LOST, StageSpec, metrics};
+use vivat_shared::stage::{LOST, StageSpec};
 
 use super::history::keep_rows;
 use super::output::own_output;
@@ -57,7 +56,10 @@ pub(super) fn end_stage(context: &mut Context<'_>, id: JobId) {
     let Some((over, _)) = active.stage() else {
         return;
     };
-    let (metrics, goes_on) = (metrics_of(active, over), active.has_later_stage());
+    let metrics = active
+        .stage_metrics(context.state.level)
+        .unwrap_or_default();
+    let goes_on = active.has_later_stage();
     end_round(context, id, &metrics);
     if !goes_on {
         discard(context, id);
@@ -85,20 +87,6 @@ pub(super) fn end_stage(context: &mut Context<'_>, id: JobId) {
     }
     begin_stage(context, id);
     replan_if_lost(context, id);
-}
-
-fn metrics_of(active: &Active, stage: u32) -> Metrics {
-    let outputs = &active.round().outputs;
-    let sum = |of: fn(&PartOutput) -> u64| outputs.iter().map(of).fold(0, u64::saturating_add);
-    let counts = [
-        (metrics::STAGE, u64::from(stage) + 1),
-        (metrics::STAGES, active.stages.planned.len() as u64),
-        (metrics::TASKS, outputs.len() as u64),
-        (metrics::ROWS, sum(|part| part.records)),
-        (metrics::BYTES, sum(|part| part.bytes)),
-    ];
-    let named = counts.map(|(name, count)| (name.to_owned(), Metric::from(count)));
-    named.into()
 }
 
 fn next_round(active: &mut Active, age_ms: u64) {
@@ -146,6 +134,7 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason:
     let Some(job) = context.state.job_mut(id) else {
         return;
     };
+    job.forget_outline(job.round_id().step);
     let numbers = job.numbers;
     let Some(active) = job.active_mut() else {
         return;

@@ -278,7 +278,7 @@ fn in_parts(
         let (part, has_failed) = (&part, &has_failed);
         let start = |number| {
             let work = move || part(number, &|| has_failed.load(Ordering::Relaxed));
-            thread::Builder::new().spawn_scoped(scope, work)
+            thread::Builder::new().spawn_scoped(scope, crate::cpu::delegated(work))
         };
         let others: Vec<_> = (1..parts).map(start).collect();
         let mut all =

@@ -161,7 +161,8 @@ impl Reader {
                         sender.send(ended.map(|()| None)).is_ok()
                     })
                 };
-                thread::Builder::new().spawn_scoped(scope, fetch_all)?;
+                thread::Builder::new()
+                    .spawn_scoped(scope, vivat_engine::cpu::delegated(fetch_all))?;
                 fetchers.push(fetched);
             }
 

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use vivat_engine::{
-    CancelFlag, EngineError, PlanTask, StageEnd, StageSetting, StageTask, StagedProgram, WholeFile,
-    WholeInput,
+    CancelFlag, EngineError, PlanTask, Progress, StageEnd, StageSetting, StageTask, StagedProgram,
+    WholeFile, WholeInput, cpu,
 };
 use vivat_shared::stage::ReplanReason;
 
@@ -52,6 +52,7 @@ fn serve(allow_huge_pages: fn(bool)) -> io::Result<std::convert::Infallible> {
     let socket = Arc::new(UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?));
     // The last query keeps its plan for further tasks.
     let mut last: Option<(Definition, Arc<Sql>)> = None;
+    let mut counted = Duration::ZERO;
     loop {
         let order: Order = wire::receive(&socket)?;
         allow_huge_pages(order.memory_bytes >= HUGE_PAGES_MEMORY_BYTES_MIN);
@@ -67,7 +68,9 @@ fn serve(allow_huge_pages: fn(bool)) -> io::Result<std::convert::Infallible> {
             other => Failure::Other(other.cause()),
         });
         channel.0.lock().take();
-        wire::send(&socket, &Event::Ended(ended))?;
+        let cpu_time = cpu::used_by_process().saturating_sub(counted);
+        counted += cpu_time;
+        wire::send(&socket, &Event::Ended(ended, cpu_time))?;
     }
 }
 
@@ -79,10 +82,11 @@ fn supervise(
 ) -> io::Result<Result<Ending, EngineError>> {
     let worker = rustix::process::getppid();
     let (sender, ended) = mpsc::channel();
-    let own_channel = channel.clone();
+    let (progress, mut rows_sent) = (Arc::<Progress>::default(), 0);
+    let (own_channel, own_progress) = (channel.clone(), progress.clone());
     monitor::publish(Activity::default());
     let running = thread::Builder::new()
-        .spawn(move || drop(sender.send(attempt(&query, order, own_channel))))?;
+        .spawn(move || drop(sender.send(attempt(&query, order, own_channel, own_progress))))?;
 
     let (mut reported, mut since) = (None, Instant::now());
     loop {
@@ -103,6 +107,11 @@ fn supervise(
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
 
+        if let rows @ 1.. = progress.records() - rows_sent {
+            channel.with(|socket| wire::send(socket, &Event::Rows(rows)))?;
+            rows_sent += rows;
+        }
+
         let activity = monitor::published();
         if reported.replace(activity) != Some(activity) {
             channel.with(|socket| wire::send(socket, &Event::Busy(activity)))?;
@@ -119,7 +128,12 @@ fn supervise(
     }
 }
 
-fn attempt(query: &Sql, order: Order, mut channel: Channel) -> Result<Ending, EngineError> {
+fn attempt(
+    query: &Sql,
+    order: Order,
+    mut channel: Channel,
+    progress: Arc<Progress>,
+) -> Result<Ending, EngineError> {
     let setting = StageSetting {
         format: order.format,
         parameters: &order.parameters,
@@ -151,7 +165,6 @@ fn attempt(query: &Sql, order: Order, mut channel: Channel) -> Result<Ending, En
                 .iter()
                 .filter_map(|reason| ReplanReason::from_stored(reason))
                 .collect();
-            let reasons = reasons.as_slice();
             query
                 .plan(PlanTask {
                     setting,
@@ -159,7 +172,7 @@ fn attempt(query: &Sql, order: Order, mut channel: Channel) -> Result<Ending, En
                     split_bytes,
                     slots,
                     threads,
-                    reasons,
+                    reasons: &reasons,
                     target,
                 })
                 .map(Ending::Planned)
@@ -182,6 +195,7 @@ fn attempt(query: &Sql, order: Order, mut channel: Channel) -> Result<Ending, En
                 written,
                 opener,
                 spills,
+                progress,
                 compression,
             };
             query.run(task, &mut channel).map(ending)

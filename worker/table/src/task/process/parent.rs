@@ -10,8 +10,8 @@ use std::thread;
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use vivat_engine::{
-    EngineError, InputError, PlanReport, PlanTask, ReduceReport, StageEnd, StageSetting, StageTask,
-    StagedProgram, of_input,
+    EngineError, InputError, PlanReport, PlanTask, Progress, ReduceReport, StageEnd, StageSetting,
+    StageTask, StagedProgram, cpu, of_input,
 };
 use vivat_shared::stage::ReplanReason;
 
@@ -45,6 +45,7 @@ impl Isolated {
         setting: StageSetting<'_>,
         work: Work,
         server: Server,
+        progress: &Progress,
         output: &mut dyn Write,
     ) -> Result<Ending, EngineError> {
         // The slots share all of `--memory`, and a plan runs beside them.
@@ -69,6 +70,7 @@ impl Isolated {
         let mut attempt = Attempt {
             socket: &socket,
             server: Arc::new(server),
+            progress,
             activity: Activity::default(),
         };
         let ended = wire::send(&socket, &order).and_then(|()| attempt.follow(output));
@@ -96,6 +98,7 @@ impl Isolated {
 struct Attempt<'t> {
     socket: &'t UnixStream,
     server: Arc<Server>,
+    progress: &'t Progress,
     activity: Activity,
 }
 
@@ -111,7 +114,7 @@ impl Attempt<'_> {
                     // The thread ends with its socket, or with the attempt's wait for an input.
                     thread::Builder::new()
                         .name("query-input".to_owned())
-                        .spawn(move || server.serve(&socket))?;
+                        .spawn(cpu::delegated(move || server.serve(&socket)))?;
                     wire::send_socket(self.socket, &other_end)?;
                 }
                 Event::Output(bytes) => {
@@ -122,7 +125,11 @@ impl Attempt<'_> {
                     }
                 }
                 Event::Busy(activity) => self.activity = activity,
-                Event::Ended(ended) => return Ok(ended.map_err(|failure| self.error(failure))),
+                Event::Rows(rows) => self.progress.add(0, rows),
+                Event::Ended(ended, cpu_time) => {
+                    cpu::add(cpu_time);
+                    return Ok(ended.map_err(|failure| self.error(failure)));
+                }
             }
         }
     }
@@ -193,7 +200,13 @@ impl StagedProgram for Isolated {
             errors: Mutex::default(),
         };
 
-        match self.attempt(task.setting, work, server, &mut io::sink())? {
+        match self.attempt(
+            task.setting,
+            work,
+            server,
+            &Progress::default(),
+            &mut io::sink(),
+        )? {
             Ending::Planned(report) => Ok(report),
             Ending::Done { .. } | Ending::Outdated(_) => Err(unexpected()),
         }
@@ -209,6 +222,7 @@ impl StagedProgram for Isolated {
             written,
             opener,
             spills,
+            progress,
             compression,
         } = given;
         let work = Work::Stage {
@@ -225,7 +239,7 @@ impl StagedProgram for Isolated {
             errors: Mutex::default(),
         };
 
-        match self.attempt(setting, work, server, output)? {
+        match self.attempt(setting, work, server, &progress, output)? {
             Ending::Done {
                 output: part,
                 counters,

@@ -8,6 +8,7 @@ use std::num::NonZeroUsize;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
@@ -86,7 +87,10 @@ pub(super) enum Event {
     Output(usize),
     /// What is to blame if it is killed now.
     Busy(Activity),
-    Ended(Result<Ending, Failure>),
+    /// It has read this many more rows.
+    Rows(u64),
+    /// The attempt has ended, after this much CPU time.
+    Ended(Result<Ending, Failure>, Duration),
 }
 
 #[derive(Debug, Serialize, Deserialize)]

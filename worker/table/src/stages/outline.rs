@@ -1,0 +1,176 @@
+//! Says what each stage does, in the words of a query. `explain` has the exact operators.
+//!
+//! ```text
+//! AggregateExec: mode=Partial, gby=[city@0 as city], aggr=[count(*)]    scan people
+//!   FilterExec: age@1 > 30                                        =>    filter age > 30
+//!     DataSourceExec: file_groups={...}                                 partly group by city
+//! ```
+
+use std::sync::Arc;
+
+use datafusion::common::JoinType;
+use datafusion::physical_expr::{LexOrdering, PhysicalExpr};
+use datafusion::physical_expr_common::physical_expr::fmt_sql;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::utils::JoinOnRef;
+use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use vivat_shared::limits::OPERATORS_BYTES_MAX;
+use vivat_shared::shown::{shorten, shown};
+
+use super::{Answer, Division, Node, Plan, Role, Stage, Stages};
+use crate::source::Scan;
+
+/// A longer line is cut.
+const LINE_BYTES_MAX: usize = 120;
+
+/// Operators that need no details, by a part of their names. Any other only computes columns or
+/// moves rows, and is left out.
+const PLAIN: [(&str, &str); 9] = [
+    ("CrossJoin", "cross join"),
+    ("Join", "join by a condition"),
+    ("Window", "window"),
+    ("Running", "window"),
+    ("Unnest", "unnest"),
+    ("Union", "union"),
+    ("Interleave", "union"),
+    ("Recursive", "recursive query"),
+    ("LazyMemory", "generate rows"),
+];
+
+impl Stages {
+    /// Returns a text for each stage, with a line for each operator.
+    pub(crate) fn operators(&self) -> Vec<String> {
+        let last_line = match (&self.answer, &self.table) {
+            (Answer::Lines(_), _) => return vec!["explain".to_owned()],
+            (Answer::Nothing, _) => return vec!["nothing to load".to_owned()],
+            (Answer::Rows(_) | Answer::Analysis, Some(_)) => "write the table's files",
+            (Answer::Rows(_) | Answer::Analysis, None) => "write the result",
+        };
+        let mut stages: Vec<Vec<String>> = self.stages.iter().map(lines).collect();
+        if let Some(last) = stages.last_mut() {
+            last.push(last_line.to_owned());
+        }
+
+        let mut texts: Vec<String> = stages.iter().map(|lines| lines.join("\n")).collect();
+        if texts.iter().map(String::len).sum::<usize>() > OPERATORS_BYTES_MAX {
+            for text in &mut texts {
+                shorten(text, OPERATORS_BYTES_MAX / stages.len());
+            }
+        }
+        texts
+    }
+}
+
+fn lines(stage: &Stage) -> Vec<String> {
+    let mut lines = Vec::new();
+    add_node(&stage.root, &mut lines);
+    if let Division::Buckets(buckets) = &stage.division {
+        lines.push(format!("partition by {}", buckets.columns.names.join(", ")));
+    }
+    for line in &mut lines {
+        *line = shown(line).into_owned();
+        shorten(line, LINE_BYTES_MAX);
+    }
+    lines
+}
+
+fn add_node(node: &Node, lines: &mut Vec<String>) {
+    if node.role == Role::Undivided {
+        return add_plan(&node.plan, lines);
+    }
+    for child in &node.children {
+        add_node(child, lines);
+    }
+    // A node that only reads an earlier stage may have that stage's last operator as its plan.
+    if node.role.stage().is_none() || matches!(node.role, Role::Merge(_)) {
+        lines.extend(describe(&node.plan));
+    }
+}
+
+fn add_plan(plan: &Plan, lines: &mut Vec<String>) {
+    for child in plan.children() {
+        add_plan(child, lines);
+    }
+    lines.extend(describe(plan));
+}
+
+fn describe(plan: &Plan) -> Option<String> {
+    let limit = plan.fetch().map(|rows| format!("limit {rows}"));
+    [operator(plan), limit]
+        .into_iter()
+        .flatten()
+        .reduce(|operator, limit| format!("{operator}, {limit}"))
+}
+
+fn operator(plan: &Plan) -> Option<String> {
+    if let Some(scan) = Scan::from_plan(plan) {
+        Some(format!(
+            "scan {}",
+            scan.table().map_or("no files", |table| &table.name)
+        ))
+    } else if let Some(filter) = plan.downcast_ref::<FilterExec>() {
+        Some(format!("filter {}", sql(filter.predicate())))
+    } else if let Some(aggregate) = plan.downcast_ref::<AggregateExec>() {
+        Some(grouping(aggregate))
+    } else if let Some(hashed) = plan.downcast_ref::<HashJoinExec>() {
+        Some(join(*hashed.join_type(), hashed.on()))
+    } else if let Some(merged) = plan.downcast_ref::<SortMergeJoinExec>() {
+        Some(join(merged.join_type(), merged.on()))
+    } else if let Some(sort) = plan.downcast_ref::<SortExec>() {
+        Some(format!("sort by {}", order(sort.expr())))
+    } else if let Some(merge) = plan.downcast_ref::<SortPreservingMergeExec>() {
+        Some(format!("merge by {}", order(merge.expr())))
+    } else {
+        let (_, words) = PLAIN.iter().find(|(name, _)| plan.name().contains(name))?;
+        Some((*words).to_owned())
+    }
+}
+
+fn grouping(aggregate: &AggregateExec) -> String {
+    let partly = if *aggregate.mode() == AggregateMode::Partial {
+        "partly "
+    } else {
+        ""
+    };
+    let keys: Vec<String> = aggregate
+        .group_expr()
+        .expr()
+        .iter()
+        .map(|(key, _)| sql(key))
+        .collect();
+    if keys.is_empty() {
+        format!("{partly}aggregate")
+    } else {
+        format!("{partly}group by {}", keys.join(", "))
+    }
+}
+
+/// A plan may swap the sides, so "left" and "right" would only mislead.
+fn join(kind: JoinType, keys: JoinOnRef<'_>) -> String {
+    let kind = match kind {
+        JoinType::Inner => "join",
+        JoinType::Left | JoinType::Right | JoinType::Full => "outer join",
+        JoinType::LeftAnti | JoinType::RightAnti => "anti join",
+        _ => "semi join",
+    };
+    let keys: Vec<String> = keys
+        .iter()
+        .map(|(left, right)| format!("{} = {}", sql(left), sql(right)))
+        .collect();
+    format!("{kind} on {}", keys.join(" and "))
+}
+
+fn order(keys: &LexOrdering) -> String {
+    let keys: Vec<String> = keys
+        .iter()
+        .map(|key| sql(&key.expr) + if key.options.descending { " desc" } else { "" })
+        .collect();
+    keys.join(", ")
+}
+
+fn sql(expression: &Arc<dyn PhysicalExpr>) -> String {
+    fmt_sql(expression.as_ref()).to_string()
+}
