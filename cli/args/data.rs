@@ -19,7 +19,7 @@ const BLOCK_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// `vivat data ...`
 #[derive(Debug, Subcommand)]
 pub enum DataCommand {
-    /// Put files into the cluster as a dataset
+    #[command(about = "Put files into the cluster as a dataset")]
     Put(PutArgs),
     /// Fetch a dataset: a file if it came from one source, else a directory
     #[command(after_help = "Examples:\n  vivat data get books here/books\n  \

@@ -7,6 +7,7 @@ use super::settings::JobArgs;
 /// `vivat each`
 #[derive(Debug, Args)]
 #[command(
+    mut_args = super::tailored::for_each,
     long_about = "Run a command for each file.\n\n{} is the file, {name} and {stem} its name with \
         and without suffix, and {out} an empty folder whose files become results. Without {}, the \
         file is the command's standard input. Without --output, standard output is printed in the \

@@ -28,7 +28,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
 ];
 const GLOBAL: &str = "Global options";
 /// Short help only names the options under these headings, because many commands have them.
-const NAMED_ONLY: [&str; 2] = ["Reading options", GLOBAL];
+const NAMED_ONLY: [&str; 2] = [super::reading::HEADING, GLOBAL];
 const SETTINGS: &str =
     "Every flag can also be set as VIVAT_<COMMAND>_<FLAG>, or in the config file.";
 
@@ -51,7 +51,7 @@ pub fn with_layout(error: clap::Error, grammar: Command, arguments: &[OsString])
 fn names(command: &Command, heading: &str) -> String {
     let options = command
         .get_arguments()
-        .filter(|it| it.get_help_heading() == Some(heading));
+        .filter(|flag| flag.get_help_heading() == Some(heading) && !flag.is_hide_set());
     let name = |it: &Arg| match it.get_short() {
         Some(letter) => format!(" -{letter}"),
         None => format!(" --{}", it.get_long().unwrap_or_default()),

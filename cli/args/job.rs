@@ -207,6 +207,9 @@ pub enum JobCommand {
     Report(ReportArgs),
     /// The result: its parts, in order
     #[command(
+        long_about = "Print the result of a job: its parts, in order.\n\nA terminal gets the \
+            result of a query as `vivat sql` shows it. A pipe gets it as it is stored, usually as \
+            Parquet, unless --output-format names a format.",
         after_help = "Examples:\n  vivat job output job-17 | sort -t'\t' -k2 -nr | head\n  \
             vivat job output job-17 --output-format parquet > regions.parquet"
     )]

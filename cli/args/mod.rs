@@ -18,6 +18,7 @@ pub mod reading;
 pub mod service;
 pub mod settings;
 pub mod sql;
+mod tailored;
 pub mod ui;
 
 use std::path::PathBuf;
@@ -186,16 +187,17 @@ pub enum ColorChoice {
     Never,
 }
 
+// A doc comment on a variant would erase the `long_about` of its arguments, so those have `about`.
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run a job and print its result
+    #[command(about = "Run a job and print its result")]
     Run(job::RunArgs),
     /// Submit a job and print its id
     Submit(job::SubmitArgs),
-    /// Answer a query in SQL over files, datasets and object stores
+    #[command(about = "Answer a query in SQL over files, datasets and object stores")]
     Sql(Box<sql::SqlArgs>),
-    /// Run a command for each file
+    #[command(about = "Run a command for each file")]
     Each(Box<each::EachArgs>),
     /// Let clients reach all masters and workers through one address
     #[command(after_help = "Example:\n  vivat relay --listen 0.0.0.0:7090\n  \
@@ -205,9 +207,9 @@ pub enum Command {
         #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7090")]
         listen: std::net::SocketAddr,
     },
-    /// Tell what is in files: format, columns with types, number of rows
+    #[command(about = "Tell what is in files: format, columns with types, number of rows")]
     Describe(describe::DescribeArgs),
-    /// Run an mrjob script, unchanged, and print its result
+    #[command(about = "Run an mrjob script, unchanged, and print its result")]
     Mrjob(Box<mrjob::MrjobArgs>),
     /// Jobs: list, show, watch, wait, cancel, counters, output
     #[command(after_help = "Example:\n  vivat job list\n  vivat job show job-17 -o json")]

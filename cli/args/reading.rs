@@ -8,6 +8,9 @@ use vivat_shared::reading::{Decimal, Quote, Reading, Sign, TableFormat};
 use super::Switch;
 use super::file_value::{scalar, text};
 
+/// The heading of these flags in help.
+pub(super) const HEADING: &str = "Reading options";
+
 /// Lists the formats that `--format` accepts, for help and errors.
 pub(super) fn formats() -> String {
     format!("text, {}, whole-file or fixed:N", table_formats())
@@ -21,7 +24,7 @@ pub(super) fn table_formats() -> String {
 
 /// Flags, and keys of a job file, for what cannot be detected from the input itself.
 #[derive(Debug, Clone, Default, Args, Deserialize)]
-#[command(next_help_heading = "Reading options")]
+#[command(next_help_heading = HEADING)]
 #[serde(default, rename_all = "kebab-case")]
 pub struct ReadingArgs {
     /// The encoding of the text, if it is not UTF-8: windows-1252, iso-8859-2, utf-16, ...

@@ -12,6 +12,7 @@ use super::settings::{JobArgs, Param};
 /// `vivat sql`
 #[derive(Debug, Clone, Args)]
 #[command(
+    mut_args = super::tailored::for_sql,
     long_about = "Answer a query in SQL.\n\nAn input in single quotes is a table. A terminal gets \
         an aligned table, a pipe gets CSV. Without a query, a terminal gets a prompt.",
     after_help = "Examples:\n  \
