@@ -69,7 +69,6 @@ mod process;
 mod surface_tests;
 
 use std::ffi::OsString;
-use std::io::Write;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command, CommandFactory, FromArgMatches};
@@ -242,13 +241,7 @@ fn run(invocation: Invocation) -> ExitCode {
 
 /// Prints what failed, and returns the exit code.
 fn report(failure: &Failure, json: bool, painted: bool) -> ExitCode {
-    let text = if json {
-        failure.render_json()
-    } else {
-        failure.render_text(painted)
-    };
-    // If standard error is closed, the exit code still reports the failure.
-    let _unread = std::io::stderr().lock().write_all(text.as_bytes());
+    process::terminal::report(failure, json, painted);
     ExitCode::from(failure.exit)
 }
 

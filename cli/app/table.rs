@@ -49,13 +49,6 @@ impl TextTable {
         self.print_all(app)
     }
 
-    /// Aligns a column with its heading.
-    pub fn align(&mut self, column: usize, alignment: CellAlignment) {
-        if let Some(column) = self.table.column_mut(column) {
-            column.set_cell_alignment(alignment);
-        }
-    }
-
     /// Prints the table, also if it has only its headings.
     ///
     /// # Errors

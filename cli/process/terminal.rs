@@ -71,6 +71,18 @@ pub fn note(text: &str) {
     let _unread = writeln!(io::stderr().lock(), "{}", shown_lines(text));
 }
 
+/// Writes a failure to standard error. Its text is escaped already, and [`note`] would escape its
+/// colours too.
+pub fn report(failure: &Failure, is_json: bool, is_painted: bool) {
+    let text = if is_json {
+        failure.render_json()
+    } else {
+        failure.render_text(is_painted)
+    };
+    // If standard error is closed, the exit code still reports the failure.
+    let _unread = io::stderr().lock().write_all(text.as_bytes());
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,8 +13,9 @@ use vivat_view::failure::Failure;
 use super::get::fetch;
 use crate::app::App;
 use crate::args::job::ResultFormat;
+use crate::commands::result::parts;
 use crate::commands::result::staged::StagedPath;
-use crate::commands::result::{parts, table_file};
+use crate::commands::result::table_file::{self, Encoding, StoredTable};
 
 /// Fetches the table to a file that does not exist yet.
 pub async fn get_table(
@@ -25,11 +26,12 @@ pub async fn get_table(
 ) -> Result<(), Failure> {
     let client = app.client()?;
     let (view, _) = client.get_dataset(name).await?;
-    check_table(&client, &view).await?;
+    let encoding = check_table(&client, &view).await?;
     let mut beside = StagedPath::new(dest)?;
     let scratch = table_file::scratch()?;
     let parts = fetch_parts(app, name, scratch.path()).await?;
-    table_file::write_to(app, parts, format, beside.create_file()?, dest).await?;
+    let table = StoredTable { parts, encoding };
+    table_file::write_to(app, table, format, beside.create_file()?, dest).await?;
     beside.commit()?;
     let dest = dest.to_string_lossy();
     app.note(&format!("{name}: fetched to {}", shown(&dest)));
@@ -51,7 +53,7 @@ pub async fn fetch_parts(app: &App, name: &str, directory: &Path) -> Result<Vec<
 }
 
 /// Checks that a job wrote the dataset, and that it is a table.
-async fn check_table(client: &LeaderClient, view: &DatasetView) -> Result<(), Failure> {
+async fn check_table(client: &LeaderClient, view: &DatasetView) -> Result<Encoding, Failure> {
     let unknown = || {
         let name = &view.name;
         let message = format!("no job is known that wrote `{name}`, so its format is not known");

@@ -1,22 +1,31 @@
 //! `vivat job output`: prints the result of a job, as it is or in another format of tables.
+//!
+//! A terminal gets the result of a query as `vivat sql` shows it. A pipe gets the stored bytes
+//! unless a format is named, because scripts rely on `job output JOB > result.parquet`.
 
+use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use vivat_client::LeaderClient;
 use vivat_shared::dataset::SCHEME;
-use vivat_shared::job::{JobSpec, is_url};
+use vivat_shared::job::{JobSpec, StepSpec, is_url};
+use vivat_shared::query::QUERY;
 use vivat_shared::shown::shown;
 use vivat_shared::stage::part_suffix;
 use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::writes_files;
 use vivat_shared::view::JobView;
+use vivat_table::Statement;
 use vivat_view::failure::Failure;
 use vivat_view::hints::check_success;
+use vivat_view::query::{is_query, other_format};
 
 use crate::app::App;
-use crate::args::job::OutputArgs;
+use crate::args::job::{OutputArgs, ResultFormat};
 use crate::commands::data;
-use crate::commands::result::{parts, table_file};
+use crate::commands::result::aligned::{self, Style};
+use crate::commands::result::parts;
+use crate::commands::result::table_file::{self, StoredTable};
 
 /// Prints the parts in their order, or one table that is made of them.
 pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Result<(), Failure> {
@@ -35,39 +44,59 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
         );
         return Err(Failure::not_found(message).hint("to get it back, submit the job again"));
     }
-    check_parts(&view, spec.as_ref())?;
-    let Some(format) = args.output_format else {
-        return match view.output.strip_prefix(SCHEME) {
-            Some(dataset) => data::cat(app, dataset).await,
-            None if is_url(&view.output) => parts::print_objects(&view.output).await,
-            None => parts::print_parts(Path::new(&view.output_path)),
-        };
-    };
-    table_file::check_result(spec.as_ref())?;
-    table_file::check_terminal(format, "add > FILE")?;
-    let scratch = table_file::scratch()?;
-    let parts = match view.output.strip_prefix(SCHEME) {
-        Some(dataset) => data::fetch_parts(app, dataset, scratch.path()).await?,
-        None if is_url(&view.output) => parts::fetch_objects(&view.output, scratch.path()).await?,
-        None => parts::parts(Path::new(&view.output_path))?,
-    };
-    table_file::print(app, parts, format).await
-}
-
-/// Refuses parts that would not be one file if they were joined.
-fn check_parts(view: &JobView, spec: Option<&JobSpec>) -> Result<(), Failure> {
-    if spec.is_some_and(writes_files) {
+    if spec.as_ref().is_some_and(writes_files) {
         return Err(Failure::usage(format!(
             "the result is separate files in {}",
             shown(&view.output)
         ))
         .hint("read them there; `vivat data get` fetches a dataset"));
     }
+
+    let last = spec.as_ref().and_then(|spec| spec.steps.last());
+    let is_shown = last.is_some_and(|step| is_query(step) || other_format(step).is_some())
+        && io::stdout().is_terminal();
+    if args.output_format.is_none() && !is_shown {
+        check_parts(&view, spec.as_ref())?;
+        return match view.output.strip_prefix(SCHEME) {
+            Some(dataset) => data::cat(app, dataset).await,
+            None if is_url(&view.output) => parts::print_objects(&view.output).await,
+            None => parts::print_parts(Path::new(&view.output_path)),
+        };
+    }
+
+    let encoding = table_file::check_result(spec.as_ref())?;
+    if let Some(format) = args.output_format {
+        table_file::check_terminal(format, "add > FILE")?;
+    }
+    let scratch = table_file::scratch()?;
+    let parts = match view.output.strip_prefix(SCHEME) {
+        Some(dataset) => data::fetch_parts(app, dataset, scratch.path()).await?,
+        None if is_url(&view.output) => parts::fetch_objects(&view.output, scratch.path()).await?,
+        None => parts::parts(Path::new(&view.output_path))?,
+    };
+    match (args.output_format, encoding.format) {
+        (None, ResultFormat::Parquet) => {
+            let style = Style::new(app).for_query(last.is_some_and(explains));
+            aligned::print(app, &parts, style)
+        }
+        (Some(format), _) | (None, format) => {
+            table_file::print(app, StoredTable { parts, encoding }, format).await
+        }
+    }
+}
+
+/// Returns true if the result of a step is the plan of a query.
+fn explains(step: &StepSpec) -> bool {
+    let text = step.parameters.get(QUERY).map_or("", String::as_str);
+    vivat_table::statements(text).is_ok_and(|all| all.iter().any(Statement::explains))
+}
+
+/// Refuses parts that would not be one file if they were joined.
+fn check_parts(view: &JobView, spec: Option<&JobSpec>) -> Result<(), Failure> {
     let (suffix, parts) = (spec.map_or("", part_suffix), view.reduce.total);
     if suffix.is_empty() || suffix.starts_with(".jsonl") || parts <= 1 {
         return Ok(());
     }
     let refusal = Failure::usage(format!("the result is {parts} separate {suffix} files"));
-    let hint = format!("vivat sql \"select * from '{}'\"", shown(&view.output));
-    Err(refusal.hint(hint))
+    Err(refusal.hint("to get one table, add --output-format csv, jsonl or parquet"))
 }

@@ -12,8 +12,9 @@ use vivat_shared::query::PARTS_FORMAT;
 use vivat_view::failure::Failure;
 use vivat_view::query::{NoTable, no_table};
 
+use super::parts;
 use super::staged::StagedPath;
-use super::{parts, table_file};
+use super::table_file::{self, Encoding, StoredTable};
 use crate::app::App;
 use crate::args::job::ResultFormat;
 use crate::draft::paths::{Location, LocationKind};
@@ -24,6 +25,8 @@ use crate::process::temporary::TemporaryDir;
 #[derive(Debug)]
 pub struct ResultFile {
     format: ResultFormat,
+    /// What the job writes.
+    encoding: Encoding,
     /// The file, or standard output.
     file: Option<Location>,
     /// A file that exists is replaced.
@@ -54,7 +57,6 @@ impl ResultFile {
             ResultFormat::Spreadsheet => ResultFormat::Csv,
             other => other,
         };
-        let is_written = query.is_some() && of_parts == format;
         if let Some((query, name)) = query.zip(of_parts.to_possible_value()) {
             let name = name.get_name().to_owned();
             query.parameters.insert(PARTS_FORMAT.to_owned(), name);
@@ -96,12 +98,8 @@ impl ResultFile {
         draft.is_interim = true;
         draft.final_file = file.clone();
         Ok(Some(Self {
-            // A query writes the format itself, so its bytes are copied as those of CSV are.
-            format: if is_written {
-                ResultFormat::Csv
-            } else {
-                format
-            },
+            format,
+            encoding: Encoding::new(&draft.steps),
             file,
             overwrites: draft.overwrites(),
             scratch,
@@ -118,9 +116,12 @@ impl ResultFile {
         if self.file.is_none() && app.print.is_json() {
             return Ok(());
         }
-        let parts = parts::parts(&self.scratch.path().join("result"))?;
+        let table = StoredTable {
+            parts: parts::parts(&self.scratch.path().join("result"))?,
+            encoding: self.encoding,
+        };
         let Some(place) = &self.file else {
-            return table_file::print(app, parts, self.format).await;
+            return table_file::print(app, table, self.format).await;
         };
         let path = Path::new(&place.path);
         let mut staged = if self.overwrites {
@@ -128,7 +129,7 @@ impl ResultFile {
         } else {
             StagedPath::new(path)?
         };
-        table_file::write_to(app, parts, self.format, staged.create_file()?, path).await?;
+        table_file::write_to(app, table, self.format, staged.create_file()?, path).await?;
         staged.commit()?;
         app.note(&format!("its result is in {}", place.display));
         Ok(())

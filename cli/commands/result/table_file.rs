@@ -1,7 +1,7 @@
 //! Writes results that are tables as one file, in the format that the user asked for.
 //!
-//! The parts of a result are CSV, and only the first one has a header. In JSON lines and Parquet,
-//! each value has a type. All parts go into one file, so that a column has one type.
+//! Programs write CSV, and queries any [`Encoding`]. In JSON lines and Parquet, each value has a
+//! type. All parts go into one file, so that a column has one type.
 
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Write};
@@ -9,33 +9,82 @@ use std::path::{Path, PathBuf};
 
 use vivat_engine::EngineError;
 use vivat_shared::attempt::Counters;
-use vivat_shared::job::JobSpec;
+use vivat_shared::job::{JobSpec, StepSpec};
 use vivat_shared::passed_over::PassedOver;
+use vivat_shared::stage::PART_SUFFIX;
 use vivat_view::compat;
 use vivat_view::failure::Failure;
 use vivat_view::job_text::RESULT_PREFIX;
-use vivat_view::query::{NoTable, no_table};
+use vivat_view::query::{NoTable, no_table, other_format};
 
 use crate::app::App;
 use crate::args::job::ResultFormat;
 use crate::process::signals::Interrupt;
 use crate::process::temporary::TemporaryDir;
 
-/// Checks that the result of a job that has run is a table with a header.
+/// How the parts of a table are written.
+#[derive(Debug, Clone)]
+pub struct Encoding {
+    pub format: ResultFormat,
+    /// `gz`, `zst`, or empty.
+    compression: String,
+    /// Each part of CSV has a header, and not only the first.
+    repeats_header: bool,
+}
+
+impl Encoding {
+    const CSV: Self = Self {
+        format: ResultFormat::Csv,
+        compression: String::new(),
+        repeats_header: false,
+    };
+
+    /// Returns the encoding of the table that the last of these steps writes.
+    pub fn new(steps: &[StepSpec]) -> Self {
+        let Some(step) = steps.last().filter(|step| step.has_stages()) else {
+            return Self::CSV;
+        };
+        let name = other_format(step).unwrap_or("csv");
+        let (format, compression) = name.split_once('.').unwrap_or((name, ""));
+        let suffix = step.parameters.get(PART_SUFFIX);
+        Self {
+            format: match format {
+                "csv" => ResultFormat::Csv,
+                "jsonl" => ResultFormat::Jsonl,
+                _ => ResultFormat::Parquet,
+            },
+            compression: compression.to_owned(),
+            repeats_header: format == "csv" && suffix.is_some_and(|suffix| !suffix.is_empty()),
+        }
+    }
+
+    /// Returns true if the parts, one after the other, are one file of CSV.
+    fn is_plain_csv(&self) -> bool {
+        self.format == ResultFormat::Csv && self.compression.is_empty() && !self.repeats_header
+    }
+}
+
+/// The parts of a table on this machine, in order.
+#[derive(Debug)]
+pub struct StoredTable {
+    pub parts: Vec<PathBuf>,
+    pub encoding: Encoding,
+}
+
+/// Checks that the result of a job that has run is a table with a header, and returns its encoding.
 ///
 /// # Errors
 ///
 /// Exit 2 if it is not, 4 if the leader is too old to tell.
-pub fn check_result(spec: Option<&JobSpec>) -> Result<(), Failure> {
+pub fn check_result(spec: Option<&JobSpec>) -> Result<Encoding, Failure> {
     let spec = compat::known_spec(spec, "does not tell whether a result is a table")?;
     let message = match no_table(&spec.steps, spec.format) {
-        None => return Ok(()),
+        None | Some(NoTable::Written(_)) => return Ok(Encoding::new(&spec.steps)),
         Some(NoTable::Lines(program)) => {
             format!("--output-format is for tables, and {program} wrote lines")
         }
         Some(NoTable::Json) => "the result was written with -p output=json".to_owned(),
         Some(NoTable::NoHeader) => "the result was written with -p header=none".to_owned(),
-        Some(NoTable::Written(format)) => format!("the result is {format} already"),
     };
     Err(Failure::usage(message).hint("leave out --output-format to get it as it is"))
 }
@@ -84,10 +133,10 @@ pub fn scratch_in(directory: &Path) -> Result<TemporaryDir, Failure> {
 /// # Errors
 ///
 /// Those of [`write`].
-pub async fn print(app: &App, parts: Vec<PathBuf>, format: ResultFormat) -> Result<(), Failure> {
+pub async fn print(app: &App, table: StoredTable, format: ResultFormat) -> Result<(), Failure> {
     write(
         app,
-        parts,
+        table,
         format,
         crate::process::terminal::stdout()?,
         Failure::output,
@@ -102,14 +151,14 @@ pub async fn print(app: &App, parts: Vec<PathBuf>, format: ResultFormat) -> Resu
 /// Those of [`write`].
 pub async fn write_to(
     app: &App,
-    parts: Vec<PathBuf>,
+    table: StoredTable,
     format: ResultFormat,
     file: File,
     path: &Path,
 ) -> Result<(), Failure> {
     let path = path.to_owned();
     let failed = move |error: &io::Error| Failure::file("write", &path, error);
-    write(app, parts, format, file, failed).await
+    write(app, table, format, file, failed).await
 }
 
 /// Writes on a thread of its own, so that Ctrl-C works meanwhile.
@@ -120,13 +169,14 @@ pub async fn write_to(
 /// pressed.
 async fn write(
     app: &App,
-    parts: Vec<PathBuf>,
+    table: StoredTable,
     format: ResultFormat,
     file: impl Write + Send + 'static,
     failed: impl Fn(&io::Error) -> Failure + Send + 'static,
 ) -> Result<(), Failure> {
     let mut interrupt = Interrupt::new()?;
-    let writing = tokio::task::spawn_blocking(move || write_now(&parts, format, file, failed));
+    let writing =
+        tokio::task::spawn_blocking(move || write_now(&table, format, Box::new(file), &failed));
     tokio::select! {
         written = writing => {
             let failed = |_| Err(Failure::failed("writing the result failed"));
@@ -146,31 +196,55 @@ async fn write(
 }
 
 fn write_now(
-    parts: &[PathBuf],
+    table: &StoredTable,
     format: ResultFormat,
-    file: impl Write + Send + 'static,
-    failed: impl Fn(&io::Error) -> Failure,
+    file: Box<dyn Write + Send>,
+    failed: &dyn Fn(&io::Error) -> Failure,
 ) -> Result<Counters, Failure> {
-    let mut out = BufWriter::with_capacity(super::parts::BUFFER_BYTES, file);
-    let converted = match format {
-        ResultFormat::Csv => {
-            for part in parts {
-                let part = File::open(part).map_err(|error| Failure::file("read", part, &error));
-                io::copy(&mut part?, &mut out).map_err(|error| failed(&error))?;
-            }
-            out.flush().map_err(|error| failed(&error))?;
-            return Ok(Counters::new());
-        }
-        ResultFormat::Spreadsheet => {
+    use ResultFormat::{Csv, Jsonl, Parquet, Spreadsheet};
+
+    let StoredTable { parts, encoding } = table;
+    let needs_plain_csv = format == Spreadsheet || encoding.format == Csv && format != Csv;
+    if needs_plain_csv && !encoding.is_plain_csv() {
+        let scratch = scratch()?;
+        let plain = as_plain_csv(table, scratch.path().join("table"))?;
+        return write_now(&plain, format, file, failed);
+    }
+
+    let out = BufWriter::with_capacity(super::parts::BUFFER_BYTES, file);
+    let name = match format {
+        Csv => "csv",
+        Jsonl => "jsonl",
+        Parquet => "parquet",
+        Spreadsheet => {
             super::spreadsheet::convert(parts, out, failed)?;
             return Ok(Counters::new());
         }
-        ResultFormat::Jsonl => vivat_table::convert(parts, "jsonl", out),
-        ResultFormat::Parquet => vivat_table::convert(parts, "parquet", out),
     };
-    converted.map_err(|error| match error {
-        EngineError::Output { source } => failed(&source),
-        other => Failure::from(&other.cause()),
+    let mut corrected = Counters::new();
+    let written = match encoding.format {
+        // Files of Parquet, one after the other, would be no file of Parquet.
+        stored if stored == format && (format != Parquet || parts.len() == 1) => {
+            vivat_table::concatenate(parts, &encoding.compression, encoding.repeats_header, out)
+        }
+        Parquet => vivat_table::convert_parquet(parts, name, out),
+        Jsonl => vivat_table::convert_json(parts, name, out),
+        Csv | Spreadsheet => vivat_table::convert(parts, name, out).map(|sums| corrected = sums),
+    };
+    match written {
+        Ok(()) => Ok(corrected),
+        Err(EngineError::Output { source }) => Err(failed(&source)),
+        Err(other) => Err(Failure::from(&other.cause())),
+    }
+}
+
+fn as_plain_csv(table: &StoredTable, path: PathBuf) -> Result<StoredTable, Failure> {
+    let failed = |error: &io::Error| Failure::file("write", &path, error);
+    let file = File::create(&path).map_err(|error| failed(&error))?;
+    write_now(table, ResultFormat::Csv, Box::new(file), &failed)?;
+    Ok(StoredTable {
+        parts: vec![path],
+        encoding: Encoding::CSV,
     })
 }
 
@@ -189,7 +263,10 @@ mod tests {
             fs::write(&path, text).unwrap();
             path
         });
-        let parts: Vec<PathBuf> = parts.collect();
+        let table = StoredTable {
+            parts: parts.collect(),
+            encoding: Encoding::CSV,
+        };
         for (format, expected) in [
             (ResultFormat::Csv, "city,count\nOslo,3\nRome,20\n"),
             (
@@ -199,7 +276,7 @@ mod tests {
         ] {
             let path = directory.path().join("table");
             let file = File::create(&path).unwrap();
-            write_now(&parts, format, file, Failure::output).unwrap();
+            write_now(&table, format, Box::new(file), &Failure::output).unwrap();
             assert_eq!(fs::read_to_string(&path).unwrap(), expected);
         }
     }

@@ -1,10 +1,10 @@
 //! `vivat sql`: runs each query of a text as a job, and shows or writes its result.
 
 mod prompt;
-mod show;
 mod tables;
 
 use std::io::{self, IsTerminal};
+use std::path::Path;
 
 use clap::ValueEnum;
 use vivat_shared::query::{
@@ -16,6 +16,7 @@ use vivat_table::{Action, Catalog, CopyTarget, ENTRY, Query, SqlError};
 use vivat_view::failure::Failure;
 use vivat_view::hints::check_success;
 
+use super::result::aligned::{self, Style};
 use super::result::file::ResultFile;
 use super::result::{parts, table_file};
 use super::run::submit;
@@ -37,13 +38,12 @@ pub async fn sql(app: &App, args: &SqlArgs, given: &FlagSources<'_>) -> Result<(
         args,
         given,
         catalog: tables::catalog(args)?,
+        style: Style::new(app),
         has_read_stdin: false,
     };
     let text = match (&args.query, &args.file) {
         (Some(query), _) => query.clone(),
-        (None, Some(path)) if path.as_os_str() != piped::TYPED => {
-            std::fs::read_to_string(path).map_err(|error| Failure::file("read", path, &error))?
-        }
+        (None, Some(path)) if path.as_os_str() != piped::TYPED => read_file(path)?,
         (None, None) if io::stdin().is_terminal() => {
             if session.has_one_place() {
                 return Err(Failure::usage("--output, --key and --detach need a query"));
@@ -56,10 +56,14 @@ pub async fn sql(app: &App, args: &SqlArgs, given: &FlagSources<'_>) -> Result<(
             read.map_err(|error| Failure::usage(format!("cannot read the query: {error}")))?
         }
     };
-    match session.run(text.trim_start_matches('\u{FEFF}')).await? {
+    match session.run(&text).await? {
         0 => Err(Failure::usage("there is no query").hint("vivat sql \"select * from 'FILE'\"")),
         _ => Ok(()),
     }
+}
+
+fn read_file(path: &Path) -> Result<String, Failure> {
+    std::fs::read_to_string(path).map_err(|error| Failure::file("read", path, &error))
 }
 
 /// One command, with its tables and views.
@@ -68,6 +72,7 @@ struct Session<'a> {
     args: &'a SqlArgs,
     given: &'a FlagSources<'a>,
     catalog: Catalog,
+    style: Style,
     has_read_stdin: bool,
 }
 
@@ -81,6 +86,7 @@ impl Session<'_> {
     /// Runs the statements of a text, and returns how many had a result. None runs if one of them
     /// has a mistake that shows without the tables.
     async fn run(&mut self, text: &str) -> Result<usize, Failure> {
+        let text = text.trim_start_matches('\u{FEFF}');
         let refused = |mistake: SqlError| Failure::query(mistake.to_string());
         let statements = vivat_table::statements(text).map_err(refused)?;
         let results = statements.iter().filter(|it| it.has_result()).count();
@@ -97,7 +103,7 @@ impl Session<'_> {
                 Action::Copy(query, target) => {
                     self.answer(query, &with_target(self.args, target)?).await?
                 }
-                Action::List(tables) => show::tables(self.app, &tables)?,
+                Action::List(tables) => tables::print(self.app, &tables)?,
                 Action::Done => {}
             }
         }
@@ -139,6 +145,7 @@ impl Session<'_> {
             return Err(Failure::usage("--parts needs a folder, dataset or prefix")
                 .hint("add --output DEST"));
         }
+        let style = self.style.for_query(query.explains);
         let mut draft = self.draft(query, args, format, has_files)?;
         if args.detach {
             return submit::submit_as(app, draft, false, None).await;
@@ -153,7 +160,7 @@ impl Session<'_> {
         run_draft(app, draft, args.job.timeout, &check_success).await?;
         match (written, result) {
             (Some(written), _) => written.write(app).await,
-            (None, Some(result)) => show::result(app, &parts::parts(&result)?),
+            (None, Some(result)) => aligned::print(app, &parts::parts(&result)?, style),
             (None, None) => Ok(()),
         }
     }

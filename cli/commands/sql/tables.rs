@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use serde_json::json;
 use vivat_table::Catalog;
 use vivat_view::failure::Failure;
 
+use crate::app::App;
+use crate::app::table::{self, TextTable};
 use crate::args::sql::SqlArgs;
 use crate::draft::paths::{self, Location, LocationKind};
 
@@ -26,7 +29,9 @@ pub fn catalog(args: &SqlArgs) -> Result<Catalog, Failure> {
                     // Files of one name, like `sales.1.csv` and `sales.2.csv`, are one table.
                     match entries.as_slice() {
                         [entry] => catalog.add(&name, &format!("{typed}/{entry}")),
-                        _ => catalog.add(&name, &vivat_table::in_folder(typed, &name)),
+                        _ => {
+                            catalog.add(&name, &vivat_engine::folders::table_pattern(typed, &name))
+                        }
                     }
                 }
             }
@@ -59,4 +64,25 @@ fn entries(folder: &Path) -> Result<BTreeMap<String, Vec<String>>, Failure> {
         }
     }
     Ok(found)
+}
+
+/// Prints the names of tables and views, each with its input.
+///
+/// # Errors
+///
+/// If standard output cannot be written.
+pub fn print(app: &App, tables: &[(String, String)]) -> Result<(), Failure> {
+    if app.print.is_json() {
+        let tables = tables.iter();
+        let tables = tables.map(|(name, input)| json!({"name": name, "input": input}));
+        return app.json_list(tables.collect::<Vec<_>>());
+    }
+    let mut sheet = TextTable::new(app, &["NAME", "INPUT"]);
+    for (name, input) in tables {
+        sheet.row([table::text(name), table::text(input)]);
+    }
+    sheet.print(
+        app,
+        "no table has a name: --table NAME=INPUT and --tables DIR give names",
+    )
 }

@@ -6,11 +6,12 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::process::{Child, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 use rustix::termios::{Winsize, tcgetattr, tcsetwinsize};
 
-use super::{Cluster, command_of};
+use super::{Cluster, DEADLINE, POLL_INTERVAL, command_of};
 
 const SIZE: Winsize = Winsize {
     ws_row: 50,
@@ -46,6 +47,8 @@ impl Terminal {
             .args(args)
             .env("VIVAT_CLUSTER", cluster.addresses())
             .env("XDG_STATE_HOME", cluster.dir())
+            .env("TERM", "xterm-256color")
+            .env_remove("NO_COLOR")
             .stdin(stream())
             .stdout(stream())
             .stderr(stream())
@@ -69,6 +72,33 @@ impl Terminal {
     pub fn printed(&self) -> String {
         let printed = self.printed.lock().expect("nobody panics with the lock");
         String::from_utf8_lossy(&printed).into_owned()
+    }
+
+    /// Everything that the command has printed, without those codes.
+    pub fn text(&self) -> String {
+        console::strip_ansi_codes(&self.printed()).replace('\r', "")
+    }
+
+    /// Waits until the [text](Self::text) from this offset on is as wanted, and returns that part.
+    pub fn await_text(&self, offset: usize, wanted: impl Fn(&str) -> bool) -> String {
+        let deadline = Instant::now() + DEADLINE;
+        loop {
+            let text = self.text();
+            if let Some(new) = text.get(offset..).filter(|new| wanted(new)) {
+                return new.to_owned();
+            }
+            assert!(Instant::now() < deadline, "the terminal has only:\n{text}");
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Changes the number of columns.
+    pub fn resize(&self, columns: u16) {
+        let size = Winsize {
+            ws_col: columns,
+            ..SIZE
+        };
+        tcsetwinsize(&self.inner, size).expect("terminals have a size");
     }
 
     /// Types these characters.

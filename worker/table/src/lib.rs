@@ -31,10 +31,10 @@ mod task;
 mod tests;
 mod types;
 
-pub use sink::convert::convert;
-pub use sql::{
-    Action, Catalog, CopyTarget, Query, SqlError, Statement, in_folder, is_complete, statements,
-};
+pub use sink::convert::{concatenate, convert, convert_parquet};
+pub use sql::rewrite::function_names;
+pub use sql::{Action, Catalog, CopyTarget, Query, SqlError, Statement, is_complete, statements};
+pub use task::local::{ColumnName, column_names, convert_json};
 pub use task::process::{QUERY_PROCESS_ARGUMENT, isolate_queries, serve_queries};
 pub use task::program::{ENTRY, install};
 pub use task::sample::{DeltaTotals, sample_delta};

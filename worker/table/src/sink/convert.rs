@@ -1,11 +1,16 @@
-//! Writes a result of CSV as one file with types. CSV has none, so its parts are read twice: to
-//! find the type that fits all values of a column, and to write them.
+//! Writes the parts of a result as one file. CSV has no types, so its parts are read twice: to find
+//! the type that fits all values of a column, and to write them.
 
-use std::io::{self, Write};
-use std::path::PathBuf;
+use std::fmt::Display;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::Schema;
 use datafusion::common::DataFusionError;
+use flate2::read::MultiGzDecoder;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use vivat_engine::{
     EngineError, FileSplit, LocalFiles, WholeFile, csv_header, csv_header_line,
     header_of_another_file,
@@ -14,8 +19,8 @@ use vivat_shared::attempt::Counters;
 use vivat_shared::reading::Reading;
 
 use crate::errors::failed;
-use crate::sink::{Layout, Sink};
-use crate::source::OwnTable;
+use crate::sink::{Layout, PIECE_BYTES, Sink};
+use crate::source::{OwnTable, no_table};
 
 /// Converts the parts of a table to `jsonl` or `parquet`. The first part has the header. Returns
 /// the counters of what was corrected.
@@ -39,6 +44,97 @@ pub fn convert(
         table.read(&mut |batch| sink.write(&batch).map_err(|error| unwritten(&error)))?;
     sink.finish().map_err(|error| unwritten(&error))?;
     Ok(counters)
+}
+
+/// Converts the Parquet that a query has written to `csv`, `jsonl` or one file of `parquet`.
+///
+/// # Errors
+///
+/// The parts cannot be read, or the output cannot be written.
+pub fn convert_parquet(
+    parts: &[PathBuf],
+    format: &str,
+    out: impl Write + Send + 'static,
+) -> Result<(), EngineError> {
+    let open = |part: &Path| {
+        let file = File::open(part).map_err(|error| unread(part, &error))?;
+        ParquetRecordBatchReaderBuilder::try_new(file).map_err(|error| unread(part, &error))
+    };
+    let Some(first) = parts.first() else {
+        return Ok(());
+    };
+    let mut sink =
+        query_sink(format, open(first)?.schema(), out).map_err(|error| unwritten(&error))?;
+    for part in parts {
+        for batch in open(part)?.build().map_err(|error| unread(part, &error))? {
+            let batch = batch.map_err(|error| unread(part, &error))?;
+            sink.write(&batch).map_err(|error| unwritten(&error))?;
+        }
+    }
+    sink.finish().map(drop).map_err(|error| unwritten(&error))
+}
+
+/// Copies parts one after the other, and decompresses them if `compression` is `gz` or `zst`. With
+/// `repeats_header`, only the first part keeps its first record of CSV.
+///
+/// # Errors
+///
+/// The parts cannot be read, or the output cannot be written.
+pub fn concatenate(
+    parts: &[PathBuf],
+    compression: &str,
+    repeats_header: bool,
+    mut out: impl Write,
+) -> Result<(), EngineError> {
+    for (number, part) in parts.iter().enumerate() {
+        let unread = |error: io::Error| unread(part, &error);
+        let file = File::open(part).map_err(unread)?;
+        let bytes: Box<dyn Read> = match compression {
+            "gz" => Box::new(MultiGzDecoder::new(file)),
+            "zst" => Box::new(zstd::Decoder::new(file).map_err(unread)?),
+            _ => Box::new(file),
+        };
+        let mut bytes = BufReader::with_capacity(PIECE_BYTES, bytes);
+        if repeats_header && number > 0 {
+            skip_record(&mut bytes).map_err(unread)?;
+        }
+        // `io::copy` would not tell which side has failed.
+        while let piece @ [_, ..] = bytes.fill_buf().map_err(unread)? {
+            out.write_all(piece)
+                .map_err(|source| EngineError::Output { source })?;
+            let length = piece.len();
+            bytes.consume(length);
+        }
+    }
+    out.flush().map_err(|source| EngineError::Output { source })
+}
+
+/// Reads up to the first line end that is not in quotes.
+fn skip_record(csv: impl BufRead) -> io::Result<()> {
+    let mut is_quoted = false;
+    for byte in csv.bytes() {
+        match byte? {
+            b'"' => is_quoted = !is_quoted,
+            b'\n' if !is_quoted => break,
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Begins a file whose values are written as a query writes them.
+pub(crate) fn query_sink(
+    format: &str,
+    schema: &Schema,
+    out: impl Write + Send + 'static,
+) -> Result<Sink, DataFusionError> {
+    let names = schema.fields().iter().map(|field| field.name().clone());
+    let layout = Layout::new(names.collect(), None);
+    Sink::new(format, schema, &layout, true, Box::new(out))
+}
+
+fn unread(part: &Path, error: &dyn Display) -> EngineError {
+    no_table(&part.to_string_lossy(), error.to_string())
 }
 
 /// Returns the parts that are not empty, and the names of the columns.
@@ -79,7 +175,7 @@ fn splits(parts: &[PathBuf]) -> Result<(Vec<FileSplit>, Vec<String>), EngineErro
     Ok((splits, names))
 }
 
-fn unwritten(error: &DataFusionError) -> EngineError {
+pub(crate) fn unwritten(error: &DataFusionError) -> EngineError {
     let mut causes = std::iter::successors(Some(error as &dyn std::error::Error), |cause| {
         cause.source()
     });

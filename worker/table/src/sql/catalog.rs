@@ -2,6 +2,7 @@
 //! query, with the views and inputs that the query needs, and no others.
 
 use datafusion::sql::sqlparser::tokenizer::Location;
+use vivat_engine::folders::table_pattern;
 
 use super::copy::CopyTarget;
 use super::error::{SqlError, unknown};
@@ -9,7 +10,7 @@ use super::parse::{IfExists, Kind, Statement};
 use super::tables::TableName;
 
 /// The tables and views of a prompt or a file.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Catalog {
     /// Names with their inputs.
     tables: Vec<(String, String)>,
@@ -44,12 +45,6 @@ pub struct Query {
     pub explains: bool,
 }
 
-/// Returns the pattern for the table of this name in a folder: files with any suffix, or a folder.
-#[must_use]
-pub fn in_folder(folder: &str, name: &str) -> String {
-    format!("{folder}/{{{name}.*,{name}/**}}")
-}
-
 fn same(one: &str, other: &str) -> bool {
     one.to_lowercase() == other.to_lowercase()
 }
@@ -66,6 +61,12 @@ impl Catalog {
         self.folder = Some(folder.to_owned());
     }
 
+    /// Returns the names of the tables and views.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let tables = self.tables.iter().map(|(name, _)| name.as_str());
+        tables.chain(self.views.iter().map(|(name, _)| name.as_str()))
+    }
+
     /// Takes the next statement of `text`.
     ///
     /// # Errors
@@ -76,7 +77,7 @@ impl Catalog {
         for table in &statement.tables {
             match &self.folder {
                 _ if self.knows(table) => {}
-                Some(folder) => self.add(&table.name, &in_folder(folder, &table.name)),
+                Some(folder) => self.add(&table.name, &table_pattern(folder, &table.name)),
                 None => return Err(SqlError::new(&self.missing(&table.name)).at(text, table.place)),
             }
         }
@@ -139,14 +140,7 @@ impl Catalog {
     }
 
     fn missing(&self, name: &str) -> String {
-        let views = self.views.iter().map(|(name, _)| name);
-        let known: Vec<&str> = self
-            .tables
-            .iter()
-            .map(|(name, _)| name)
-            .chain(views)
-            .map(String::as_str)
-            .collect();
+        let known: Vec<&str> = self.names().collect();
         if known.is_empty() || name.contains(['.', '/']) {
             format!("there is no table `{name}`: a file needs single quotes, '{name}'")
         } else {

@@ -12,7 +12,7 @@ pub(crate) mod rewrite;
 mod tables;
 mod tokens;
 
-pub use catalog::{Action, Catalog, Query, in_folder};
+pub use catalog::{Action, Catalog, Query};
 pub use copy::CopyTarget;
 pub use error::SqlError;
 pub(crate) use parse::{Parsed, check, deep_thread, script};

@@ -63,7 +63,8 @@ pub(super) enum IfExists {
 
 impl Statement {
     /// Returns true if its result is the plan of a query.
-    pub(crate) fn explains(&self) -> bool {
+    #[must_use]
+    pub fn explains(&self) -> bool {
         tokens(&self.text).is_ok_and(|tokens| begin_with(&tokens, "explain"))
     }
 

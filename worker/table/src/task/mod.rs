@@ -1,6 +1,7 @@
 //! Runs one task of a stage, and says when only another plan can help.
 
 mod batches;
+pub(crate) mod local;
 mod monitor;
 mod planning;
 pub(crate) mod process;

@@ -203,7 +203,7 @@ fn explained(mut error: EngineError, uses: &TextUses) -> EngineError {
     error
 }
 
-fn plan_inputs(
+pub(super) fn plan_inputs(
     tables: &[InspectedInput],
     tuning: Tuning,
     target: &Target,

@@ -64,6 +64,11 @@ fn apply<N: Spanned>(node: &mut N, rewrite: impl FnOnce(&mut N) -> Result) -> Co
     }
 }
 
+/// Returns the names of all functions that a query can call.
+pub fn function_names() -> impl Iterator<Item = &'static str> {
+    calls::all().map(|(name, _)| name)
+}
+
 struct Pass<'t> {
     materialized: &'t [Location],
     added_nodes: usize,
