@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 
 use futures_util::{StreamExt, stream};
 use tokio::runtime::Runtime;
@@ -11,30 +10,23 @@ use vivat_shared::job::{InputPattern, JobSpec, OutputLocation, StepSpec, Visibil
 use vivat_shared::limits::JOB_TEXT_BYTES_MAX;
 
 use crate::datasets::refused;
-use crate::harness::{Cluster, Extras, Shape, command_of, describe};
+use crate::harness::{Cluster, Extras, Shape, describe};
 
 /// More jobs with long texts than one answer of a leader has room for.
 const LONG_JOBS: usize = 600;
 
-/// Returns the command lines of `docs/job-history.md`.
-fn documented() -> Vec<String> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/job-history.md");
-    let page = fs::read_to_string(page).expect("it is in the checkout");
-    let lines = page.lines().filter(|line| line.starts_with("vivat "));
-    lines.map(str::to_owned).collect()
-}
-
-/// Runs a line in a shell, in the cluster's directory, and returns its standard output.
-fn shell(cluster: &Cluster, line: &str) -> String {
-    let binary = env!("CARGO_BIN_EXE_vivat");
-    // With the real date, midnight could come between two lines.
-    let functions = format!("vivat() {{ '{binary}' \"$@\"; }}; date() {{ echo 2026-11-21; }}");
-    let mut shell = command_of(Path::new("sh"), cluster.dir());
-    shell.args(["-c", &format!("{functions}\n{line}")]);
-    shell.env("VIVAT_CLUSTER", cluster.addresses());
-    let output = shell.output().expect("there is a shell");
-    assert!(output.status.success(), "{line}: {}", describe(&output));
-    String::from_utf8(output.stdout).expect("it prints text")
+/// Asks stored jobs how many ended in each state, and how long they took.
+fn mean_seconds(cluster: &Cluster, dataset: &str) -> String {
+    let aggregate = "-paggregate=count, seconds = mean(epoch(finished_at) - epoch(submitted_at))";
+    let line = [
+        "run",
+        "group-by",
+        dataset,
+        "--format=jsonl",
+        "-pkey=state",
+        aggregate,
+    ];
+    String::from_utf8(cluster.run(&line)).expect("it prints text")
 }
 
 /// Returns a line for each final state: how many jobs ended in it, and how many seconds they took
@@ -59,7 +51,7 @@ fn expected(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn ended_jobs_are_stored_and_asked_by_the_lines_of_the_docs() {
+fn ended_jobs_are_stored_by_hand_and_queried() {
     let cluster = Cluster::start(Shape {
         masters: 1,
         ..Shape::default()
@@ -77,14 +69,12 @@ fn ended_jobs_are_stored_and_asked_by_the_lines_of_the_docs() {
     ];
     refused(&cluster, 1, &[&["submit", "--wait"][..], &sum].concat());
 
-    let lines = documented();
-    let [store, ask] = lines.as_slice() else {
-        panic!("one line stores the list, and one asks: {lines:?}");
-    };
-    shell(&cluster, store);
+    let list = cluster.run(&["job", "list", "--state=succeeded,failed", "-o=ndjson"]);
+    fs::write(cluster.path("jobs.jsonl"), list).expect("the test owns it");
+    cluster.run(&["data", "put", "jobs", "jobs.jsonl"]);
     let expected = expected(&cluster);
     assert_eq!(expected.len(), 2, "{expected:?}");
-    let answer = shell(&cluster, ask);
+    let answer = mean_seconds(&cluster, "vivat://jobs");
     let mut found: Vec<&str> = answer.lines().collect();
     assert_eq!(found.remove(0), "state,count,seconds", "{answer}");
     found.sort_unstable();

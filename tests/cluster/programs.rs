@@ -60,16 +60,16 @@ fn job_files() -> Vec<(String, Vec<String>)> {
 #[test]
 fn every_program_has_a_job_file_a_page_and_a_word_on_each_parameter() {
     let jobs = job_files();
-    let page = Path::new(ROOT).join("docs/programs.md");
-    let page = fs::read_to_string(page).expect("it is in the checkout");
+    let pages = crate::manual::pages();
     for entry in vivat_programs::catalogue() {
         let name = entry.name;
         let has_job = jobs
             .iter()
             .any(|(_, programs)| programs.iter().any(|it| it == name));
         assert!(has_job, "no file in data/jobs has a step of {name}");
-        let has_page = page.lines().any(|line| line == format!("## {name}"));
-        assert!(has_page, "docs/programs.md has no section on {name}");
+        let heading = format!("\n## {name}\n");
+        let has_page = pages.iter().any(|(_, text)| text.contains(&heading));
+        assert!(has_page, "no page in docs has a section on {name}");
         assert!(!entry.summary.is_empty(), "{name}");
         for parameter in entry.parameters {
             assert!(!parameter.help.is_empty(), "{name}: {}", parameter.name);

@@ -1,14 +1,13 @@
-//! Queries as jobs: the manual's examples, inputs and results in the cluster, faults, the prompt.
+//! Queries as jobs: inputs and results in the cluster, faults, the prompt.
 
 use std::fs;
-use std::path::Path;
 
 use vivat_testkit::moto::{Moto, create_bucket};
 
 use crate::faults::await_true;
 use crate::harness::{Cluster, Extras, Shape, Terminal, command, describe, parse, vivat};
 use crate::owners::write_identity;
-use crate::programs::{ROOT, stdout};
+use crate::programs::stdout;
 
 const SALES: &str = "shop,price\nnorth,1.10\nsouth,2.25\nnorth,3.00\n";
 const SHOPS: &str =
@@ -16,6 +15,15 @@ const SHOPS: &str =
 const TOTALS: &str = "select city, sum(price) total from sales join shops using (shop) \
     group by city order by city";
 const ANSWER: &str = "city,total\nOslo,4.10\nRome,2.25\n";
+const QUERY_THEN_PROGRAM: &str = r#"
+input = ["data/input/game-logs.csv"]
+[[step]]
+program = "sql"
+params.query = "select position, pts from input where min > 30"
+[[step]]
+program = "group-by"
+params = { key = "POSITION", aggregate = "mean(PTS)" }
+"#;
 
 fn start(masters: usize, workers: usize) -> Cluster {
     let shape = Shape {
@@ -40,33 +48,17 @@ fn answer(cluster: &Cluster, args: &[&str]) -> String {
 }
 
 #[test]
-fn examples_of_the_manual_run_as_they_stand() {
-    let read = |page| fs::read_to_string(Path::new(ROOT).join(page)).expect("it is checked out");
-    let page = read("docs/sql.md") + &read("docs/sql-dialect.md");
-    let readme = read("README.md");
-    let blocks = |language| {
-        page.split(language)
-            .skip(1)
-            .filter_map(|it| it.split("```").next())
-    };
-    let lines = blocks("```sh\n").flat_map(|block| block.split("vivat sql ").skip(1));
-    let of_readme = readme
-        .lines()
-        .filter_map(|it| it.strip_prefix("$ vivat sql "));
-    let answers = lines
-        .chain(of_readme)
-        .map(|it| text(stdout(&format!("vivat sql {it}"))));
-    let answers: Vec<String> = answers.collect();
-    assert!(answers.len() >= 7, "{answers:?}");
-    for answer in &answers {
-        assert!(answer.lines().count() >= 2, "{answers:?}");
-    }
+fn queries_over_the_samples_agree_with_grep_and_with_group_by() {
+    let query = "select count(*) from 'data/input/*.txt' where line ilike '%lantern%'";
     let lantern = text(stdout("cat data/input/*.txt | grep -ci lantern"));
-    assert_eq!(answers[2], format!("count(*)\n{lantern}"));
+    assert_eq!(
+        text(stdout(&format!("vivat sql \"{query}\""))),
+        format!("count(*)\n{lantern}")
+    );
 
     let folder = tempfile::tempdir().expect("a temporary directory");
     let job = folder.path().join("job.toml");
-    fs::write(&job, blocks("```toml\n").collect::<String>()).expect("the test owns it");
+    fs::write(&job, QUERY_THEN_PROGRAM).expect("the test owns it");
     let alone = "vivat run group-by data/input/game-logs.csv -p key=POSITION \
         -p 'aggregate=mean(PTS)' -p 'where=MIN > 30'";
     assert_eq!(

@@ -217,6 +217,11 @@ fn start_dev(reader: &mut Reader) {
 fn metrics(cluster: &Cluster, masters: usize) -> Lines {
     let admin = cluster.identities().map(|it| it.admin());
     let pages = (0..masters).map(|seat| web::get(cluster.web_address_of(seat), "/metrics", admin));
+    metric_names(pages)
+}
+
+/// Returns the metrics in answers of `/metrics`, each with the names of its labels.
+pub fn metric_names(pages: impl Iterator<Item = (u16, String)>) -> Lines {
     let mut names = Lines::new();
     for (status, page) in pages {
         assert_eq!(status, 200, "{page}");

@@ -39,7 +39,7 @@ use vivat_testkit::files::copy;
 
 pub use commands::{command, command_of, describe, parse, vivat};
 pub use held_tasks::HeldTasks;
-pub use identities::Identities;
+pub use identities::{CONFIG_HOME, Identities};
 pub use job::{Job, assert_same_as_oracle, output_bytes};
 pub use process::Process;
 pub use setup::{Extras, Setup};
