@@ -8,6 +8,7 @@
 
 mod circles;
 mod code;
+mod documents;
 mod features;
 mod manifests;
 mod sources;
@@ -72,5 +73,10 @@ fn sources_keep_to_the_style_sheet() {
 
 #[test]
 fn links_between_documents_lead_somewhere() {
-    assert_none(&sources::check_links(&Tree::load()));
+    assert_none(&documents::check_links(&Tree::load()));
+}
+
+#[test]
+fn pages_of_the_manual_are_short_and_listed() {
+    assert_none(&documents::check_pages(&Tree::load()));
 }

@@ -103,20 +103,6 @@ pub fn check_style(tree: &Tree) -> Vec<String> {
     violations
 }
 
-/// Returns relative links in documents that lead to missing files.
-pub fn check_links(tree: &Tree) -> Vec<String> {
-    let mut violations = Vec::new();
-    for file in tree.with_suffix(".md") {
-        let folder = file.path.rsplit_once('/').map_or("", |(folder, _)| folder);
-        for target in link_targets(&file.text) {
-            if !tree.root.join(folder).join(target).exists() {
-                violations.push(format!("{}: link to missing file `{target}`", file.path));
-            }
-        }
-    }
-    violations
-}
-
 /// Returns true for the files of this test, whose samples break the rules on purpose.
 fn is_own(file: &SourceFile) -> bool {
     file.path.starts_with("tests/tidy/")
@@ -241,19 +227,6 @@ fn check_skips(file: &SourceFile, violations: &mut Vec<String>) {
     }
 }
 
-/// Returns the targets of links `[text](target)` that are files, without URLs and
-/// anchors.
-fn link_targets(text: &str) -> Vec<&str> {
-    text.match_indices("](")
-        .filter_map(|(at, _)| {
-            let rest = &text[at + 2..];
-            let target = &rest[..rest.find(')')?];
-            let path = target.split('#').next()?;
-            (!path.is_empty() && !path.contains(':')).then_some(path)
-        })
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -364,11 +337,5 @@ mod tests {
     #[test]
     fn a_skip_that_is_only_printed_is_refused() {
         assert_eq!(style("tests/x.rs", "//! x\neprintln!(\"SKIPPED\");\n"), 1);
-    }
-
-    #[test]
-    fn a_link_to_nothing_is_refused() {
-        let text = "[a](nothing.md#x) [b](https://example.org) [c](#here)";
-        assert_eq!(check_links(&Tree::of(&[("README.md", text)])).len(), 1);
     }
 }
