@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use vivat_client::host;
+use vivat_files::source::delta::client_sees_table;
 use vivat_files::source::other_table_format;
 use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::reading::{Quote, Reading, TableFormat};
@@ -26,16 +27,22 @@ pub fn reading_of(parameters: &mut BTreeMap<String, String>) -> Result<Reading, 
     taken.map_err(|error| Failure::usage(error.to_string()))
 }
 
-/// Detects the format of a local table if the user names none. Remote files are assumed to be CSV.
-/// If that is wrong, the reader's error says which format to name.
+/// Detects the format of a table if the user names none. Remote files are assumed to be CSV, unless
+/// they are a Delta table. If that is wrong, the reader's error says which format to name.
 pub fn table_format(inputs: &[Location], typed: &ReadingArgs) -> TableFormat {
     let says_csv = typed.reading(TableFormat::Csv).says_csv() || typed.skip_lines.is_some();
-    let first = inputs
-        .first()
-        .filter(|place| place.kind == LocationKind::Files && !says_csv);
-    let first = first.map(|place| place.clone().input(&host::identity()));
-    let found = first.and_then(|pattern| other_table_format(&pattern));
-    found.unwrap_or(TableFormat::Csv)
+    let first = inputs.first().filter(|_| !says_csv);
+    first.and_then(detected_format).unwrap_or(TableFormat::Csv)
+}
+
+/// Returns `None` if only the workers can tell.
+fn detected_format(place: &Location) -> Option<TableFormat> {
+    let pattern = place.clone().input(&host::identity());
+    if place.kind == LocationKind::Files {
+        Some(other_table_format(&pattern).unwrap_or_default())
+    } else {
+        client_sees_table(&pattern).then_some(TableFormat::Parquet)
+    }
 }
 
 /// Returns true if programs over these tables run as queries: the tables have types, or a join has
@@ -52,14 +59,12 @@ pub fn is_typed(
     if !is_named && steps.iter().any(|step| step.program == "join") {
         // A shell may have listed thousands of files. One with each suffix is enough.
         let mut suffixes = BTreeSet::new();
-        let local = inputs.iter().filter(|it| it.kind == LocationKind::Files);
-        let some = local.filter(|it| {
-            inputs.len() <= LOOKED_MAX || suffixes.insert(Path::new(&it.path).extension())
+        let some = inputs.iter().filter(|place| {
+            inputs.len() <= LOOKED_MAX
+                || place.kind == LocationKind::Files
+                    && suffixes.insert(Path::new(&place.path).extension())
         });
-        let found = some
-            .take(LOOKED_MAX)
-            .map(|it| other_table_format(&it.clone().input(&host::identity())));
-        formats.extend(found.map(Option::unwrap_or_default));
+        formats.extend(some.take(LOOKED_MAX).filter_map(detected_format));
     }
     let is_mixed = flags.format.is_none() && formats.iter().any(|it| *it != reading.table);
     // Only text programs can skip records.

@@ -138,6 +138,7 @@ fn deleted_rows_and_dropped_columns_are_in_no_answer() {
     for (query, answer) in [
         ("select count(*) n from 't'", "n\n6\n"),
         ("select count(*) n from read('t', version => 0)", "n\n10\n"),
+        ("select count(*) n from delta_scan('t')", "n\n6\n"),
         ("select id from 't' where id between 1 and 3", "id\n2\n"),
         (
             "select id from 't' where shop is null limit 2",
@@ -175,6 +176,11 @@ fn deleted_rows_and_dropped_columns_are_in_no_answer() {
         &[protocol(&["columnMapping", "timeMachine"])],
     );
     for (query, refusal) in [
+        ("insert into t values (1)", "--parts-format delta --append"),
+        (
+            "copy (select 1) to 'u' (format delta)",
+            "--output FOLDER --parts-format delta",
+        ),
         ("from 't'", "timeMachine"),
         ("from read('t', version => 1)", "checksum"),
         (
@@ -187,6 +193,18 @@ fn deleted_rows_and_dropped_columns_are_in_no_answer() {
         let message = run(&["sql", query]);
         assert!(message.contains(refusal), "{query}: {message}");
     }
+}
+
+#[test]
+fn log_that_states_an_impossible_size_is_refused() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    write_table(folder.path());
+    let table = folder.path().join("t");
+    let mut huge = add("huge.parquet", &table.join(DATA_FILES[1]), None, None);
+    huge["add"]["size"] = json!(i64::MAX);
+    commit(&table, 2, &[huge]);
+    let message = said(vivat(folder.path(), None, &["sql", "from 't'"]));
+    assert!(message.contains("as huge.parquet should"), "{message}");
 }
 
 #[test]
@@ -233,10 +251,10 @@ fn table_in_an_object_store_is_read_by_its_log() {
         "-p",
         "aggregate=count",
     ];
-    assert!(run(&[&group[..], &["--format=parquet"]].concat()).contains("north,3\n"));
+    assert!(run(&group).contains("north,3\n"));
     let inside = ["sql", "from 's3://lake/shop/t/*.parquet'"];
     let around = ["sql", "from 's3://lake/shop/**/*.parquet'"];
-    for refused in [&group[..], &inside, &around] {
+    for refused in [&inside, &around] {
         assert!(run(refused).contains("it is a Delta table"), "{refused:?}");
     }
 }
@@ -271,7 +289,7 @@ fn query_that_is_planned_again_reads_the_same_version() {
 
     cluster.await_success(&id);
     let shown = said(cluster.vivat(&["job", "show", &id]));
-    assert_eq!(shown.matches(" 1 of 3").count(), 2, "{shown}");
+    assert!(shown.contains("1 discarded"), "{shown}");
     assert_eq!(said(cluster.vivat(&["job", "output", &id])), "n\n6\n");
     assert_eq!(said(cluster.vivat(&["sql", query])), "n\n11\n");
 }

@@ -197,7 +197,7 @@ fn refuse_history(places: &[Location]) -> Result<(), Failure> {
     {
         let files = expand(std::slice::from_ref(place))?;
         let pattern = place.clone().input(&host::identity());
-        vivat_files::source::history::refuse(&pattern, &files, &|path| Path::new(path).is_dir())?;
+        vivat_files::source::history::refuse_local(&pattern, &files)?;
     }
     Ok(())
 }

@@ -264,9 +264,7 @@ async fn loads(
             }
             // The workers will not see the folders beside these files.
             if are_tables {
-                vivat_files::source::history::refuse(pattern, &files, &|it| {
-                    Path::new(it).is_dir()
-                })?;
+                vivat_files::source::history::refuse_local(pattern, &files)?;
             }
             let prefix = |path: &str| {
                 path.len() - vivat_files::reuse::relative_name(&pattern.display, path).len()

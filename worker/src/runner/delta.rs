@@ -4,10 +4,15 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use vivat_files::datasets::PlannedFile;
-use vivat_files::source::delta::{is_local_table, local_log, log_in_dataset, remote_log};
+use vivat_files::remote::shown;
+use vivat_files::source::delta::{
+    is_local_table, is_remote_table, local_log, log_in_dataset, remote_log,
+};
+use vivat_files::source::history::{self, SeenLogs};
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::job::{InputPattern, StepSpec, is_url};
+use vivat_shared::job::{InputPattern, OutputLocation, StepSpec, is_url};
+use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::is_map_only;
 
 use super::{Fault, Runner, output};
@@ -66,6 +71,55 @@ pub(super) fn as_listed(files: Vec<InputFile>, listed: Vec<PlannedFile>) -> Vec<
 }
 
 impl Runner {
+    /// Refuses the files of a table that keeps its history, unless they are its log.
+    pub(super) fn refuse_history(
+        &self,
+        grant: &Grant,
+        input: &InputPattern,
+        files: &[PlannedFile],
+        seen: &SeenLogs,
+    ) -> Result<(), Fault> {
+        if is_log(files) {
+            return Ok(());
+        }
+        let has_log = |folder: &str| {
+            if !is_url(folder) {
+                let folder = Path::new(folder);
+                return Ok(
+                    is_local_table(folder) && self.rules.file(folder, &input.display).is_ok()
+                );
+            }
+            seen.has_log(folder)
+                .map_or_else(
+                    || is_remote_table(&self.stores, folder, &self.waiting(grant)),
+                    Ok,
+                )
+                .map_err(|error| error.of_input(&shown(&input.display)))
+        };
+        let files: Vec<_> = files.iter().map(|planned| planned.file.clone()).collect();
+        history::refuse(input, &files, &has_log)
+            .map_err(|cause| output::unless_stopped(grant, cause))
+    }
+
+    /// Refuses to write a table into a Delta table of a store, whose vacuum would delete it. The
+    /// client does that for folders.
+    pub(super) fn refuse_nested_table(&self, grant: &Grant) -> Result<(), FailureCause> {
+        let table = grant.spec.steps.last().and_then(TableOutput::from_step);
+        let (OutputLocation::Objects { url }, Some(_)) = (&grant.spec.output, table) else {
+            return Ok(());
+        };
+        let mut folder = url.trim_end_matches('/');
+        while let Some((above, _)) = folder.rsplit_once('/').filter(|(above, _)| is_url(above)) {
+            let is_table = is_remote_table(&self.stores, above, &self.waiting(grant));
+            if is_table.map_err(|error| error.of_output(&shown(url)))? {
+                let reason = format!("it is inside the Delta table {}", shown(above));
+                return Err(FailureCause::output_conflict(&shown(url), &reason));
+            }
+            folder = above;
+        }
+        Ok(())
+    }
+
     /// Lists the log, if the input is a Delta table outside the cluster and the step can read it.
     pub(super) fn delta_log(
         &self,

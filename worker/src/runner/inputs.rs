@@ -6,9 +6,9 @@ use std::sync::Arc;
 use vivat_files::datasets::PlannedFile;
 use vivat_files::output::delta::only_new_inputs;
 use vivat_files::reuse::input_stamp;
+use vivat_files::source::history::SeenLogs;
 use vivat_files::source::{
-    FoundFile, IfNone, above_glob, add_sample, for_each_file, history, leave_empty_tables,
-    list_remote_and_hidden,
+    FoundFile, IfNone, RemoteListing, above_glob, add_sample, for_each_file, leave_empty_tables,
 };
 use vivat_shared::attempt::counters::{INPUTS_FAILED, INPUTS_HIDDEN};
 use vivat_shared::attempt::{Counters, InputFile};
@@ -40,6 +40,8 @@ pub(super) struct LeftOut {
     pub(super) failed: Vec<FailedInput>,
     /// How many objects have a name that begins with `_`. The client names such local files itself.
     hidden: u64,
+    /// The logs of Delta tables among the objects.
+    pub(super) logs: SeenLogs,
 }
 
 impl LeftOut {
@@ -48,6 +50,7 @@ impl LeftOut {
         Self {
             hidden: all.clone().map(|left_out| left_out.hidden).sum(),
             failed: all.flat_map(|left_out| left_out.failed.clone()).collect(),
+            ..Self::default()
         }
     }
 
@@ -122,11 +125,9 @@ impl Runner {
                 log
             } else if is_url(&input.path) {
                 let listing =
-                    list_remote_and_hidden(&self.stores, input, if_none, &self.waiting(grant))
+                    RemoteListing::new(&self.stores, input, if_none, &self.waiting(grant))
                         .map_err(|cause| output::unless_stopped(grant, cause))?;
-                if reads_tables && listing.has_delta_files {
-                    return Err(history::delta_refusal(input).into());
-                }
+                left_out.logs = listing.logs;
                 left_out.hidden = listing.hidden;
                 listing.files
             } else if input.dataset().is_none() {
@@ -149,7 +150,7 @@ impl Runner {
                 return Err(delta::refuse_only_new(input));
             }
             if reads_tables {
-                self.refuse_history(grant, step, input, &files)?;
+                self.refuse_history(grant, input, &files, &left_out.logs)?;
             }
             count += files.len();
             if count > INPUT_FILES_MAX as usize {

@@ -56,6 +56,8 @@ impl Runner {
 
     /// Looks at the job's Delta table, if it has one.
     pub(super) fn inspect_table(&self, grant: &Grant) -> Result<Option<Load>, Fault> {
+        self.refuse_nested_table(grant)
+            .map_err(|cause| unless_stopped(grant, cause))?;
         let inspect = |table: DeltaTable| table.inspect(grant.retries > 0);
         let load = self.delta_table(grant)?.map(inspect).transpose();
         load.map_err(|cause| unless_stopped(grant, cause))

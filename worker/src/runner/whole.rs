@@ -1,20 +1,16 @@
 //! Gives a program with stages the files of its step, wherever they are stored.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use vivat_engine::{InputOpener, ResultKind, WholeFile, WholeInput, table_format_of};
-use vivat_files::datasets::PlannedFile;
-use vivat_files::source::delta::table_url;
-use vivat_files::source::{Parts, history, list_remote, part_of};
+use vivat_files::source::{Parts, part_of};
 use vivat_shared::attempt::InputFile;
-use vivat_shared::cause::FailureCause;
-use vivat_shared::job::{InputFormat, InputPattern, StepSpec, is_url};
+use vivat_shared::job::InputFormat;
 use vivat_shared::reading::Reading;
 
 use super::inputs::Listed;
 use super::work::{fault_of, step};
-use super::{Fault, Runner, delta};
+use super::{Fault, Runner};
 use crate::held::Grant;
 
 impl Runner {
@@ -85,34 +81,5 @@ impl Runner {
             }
         }
         Ok(Some(kind))
-    }
-
-    pub(super) fn refuse_history(
-        &self,
-        grant: &Grant,
-        step: &StepSpec,
-        pattern: &InputPattern,
-        files: &[PlannedFile],
-    ) -> Result<(), FailureCause> {
-        if delta::is_log(files) {
-            return Ok(());
-        }
-        let searched = table_url(pattern).filter(|_| delta::reads_logs(step));
-        let exists = |folder: &str| {
-            if searched.as_deref() == folder.strip_suffix("/_delta_log") {
-                return false;
-            }
-            if !is_url(folder) {
-                let folder = Path::new(folder);
-                return folder.is_dir() && self.rules.file(folder, &pattern.display).is_ok();
-            }
-            let below = InputPattern {
-                path: format!("{folder}/*.json"),
-                ..pattern.clone()
-            };
-            list_remote(&self.stores, &below, &self.waiting(grant)).is_ok()
-        };
-        let files: Vec<_> = files.iter().map(|planned| planned.file.clone()).collect();
-        history::refuse(pattern, &files, &exists)
     }
 }

@@ -66,3 +66,17 @@ fn pairs(path: &str) -> impl Iterator<Item = (&str, &str)> {
         .filter_map(|folder| folder.split_once('='))
         .filter(|(name, _)| !name.is_empty() && name.chars().all(is_letter))
 }
+
+/// Returns the pattern for the table of this name in a folder: files with any suffix, or a folder.
+#[must_use]
+pub fn table_pattern(folder: &str, name: &str) -> String {
+    format!("{folder}/{{{name}.*,{name}/**}}")
+}
+
+/// Returns the table's own folder, if this is a [`table_pattern`]. A job carries only the pattern.
+#[must_use]
+pub fn table_folder(pattern: &str) -> Option<String> {
+    let (folder, choices) = pattern.rsplit_once("/{")?;
+    let (name, _) = choices.split_once(".*,")?;
+    (table_pattern(folder, name) == pattern).then(|| format!("{folder}/{name}/"))
+}

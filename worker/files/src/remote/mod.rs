@@ -22,7 +22,7 @@ pub use error::{RemoteError, retry_for, stopped};
 pub use location::{Location, Scheme, shown};
 pub use object::{ObjectStat, RemoteObject, soon, upload};
 pub use reader::RemoteFile;
-pub use stores::Stores;
+pub use stores::{Stores, has_credentials};
 pub use waiting::{Waiting, off_runtime};
 pub use web::{check_url, posting_client};
 

@@ -134,6 +134,27 @@ impl Stores {
     }
 }
 
+/// Returns true if the environment names credentials for a kind of store. Without them, a request
+/// would ask for the machine's role, which takes long to fail on a machine without one.
+pub fn has_credentials(scheme: Scheme) -> bool {
+    let names: &[&str] = match scheme {
+        Scheme::S3 => &["AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE"],
+        Scheme::Google => &[
+            "GOOGLE_SERVICE_ACCOUNT",
+            "GOOGLE_SERVICE_ACCOUNT_KEY",
+            "GOOGLE_APPLICATION_CREDENTIALS",
+        ],
+        Scheme::Azure => &[
+            "AZURE_STORAGE_ACCOUNT_KEY",
+            "AZURE_CLIENT_SECRET",
+            "AZURE_FEDERATED_TOKEN_FILE",
+            "AZURE_STORAGE_SAS_TOKEN",
+        ],
+        Scheme::Web => &[],
+    };
+    names.iter().any(|name| std::env::var_os(name).is_some())
+}
+
 fn make(location: &Location, open: &Networks) -> Result<Store, RemoteError> {
     // Endpoints of object stores are not checked: the owner sets them in the worker's environment.
     check_url(&location.bucket, open).map_err(|closed| RemoteError::from(&closed))?;
@@ -238,7 +259,7 @@ mod tests {
     #[test]
     fn manual_tells_which_variables_stores_read_and_which_they_do_not() {
         let manual = include_str!("../../../../docs/object-stores.md");
-        let (read, rest) = manual.split_once("Not read are").unwrap();
+        let (read, rest) = manual.split_once("does not read").unwrap();
         let (not_read, _) = rest.split_once("To use a profile").unwrap();
         for (text, expected, count) in [(read, true, 18), (not_read, false, 4)] {
             let words = text.split(|letter: char| !letter.is_ascii_uppercase() && letter != '_');

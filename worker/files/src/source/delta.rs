@@ -4,7 +4,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
 
+use vivat_engine::folders::table_folder;
 use vivat_engine::{InputError, InputOpener, InputReader, LocalFiles, WholeFile};
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
@@ -12,10 +15,10 @@ use vivat_shared::delta::{IMMUTABLE, LOG, log_entry};
 use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::job::{InputPattern, is_url};
 
-use super::list::{is_absent, unreadable};
-use super::remote::{RemoteOpener, list_remote};
+use super::list::{IfNone, is_absent, unreadable};
+use super::remote::{RemoteListing, RemoteOpener, list_log};
 use super::walk::{ListError, list_all};
-use crate::remote::{Location, Scheme, Stores, Waiting};
+use crate::remote::{Location, RemoteError, Scheme, Stores, Waiting, has_credentials, retry_for};
 
 /// A URL that ends like this is taken for a file, which saves a request.
 const FILE_SUFFIXES: [&str; 10] = [
@@ -23,6 +26,8 @@ const FILE_SUFFIXES: [&str; 10] = [
 ];
 /// The folders of a table that no reader needs: the ledgers of loads, and the change feed.
 const UNREAD_FOLDERS: [&str; 2] = ["_vivat", "_change_data"];
+/// How long a client waits for a store that only the workers must reach.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns true if the path of an input is that of a local folder with a log.
 #[must_use]
@@ -93,14 +98,8 @@ fn files_below(folder: &str, display: &str) -> Result<Vec<InputFile>, FailureCau
 }
 
 /// Returns the URL of the table that an input names, if it can name one.
-#[must_use]
-pub fn table_url(pattern: &InputPattern) -> Option<String> {
-    // `--tables` asks for each table with a pattern like `lake/{sales.*,sales/**}`.
-    let in_folder = pattern.path.strip_suffix("/**}").and_then(|rest| {
-        let (folder, choices) = rest.rsplit_once("/{")?;
-        let (files, name) = choices.split_once(".*,")?;
-        (files == name).then(|| format!("{folder}/{name}/"))
-    });
+fn table_url(pattern: &InputPattern) -> Option<String> {
+    let in_folder = table_folder(&pattern.path);
     let url = in_folder.as_ref().unwrap_or(&pattern.path);
     let is_in_store = Location::parse(url).is_ok_and(|location| location.scheme != Scheme::Web);
     let is_file = FILE_SUFFIXES.iter().any(|suffix| url.ends_with(suffix));
@@ -112,7 +111,7 @@ pub fn table_url(pattern: &InputPattern) -> Option<String> {
 ///
 /// # Errors
 ///
-/// The store does not answer.
+/// The store does not answer, or refuses to list what may be a table.
 pub fn remote_log(
     stores: &Arc<Stores>,
     pattern: &InputPattern,
@@ -129,17 +128,75 @@ pub fn remote_log(
         },
     );
     let log = InputPattern {
-        path: format!("{}**", entry.path),
+        path: entry.path.clone(),
         ..pattern.clone()
     };
-    match list_remote(stores, &log, waiting) {
+    match list_log(stores, &log, waiting) {
         Ok(files) => {
             let files = files.into_iter().map(|planned| planned.file);
             Ok(Some([entry].into_iter().chain(files).collect()))
         }
-        // The credentials may allow reading one object but no listing.
-        Err(FailureCause::InputNotFound { .. } | FailureCause::InputUnreadable { .. }) => Ok(None),
+        Err(FailureCause::InputNotFound { .. }) => Ok(None),
+        // Credentials may allow one object or one folder, and no listing below that.
+        Err(FailureCause::InputUnreadable { path, detail }) => {
+            match RemoteListing::new(stores, pattern, IfNone::Pass, waiting) {
+                Ok(listing) if listing.logs.has_log(&url) != Some(true) => Ok(None),
+                Ok(_) | Err(FailureCause::InputNotFound { .. }) => {
+                    let detail = format!("cannot list its `_delta_log`: {detail}");
+                    Err(FailureCause::InputUnreadable { path, detail })
+                }
+                Err(cause) => Err(cause),
+            }
+        }
         Err(cause) => Err(cause),
+    }
+}
+
+/// Returns true if a folder around a job's own files has a log. Credentials often end at the job's
+/// folder, so one that may not be listed counts as no table.
+///
+/// # Errors
+///
+/// The store does not answer.
+pub fn is_remote_table(stores: &Stores, url: &str, waiting: &Waiting) -> Result<bool, RemoteError> {
+    waiting.wait(retry_for(|| has_log(stores, url)))?
+}
+
+/// Returns true if an input is a table in a store, and the client's own credentials show that.
+#[must_use]
+pub fn client_sees_table(pattern: &InputPattern) -> bool {
+    let may_ask =
+        |url: &String| Location::parse(url).is_ok_and(|place| has_credentials(place.scheme));
+    let Some(url) = table_url(pattern).filter(may_ask) else {
+        return false;
+    };
+    // The caller may be on the only thread of its runtime.
+    let asked = thread::spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .ok()?;
+        let stores = Stores::default();
+        let answer = runtime
+            .block_on(async { tokio::time::timeout(CLIENT_TIMEOUT, has_log(&stores, &url)).await });
+        runtime.shutdown_background();
+        answer.ok()?.ok()
+    });
+    matches!(asked.join(), Ok(Some(true)))
+}
+
+async fn has_log(stores: &Stores, url: &str) -> Result<bool, RemoteError> {
+    let Ok(location) = Location::parse(&format!("{url}{}", LOG.trim_end_matches('/'))) else {
+        return Ok(false);
+    };
+    let log = stores.object(&location)?;
+    // This returns the first page.
+    match log.store.list(&log.path, true, 0).await {
+        Ok((objects, _)) => Ok(!objects.is_empty()),
+        Err(RemoteError::NotFound | RemoteError::Denied { .. } | RemoteError::Refused { .. }) => {
+            Ok(false)
+        }
+        Err(error) => Err(error),
     }
 }
 
@@ -187,9 +244,9 @@ pub fn client_log(
 
 /// Opens local files and objects with the rights of a client's user.
 #[derive(Debug)]
-struct ClientOpener {
-    stores: Arc<Stores>,
-    waiting: Waiting,
+pub(super) struct ClientOpener {
+    pub(super) stores: Arc<Stores>,
+    pub(super) waiting: Waiting,
 }
 
 impl InputOpener for ClientOpener {

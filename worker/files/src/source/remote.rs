@@ -5,8 +5,8 @@
 //! an output without its `_SUCCESS` marker is refused. Otherwise objects whose names begin with `_`
 //! are skipped unless the pattern asks for them, because programs use such names for markers.
 
-use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::{Cell, OnceCell};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -15,12 +15,12 @@ use object_store::path::Path;
 use vivat_engine::{InputError, InputOpener, InputReader};
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::delta::LOG;
 use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::job::InputPattern;
 use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
 
 use super::hidden::is_hidden;
+use super::history::SeenLogs;
 use super::list::IfNone;
 use super::pattern::Pattern;
 use crate::datasets::PlannedFile;
@@ -93,7 +93,7 @@ pub fn list_remote(
     pattern: &InputPattern,
     waiting: &Waiting,
 ) -> Result<Vec<PlannedFile>, FailureCause> {
-    Ok(list_remote_and_hidden(stores, pattern, IfNone::Fail, waiting)?.files)
+    Ok(RemoteListing::new(stores, pattern, IfNone::Fail, waiting)?.files)
 }
 
 /// The files at a URL, and what the listing has seen beside them.
@@ -103,62 +103,35 @@ pub struct RemoteListing {
     pub files: Vec<PlannedFile>,
     /// How many objects were left out for a `_`.
     pub hidden: u64,
-    /// Some file is in the folder of a Delta table.
-    pub has_delta_files: bool,
+    /// Which folders are Delta tables.
+    pub logs: SeenLogs,
 }
 
-/// Like [`list_remote`], but also returns what was left out.
-pub fn list_remote_and_hidden(
-    stores: &Arc<Stores>,
-    pattern: &InputPattern,
-    if_none: IfNone,
-    waiting: &Waiting,
-) -> Result<RemoteListing, FailureCause> {
-    let (hidden, has_delta_files) = (Cell::new(0), Cell::new(false));
-    let display = shown(&pattern.display);
-    let listed = Location::parse(&pattern.path)
-        .map_err(|reason| FailureCause::InputUnreadable {
-            path: display.clone(),
-            detail: reason.to_owned(),
+impl RemoteListing {
+    /// Lists the files of a pattern that is a URL.
+    pub fn new(
+        stores: &Stores,
+        pattern: &InputPattern,
+        if_none: IfNone,
+        waiting: &Waiting,
+    ) -> Result<Self, FailureCause> {
+        let listing = Listing::new(stores, pattern, if_none)?;
+        Ok(Self {
+            files: listing.wait(listing.run(), waiting)?,
+            hidden: listing.hidden.get(),
+            logs: listing.logs.into_inner().unwrap_or_default(),
         })
-        .and_then(|location| {
-            let listing = Listing {
-                stores,
-                location,
-                url: &pattern.path,
-                display: &display,
-                if_none,
-                hidden: &hidden,
-                has_delta_files: &has_delta_files,
-            };
-            let listed = waiting.wait(listing.run());
-            listed.unwrap_or_else(|error| Err(error.of_input(&display)))
-        })?;
-    for planned in &listed {
-        if planned.file.path.len().max(planned.file.display.len()) > PATH_BYTES_MAX {
-            return Err(FailureCause::InvalidInput {
-                path: display,
-                detail: format!("a URL below it is longer than {PATH_BYTES_MAX} bytes"),
-            });
-        }
     }
-    Ok(RemoteListing {
-        files: listed,
-        hidden: hidden.get(),
-        has_delta_files: has_delta_files.get(),
-    })
 }
 
-fn has_delta_files(found: &[ObjectMeta], all: &Keys) -> bool {
-    let tables = all.keys().filter_map(|key| Some(key.split_once(LOG)?.0));
-    let tables: BTreeSet<&str> = tables.collect();
-    let is_in_table = |key: &str| {
-        key.match_indices('/')
-            .any(|(end, _)| tables.contains(&key[..end]))
-    };
-    found
-        .iter()
-        .any(|object| is_in_table(object.location.as_ref()))
+/// Lists the objects at any depth in the folder of a log, without hints and unfinished files.
+pub(super) fn list_log(
+    stores: &Stores,
+    folder: &InputPattern,
+    waiting: &Waiting,
+) -> Result<Vec<PlannedFile>, FailureCause> {
+    let listing = Listing::new(stores, folder, IfNone::Fail)?;
+    listing.wait(listing.log(), waiting)
 }
 
 /// A URL whose files are being listed.
@@ -167,14 +140,56 @@ struct Listing<'l> {
     location: Location,
     url: &'l str,
     /// The URL as the user typed it, without credentials and queries.
-    display: &'l str,
+    display: String,
     if_none: IfNone,
     /// Counts the objects that are left out for a `_`.
-    hidden: &'l Cell<u64>,
-    has_delta_files: &'l Cell<bool>,
+    hidden: Cell<u64>,
+    logs: OnceCell<SeenLogs>,
 }
 
-impl Listing<'_> {
+impl<'l> Listing<'l> {
+    fn new(
+        stores: &'l Stores,
+        pattern: &'l InputPattern,
+        if_none: IfNone,
+    ) -> Result<Self, FailureCause> {
+        let display = shown(&pattern.display);
+        let location =
+            Location::parse(&pattern.path).map_err(|reason| FailureCause::InputUnreadable {
+                path: display.clone(),
+                detail: reason.to_owned(),
+            })?;
+        Ok(Self {
+            stores,
+            location,
+            url: &pattern.path,
+            display,
+            if_none,
+            hidden: Cell::new(0),
+            logs: OnceCell::new(),
+        })
+    }
+
+    /// Waits for the files, and checks that a plan can hold their names.
+    fn wait(
+        &self,
+        files: impl Future<Output = Result<Vec<PlannedFile>, FailureCause>>,
+        waiting: &Waiting,
+    ) -> Result<Vec<PlannedFile>, FailureCause> {
+        let files = waiting
+            .wait(files)
+            .map_err(|error| error.of_input(&self.display))??;
+        for planned in &files {
+            if planned.file.path.len().max(planned.file.display.len()) > PATH_BYTES_MAX {
+                return Err(FailureCause::InvalidInput {
+                    path: self.display.clone(),
+                    detail: format!("a URL below it is longer than {PATH_BYTES_MAX} bytes"),
+                });
+            }
+        }
+        Ok(files)
+    }
+
     async fn run(&self) -> Result<Vec<PlannedFile>, FailureCause> {
         let key = &self.location.key;
         let is_glob = self.location.scheme != Scheme::Web && key.contains(GLOB_CHARACTERS);
@@ -194,7 +209,7 @@ impl Listing<'_> {
                 }
                 // A glob need not be a valid name.
                 Err(RemoteError::Refused { .. }) if is_glob => {}
-                Err(error) => return Err(error.of_input(self.display)),
+                Err(error) => return Err(error.of_input(&self.display)),
             }
         }
         if is_glob {
@@ -217,7 +232,7 @@ impl Listing<'_> {
             ..PlannedFile::from_file(InputFile {
                 header: Vec::new(),
                 path: self.url.to_owned(),
-                display: self.display.to_owned(),
+                display: self.display.clone(),
                 bytes: found.bytes,
                 origin: InputOrigin::Remote {
                     version: found.version,
@@ -232,13 +247,13 @@ impl Listing<'_> {
         let first = key.find(GLOB_CHARACTERS).unwrap_or(key.len());
         let directory = &key[..key[..first].rfind('/').map_or(0, |slash| slash + 1)];
         let patterns = Pattern::parse(key).map_err(|detail| FailureCause::InvalidInput {
-            path: self.display.to_owned(),
+            path: self.display.clone(),
             detail,
         })?;
         let rest = &key[directory.len()..];
         let is_deep = rest.contains('/') || rest.contains("**");
         let listed = self.list(directory, is_deep).await;
-        let (found, all) = listed.map_err(|error| error.of_input(self.display))?;
+        let (found, all) = listed.map_err(|error| error.of_input(&self.display))?;
         let matching = found.into_iter().filter(|object| {
             let name = object.location.filename().unwrap_or_default();
             let matches = |pattern: &&Pattern| pattern.matches(object.location.as_ref());
@@ -257,7 +272,7 @@ impl Listing<'_> {
     async fn below(&self) -> Result<Vec<PlannedFile>, FailureCause> {
         let directory = self.location.key.trim_end_matches('/');
         let listed = self.list(directory, true).await;
-        let (found, all) = listed.map_err(|error| error.of_input(self.display))?;
+        let (found, all) = listed.map_err(|error| error.of_input(&self.display))?;
         let depth = Path::from(directory).parts().count();
         let is_data = |object: &ObjectMeta| {
             let mut parts = object.location.parts().skip(depth);
@@ -268,6 +283,19 @@ impl Listing<'_> {
         };
         let matching = found.into_iter().filter(is_data);
         self.parts_only(matching.collect(), &all).await
+    }
+
+    async fn log(&self) -> Result<Vec<PlannedFile>, FailureCause> {
+        let directory = self.location.key.trim_end_matches('/');
+        let listed = self.list(directory, true).await;
+        let (mut found, all) = listed.map_err(|error| error.of_input(&self.display))?;
+        let depth = Path::from(directory).parts().count();
+        found.retain(|ObjectMeta { location, .. }| {
+            let is_hint = location.filename().unwrap_or_default().starts_with('_');
+            let mut parts = location.parts().skip(depth);
+            !is_hint && !parts.any(|part| part.as_ref().starts_with('.'))
+        });
+        self.parts_only(found, &all).await
     }
 
     /// Lists the objects below a directory. The list omits empty objects that stand for
@@ -285,6 +313,10 @@ impl Listing<'_> {
             .iter()
             .map(|object| (object.location.to_string(), object.size))
             .collect();
+        if is_deep {
+            self.logs
+                .get_or_init(|| SeenLogs::new(directory, keys.keys()));
+        }
         let is_directory = |object: &ObjectMeta| {
             let start = format!("{}/", object.location);
             let next = keys.range(start.clone()..).next();
@@ -301,7 +333,6 @@ impl Listing<'_> {
         all: &Keys,
     ) -> Result<Vec<PlannedFile>, FailureCause> {
         self.check_commits(&found, all).await?;
-        self.has_delta_files.set(has_delta_files(&found, all));
         let mut results: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let mut planned = Vec::new();
         for object in found {
@@ -325,7 +356,7 @@ impl Listing<'_> {
             }
         }
         if planned.is_empty() {
-            return self.if_none.answer(self.display.to_owned());
+            return self.if_none.answer(self.display.clone());
         }
         planned.sort_by(|a, b| a.file.path.cmp(&b.file.path));
         Ok(planned)
@@ -340,7 +371,7 @@ impl Listing<'_> {
             }
             // The listing for a glob like `out/*.csv` has not entered this folder.
             let has_pending = self.has_objects(&format!("{directory}{PENDING}")).await;
-            if has_pending.map_err(|error| error.of_input(self.display))? {
+            if has_pending.map_err(|error| error.of_input(&self.display))? {
                 return Err(self.invalid_result(directory, INCOMPLETE));
             }
         }
@@ -362,7 +393,7 @@ impl Listing<'_> {
 
     fn invalid_result(&self, directory: &str, detail: &str) -> FailureCause {
         FailureCause::InvalidInput {
-            path: self.display.to_owned(),
+            path: self.display.clone(),
             detail: format!("{directory}: {detail}"),
         }
     }
@@ -381,7 +412,7 @@ impl Listing<'_> {
             Ok(object) => retry_for(|| object.read(objects::MANIFEST_BYTES_MAX)).await,
             Err(error) => Err(error),
         };
-        let (json, _) = read.map_err(|error| error.of_input(self.display))?;
+        let (json, _) = read.map_err(|error| error.of_input(&self.display))?;
         objects::named_by(&json).map_err(|error| self.invalid_result(directory, &error.to_string()))
     }
 

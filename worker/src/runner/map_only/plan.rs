@@ -153,13 +153,15 @@ impl Runner {
         let mut log = None;
         let mut inputs = match work.previous {
             None => {
+                for input in listed.iter().filter(|_| reader.is_some()) {
+                    if let Some(pattern) = &input.pattern {
+                        self.refuse_history(grant, pattern, &input.files, &input.left_out.logs)?;
+                    }
+                }
                 let listed: Vec<_> = listed
                     .into_iter()
                     .filter_map(|it| Some((it.pattern?, it.files)))
                     .collect();
-                for (pattern, files) in listed.iter().filter(|_| reader.is_some()) {
-                    self.refuse_history(grant, step(grant)?, pattern, files)?;
-                }
                 log = listed
                     .iter()
                     .find(|(_, files)| delta::is_log(files))

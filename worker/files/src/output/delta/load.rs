@@ -90,11 +90,11 @@ impl DeltaTable {
                 Chain::Broken(id) => missing = id,
             }
         }
-        Err(self.conflict(&format!(
-            "its {} is missing, which lists the loaded files: restore it, or load all files with \
+        Err(failed(io::Error::other(format!(
+            "{} is missing, which lists the loaded files: restore it, or load all files with \
              --overwrite",
             ledger::name(missing)
-        )))
+        ))))
     }
 
     fn inspect_log(&self, log: &mut dyn DeltaLog, is_retry: bool) -> Result<Load, FailureCause> {
