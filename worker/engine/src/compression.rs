@@ -33,6 +33,13 @@ impl Compression {
         Self::detect(front, "").is_some()
     }
 
+    /// Returns true for an extension like `gz`, in any case.
+    #[must_use]
+    pub fn is_extension(extension: &str) -> bool {
+        ALL.iter()
+            .any(|(_, suffix, _)| suffix[1..].eq_ignore_ascii_case(extension))
+    }
+
     /// Returns a name without a suffix like `.gz`.
     pub(crate) fn strip_suffix(name: &str) -> &str {
         let stripped = ALL

@@ -3,9 +3,8 @@
 use std::io::{self, Write};
 
 use flate2::write::GzEncoder;
-use vivat_engine::{EngineError, Results};
+use vivat_engine::{Compression, EngineError, Results};
 
-const COMPRESSED: [&str; 5] = ["gz", "zst", "bz2", "xz", "lz4"];
 /// Any other ending may be what tells two inputs apart, as in `access.log.1`.
 const FORMATS: [&str; 8] = [
     "csv", "tsv", "json", "jsonl", "ndjson", "parquet", "txt", "log",
@@ -13,14 +12,19 @@ const FORMATS: [&str; 8] = [
 
 /// Returns the name with `suffix` instead of the endings that say how the input is written.
 pub(super) fn renamed(mut name: &str, suffix: &str) -> String {
-    for endings in [&COMPRESSED[..], &FORMATS] {
-        let is_known = |ending: &str| endings.iter().any(|it| it.eq_ignore_ascii_case(ending));
+    for is_known in [Compression::is_extension, is_format] {
         let parts = name
             .rsplit_once('.')
             .filter(|(stem, ending)| !stem.is_empty() && is_known(ending));
         name = parts.map_or(name, |(stem, _)| stem);
     }
     format!("{name}{suffix}")
+}
+
+fn is_format(ending: &str) -> bool {
+    FORMATS
+        .iter()
+        .any(|format| format.eq_ignore_ascii_case(ending))
 }
 
 /// The result of one input. A compressed one has begun already.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use vivat_engine::{CancelFlag, EngineError, ResultKind, WholeFile};
+use vivat_engine::{CancelFlag, Compression, EngineError, ResultKind, WholeFile};
 use vivat_engine::{check_log_pattern, knows_encoding};
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{PREFIX, Reading, TableFormat};
@@ -226,9 +226,8 @@ fn has_marks_of_parquet(file: &WholeFile) -> bool {
 /// rotation.
 fn has_suffix(file: &WholeFile, suffixes: &[&str]) -> bool {
     let name = file.file.display.rsplit('/').next().unwrap_or_default();
-    let is_added = |suffix: &&str| {
-        ["gz", "zst", "bz2", "xz"].contains(suffix) || suffix.parse::<u64>().is_ok()
-    };
+    let is_added =
+        |suffix: &&str| Compression::is_extension(suffix) || suffix.parse::<u64>().is_ok();
     name.split('.')
         .skip(1)
         .filter(|suffix| !is_added(suffix))
