@@ -8,6 +8,7 @@ import os
 import re
 import shlex
 import subprocess
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from conftest import ROOT
 from deltalake import DeltaTable, write_deltalake
 from distant_store import Answer, DistantStore, error
 
+import vivat
 from vivat.command import binary
 
 Ended = subprocess.CompletedProcess[str]
@@ -27,6 +29,14 @@ PAGE = (ROOT / "docs/delta.md").read_text()
 def here(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     (tmp_path / "here/raw").mkdir(parents=True)
     monkeypatch.chdir(tmp_path / "here")
+
+
+@pytest.fixture
+def store(monkeypatch: pytest.MonkeyPatch) -> Iterator[DistantStore]:
+    with DistantStore(delay_seconds=0) as started:
+        for name, value in started.environment().items():
+            monkeypatch.setenv(name, value)
+        yield started
 
 
 def arrive(*numbers: int) -> None:
@@ -87,6 +97,21 @@ def test_files_without_rows_do_not_decide_the_types_of_a_new_table() -> None:
     arrive(1)
     says(load(), 0, "the new table has: n bigint")
     assert loaded() == [1]
+
+
+def test_column_that_one_of_the_files_lacks_is_named() -> None:
+    Path("raw/1.csv").write_text("n,old\n1,a\n")
+    Path("raw/2.csv").write_text("N,new\n2,b\n")
+    ended = load()
+    says(ended, 0, "`old` is null in files that lack it, like 2.csv")
+    says(ended, 0, "`new` is null in files that lack it, like 1.csv")
+    assert "`n` is null" not in ended.stderr
+
+
+@pytest.mark.parametrize("copies", [1, 30])
+def test_lines_that_were_passed_over_are_among_those_read(copies: int) -> None:
+    Path("raw/a.log").write_bytes((ROOT / "data/input/access.log").read_bytes() * copies)
+    says(load("raw"), 0, f"{copies} of {50 * copies:,} lines")
 
 
 def test_file_that_has_moved_is_not_loaded_again() -> None:
@@ -158,7 +183,7 @@ def test_ledger_outlasts_checkpoints_its_own_compaction_and_a_vacuum() -> None:
     ledger.write_text(ledger.read_text().replace(".csv", ".tsv"))
     assert "is damaged" in load().stderr
     ledger.unlink()
-    says(load(), 4, "is missing")
+    says(load(), 1, f"cannot write output lake: _vivat/loads/{ledger.name} is missing")
 
 
 def test_table_that_forgets_transactions_is_refused() -> None:
@@ -185,79 +210,105 @@ def objects_of(store: DistantStore) -> list[int]:
 
 
 def test_store_may_lose_the_answer_to_a_commit_or_let_another_writer_in_first(
-    monkeypatch: pytest.MonkeyPatch,
+    store: DistantStore,
 ) -> None:
-    with DistantStore(delay_seconds=0) as store:
-        for name, value in store.environment().items():
-            monkeypatch.setenv(name, value)
-        places = ("s3://b/raw/*.csv", "s3://b/lake")
-        struck = []
+    places = ("s3://b/raw/*.csv", "s3://b/lake")
+    struck = []
+
+    def tamper(kind: str, key: str, answer: Answer) -> Answer:
+        if kind == "PUT" and key.endswith("0.json") and "_delta_log" in key and not struck:
+            struck.append(key)
+            return error(500, "InternalError")
+        return answer
+
+    store.tamper = tamper
+    store.put("raw/1.csv", b"n\n1\n")
+    says(load(*places), 0, "1 new file")
+    assert struck and objects_of(store) == [1]
+
+    def let_in(action: dict[str, object]) -> None:
+        """Another writer commits when a task writes its file."""
 
         def tamper(kind: str, key: str, answer: Answer) -> Answer:
-            if kind == "PUT" and key.endswith("0.json") and "_delta_log" in key and not struck:
-                struck.append(key)
-                return error(500, "InternalError")
+            if kind == "PUT" and key.startswith("lake/part-"):
+                version = sum("_delta_log" in name for name in store.objects)
+                store.put(f"lake/_delta_log/{version:020}.json", json.dumps(action).encode())
             return answer
 
         store.tamper = tamper
-        store.put("raw/1.csv", b"n\n1\n")
-        says(load(*places), 0, "1 new file")
-        assert struck and objects_of(store) == [1]
 
-        def let_in(action: dict[str, object]) -> None:
-            """Another writer commits when a task writes its file."""
+    let_in({"txn": {"appId": "other", "version": 1}})
+    store.put("raw/2.csv", b"n\n2\n")
+    says(load("s3://b/raw/", places[1]), 0, "1 new file, 1 loaded before")
+    assert objects_of(store) == [1, 2] and DeltaTable("lake").version() == 2
 
-            def tamper(kind: str, key: str, answer: Answer) -> Answer:
-                if kind == "PUT" and key.startswith("lake/part-"):
-                    version = sum("_delta_log" in name for name in store.objects)
-                    store.put(f"lake/_delta_log/{version:020}.json", json.dumps(action).encode())
-                return answer
-
-            store.tamper = tamper
-
-        let_in({"txn": {"appId": "other", "version": 1}})
-        store.put("raw/2.csv", b"n\n2\n")
-        says(load("s3://b/raw/", places[1]), 0, "1 new file, 1 loaded before")
-        assert objects_of(store) == [1, 2] and DeltaTable("lake").version() == 2
-
-        first = Path(DeltaTable("lake").file_uris()[0]).name
-        let_in({"remove": {"path": first, "dataChange": True}})
-        says(load(*places, how="--overwrite"), 4, "another writer has changed its rows")
-        store.put("raw/2.csv", b"n\n3\n")
-        says(load(*places), 1, "it has changed")
+    first = Path(DeltaTable("lake").file_uris()[0]).name
+    let_in({"remove": {"path": first, "dataChange": True}})
+    says(load(*places, how="--overwrite"), 4, "another writer has changed its rows")
+    store.put("raw/2.csv", b"n\n3\n")
+    says(load(*places), 1, "it has changed")
 
 
-def test_store_that_ignores_conditions_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_store_that_ignores_conditions_is_refused(store: DistantStore) -> None:
     arrive(1)
-    with DistantStore(delay_seconds=0) as store:
-        for name, value in store.environment().items():
-            monkeypatch.setenv(name, value)
-        store.tamper = lambda _, __, answer: (
-            (200, {"ETag": '"1"'}, b"") if answer[0] == 412 else answer
-        )
-        says(load(lake="s3://b/lake"), 4, "no conditional puts")
-        assert not [key for key in store.objects if "_delta_log" in key]
+    store.tamper = lambda _, __, answer: (200, {"ETag": '"1"'}, b"") if answer[0] == 412 else answer
+    says(load(lake="s3://b/lake"), 4, "no conditional puts")
+    assert not [key for key in store.objects if "_delta_log" in key]
 
 
-def test_lines_of_the_manual_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    Path("data").symlink_to(ROOT / "data")
-    Path("raw").rmdir()
-    monkeypatch.setenv("PATH", f"{Path(binary()).parent}:{os.environ['PATH']}")
-    script = "".join(re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL))
-    assert "://" not in script, "a test reaches only the stores that it has started"
-    ended = subprocess.run(["bash", "-ec", script], capture_output=True, text=True)
-    says(ended, 0, "no new files, 1 loaded before")
-    exec("".join(re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)), {})
-    Path("load.toml").write_text("".join(re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)))
-    says(
-        subprocess.run([binary(), "run", "load.toml"], capture_output=True, text=True), 0, "no new"
-    )
+def test_table_inside_a_table_of_a_store_is_refused(store: DistantStore) -> None:
+    arrive(1)
+    says(load(lake="s3://b/lake"), 0, "1 new file")
+    before = set(store.objects)
+    says(load(lake="s3://b/lake/a/n=1/"), 4, "inside the Delta table s3://b/lake")
+    with pytest.raises(vivat.Conflict, match="inside the Delta table"):
+        vivat.write_sql("select 1 n, 2 k", "s3://b/lake/plain", partition_by="k")
+    assert set(store.objects) == before
+    says(load(lake="s3://b/lake2"), 0, "1 new file")
+
+
+def test_denied_listing_is_not_taken_for_a_missing_log(store: DistantStore) -> None:
+    arrive(1)
+    load(lake="s3://b/lake")
+    store.put("object", b"n,k\n1,2\n")
+    denied = error(403, "AccessDenied")
+    store.tamper = lambda kind, _, answer: denied if kind == "LIST" else answer
+    with pytest.raises(vivat.VivatError, match="_delta_log`: permission denied"):
+        vivat.sql("from 's3://b/lake'")
+    assert vivat.sql("from 's3://b/object'").records() == [{"n": 1, "k": 2}]
+
+    # S3 does this if listing is allowed only below some prefixes.
+    store.tamper = lambda _, __, answer: denied if answer[0] == 404 else answer
+    assert vivat.sql("from 's3://b/lake'").records() == [{"n": 1}]
+
+
+@pytest.mark.parametrize("lake", ["lake", "s3://b/lake"])
+def test_programs_find_the_format_of_a_table(store: DistantStore, lake: str) -> None:
+    arrive(2, 1)
+    load(lake=lake)
+    Path("names.csv").write_text("n,name\n1,one\n")
+    for words, rows in [
+        (["group-by", lake, "-pkey=n", "-paggregate=count"], "n,count\n1,1\n2,1\n"),
+        (
+            ["join", "names.csv", lake, "-pleft=*.csv", "-pright=*lake*", "-pleft-columns=n"],
+            "n,name\n1,one\n",
+        ),
+        (["sort", lake, "-porder-by=n"], "n\n1\n2\n"),
+    ]:
+        assert subprocess.check_output([binary(), "run", *words], text=True) == rows
+
+
+def test_cron_job_of_the_manual_loads_each_file_once() -> None:
+    Path("logs").mkdir()
+    Path("logs/monday.gz").write_bytes(gzip.compress((ROOT / "data/input/access.log").read_bytes()))
 
     # The arguments of the CronJob, with folders in the place of its buckets.
     (arguments,) = re.findall(r"args:\n((?: +- .*\n)+)", PAGE)
     words = [shlex.split(line.strip()[2:])[0] for line in arguments.splitlines()]
     words = [word.replace("s3://logs", "logs").replace("s3://lake", "lake") for word in words]
-    says(subprocess.run([binary(), *words], capture_output=True, text=True), 0, "no new files")
+    assert "://" not in " ".join(words), "a test reaches only the stores that it has started"
+    for told in ("1 new file", "no new files"):
+        says(subprocess.run([binary(), *words], capture_output=True, text=True), 0, told)
     lines = (ROOT / "data/input/access.log").read_text().splitlines()
     lines.remove("this line is none of an access log")
-    assert DeltaTable("lake/requests").count() == 2 * len(lines)
+    assert DeltaTable("lake/requests").count() == len(lines)

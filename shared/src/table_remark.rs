@@ -38,10 +38,12 @@ pub enum Topic {
     MissingWord,
     /// Texts have blanks around them.
     Blanks,
+    /// Some files of a table lack a column that others have.
+    MissingColumn,
 }
 
 impl Topic {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::Title,
         Self::TotalRow,
         Self::ReadAs,
@@ -53,6 +55,7 @@ impl Topic {
         Self::ComparedAsText,
         Self::MissingWord,
         Self::Blanks,
+        Self::MissingColumn,
     ];
 
     /// Returns the word used in scripts.
@@ -70,6 +73,7 @@ impl Topic {
             Self::ComparedAsText => "text-compared",
             Self::MissingWord => "missing-word",
             Self::Blanks => "blanks",
+            Self::MissingColumn => "missing-column",
         }
     }
 }
@@ -219,6 +223,10 @@ impl fmt::Display for TableRemark {
                 f,
                 "column `{column}` has blanks around texts, like `{value}`; to ignore them, write \
                  trim({typed})"
+            ),
+            Topic::MissingColumn => write!(
+                f,
+                "column `{column}` is null in files that lack it, like {value}"
             ),
         }
     }

@@ -1,7 +1,7 @@
 //! CSV and logs. The engine knows their dialects, and gives rows of text. Files with different
 //! columns are united by name.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use datafusion::arrow::datatypes::Field;
 use vivat_engine::scalar::{Notation, TextColumn, Values};
@@ -19,6 +19,9 @@ use super::text::{Batches, NO_UTF_8};
 use super::values::arrow_type;
 use crate::source::names::distinct;
 
+/// Each column that a job names takes a counter, of which it has few.
+const MISSING_MAX: usize = 3;
+
 fn names_of(header: &[Vec<u8>]) -> Vec<String> {
     let names = header.iter().map(|name| name.trim_ascii());
     distinct(names.map(|name| String::from_utf8_lossy(name).into_owned()))
@@ -30,6 +33,10 @@ pub(super) struct Header {
     columns: Vec<(String, Values)>,
     /// Positions in `columns`, by names in lower case.
     positions: HashMap<String, usize>,
+    /// The name of the first file.
+    file: String,
+    /// The positions of the columns that some file lacks, each with the first such file.
+    missing: BTreeMap<usize, String>,
 }
 
 impl Header {
@@ -51,6 +58,8 @@ impl Columns for Header {
         options: &super::ColumnOptions,
         seen: &mut RecordCounter<'_>,
     ) -> Result<Counters, EngineError> {
+        let name = split.whole.file.display.rsplit('/').next();
+        name.unwrap_or_default().clone_into(&mut self.file);
         options.rows(
             split,
             &mut HeaderInspector {
@@ -62,10 +71,39 @@ impl Columns for Header {
     }
 
     fn merge(&mut self, later: Self) {
+        if self.columns.is_empty() {
+            *self = later;
+            return;
+        }
+        if later.columns.is_empty() {
+            return;
+        }
+        for (name, position) in &self.positions {
+            if !later.positions.contains_key(name) {
+                self.missing
+                    .entry(*position)
+                    .or_insert_with(|| later.file.clone());
+            }
+        }
+
+        let known = self.columns.len();
         for (name, values) in later.columns {
             let position = self.position(name);
             self.columns[position].1.merge(&values);
         }
+        let added = known..self.columns.len();
+        self.missing
+            .extend(added.map(|position| (position, self.file.clone())));
+    }
+
+    fn missing(&self) -> Vec<TableRemark> {
+        self.missing
+            .iter()
+            .take(MISSING_MAX)
+            .map(|(position, file)| {
+                TableRemark::new(Topic::MissingColumn, &self.columns[*position].0, [file, ""])
+            })
+            .collect()
     }
 
     fn fields(&self) -> Vec<Field> {

@@ -20,8 +20,8 @@ use super::declared::{with_declared, with_declared_texts};
 use super::settings::Consumer;
 use super::tags::TextTag;
 use super::{
-    PlannedFile, PlannedTable, Settings, Sizes, TableKind, Versions, add_counters, csv, json,
-    lines, no_table,
+    PlannedFile, PlannedTable, Settings, Sizes, TableKind, Versions, add_counters, count_records,
+    csv, json, lines, no_table,
 };
 
 /// How many records of each file a sample has.
@@ -105,6 +105,10 @@ pub(super) trait Columns: Default + Send {
     /// Returns what the user should know, whatever the query does.
     fn remark(&self) -> Option<TableRemark> {
         None
+    }
+    /// Returns remarks on the first columns that only some of the files have.
+    fn missing(&self) -> Vec<TableRemark> {
+        Vec::new()
     }
     /// See [`Inferred::is_undecided`].
     fn is_undecided(&self) -> bool;
@@ -383,6 +387,11 @@ impl InspectedInput {
                 });
             }
         }
+        Ok(self.inferred(&all, rows, sums))
+    }
+
+    /// `sums` has what the readers passed over, if they have read all records.
+    fn inferred(&self, all: &impl Columns, rows: u64, sums: Option<Counters>) -> Inferred {
         let fields = match self.settings.consumer {
             Consumer::Batches => all.fields(),
             Consumer::Program => all.fields().into_iter().map(without_times).collect(),
@@ -394,13 +403,16 @@ impl InspectedInput {
         let mut found = Inferred::new(fields.collect(), rows, &self.files);
         (found.is_complete, found.is_undecided) = (sums.is_some(), all.is_undecided());
         found.counters = sums.unwrap_or_default();
+        count_records(&mut found.counters, rows);
+
+        let mut remarks = Vec::from_iter(all.remark());
+        if self.settings.consumer == Consumer::Sql && self.format == Some(TableFormat::Csv) {
+            remarks.extend(all.missing());
+        }
         found
             .counters
-            .extend(all.remark().map(|remark| (remark.counter(), 1)));
+            .extend(remarks.iter().map(|remark| (remark.counter(), 1)));
         found
-            .counters
-            .insert(counters::MAP_INPUT_RECORDS.to_owned(), rows);
-        Ok(found)
     }
 }
 

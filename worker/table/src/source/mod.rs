@@ -37,6 +37,7 @@ use serde::{Deserialize, Serialize};
 use vivat_engine::typed::{StoredBytes, TypedFile};
 use vivat_engine::{EngineError, InputOpener, ResultKind, WholeFile};
 use vivat_shared::attempt::{Counters, InputFile, counters};
+use vivat_shared::passed_over::PassedOver;
 use vivat_shared::reading::TableFormat;
 
 use self::sizes::Sizes;
@@ -176,6 +177,16 @@ pub(crate) fn add_counters(sums: &mut Counters, counters: Counters) {
     for (name, count) in counters {
         *sums.entry(name).or_default() += count;
     }
+}
+
+/// Adds the number of records to a reader's counters. As in maps, the lines that it has passed over
+/// count too.
+fn count_records(sums: &mut Counters, rows: u64) {
+    let others: u64 = [PassedOver::NoLogLine, PassedOver::RepeatedHeader]
+        .iter()
+        .filter_map(|reason| sums.get(reason.counter()))
+        .sum();
+    sums.insert(counters::MAP_INPUT_RECORDS.to_owned(), rows + others);
 }
 
 /// The columns of some files, and where each of them can be cut.

@@ -20,11 +20,11 @@ use datafusion::physical_plan::{PhysicalExpr, apply_expression_roots};
 use futures_util::{FutureExt, StreamExt};
 use object_store::ObjectStore;
 use vivat_engine::{EngineError, FileSplit};
-use vivat_shared::attempt::{Counters, counters};
+use vivat_shared::attempt::Counters;
 use vivat_shared::reading::TableFormat;
 
 use super::scan::Opened;
-use super::{ROW, no_table, on_thread};
+use super::{ROW, count_records, no_table, on_thread};
 
 /// A batch ends with this many rows unless the query wants fewer, or with this many bytes.
 const BATCH_ROWS: usize = 8_192;
@@ -172,7 +172,7 @@ impl FileOpener for TextSource {
                 batches.options = opened.options.clone();
                 match (source.read)(split, &mut batches) {
                     Ok(mut sums) if opened.is_counted => {
-                        sums.insert(counters::MAP_INPUT_RECORDS.to_owned(), batches.sent);
+                        count_records(&mut sums, batches.sent);
                         notes.count(sums);
                         Ok(())
                     }
