@@ -197,3 +197,20 @@ proptest! {
         let _ = (in_utc(&text), sorted_text(text.as_bytes()), ValueKind::infer(text.as_bytes()));
     }
 }
+
+proptest! {
+    #[test]
+    fn iso_time_is_what_the_general_parser_reads(
+        date in "[12]9[67][09]-[01][0-3]-[0-3][019]",
+        clock in "[T ][0-2][0-4]:[056]0(:[056][09]([.,][01]{0,10})?)?(Z|-01:30|Z0)?",
+    ) {
+        let text = date + &clock;
+        let facts = |moment: Moment| (moment.elapsed(), moment.has_offset());
+        let iso = Moment::iso(text.as_bytes());
+        prop_assert_eq!(iso.map(facts), Moment::written(text.as_bytes()).map(facts));
+
+        let elapsed_ns = iso.map(|moment| moment.elapsed().as_nanos());
+        let exact = elapsed_ns.filter(|ns| ns % 1_000 == 0).map(|ns| ns / 1_000);
+        prop_assert_eq!(iso.and_then(Moment::microseconds).map(i128::from), exact);
+    }
+}

@@ -15,7 +15,8 @@ use crate::record::{Block, Record};
 
 /// Splits records into fields, one record at a time.
 pub struct CsvRow {
-    reader: Reader,
+    /// Only records with quotes need it, and making it takes longer than reading a small file.
+    reader: Option<Reader>,
     text: Vec<u8>,
     ends: Vec<usize>,
     /// Records with fewer fields than columns.
@@ -39,12 +40,8 @@ impl std::fmt::Debug for CsvRow {
 impl Default for CsvRow {
     /// Makes a row that does not report what it corrects. Maps use [`CsvRow::of`].
     fn default() -> Self {
-        let mut reader = Reader::new();
-        // A new reader drops a byte order mark at the beginning of its input. Records are not the
-        // beginning of a file, so it reads an empty line first.
-        let _ = reader.read_record(b"\n", &mut [], &mut [0]);
         Self {
-            reader,
+            reader: None,
             text: Vec::new(),
             ends: Vec::new(),
             short: Tally::default(),
@@ -315,14 +312,12 @@ impl CsvRow {
     pub(super) fn unquote(&mut self, bytes: &[u8]) -> Option<usize> {
         self.text.resize(self.text.len().max(bytes.len() + 1), 0);
         self.ends.resize(self.ends.len().max(16), 0);
+        let reader = self.reader.get_or_insert_with(new_reader);
         let (mut written, mut count) = (0, 0);
         for mut piece in [bytes, b"\n"] {
             loop {
-                let (result, read, wrote, ended) = self.reader.read_record(
-                    piece,
-                    &mut self.text[written..],
-                    &mut self.ends[count..],
-                );
+                let (result, read, wrote, ended) =
+                    reader.read_record(piece, &mut self.text[written..], &mut self.ends[count..]);
                 piece = &piece[read..];
                 written += wrote;
                 count += ended;
@@ -337,9 +332,18 @@ impl CsvRow {
                 }
             }
         }
-        self.reader = Self::default().reader;
+        self.reader = None;
         None
     }
+}
+
+#[cold]
+fn new_reader() -> Reader {
+    let mut reader = Reader::new();
+    // A new reader drops a byte order mark at the beginning of its input. Records are not the
+    // beginning of a file, so it reads an empty line first.
+    let _ = reader.read_record(b"\n", &mut [], &mut [0]);
+    reader
 }
 
 /// Returns true if a line has nothing but commas and whitespace.

@@ -4,13 +4,15 @@
 //! split then needs only its file, offset and length. For a file whose start is on another machine,
 //! the plan includes the header.
 
+use std::ops::Range;
+
 use vivat_mapreduce::{CsvHeader, CsvSlice};
 use vivat_shared::attempt::InputFile;
 use vivat_shared::job::InputFormat;
 pub use vivat_shared::limits::CSV_HEADER_BYTES_MAX;
 use vivat_shared::reading::Reading;
 
-use super::{Input, InputError, InputOpener, InputOptions, PlannedDialect};
+use super::{Input, InputError, InputOpener, InputOptions, PeekedReader, PlannedDialect};
 use crate::error::{EngineError, InputProblem};
 
 /// Bytes of one read when planning. They are scanned while they are still in the CPU cache.
@@ -126,12 +128,41 @@ pub(super) fn read_header(
     opener: &dyn InputOpener,
     reading: &Reading,
 ) -> Result<Option<(CsvHeader, Vec<u8>)>, EngineError> {
+    let mut input = Input::open(file, opener, table(reading), 0..CSV_HEADER_BYTES_MAX as u64)?;
+    header_of(&mut input)
+}
+
+/// Opens a split of a table, with its header. Returns `None` if the file has no records.
+pub(super) fn open_table<'f>(
+    file: &'f InputFile,
+    opener: &dyn InputOpener,
+    reading: &Reading,
+    range: Range<u64>,
+) -> Result<Option<(CsvHeader, Input<'f>)>, EngineError> {
+    if !file.header.is_empty() || range.start > 0 || range.end < file.bytes {
+        let Some(header) = csv_header(file, opener, reading)? else {
+            return Ok(None);
+        };
+        return Ok(Some((
+            header,
+            Input::open_slice(file, opener, table(reading), range)?,
+        )));
+    }
+
+    // A whole file is opened only once, because that is most of the work for a small one.
+    let mut input = Input::open(file, opener, table(reading), range)?;
+    let peeked = PeekedReader::new(input.reader, CSV_HEADER_BYTES_MAX + 1);
+    input.reader = Box::new(peeked.map_err(|error| super::of_input(&file.display, error))?);
+    Ok(header_of(&mut input)?.map(|(header, _)| (header.read_as(reading), input)))
+}
+
+/// Reads at most one byte more than [`CSV_HEADER_BYTES_MAX`].
+fn header_of(input: &mut Input<'_>) -> Result<Option<(CsvHeader, Vec<u8>)>, EngineError> {
     let front = |header: CsvHeader, buffer: &[u8]| {
         let end = usize::try_from(header.end).unwrap_or(usize::MAX);
         let line = buffer[..end.min(buffer.len())].to_vec();
         (header, line)
     };
-    let mut input = Input::open(file, opener, table(reading), 0..CSV_HEADER_BYTES_MAX as u64)?;
     let length = input.reader.length().unwrap_or(u64::MAX);
     let mut buffer = vec![0; CSV_HEADER_BYTES_MAX + 1];
     let mut filled = 0;
@@ -155,7 +186,7 @@ pub(super) fn read_header(
             Ok(Some(header)) => return Ok(Some(front(header, &buffer))),
             Ok(None) => {}
             // An empty file is not a table. A plan leaves it out if there are others.
-            Err(_) if file.bytes > 0 && CsvSlice::first(&buffer[..filled]).is_none() => {
+            Err(_) if input.planned.bytes > 0 && CsvSlice::first(&buffer[..filled]).is_none() => {
                 return Ok(None);
             }
             Err(error) => {

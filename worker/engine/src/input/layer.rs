@@ -309,6 +309,10 @@ impl InputReader for PeekedReader {
         self.reader.packed()
     }
 
+    fn other_lines(&self) -> (u64, u64) {
+        self.reader.other_lines()
+    }
+
     fn check(&mut self) -> Result<(), InputError> {
         self.reader.check()
     }

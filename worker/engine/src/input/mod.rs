@@ -219,8 +219,20 @@ impl<'t> Input<'t> {
         options: InputOptions<'_>,
         range: Range<u64>,
     ) -> Result<Self, EngineError> {
+        let reader = opener
+            .open(planned)
+            .map_err(|error| of_input(&planned.display, error))?;
+        Self::from_reader(planned, reader, options, range)
+    }
+
+    /// Does the same with a file that is open already.
+    fn from_reader(
+        planned: &'t InputFile,
+        mut reader: Box<dyn InputReader>,
+        options: InputOptions<'_>,
+        range: Range<u64>,
+    ) -> Result<Self, EngineError> {
         let failed = |error| of_input(&planned.display, error);
-        let mut reader = opener.open(planned).map_err(failed)?;
         reader.check().map_err(failed)?;
         reader.expect(range.start..range.end.min(planned.bytes));
         let mut lead = Lead::default();

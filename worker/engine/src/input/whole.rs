@@ -4,17 +4,18 @@ use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::Arc;
 
-use vivat_mapreduce::{CsvFields, CsvHeader, CsvRow, Record};
+use vivat_mapreduce::{CsvFields, CsvHeader, CsvRow, ProgramError, Record};
 use vivat_shared::attempt::{Counters, InputFile, SplitRange};
 use vivat_shared::job::InputFormat;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::reading::{Reading, TableFormat};
 
+use super::csv::open_table;
 use super::describe::{ResultKind, find_format};
 use super::table_plan::lines_before;
 use super::{
     BlockEnds, CutOptions, Input, InputError, InputOpener, InputOptions, InputReader, PeekedReader,
-    TABLE_FRONT_BYTES, csv_header, csv_line_of, find_cuts, of_input, typed, with_columns,
+    TABLE_FRONT_BYTES, csv_line_of, find_cuts, of_input, typed, with_columns,
 };
 use crate::control::CancelFlag;
 use crate::error::{EngineError, InputProblem};
@@ -65,12 +66,13 @@ impl WholeFile {
     pub fn format(&self, reading: &Reading) -> Result<Option<TableFormat>, EngineError> {
         let raw = self.opener.open(&self.file);
         let raw = raw.and_then(|raw| PeekedReader::new(raw, TABLE_FRONT_BYTES));
-        if let Some(format) = typed::typed_format(raw.map_err(|error| self.error(error))?.front()) {
+        let raw = raw.map_err(|error| self.error(error))?;
+        if let Some(format) = typed::typed_format(raw.front()) {
             return Ok(Some(format));
         }
-        let input = Input::open(
+        let input = Input::from_reader(
             &self.file,
-            self.opener.as_ref(),
+            Box::new(raw),
             lines(reading),
             0..self.file.bytes,
         )?;
@@ -210,7 +212,13 @@ impl FileSplit {
         &self,
         each: &mut dyn FnMut(Record<'_>, u64) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
-        let mut input = self.open(&self.whole.file, lines(&self.reading))?;
+        let WholeFile { file, opener, .. } = &self.whole;
+        let mut input = Input::open_slice(
+            file,
+            opener.as_ref(),
+            lines(&self.reading),
+            self.range.clone(),
+        )?;
         let mut blocks = input.blocks(self.split(), InputFormat::Text, 0)?;
         let mut number = 0;
         while let Some(block) = blocks.next()? {
@@ -231,23 +239,32 @@ impl FileSplit {
         let (options, opener) = (super::csv::table(&self.reading), self.whole.opener.as_ref());
         let with_header = with_columns(&self.whole.file, opener, options, &|| false)?;
         let file = with_header.as_ref().unwrap_or(&self.whole.file);
-        let Some(header) = csv_header(file, opener, &self.reading)? else {
+        let opened = open_table(file, opener, &self.reading, self.range.clone())?;
+        let Some((header, mut input)) = opened else {
             return Ok(Counters::new());
         };
         rows.header(header.names())?;
-        let mut input = self.open(file, options)?;
         let mut blocks = input.blocks(self.split(), InputFormat::Csv, header.end)?;
         let (mut row, mut repeated) = (CsvRow::default(), 0);
         let mut is_record =
             (self.range.start > 0 || self.reading.table != TableFormat::Csv).then_some(false);
         while let Some(block) = blocks.next().map_err(|error| self.with_line(error))? {
             is_record.get_or_insert_with(|| super::looks_like_record(&header, &block));
-            for record in block.records() {
-                let fields = row.read(record, header.names().len());
-                match fields.map_err(|error| self.bad_row(record.offset, error.detail))? {
-                    fields if is_header(fields, &header) => repeated += 1,
-                    fields => rows.row(fields, record.offset)?,
+            // The splitter passes on only the errors of programs.
+            let mut failure = None;
+            let read = row.each(&block, header.names().len(), |record, fields| {
+                if is_header(fields, &header) {
+                    repeated += 1;
+                    return Ok(());
                 }
+                rows.row(fields, record.offset).map_err(|error| {
+                    failure = Some(error);
+                    ProgramError::new("")
+                })
+            });
+            if let Err(error) = read {
+                let offset = error.offset.unwrap_or(block.offset);
+                return Err(failure.unwrap_or_else(|| self.bad_row(offset, error.detail)));
             }
         }
         input.check()?;
@@ -311,19 +328,6 @@ impl FileSplit {
             detail,
         };
         self.whole.error(InputError::Problem(problem))
-    }
-
-    fn open<'f>(
-        &self,
-        file: &'f InputFile,
-        options: InputOptions<'_>,
-    ) -> Result<Input<'f>, EngineError> {
-        Input::open_slice(
-            file,
-            self.whole.opener.as_ref(),
-            options,
-            self.range.clone(),
-        )
     }
 
     fn split(&self) -> SplitRange {

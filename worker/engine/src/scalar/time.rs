@@ -79,12 +79,12 @@ impl Moment {
         let [year @ .., b'-', m1, m2, b'-', d1, d2] = text.first_chunk::<10>()? else {
             return None;
         };
+        let date = (whole(year)?, whole(&[*m1, *m2])?, whole(&[*d1, *d2])?);
         match &text[10..] {
-            [] => Self::new(
-                (whole(year)?, whole(&[*m1, *m2])?, whole(&[*d1, *d2])?),
-                None,
-                None,
-            ),
+            [] => Self::new(date, None, None),
+            [b'T' | b' ', rest @ ..] if let Some((clock, offset)) = full_clock(rest) => {
+                Self::new(date, Some(clock), offset)
+            }
             [b'T' | b' ', clock @ ..] if is_iso_clock(clock) => Self::parse(text),
             _ => None,
         }
@@ -209,6 +209,15 @@ impl Moment {
         }
     }
 
+    /// Returns the microseconds since 1970, unless it has a finer fraction.
+    #[inline]
+    #[must_use]
+    pub fn microseconds(self) -> Option<i64> {
+        let time = self.elapsed();
+        (time.subsec_nanos() % 1_000 == 0)
+            .then(|| time.as_secs() * 1_000_000 + i64::from(time.subsec_micros()))
+    }
+
     /// Returns the seconds since 1970 and the fraction in nanoseconds, if the year is known.
     #[must_use]
     pub fn since_1970(self) -> Option<(i64, i32)> {
@@ -299,6 +308,23 @@ pub fn is_ambiguous(text: &[u8]) -> bool {
 fn is_iso_clock(text: &[u8]) -> bool {
     let is_of_clock = |byte: &u8| byte.is_ascii_digit() || b":.,+-Z ".contains(byte);
     text.get(2) == Some(&b':') && text.iter().all(is_of_clock)
+}
+
+/// Reads `16:48:21`, perhaps with a fraction and a `Z`. Most times have this form, whose digits
+/// need not be searched for.
+#[inline]
+fn full_clock(text: &[u8]) -> Option<(Clock, Option<Offset>)> {
+    let (&[h1, h2, b':', m1, m2, b':', s1, s2], rest) = text.split_first_chunk::<8>()? else {
+        return None;
+    };
+    let mut rest = Cursor(rest);
+    let (hour, minute, second) = (whole(&[h1, h2])?, whole(&[m1, m2])?, whole(&[s1, s2])?);
+    let clock = (hour, minute, second, rest.fraction());
+    match rest.0 {
+        [] => Some((clock, None)),
+        [b'Z'] => Some((clock, Some(Offset::UTC))),
+        _ => None,
+    }
 }
 
 /// Hour, minute, second and nanosecond.

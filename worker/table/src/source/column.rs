@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    ArrayRef, Date32Builder, Decimal128Builder, Int64Builder, StringBuilder,
+    Array, ArrayRef, ArrowPrimitiveType, BinaryBuilder, Date32Builder, Decimal128Builder,
+    Int64Builder, PrimitiveBuilder, StringArray, StringBuilder,
 };
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
@@ -23,7 +24,8 @@ enum Builder {
     Dates(Date32Builder),
     /// Timestamps or times of day, with the nanoseconds of their unit.
     Times(Int64Builder, i128),
-    Texts(StringBuilder),
+    /// They are UTF-8. Arrow checks that far faster for a batch than `str` does for each field.
+    Texts(BinaryBuilder),
     /// Texts that Arrow converts when the batch is complete.
     Others(StringBuilder),
 }
@@ -55,7 +57,7 @@ impl Column {
                 };
                 Builder::Times(Int64Builder::new(), unit_ns)
             }
-            DataType::Utf8 => Builder::Texts(StringBuilder::new()),
+            DataType::Utf8 => Builder::Texts(BinaryBuilder::new()),
             _ => Builder::Others(StringBuilder::new()),
         };
         Self {
@@ -67,6 +69,7 @@ impl Column {
 
     /// Adds a field of a table. An empty one is missing, and so is `NA` unless the column is text.
     /// Returns false if it is not UTF-8.
+    #[inline]
     pub(super) fn add_field(&mut self, field: &[u8]) -> bool {
         match &mut self.builder {
             Builder::Integers(builder) if let Some(number) = short_number(field, 0) => {
@@ -80,14 +83,25 @@ impl Column {
             Builder::Dates(builder) if let Some(day) = plain_date(field) => {
                 builder.append_value(day);
             }
-            _ => {
-                let Ok(text) = str::from_utf8(field) else {
-                    return false;
-                };
-                self.values.add(text);
-                self.append(Some(text).filter(|text| !text.is_empty()));
+            Builder::Times(builder, _) if let Some(time) = timestamp(field, &self.data_type) => {
+                builder.append_value(time);
             }
+            Builder::Texts(builder) if !field.is_empty() && field.is_ascii() => {
+                builder.append_value(field);
+            }
+            _ => return self.add_any_field(field),
         }
+        true
+    }
+
+    /// Adds a field that may have another type than the column.
+    #[inline(never)]
+    fn add_any_field(&mut self, field: &[u8]) -> bool {
+        let Ok(text) = str::from_utf8(field) else {
+            return false;
+        };
+        self.values.add(text);
+        self.append(Some(text).filter(|text| !text.is_empty()));
         true
     }
 
@@ -132,14 +146,32 @@ impl Column {
             ..CastOptions::default()
         };
         Ok(match &mut self.builder {
-            Builder::Integers(builder) => Arc::new(builder.finish()),
-            Builder::Decimals(builder, _) => Arc::new(builder.finish()),
-            Builder::Dates(builder) => Arc::new(builder.finish()),
-            Builder::Texts(builder) => Arc::new(builder.finish()),
-            Builder::Times(builder, _) => cast_with_options(&builder.finish(), planned, &strict)?,
+            Builder::Integers(builder) => take_values(builder),
+            Builder::Decimals(builder, _) => take_values(builder),
+            Builder::Dates(builder) => take_values(builder),
+            Builder::Texts(builder) => take_texts(builder)?,
+            Builder::Times(builder, _) => {
+                cast_with_options(&take_values(builder), planned, &strict)?
+            }
             Builder::Others(builder) => cast_with_options(&builder.finish(), planned, &strict)?,
         })
     }
+}
+
+/// Returns the values, and makes room for as many. A builder would grow from nothing again.
+pub(super) fn take_values<T: ArrowPrimitiveType>(builder: &mut PrimitiveBuilder<T>) -> ArrayRef {
+    let values = builder.finish();
+    *builder =
+        PrimitiveBuilder::with_capacity(values.len()).with_data_type(values.data_type().clone());
+    Arc::new(values)
+}
+
+/// The same for texts. The next ones may be a little longer.
+fn take_texts(builder: &mut BinaryBuilder) -> Result<ArrayRef, ArrowError> {
+    let texts = builder.finish();
+    let bytes = texts.values().len();
+    *builder = BinaryBuilder::with_capacity(texts.len(), bytes + bytes / 8);
+    Ok(Arc::new(StringArray::try_from_binary(texts)?))
 }
 
 /// Returns the error for values that the plan did not expect.
@@ -148,6 +180,7 @@ pub(super) fn misfit(detail: &str) -> ArrowError {
 }
 
 /// Reads the usual form of a number with at most this many places, in units of the last place.
+#[inline]
 pub(super) fn short_number(field: &[u8], places: usize) -> Option<i64> {
     let (units, own_places) = short(field)?;
     let lacking = places.checked_sub(own_places.into())?;
@@ -168,6 +201,16 @@ fn decimal(text: &str, places: usize) -> Option<i128> {
 fn plain_date(field: &[u8]) -> Option<i32> {
     let date = Moment::iso(field).filter(|moment| !moment.has_clock())?;
     (date.elapsed().as_hours() / 24).try_into().ok()
+}
+
+/// Reads a time if the type is a timestamp of microseconds that holds it as it is.
+pub(super) fn timestamp(field: &[u8], data_type: &DataType) -> Option<i64> {
+    let DataType::Timestamp(TimeUnit::Microsecond, zone) = data_type else {
+        return None;
+    };
+    Moment::iso(field)
+        .filter(|moment| moment.has_offset() == zone.is_some())?
+        .microseconds()
 }
 
 #[cfg(test)]
@@ -218,6 +261,21 @@ mod tests {
             (&["Dec 1 2024"], DataType::Utf8, "Dec 1 2024"),
         ] {
             assert_eq!(read(texts), (data_type, last.to_owned()));
+        }
+    }
+
+    #[test]
+    fn time_that_needs_another_type_than_the_planned_one_is_noticed() {
+        for (zone, text) in [
+            (None, "2026-11-21 16:48:21Z"),
+            (None, "2026-11-21 16:48:21.0000001"),
+            (Some("+00:00"), "2026-11-21 16:48:21"),
+            (Some("+00:00"), "2026-11-21"),
+        ] {
+            let planned = DataType::Timestamp(TimeUnit::Microsecond, zone.map(Into::into));
+            let mut column = Column::new(planned);
+            assert!(column.add_field(text.as_bytes()));
+            assert!(column.finish().is_err(), "{text}");
         }
     }
 

@@ -12,7 +12,7 @@ use datafusion::arrow::error::ArrowError;
 use vivat_engine::scalar::{Moment, Numeral, is_missing};
 use vivat_shared::shown::shown;
 
-use super::column::short_number;
+use super::column::{short_number, take_values, timestamp};
 use super::tags::TextTag;
 use crate::types::sql_name;
 
@@ -170,11 +170,9 @@ impl DeclaredColumn {
     /// Returns the values that were added, and begins anew.
     pub(crate) fn finish(&mut self) -> Result<ArrayRef, ArrowError> {
         let values: ArrayRef = match &mut self.builder {
-            Builder::Integers(builder, _) | Builder::Times(builder, _) => {
-                Arc::new(builder.finish())
-            }
-            Builder::Decimals(builder, ..) => Arc::new(builder.finish()),
-            Builder::Floats(builder) => Arc::new(builder.finish()),
+            Builder::Integers(builder, _) | Builder::Times(builder, _) => take_values(builder),
+            Builder::Decimals(builder, ..) => take_values(builder),
+            Builder::Floats(builder) => take_values(builder),
             Builder::Booleans(builder) => Arc::new(builder.finish()),
         };
         cast(&values, &self.data_type)
@@ -202,6 +200,9 @@ fn units(text: &[u8], places: usize) -> Option<i128> {
 /// Reads a date or a time. One without an offset counts as UTC, but an offset needs a type with a
 /// zone.
 fn time(text: &[u8], unit_ns: i128, data_type: &DataType) -> Option<i64> {
+    if let Some(time) = timestamp(text, data_type) {
+        return Some(time);
+    }
     let has_zone = matches!(data_type, DataType::Timestamp(_, Some(_)));
     let moment = Moment::iso(text).filter(|moment| has_zone || !moment.has_offset())?;
     let elapsed_ns = moment.elapsed().as_nanos();
