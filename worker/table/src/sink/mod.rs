@@ -229,6 +229,14 @@ impl Sink {
         }
     }
 
+    /// Returns about how much memory [`Self::end_row_group`] would free.
+    fn row_group_bytes(&self) -> usize {
+        match &self.encoder {
+            Encoder::Parquet(writer) => writer.memory_size(),
+            Encoder::Csv(_) | Encoder::JsonLines(_) => 0,
+        }
+    }
+
     /// Returns about how much memory it holds after [`Self::end_row_group`].
     fn idle_bytes(&self) -> usize {
         match &self.encoder {

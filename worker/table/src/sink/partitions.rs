@@ -1,12 +1,10 @@
 //! Divides the rows of a batch by the values of the partition columns.
 
-use std::collections::HashMap;
-
 use datafusion::arrow::array::{ArrayRef, RecordBatch, UInt32Array};
-use datafusion::arrow::compute::take_record_batch;
+use datafusion::arrow::compute::{partition, take_record_batch};
 use datafusion::arrow::datatypes::Schema;
 use datafusion::arrow::row::{RowConverter, SortField};
-use datafusion::common::Result;
+use datafusion::common::{HashMap, Result};
 use vivat_shared::table_output::{PARTITIONS_MAX, too_many_partitions};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -42,20 +40,28 @@ impl Partitioner {
     /// Returns the rows of each partition, with its number. They keep their order.
     pub(crate) fn by_partition(&mut self, batch: RecordBatch) -> Result<Vec<(usize, RecordBatch)>> {
         let numbers = self.numbers(&batch)?;
-        divide(batch, &numbers)
+        let groups = positions(&numbers);
+        if let [(only, _)] = groups[..] {
+            return Ok(vec![(only, batch)]);
+        }
+        groups
+            .iter()
+            .map(|(number, rows)| Ok((*number, take_record_batch(&batch, rows)?)))
+            .collect()
     }
 
-    /// Returns the rows of each of so many buckets. All rows of a partition are in the same one.
+    /// Returns the positions of the rows of each of so many buckets. All rows of a partition are in
+    /// the same one.
     pub(crate) fn by_bucket(
         &mut self,
-        batch: RecordBatch,
+        batch: &RecordBatch,
         buckets: usize,
-    ) -> Result<Vec<(usize, RecordBatch)>> {
-        let mut numbers = self.numbers(&batch)?;
+    ) -> Result<Vec<(usize, UInt32Array)>> {
+        let mut numbers = self.numbers(batch)?;
         for number in &mut numbers {
             *number = usize::try_from(self.hashes[*number] % buckets as u64).unwrap_or(0);
         }
-        divide(batch, &numbers)
+        Ok(positions(&numbers))
     }
 
     /// Returns the number of each row's partition.
@@ -68,17 +74,11 @@ impl Partitioner {
         let keys = self.converter.convert_columns(&columns)?;
 
         // Neighbouring rows often have the same partition.
-        let mut last: Option<(&[u8], usize)> = None;
-        keys.iter()
-            .map(|key| {
-                let number = match last {
-                    Some((last, number)) if last == key.data() => number,
-                    Some(_) | None => self.number(key.data())?,
-                };
-                last = Some((key.data(), number));
-                Ok(number)
-            })
-            .collect()
+        let mut numbers = Vec::with_capacity(batch.num_rows());
+        for run in partition(&columns)?.ranges() {
+            numbers.resize(run.end, self.number(keys.row(run.start).data())?);
+        }
+        Ok(numbers)
     }
 
     fn number(&mut self, key: &[u8]) -> Result<usize> {
@@ -95,14 +95,8 @@ impl Partitioner {
     }
 }
 
-/// Returns the rows of each group that has some. `groups` has a number for each row.
-fn divide(batch: RecordBatch, groups: &[usize]) -> Result<Vec<(usize, RecordBatch)>> {
-    let Some(&first) = groups.first() else {
-        return Ok(Vec::new());
-    };
-    if groups.iter().all(|group| *group == first) {
-        return Ok(vec![(first, batch)]);
-    }
+/// Returns the positions of each group's rows, if it has some. `groups` has a number for each row.
+fn positions(groups: &[usize]) -> Vec<(usize, UInt32Array)> {
     let mut rows = vec![Vec::new(); groups.iter().max().map_or(0, |last| last + 1)];
     for (row, group) in (0_u32..).zip(groups) {
         rows[*group].push(row);
@@ -110,6 +104,6 @@ fn divide(batch: RecordBatch, groups: &[usize]) -> Result<Vec<(usize, RecordBatc
     rows.into_iter()
         .enumerate()
         .filter(|(_, rows)| !rows.is_empty())
-        .map(|(group, rows)| Ok((group, take_record_batch(&batch, &UInt32Array::from(rows))?)))
+        .map(|(group, rows)| (group, rows.into()))
         .collect()
 }

@@ -1,8 +1,9 @@
 //! Writes the rows of one task as the files of a table.
 //!
-//! Rows wait by partition until they fill a row group, so only one encoder is at work at a time. A
-//! file stays in memory until it is complete, and is then sent whole. If memory runs short, the
-//! partition that holds most of it ends its row group, or else its file.
+//! An encoder has large buffers, so only the first partitions encode their rows as they come. The
+//! rows of others wait until they fill a row group. A file stays in memory until it is complete,
+//! and is then sent whole. If memory runs short, the partition that holds most of it ends its row
+//! group, or else its file.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io::{self, Write};
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::{Array, AsArray, RecordBatch};
 use datafusion::arrow::datatypes::{Float32Type, Float64Type, SchemaRef};
 use datafusion::common::Result;
+use datafusion::common::utils::memory::get_record_batch_memory_size;
 use parking_lot::Mutex;
 use vivat_engine::table_files::{FileFacts, Header};
 
@@ -21,22 +23,34 @@ use crate::delta::write::statistics;
 
 /// The part of a slot's memory for waiting rows and unfinished files.
 const MEMORY_PART: usize = 4;
+/// About what a waiting column takes beside its values.
+const COLUMN_BYTES: usize = 128;
 /// A larger file would not be faster to read.
 const FILE_BYTES_MAX: usize = 256 << 20;
+/// How many files encode their rows as they come. Most buckets have no more partitions.
+const STREAMED_MAX: usize = 2;
 
 /// The bytes of an unfinished file. One buffer would be copied as it grows.
 #[derive(Clone, Default)]
-struct Chunks(Arc<Mutex<Vec<Vec<u8>>>>);
+struct Chunks(Arc<Mutex<Written>>);
+
+#[derive(Default)]
+struct Written {
+    chunks: Vec<Vec<u8>>,
+    bytes: usize,
+}
 
 impl Chunks {
     fn bytes(&self) -> usize {
-        self.0.lock().iter().map(Vec::len).sum()
+        self.0.lock().bytes
     }
 }
 
 impl Write for Chunks {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().push(bytes.to_vec());
+        let mut written = self.0.lock();
+        written.chunks.push(bytes.to_vec());
+        written.bytes += bytes.len();
         Ok(bytes.len())
     }
 
@@ -48,14 +62,23 @@ impl Write for Chunks {
 /// The next file of a partition.
 struct OpenFile {
     partition: Partition,
+    is_streamed: bool,
     waiting: Vec<RecordBatch>,
+    /// The memory of the unfinished row group, in `waiting` or in the encoder.
     waiting_bytes: usize,
-    /// `None` before the first row group.
+    /// `None` until rows are encoded.
     sink: Option<Sink>,
     encoded: Chunks,
     encoded_bytes: usize,
     /// The columns that have a NaN.
     with_nan: HashSet<usize>,
+}
+
+/// What becomes of a row group after some rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RowGroup {
+    Continue,
+    End,
 }
 
 /// Writes the files of one task.
@@ -94,16 +117,22 @@ impl<'l, W: Write> TableSink<'l, W> {
         for (number, rows) in self.partitioner.by_partition(batch)? {
             let mut file = match self.files.remove(&number) {
                 Some(file) => file,
-                None => OpenFile::new(self.layout.partition_of(&rows)?),
+                None => OpenFile::new(
+                    self.layout.partition_of(&rows)?,
+                    self.files.len() < STREAMED_MAX,
+                ),
             };
             let rows = rows.project(&self.stored_columns)?;
-            let bytes = rows.get_array_memory_size();
+            // The columns from an earlier stage share one buffer, which must count only once.
+            let bytes = get_record_batch_memory_size(&rows) + COLUMN_BYTES * rows.num_columns();
             file.waiting.push(rows);
             file.waiting_bytes += bytes;
             self.held_bytes += bytes;
 
-            if file.waiting_bytes >= ROW_GROUP_BYTES_MAX {
-                self.encode(&mut file)?;
+            if file.is_streamed {
+                self.encode(&mut file, RowGroup::Continue)?;
+            } else if file.waiting_bytes >= ROW_GROUP_BYTES_MAX {
+                self.encode(&mut file, RowGroup::End)?;
             }
             self.keep(number, file)?;
         }
@@ -141,7 +170,7 @@ impl<'l, W: Write> TableSink<'l, W> {
         };
         // Small row groups read slowly, so a file whose rest would be one is ended instead.
         if file.waiting_bytes > file.encoded_bytes / 4 {
-            self.encode(&mut file)?;
+            self.encode(&mut file, RowGroup::End)?;
             self.keep(number, file)?;
         } else {
             self.send(file)?;
@@ -149,8 +178,8 @@ impl<'l, W: Write> TableSink<'l, W> {
         Ok(true)
     }
 
-    /// Makes a row group of the waiting rows.
-    fn encode(&mut self, file: &mut OpenFile) -> Result<()> {
+    /// Encodes the waiting rows.
+    fn encode(&mut self, file: &mut OpenFile, row_group: RowGroup) -> Result<()> {
         let sink = match &mut file.sink {
             Some(sink) => sink,
             None => {
@@ -171,16 +200,19 @@ impl<'l, W: Write> TableSink<'l, W> {
             file.with_nan.extend(with_nan.map(|(index, _)| index));
             sink.write(&batch)?;
         }
-        sink.end_row_group()?;
+        if row_group == RowGroup::End {
+            sink.end_row_group()?;
+        }
 
-        self.held_bytes -= std::mem::take(&mut file.waiting_bytes) + file.encoded_bytes;
+        self.held_bytes -= file.waiting_bytes + file.encoded_bytes;
+        file.waiting_bytes = sink.row_group_bytes();
         file.encoded_bytes = file.encoded.bytes() + sink.idle_bytes();
-        self.held_bytes += file.encoded_bytes;
+        self.held_bytes += file.waiting_bytes + file.encoded_bytes;
         Ok(())
     }
 
     fn send(&mut self, mut file: OpenFile) -> Result<()> {
-        self.encode(&mut file)?;
+        self.encode(&mut file, RowGroup::End)?;
         self.held_bytes -= file.encoded_bytes;
         let footer = file.sink.map(Sink::finish).transpose()?.flatten();
         let facts = match footer.filter(|_| self.layout.definition.is_some()) {
@@ -197,15 +229,18 @@ impl<'l, W: Write> TableSink<'l, W> {
             facts,
         };
         header.write(&mut self.out)?;
-        let mut chunks = std::mem::take(&mut *file.encoded.0.lock()).into_iter();
+        let mut chunks = std::mem::take(&mut *file.encoded.0.lock())
+            .chunks
+            .into_iter();
         Ok(chunks.try_for_each(|chunk| self.out.write_all(&chunk))?)
     }
 }
 
 impl OpenFile {
-    fn new(partition: Partition) -> Self {
+    fn new(partition: Partition, is_streamed: bool) -> Self {
         Self {
             partition,
+            is_streamed,
             waiting: Vec::new(),
             waiting_bytes: 0,
             sink: None,

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::array::{RecordBatch, UInt32Array};
 use datafusion::arrow::compute::BatchCoalescer;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::{Result, exec_datafusion_err};
@@ -96,21 +96,38 @@ impl<W: Write> Writer<W> {
         if let Some(sampler) = &mut self.sampler {
             sampler.add(&batch)?;
         }
-        let pieces = match &mut self.divider {
-            Divider::None => vec![(0, batch)],
-            Divider::Hash(hashing) => hashing.partition_iter(batch)?.collect::<Result<_>>()?,
-            Divider::Buckets(buckets) => buckets.by_bucket(batch, self.partitions.len())?,
-        };
-        for (number, piece) in pieces {
-            let batches = &mut self.partitions[number].batches;
-            batches.push_batch(piece)?;
-            // Rows may be long. Builders reserve room ahead, hence the margin.
-            if batches.size() > 4 * self.run_bytes.max(RUN_BYTES.1 / 4) {
-                batches.finish_buffered_batch()?;
+        match &mut self.divider {
+            Divider::None => self.push(0, batch, None),
+            Divider::Hash(hashing) => {
+                let pieces: Vec<_> = hashing.partition_iter(batch)?.collect::<Result<_>>()?;
+                pieces
+                    .into_iter()
+                    .try_for_each(|(number, piece)| self.push(number, piece, None))
             }
-            self.take_batches(number, self.run_bytes)?;
+            Divider::Buckets(buckets) => buckets
+                .by_bucket(&batch, self.partitions.len())?
+                .iter()
+                .try_for_each(|(number, rows)| self.push(*number, batch.clone(), Some(rows))),
         }
-        Ok(())
+    }
+
+    /// Adds a batch to a partition, or only the rows at some rising positions.
+    fn push(
+        &mut self,
+        number: usize,
+        batch: RecordBatch,
+        rows: Option<&UInt32Array>,
+    ) -> Result<()> {
+        let batches = &mut self.partitions[number].batches;
+        match rows.filter(|rows| rows.len() < batch.num_rows()) {
+            Some(rows) => batches.push_batch_with_indices(batch, rows)?,
+            None => batches.push_batch(batch)?,
+        }
+        // Rows may be long. Builders reserve room ahead, hence the margin.
+        if batches.size() > 4 * self.run_bytes.max(RUN_BYTES.1 / 4) {
+            batches.finish_buffered_batch()?;
+        }
+        self.take_batches(number, self.run_bytes)
     }
 
     /// Writes what is left. A part without rows has no bytes.
