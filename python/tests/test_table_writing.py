@@ -12,6 +12,7 @@ from typing import Any
 import duckdb
 import polars
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 from deltalake import DeltaTable, QueryBuilder, write_deltalake
 from pyarrow import parquet
@@ -140,6 +141,15 @@ def test_many_tasks_give_each_partition_one_file(format: str) -> None:
     assert result.arrow().sort_by("n").to_pylist() == [{"n": n, "k": n % 40} for n in range(20_000)]
 
 
+def test_rows_from_an_earlier_stage_fill_whole_row_groups() -> None:
+    """Their columns share a buffer. Counted for each column, it would seem to fill the memory."""
+    columns = ", ".join(f"n as c{number}" for number in range(100))
+    Path("in.csv").write_text("n,k\n" + "".join(f"{n},{n % 2}\n" for n in range(10_000)))
+    query = f"select k, {columns} from (select distinct * from 'in.csv')"
+    vivat.write_sql(query, "out", "delta", partition_by="k", reducers=2)
+    assert [pq.read_metadata(file).num_row_groups for file in files("out")] == [1, 1]
+
+
 def test_overwrite_of_partitions_keeps_only_the_files_of_the_user() -> None:
     write(pa.table({"n": [1, 2], "k": ["a", "b"]}), "out", "parquet", partition_by="k")
     Path("out/k=a/_notes").write_text("mine")
@@ -253,9 +263,18 @@ def test_flows_and_job_files_write_tables() -> None:
     assert DeltaTable("lake").metadata().partition_columns == ["odd"]
 
 
-def test_flow_without_records_appends_nothing() -> None:
+def test_mode_of_other_writers_names_our_keywords() -> None:
+    with pytest.raises(vivat.UsageError, match="append=True"):
+        write(pa.table({"n": [1]}), mode="append")
+    with pytest.raises(vivat.UsageError, match="append=True"):
+        vivat.items([{"n": 1}]).save("lake", "delta", mode="append")
+
+
+@pytest.mark.parametrize("is_in_cluster", [False, True])
+def test_flow_without_records_appends_nothing(cluster: vivat.Cluster, is_in_cluster: bool) -> None:
     write(pa.table({"n": [1]}))
-    nothing = vivat.items(range(2)).filter(lambda _: False)
+    items = cluster.items if is_in_cluster else vivat.items
+    nothing = items(range(2)).filter(lambda _: False)
     assert nothing.save("lake", "delta", append=True).records() == [{"n": 1}]
     with pytest.raises(vivat.UsageError, match="no records"):
         nothing.save("lake", "delta", overwrite=True)

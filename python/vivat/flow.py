@@ -26,6 +26,7 @@ from vivat.outputs import files_by_input
 from vivat.plan import Operation, Plan, Step
 from vivat.randomness import Capture
 from vivat.saved import Saved, suffix_of
+from vivat.schemas import has_schema
 from vivat.uniting import unite
 from vivat.written import Table
 
@@ -217,17 +218,23 @@ class Flow(Generic[T]):
             flow = replace(self, _options=options)
             rows = self._cluster._saved(flow, f"{folder}/rows", stack, columns)
             table = {**table, "tables": {"saved": rows}, "progress": options.get("progress", True)}
-            try:
+            if has_schema(rows.job["counters"]) or self._has_rows(rows):
                 result = self._cluster.write_sql("select * from saved", output, format, **table)
-            except NotFound as error:
-                if "no files" not in str(error):
-                    raise
-                if not table["append"]:
-                    hint = "only append=True can do without their columns"
-                    raise usage("there are no records", hint) from None
+            elif table["append"]:
                 result = Table(self._cluster, os.fspath(output), rows.job)
+            else:
+                raise usage("there are no records", "only append=True can do without their columns")
         result.failures = rows.failures
         return result
+
+    def _has_rows(self, saved: Result) -> bool:
+        """Asks the files, because a job with too many counters may lack those of their schemas."""
+        try:
+            return bool(self._cluster.sql("select 1 from saved limit 1", saved=saved).records())
+        except NotFound as error:
+            if "no files" not in str(error):
+                raise
+            return False
 
     def submit(self, key: str | None = None, **options: Any) -> Job:
         """Starts the job and returns it without waiting. `Job.values()` returns its records.

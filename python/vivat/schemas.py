@@ -43,6 +43,11 @@ def noted_header(lines: Iterator[bytes]) -> Iterator[bytes]:
     note_schema(header[0] if header else None)
 
 
+def has_schema(counters: Mapping[str, int]) -> bool:
+    """Returns true if the counters prove that some file has columns."""
+    return counters.get(f"{_GROUP}.files", 0) > 0
+
+
 def is_uniform(counters: Mapping[str, int]) -> bool:
     """Returns true if the counters prove that all files have one schema."""
     files, empty, total, squares = (
