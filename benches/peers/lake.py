@@ -4,6 +4,9 @@ lake.py load DIR                   1 GiB of CSV into 30 partitions, beside Polar
 lake.py nothing-new DIR            a load that finds nothing new among 100,000 files
 lake.py tpch DIR TABLES QUERIES    the queries over Delta tables, and over Parquet
 
+`load` also gives the processor time and the peak memory of all processes of a side. For the cluster
+those include masters and client. Memory is sampled, and leaves out mapped files.
+
 With VIVAT_BENCH_TINY=1 the inputs are tiny.
 """
 
@@ -14,16 +17,19 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from statistics import median
+from typing import NamedTuple
 
 BINARY = os.environ.get("VIVAT_BINARY", "vivat")
 IS_TINY = os.environ.get("VIVAT_BENCH_TINY") == "1"
 RUNS = int(os.environ.get("VIVAT_BENCH_RUNS", "1" if IS_TINY else "3"))
 SHRINK = 1_000 if IS_TINY else 1
 FILES, ROWS_PER_FILE = 8, 1_250_000 // SHRINK
+SAMPLE_SECONDS = 0.05
 APPEND = ["--only-new=raw", "--parts-format=delta", "--append"]
 # The rows of all days are in every file, so they must move to their partitions.
 REQUESTS = """
@@ -52,6 +58,39 @@ def seconds(side: Callable[[], object]) -> float:
     began = time.monotonic()
     side()
     return time.monotonic() - began
+
+
+class Usage(NamedTuple):
+    seconds: float
+    cpu_seconds: float
+    peak_bytes: int
+
+
+def usage(side: Callable[[], object]) -> Usage:
+    """Runs a side, and watches all processes below this one."""
+    import psutil
+
+    def total(measure: Callable[[psutil.Process], float]) -> float:
+        amount = 0.0
+        for process in psutil.Process().children(recursive=True):
+            with suppress(psutil.NoSuchProcess):
+                amount += measure(process)
+        return amount
+
+    def cpu_seconds() -> float:
+        ended = os.times().children_user + os.times().children_system
+        return ended + total(lambda process: sum(process.cpu_times()[:4]))
+
+    def own_bytes(process: psutil.Process) -> float:
+        memory = process.memory_info()
+        return memory.rss - memory.shared
+
+    before, peak = cpu_seconds(), 0.0
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(seconds, side)
+        while wait([running], SAMPLE_SECONDS).not_done:
+            peak = max(peak, total(own_bytes))
+    return Usage(running.result(), cpu_seconds() - before, int(peak))
 
 
 @contextmanager
@@ -83,25 +122,34 @@ def load() -> None:
 
     query = "select *, cast(time as date) as day from raw"
     line = ["sql", query, "--table=raw=raw", *APPEND, "--output=lake", "--partition-by=day"]
-    with cluster() as flags:
-        sides = {
-            "Polars": partial(subprocess.check_call, [sys.executable, "-c", POLARS]),
-            "cluster": partial(vivat, *line, *flags),
-            "alone": partial(vivat, *line),
-        }
-        times: dict[str, list[float]] = {name: [] for name in sides}
-        files = {}
-        for _ in range(RUNS):
-            for name, side in sides.items():
-                shutil.rmtree("lake", ignore_errors=True)
-                times[name].append(seconds(side))
-                table = DeltaTable("lake")
-                assert table.count() == FILES * ROWS_PER_FILE, f"{name} has other rows"
-                files[name] = len(table.file_uris())
+
+    def in_cluster() -> Usage:
+        with cluster() as flags:
+            return usage(partial(vivat, *line, *flags))
+
+    sides = {
+        "Polars": lambda: usage(partial(subprocess.check_call, [sys.executable, "-c", POLARS])),
+        "cluster": in_cluster,
+        "alone": lambda: usage(partial(vivat, *line)),
+    }
+    runs: dict[str, list[Usage]] = {name: [] for name in sides}
+    sizes = {}
+    for _ in range(RUNS):
+        for name, side in sides.items():
+            shutil.rmtree("lake", ignore_errors=True)
+            runs[name].append(side())
+            assert DeltaTable("lake").count() == FILES * ROWS_PER_FILE, f"{name} has other rows"
+            sizes[name] = [file.stat().st_size for file in Path("lake").glob("day=*/*")]
+
     print(f"{size / 2**30:.2f} GiB")
-    for name, own in times.items():
-        ratio = median(own) / median(times["Polars"])
-        print(f"{name}: {median(own):.2f} s, {ratio:.2f} x Polars, {files[name]} files")
+    times = {name: median(run.seconds for run in own) for name, own in runs.items()}
+    for name, own in runs.items():
+        print(
+            f"{name}: {times[name]:.2f} s, {times[name] / times['Polars']:.2f} x Polars, "
+            f"{median(run.cpu_seconds for run in own):.2f} s of CPU, "
+            f"peak {max(run.peak_bytes for run in own) >> 20} MiB, "
+            f"{len(sizes[name])} files of {sum(sizes[name]) >> 20} MiB"
+        )
 
 
 def nothing_new() -> None:
