@@ -148,7 +148,12 @@ fn query_whose_stage_is_lost_is_planned_again_before_a_task_misses_it() {
     let view = cluster.await_success(&id);
     assert_eq!(view.attempts("failed"), 0, "{}", view.0);
     let shown = printed(&cluster, &["job", "show", &id]);
-    assert_eq!(shown.matches(" 1 of 3").count(), 2, "{shown}");
+    assert!(
+        shown.contains(" 1 discarded\n") && shown.contains(" 1 succeeded: "),
+        "{shown}"
+    );
+    let attempts = printed(&cluster, &["job", "timeline", &id]);
+    assert_eq!(attempts.matches("discarded").count(), 1, "{attempts}");
     assert_eq!(
         printed(&cluster, &["job", "output", &id]),
         format!("n\n{ROWS}\n")

@@ -19,8 +19,8 @@ pub const ONE_SLOT: Shape = Shape {
 const OUTAGE: Duration = Duration::from_secs(20);
 /// How far the timeline may be from the clock.
 const ERROR_MS: i64 = 1_000;
-/// Each map prints its attempt, and when it began and ended.
-const STAMPS: &str = "-pmapper=began=$(date +%s%3N); sleep 0.7; \
+/// Each map prints its attempt, and when it began and ended. To store its log it needs a leader.
+const STAMPS: &str = "-pmapper=began=$(date +%s%3N); sleep 0.7; echo done >&2; \
     echo $mapreduce_task_attempt_id $began $(date +%s%3N)";
 
 fn now_ms() -> i64 {

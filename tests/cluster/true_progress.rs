@@ -137,6 +137,7 @@ fn query_shows_its_text_and_its_stages_while_it_runs_and_afterwards() {
         QUERY,
         "--detach",
         "--split-size=4KiB",
+        "-ppartitions=4",
         "--speculation=off",
         "--output=vivat://totals",
     ]);

@@ -123,7 +123,7 @@ fn command(asked: &JobQuery, address: &Address) -> String {
 fn filters(address: &Address) -> Markup {
     let value = |name: &str| address.get(name).unwrap_or_default().to_owned();
     let fields = [
-        ("text", "Text", "name, query, command"),
+        ("text", "Text", "id, name, query"),
         ("owner", "Owner", ""),
         ("program", "Program", ""),
         ("since", "Since", "24h or 2026-11-20"),
@@ -143,7 +143,7 @@ fn filters(address: &Address) -> Markup {
             @for (name, label, example) in fields {
                 label {
                     (label) " "
-                    input name=(name) value=(value(name)) placeholder=(example) size="18";
+                    input name=(name) value=(value(name)) placeholder=(example) size="14";
                 }
             }
             @for kept in ["sort", "ascending"] {

@@ -20,12 +20,12 @@ use vivat_shared::view::{AttemptCounts, JobState, JobView, RoundView};
 use crate::failed_inputs::{self, InputCounts, NAMED_MAX};
 use crate::failure::cause_code;
 use crate::format::{self, quoted};
-use crate::hints;
 use crate::progress::{Position, Progress, Round, Tasks};
 use crate::quantity::{ByteSize, TimeSpan};
 use crate::remarks::{self, Remark};
 use crate::stages::{self, Stage};
 use crate::worker_names::{NamedWorker, WorkerNames, in_failure};
+use crate::{hints, table_output};
 
 /// A job with the names of its workers, its remarks and the hint for its failure.
 #[derive(Serialize)]
@@ -273,6 +273,11 @@ impl<'a> Job<'a> {
             lines.push(("stage", stage_heading(job, stage)));
             lines.push(("", figures.join(", ")));
         }
+        lines.extend(
+            table_output::notes(job)
+                .into_iter()
+                .map(|note| ("table", note)),
+        );
         lines.extend(format::cpu_time(job).map(|time| ("processor", time.to_string())));
         lines
     }

@@ -2,7 +2,7 @@
 
 use vivat_shared::shown::shown;
 use vivat_shared::table_output::{counters, new_files};
-use vivat_shared::view::JobView;
+use vivat_shared::view::{JobState, JobView};
 
 /// Returns the lines for the summary of a job.
 pub fn notes(job: &JobView) -> Vec<String> {
@@ -35,6 +35,10 @@ pub fn notes(job: &JobView) -> Vec<String> {
             "the query has no `{column}`, so the new rows have nulls there"
         ));
     }
+    if job.state != JobState::Succeeded {
+        return lines;
+    }
+
     let has_loaded_no_rows =
         sum(counters::FILES_NEW).is_some() && sum(counters::FILES_WRITTEN).unwrap_or(0) == 0;
     if sum(counters::COLUMNS_CREATED).is_some() && has_loaded_no_rows {

@@ -16,6 +16,7 @@ use vivat_shared::ids::{DatasetId, WorkerId};
 use vivat_shared::limits::{OUTPUT_BLOCKS_MAX, STREAM_CHUNK_BYTES};
 
 use crate::blocks::{BlockOutput, Blocks, NextHops};
+use crate::held::Stalls;
 
 /// Number of blocks of the ordinary size. Later blocks are larger, because a part may have at most
 /// [`OUTPUT_BLOCKS_MAX`].
@@ -36,6 +37,7 @@ pub(crate) struct PartOrder<'t> {
     pub(crate) blocks: &'t Blocks,
     pub(crate) leader: &'t LeaderClient,
     pub(crate) stopped: &'t CancellationToken,
+    pub(crate) stalls: &'t Stalls,
     /// The dataset that the job writes.
     pub(crate) output: DatasetId,
     pub(crate) partition: u32,
@@ -119,17 +121,15 @@ impl<'t> DatasetPart<'t> {
         let order = &self.order;
         let block = output_block(order.output, order.partition, order.attempt, number);
         let bytes_max = self.block_bytes() + OVERSHOOT_BYTES + STREAM_CHUNK_BYTES as u64;
+        let hops = next_hops(
+            order.leader,
+            order.output,
+            order.worker,
+            vivat_store::FIRST_RESERVATION_BYTES,
+        );
         let next = order
             .blocks
-            .wait(
-                next_hops(
-                    order.leader,
-                    order.output,
-                    order.worker,
-                    vivat_store::FIRST_RESERVATION_BYTES,
-                ),
-                order.stopped,
-            )
+            .wait(order.stalls.watch(hops), order.stopped)
             .ok_or_else(stopped)?;
         Ok(order.blocks.write(block, bytes_max, next))
     }

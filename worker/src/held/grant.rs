@@ -16,6 +16,8 @@ use vivat_shared::job::JobSpec;
 use vivat_shared::limits::STATUS_BYTES_MAX;
 use vivat_shared::resources::Resources;
 
+use super::stalls::Stalls;
+
 /// How many bytes at the end of a running attempt's log are available to readers.
 pub(crate) const LOG_END_BYTES_MAX: usize = 64 * 1024;
 
@@ -46,6 +48,7 @@ pub(crate) struct Grant {
     pub(crate) cluster: ClusterId,
     /// The time from its grant to its delivery.
     pub(crate) waited: Duration,
+    pub(crate) stalls: Stalls,
     pub(crate) progress: Arc<Progress>,
     pub(crate) status: Arc<StatusLine>,
     pub(crate) log_end: Arc<LogEnd>,

@@ -19,6 +19,7 @@ mod pool;
 mod rate;
 mod slots;
 mod spare;
+mod stalls;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -38,6 +39,7 @@ use phase::{Phase, Waits};
 pub(crate) use pool::Pool;
 use rate::Rate;
 use spare::Spare;
+pub(crate) use stalls::Stalls;
 
 /// Number of reduces per slot that may fetch segments. Further ones count as waiting work. The
 /// number is high enough to keep the network busy while a slot reduces.
@@ -240,7 +242,10 @@ impl Held {
             return false;
         };
         let waited = taken.grant.waited + (taken.began - entry.arrived);
-        entry.time = RunTime::new(waited, taken.began.elapsed());
+        entry.time = taken
+            .grant
+            .stalls
+            .run_time(waited, taken.began..Instant::now());
         if outcome.is_result() {
             self.sums.results += 1;
         } else {

@@ -81,6 +81,7 @@ fn grant(text: &str) -> Arc<Grant> {
         },
         cluster: ClusterId(1),
         waited: Duration::ZERO,
+        stalls: Default::default(),
         progress: Arc::default(),
         status: Arc::default(),
         log_end: Arc::default(),

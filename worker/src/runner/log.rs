@@ -259,7 +259,10 @@ impl Runner {
         let bytes_max = LOG_BYTES_MAX;
         let dataset = log_dataset(grant.attempt.job());
         let hops = next_hops(&self.leader, dataset, grant.worker.worker, bytes_max);
-        let hops = self.blocks.wait(hops, &grant.stopped).ok_or_else(stopped)?;
+        let hops = self
+            .blocks
+            .wait(grant.stalls.watch(hops), &grant.stopped)
+            .ok_or_else(stopped)?;
         let mut block = self
             .blocks
             .write(log_block(grant.attempt, 0), bytes_max, hops);

@@ -71,7 +71,10 @@ impl Opener {
     ) -> Result<Arc<BlockList>, InputError> {
         let key = (self.grant.attempt.job(), dataset);
         loop {
-            let listing = self.lists.get(key, needed, display);
+            let listing = self
+                .grant
+                .stalls
+                .watch(self.lists.get(key, needed, display));
             let listed = self.blocks.wait(listing, &self.grant.stopped);
             match listed.ok_or(InputError::Stopped)? {
                 Ok(Some(list)) => return Ok(list),

@@ -107,6 +107,7 @@ impl Runner {
         DatasetPart::new(PartOrder {
             blocks: &self.blocks,
             leader: &self.leader,
+            stalls: &grant.stalls,
             stopped: &grant.stopped,
             output,
             partition,

@@ -147,6 +147,7 @@ impl PullContext {
             worker: registration.worker,
             cluster: registration.cluster,
             waited,
+            stalls: Default::default(),
             progress: Arc::default(),
             status: Arc::default(),
             log_end: Arc::default(),

@@ -25,7 +25,7 @@ use vivat_view::quantity::{ByteSize, TimeSpan, counted};
 use vivat_view::stages::{is_staged, other_rounds};
 use vivat_view::timeline::{Attempts, all_runs};
 use vivat_view::worker_names::{self, WorkerNames};
-use vivat_view::{curve, failed_inputs, format, job_text};
+use vivat_view::{curve, failed_inputs, format, job_text, table_output};
 
 use super::address::Address;
 use super::cluster::span;
@@ -217,7 +217,7 @@ fn headline(job: &JobView) -> Markup {
             @if !job.submission.submitted_by.is_empty() {
                 " by " (text(&job.submission.submitted_by))
             }
-            @if !job.phase.is_empty() { ", phase " (format::phase(job)) }
+            @if !job.phase.is_empty() && job.running_stage.is_none() { ", phase " (job.phase) }
             @if job.programs.len() > 1 { ", step " (job.step + 1) " of " (job.programs.len()) }
             @if !is_staged(job) && (job.round > 0 || job.rounds.len() > 1) {
                 ", round " (job.round + 1)
@@ -246,6 +246,7 @@ fn progress(facts: &Facts, shown: &Job<'_>) -> Markup {
                 }
             }
             @if let Some(time) = format::cpu_time(job) { dt { "Processor time" } dd { (time) } }
+            @for note in table_output::notes(job) { dt { "Table" } dd { (note) } }
             @for status in &shown.statuses {
                 dt { (tasks::link(facts, &shown.stages, status.attempt)) " on " (status.worker) }
                 dd { (text(status.status)) }
