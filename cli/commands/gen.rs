@@ -1,6 +1,6 @@
 //! `vivat gen ...`
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
@@ -35,6 +35,9 @@ fn write(app: &App, args: &GenArgs, generator: Generator) -> Result<(), Failure>
             .map_err(|error| Failure::output(&error));
     }
     let failed = |error: io::Error| Failure::file("write", &args.out, &error);
+    if let Some(folder) = args.out.parent() {
+        fs::create_dir_all(folder).map_err(failed)?;
+    }
     let mut out = BufWriter::new(File::create(&args.out).map_err(failed)?);
     generator(bytes, args.seed, &mut out)
         .and_then(|()| out.flush())

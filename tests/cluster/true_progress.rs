@@ -131,7 +131,7 @@ fn query_shows_its_text_and_its_stages_while_it_runs_and_afterwards() {
     }
     write(cluster.dir(), "sales.csv", sales);
     let orders = cluster.worker_orders(0);
-    orders.give(&[format!("{POINT} wait 2")]);
+    orders.give(&[format!("{POINT} wait 1")]);
     let job = cluster.submit_line(&[
         "sql",
         QUERY,
@@ -141,9 +141,7 @@ fn query_shows_its_text_and_its_stages_while_it_runs_and_afterwards() {
         "--speculation=off",
         "--output=vivat://totals",
     ]);
-    cluster.await_job(&job, "two tasks are done", |view| {
-        view.reduce("completed") == 2
-    });
+    cluster.await_job(&job, "a task is done", |view| view.reduce("completed") == 1);
 
     let terminal = Terminal::start(&cluster, &["job", "watch", &job]);
     terminal.await_text(0, |text| {

@@ -1,6 +1,7 @@
 //! One job: what was submitted, its progress, why it waits, how it used its workers, what failed,
 //! and the beginning of its result.
 
+mod failures;
 mod stages;
 mod steps;
 mod tasks;
@@ -17,15 +18,14 @@ use vivat_shared::ids::{JobId, WorkerId};
 use vivat_shared::job::JobSpec;
 use vivat_shared::logs::LogEntry;
 use vivat_shared::shown::{shown_lines, thousands};
-use vivat_shared::timeline::AttemptEnd;
 use vivat_shared::view::{JobState, JobView, WaitReason};
 use vivat_view::failure::Failure;
-use vivat_view::job::{Job, JobError};
+use vivat_view::job::Job;
 use vivat_view::quantity::{ByteSize, TimeSpan, counted};
 use vivat_view::stages::{is_staged, other_rounds};
 use vivat_view::timeline::{Attempts, all_runs};
 use vivat_view::worker_names::{self, WorkerNames};
-use vivat_view::{curve, failed_inputs, format, job_text, table_output};
+use vivat_view::{curve, format, job_text, table_output};
 
 use super::address::Address;
 use super::cluster::span;
@@ -34,10 +34,6 @@ use super::result::{self, ResultPreview};
 use super::site::Site;
 use super::{Page, drawing, overview};
 
-/// Maximum number of failed attempts, and of failed inputs, shown with the tail of their log.
-const FAILURES_MAX: usize = 20;
-/// Maximum number of links to logs.
-const LINKS_MAX: usize = 100;
 /// Maximum number of partitions shown.
 const PARTITIONS_MAX: usize = 32;
 const SLOWEST_IN_JSON: usize = 10;
@@ -157,8 +153,8 @@ pub fn body(facts: &Facts, address: Option<&Address>) -> Markup {
         (headline(job))
         (steps::statement(job))
         @if let Some(why) = &facts.explanation { (waiting(why, &facts.names)) }
-        @if let Some(error) = &shown.failure { (failure(error)) }
-        (left_out(facts))
+        @if let Some(error) = &shown.failure { (failures::failure(error)) }
+        (failures::left_out(facts))
         (steps::picture(job, facts.spec.as_ref()))
         (progress(facts, &shown))
         (stages::graphs(job, &shown.stages))
@@ -174,7 +170,7 @@ pub fn body(facts: &Facts, address: Option<&Address>) -> Markup {
         }
         (steps::durations(job, &facts.summary))
         (tasks::attempts(facts, &shown.stages, address))
-        (logs(facts))
+        (failures::logs(facts))
         div.row {
             section { (submitted(facts)) (partitions(facts)) }
             section { (counters(job)) }
@@ -262,18 +258,6 @@ fn waiting(why: &Explanation, names: &WorkerNames) -> Markup {
             p { "It waits: " strong { (why.reason) } }
             ul { @for line in &why.lines { li { (text(&worker_names::in_text(line, names))) } } }
             @if let Some(reason) = WaitReason::of_word(&why.reason) { p { (reason.hint()) } }
-        }
-    }
-}
-
-fn failure(error: &JobError<'_>) -> Markup {
-    html! {
-        section.failure aria-label="Failure" {
-            p { (text(&error.text)) }
-            @if !error.output_tail.trim_end().is_empty() {
-                (lines("End of the attempt's output", &shown_lines(error.output_tail)))
-            }
-            p { (text(&error.hint)) }
         }
     }
 }
@@ -377,39 +361,6 @@ fn rounds(job: &JobView) -> Markup {
     }
 }
 
-fn logs(facts: &Facts) -> Markup {
-    let is_failure = |entry: &&LogEntry| entry.end != AttemptEnd::Accepted;
-    let failures: Vec<&LogEntry> = facts.logs.iter().filter(is_failure).collect();
-    html! {
-        @if !facts.logs.is_empty() {
-            h2 { "Logs" }
-            @for entry in failures.iter().take(FAILURES_MAX) {
-                details open[facts.job.state == JobState::Failed] {
-                    summary {
-                        (entry.attempt) " on " (worker(entry.worker, &facts.names)) ": "
-                        (entry.end.word()) " " (text(&entry.problem))
-                    }
-                    (lines("End of the log", &shown_lines(&entry.tail)))
-                }
-            }
-            details {
-                summary { "Whole logs" }
-                @let linked = if facts.is_served { LINKS_MAX } else { 0 };
-                @for entry in facts.logs.iter().take(linked) {
-                    a href={ "/attempts/" (entry.attempt) } { (entry.attempt.task.kind) "-"
-                        (entry.attempt.task.index) "." (entry.attempt.number) } " "
-                }
-                @if facts.logs.len() > linked {
-                    @if linked > 0 {
-                        "and " (thousands((facts.logs.len() - linked) as u64)) " more: "
-                    }
-                    code { "vivat job logs " (facts.job.job_id) }
-                }
-            }
-        }
-    }
-}
-
 fn counters(job: &JobView) -> Markup {
     let rows = html! {
         @for (name, sum) in settled(&job.counters) {
@@ -432,22 +383,5 @@ fn counter(name: &str, sum: i128) -> String {
         // A user's counter that ends like this may well count a country.
         (Ok(sum), Some("us")) if group_of(name).is_none() => span(sum / 1_000).to_string(),
         (Ok(sum), _) => thousands(sum),
-    }
-}
-
-fn left_out(facts: &Facts) -> Markup {
-    html! {
-        @if let Some(summary) = failed_inputs::summary(&facts.job) {
-            section.warning aria-label="Failed inputs" {
-                p { strong { (summary) } }
-                @for failed in facts.failed.iter().take(FAILURES_MAX) {
-                    details {
-                        summary { (text(&failed.input)) ": " (text(&failed.cause)) }
-                        (lines("End of the log", &shown_lines(&failed.log)))
-                    }
-                }
-                p { code { "vivat job failures " (facts.job.job_id) } " lists all of them." }
-            }
-        }
     }
 }
