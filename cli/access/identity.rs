@@ -55,7 +55,8 @@ pub fn client_options(identity: Option<&Path>) -> Result<ClientOptions, Failure>
     let transport = match identity {
         Some(path) => transport(path).map_err(|failure| match failure.exit {
             exit::NOT_FOUND => failure.hint(
-                "name another file with --identity, or join again with a token for your name: an \
+                "after `vivat dev` has ended, `unset VIVAT_CLUSTER VIVAT_IDENTITY`; otherwise \
+                 name another file with --identity, or join again with a token for your name: an \
                  admin types `vivat cluster token create --role client --id NAME`",
             ),
             _ => failure,

@@ -13,8 +13,8 @@ use vivat_shared::attempt::counters::{self, MAP_INPUT_BYTES};
 use vivat_shared::ids::JobId;
 use vivat_shared::shown::shown;
 use vivat_shared::view::JobView;
-use vivat_view::progress::{Change, Position, WHOLE, share};
-use vivat_view::quantity::{ByteSize, TimeSpan, counted};
+use vivat_view::progress::{Change, Position, WHOLE, pace, share};
+use vivat_view::quantity::counted;
 use vivat_view::{format, stages};
 
 use crate::app::App;
@@ -68,7 +68,6 @@ pub struct Progress {
     form: Form,
     began: Instant,
     latest: Option<JobChange>,
-    rate: Rate,
     last_line: Option<Instant>,
     last_text: String,
     gap_told: Option<Instant>,
@@ -92,7 +91,6 @@ impl Progress {
             form,
             began: Instant::now(),
             latest: None,
-            rate: Rate::default(),
             last_line: None,
             last_text: String::new(),
             gap_told: None,
@@ -114,7 +112,6 @@ impl Progress {
 
     /// Shows a change of the job.
     pub fn change(&mut self, change: &JobChange) {
-        self.rate.add(bytes_done(change), Instant::now());
         self.latest = Some(change.clone());
         self.gap_over();
         self.draw();
@@ -197,15 +194,7 @@ impl Progress {
         if waits && self.began.elapsed() >= WAIT_SHOWN {
             text.push_str(&format!(", {}", change.job.reason));
         }
-        // The plan of a query counts all of its input at once, which is no rate.
-        if !stages::is_staged(&change.job)
-            && let Some(rate) = self.rate.bytes_per_second()
-        {
-            text.push_str(&format!(", {}/s", ByteSize(rate)));
-            if let Some(left) = time_left(change, rate) {
-                text.push_str(&format!(", about {} left", TimeSpan(left).coarse()));
-            }
-        }
+        text.extend(pace(&change.job).map(|pace| format!(", {pace}")));
         text.push_str(&format!(", seat {} leads", change.leader_seat));
         if self.is_watch && matches!(self.form, Form::Lines) {
             for (name, sum) in own_counters(&change.job).take(OWN_COUNTERS_ON_A_LINE) {
@@ -339,12 +328,6 @@ fn position(change: &JobChange) -> u64 {
     (maps * 2 + reduces) / 3
 }
 
-fn time_left(change: &JobChange, rate: u64) -> Option<Duration> {
-    let left = change.job.input_bytes.checked_sub(bytes_done(change))?;
-    let seconds = left.checked_div(rate)?;
-    (change.job.phase == "map" && seconds > 0).then(|| Duration::from_secs(seconds))
-}
-
 /// Bytes per second over a sliding window.
 #[derive(Debug, Default)]
 pub struct Rate {
@@ -354,8 +337,7 @@ pub struct Rate {
 impl Rate {
     /// Records how many bytes were done at a time.
     pub fn add(&mut self, bytes: u64, now: Instant) {
-        // A new leader counts the bytes of running tasks from 0 again, so the rate starts again
-        // too.
+        // The count falls if a transfer begins again.
         if self.marks.back().is_some_and(|(_, last)| *last > bytes) {
             self.marks.clear();
         }

@@ -19,8 +19,8 @@ use super::settings::{JobArgs, Param};
         vivat sql \"select status, count(*) from 'logs/*.gz' group by status\"\n  \
         vivat sql 'select * from games limit 5' --table games=data/input/game-logs.csv\n  \
         vivat sql -f report.sql --tables s3://lake/shop --output s3://lake/report --detach\n  \
-        vivat sql 'select * from raw' --table raw='logs/*.csv' --only-new raw --output lake \
-        --parts-format delta --append"
+        vivat sql 'select * from raw' --table raw='logs/*.csv' --only-new raw \\\n    \
+        --output lake --parts-format delta --append"
 )]
 pub struct SqlArgs {
     /// Statements, separated by semicolons

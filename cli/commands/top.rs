@@ -15,6 +15,7 @@ use vivat_view::job::Job;
 use vivat_view::node::Node;
 use vivat_view::progress::{in_list, maps_and_reduces};
 use vivat_view::quantity::TimeSpan;
+use vivat_view::stages::is_staged;
 use vivat_view::{format, worker_names};
 
 use crate::app::App;
@@ -154,8 +155,8 @@ impl Frame {
         }
         line(String::new());
         line(format!(
-            "{:<12} {:<24} {:<10} {:<7} {:>15} {:>15} {:>8}  NOW",
-            "JOB", "NAME", "STATE", "PHASE", "MAPS", "REDUCES", "TIME"
+            "{:<10} {:<22} {:<9} {:>6}  NOW",
+            "JOB", "NAME", "STATE", "TIME"
         ));
         for job in &self.jobs.jobs {
             line(of_job(job));
@@ -174,7 +175,7 @@ fn of_node(node: &NodeView) -> String {
         None => node.held_by.map_or("", |limit| limit.word()).to_owned(),
     };
     format!(
-        "{:<12} {:<20} {:<9} {busy:>9}  {remark}",
+        "{:<12} {} {:<9} {busy:>9}  {remark}",
         worker.worker_id.to_string(),
         short(&node.name, 20),
         worker.state.word(),
@@ -183,6 +184,16 @@ fn of_node(node: &NodeView) -> String {
 
 fn of_job(job: &JobView) -> String {
     let [maps, reduces] = maps_and_reduces(job);
+    let tasks = if is_staged(job) {
+        String::new()
+    } else {
+        format!("maps {maps}, reduces {reduces}")
+    };
+    let phase = if job.current_stage.is_some() {
+        String::new()
+    } else {
+        job.phase.clone()
+    };
     let time = format::took(job).map_or_else(
         || format::age(job.submitted_at_ms),
         |took| TimeSpan(took).to_string(),
@@ -191,21 +202,18 @@ fn of_job(job: &JobView) -> String {
         true => String::new(),
         false => shown(&job.reason).into_owned(),
     };
-    let now = [in_list(job), format::granted_of(job), reason];
+    let now = [in_list(job), tasks, phase, format::granted_of(job), reason];
     let now: Vec<String> = now.into_iter().filter(|text| !text.is_empty()).collect();
     let now = now.join(", ");
     format!(
-        "{:<12} {:<24} {:<10} {:<7} {:>15} {:>15} {time:>8}  {now}",
+        "{:<10} {} {:<9} {time:>6}  {now}",
         job.job_id.to_string(),
-        short(&format!("{} {}", job.name, job.statement), 24),
-        job.state.word(),
-        format::phase(job),
-        maps,
-        reduces,
+        short(&format!("{} {}", job.name, job.statement), 22),
+        job.state.word()
     )
 }
 
-/// Returns the beginning of a text, without control characters.
-fn short(text: &str, letters: usize) -> String {
-    shown(text).chars().take(letters).collect()
+/// Cuts or pads a text to so many columns, without control characters.
+fn short(text: &str, columns: usize) -> String {
+    console::pad_str(&shown(text), columns, console::Alignment::Left, Some("")).into_owned()
 }

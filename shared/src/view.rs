@@ -312,9 +312,9 @@ pub struct JobView {
     /// The stages of each step's latest plan. Empty in a list of jobs.
     #[serde(default)]
     pub stages: Vec<StageOutline>,
-    /// The stage that runs, with the figures of its finished tasks.
+    /// The stage that runs or in which the job was stopped, with the figures of its finished tasks.
     #[serde(default)]
-    pub running_stage: Option<RoundView>,
+    pub current_stage: Option<RoundView>,
     /// What the running tasks of that stage have done, as far as this leader knows.
     #[serde(default)]
     pub running_counts: RunningCounts,

@@ -213,8 +213,9 @@ fn rows_of_a_query_grow_before_its_only_task_ends() {
     });
     assert_eq!(view.reduce("completed"), 0);
     cluster.run(&["job", "cancel", &job]);
-    assert_eq!(
-        cluster.await_job_end(&job).0["stages"][0]["state"],
-        "cancelled"
+    let stage = cluster.await_job_end(&job).0["stages"][0].take();
+    assert!(
+        stage["state"] == "cancelled" && stage["elapsed_ms"].as_u64() > Some(0),
+        "{stage}"
     );
 }

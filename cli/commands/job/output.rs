@@ -7,6 +7,7 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use vivat_client::LeaderClient;
+use vivat_shared::attempt::counters::REDUCE_OUTPUT_BYTES;
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::job::{JobSpec, StepSpec, is_url};
 use vivat_shared::query::QUERY;
@@ -18,6 +19,7 @@ use vivat_shared::view::JobView;
 use vivat_table::Statement;
 use vivat_view::failure::Failure;
 use vivat_view::hints::check_success;
+use vivat_view::quantity::ByteSize;
 use vivat_view::query::{is_query, other_format};
 
 use crate::app::App;
@@ -26,6 +28,9 @@ use crate::commands::data;
 use crate::commands::result::aligned::{self, Style};
 use crate::commands::result::parts;
 use crate::commands::result::table_file::{self, StoredTable};
+
+/// A result is fetched whole before a terminal shows it as a table.
+const SHOWN_BYTES_MAX: u64 = 256 << 20;
 
 /// Prints the parts in their order, or one table that is made of them.
 pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Result<(), Failure> {
@@ -53,9 +58,7 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
     }
 
     let last = spec.as_ref().and_then(|spec| spec.steps.last());
-    let is_shown = last.is_some_and(|step| is_query(step) || other_format(step).is_some())
-        && io::stdout().is_terminal();
-    if args.output_format.is_none() && !is_shown {
+    if args.output_format.is_none() && !is_shown(&view, last)? {
         check_parts(&view, spec.as_ref())?;
         return match view.output.strip_prefix(SCHEME) {
             Some(dataset) => data::cat(app, dataset).await,
@@ -83,6 +86,30 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
             table_file::print(app, StoredTable { parts, encoding }, format).await
         }
     }
+}
+
+/// Returns true if a terminal gets the result as one table, and not as its stored bytes.
+fn is_shown(view: &JobView, last: Option<&StepSpec>) -> Result<bool, Failure> {
+    let format = last.and_then(other_format);
+    if !io::stdout().is_terminal() || (format.is_none() && !last.is_some_and(is_query)) {
+        return Ok(false);
+    }
+    let bytes = view.counters.get(REDUCE_OUTPUT_BYTES).copied().unwrap_or(0);
+    let is_remote = view.output.starts_with(SCHEME) || is_url(&view.output);
+    if !is_remote || bytes <= SHOWN_BYTES_MAX {
+        return Ok(true);
+    }
+    if matches!(format, None | Some("jsonl")) {
+        return Ok(false);
+    }
+    let message = format!(
+        "the result has {}, too much to fetch for a terminal",
+        ByteSize(bytes)
+    );
+    Err(Failure::usage(message).hint(format!(
+        "vivat sql \"from '{}' limit 100\", or --output-format csv > FILE",
+        shown(&view.output)
+    )))
 }
 
 /// Returns true if the result of a step is the plan of a query.

@@ -115,8 +115,8 @@ pub async fn show(app: &App, client: &LeaderClient, id: JobId) -> Result<(), Fai
     }
     let names = format::names_in(client, std::slice::from_ref(&view)).await;
     let mut job = Job::new(&view, &names);
-    // The count is known even if the logs cannot be read.
-    job.failed_inputs = failed_inputs::list(client, &view).await.unwrap_or_default();
+    job.failed_inputs = failed_inputs::list_if_quick(client, &view).await;
+    job.failed_inputs.truncate(failed_inputs::NAMED_MAX);
     let mut text = facts(job.facts(), 10);
     if let Some(failure) = &job.failure {
         text += &format!("\n\n{}", failure.text);

@@ -86,6 +86,10 @@ pub fn parts(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
 
 fn missing(directory: &Path, error: &io::Error) -> Failure {
     let failure = Failure::file("read the output", directory, error);
+    if vivat_view::job_text::is_temporary_result(&directory.to_string_lossy()) {
+        return failure
+            .hint("the command that ran the job has printed it; --output keeps a result");
+    }
     failure.hint("it may be on another machine: the output is where the job was submitted")
 }
 

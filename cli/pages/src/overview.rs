@@ -1,17 +1,14 @@
 //! The top of the first page: whether all is well, and what is running.
 
-use std::time::Duration;
-
 use maud::{Markup, html};
 use vivat_client::{ClusterView, NodeView, Usage};
-use vivat_shared::attempt::counters::MAP_INPUT_BYTES;
 use vivat_shared::shown::thousands;
 use vivat_shared::view::{JobState, JobView, WaitReason, WorkerLimit, WorkerState};
 use vivat_view::cluster::{newest_jobs, not_stored, running_first, why_no_leader};
 use vivat_view::format::{self, now_ms};
-use vivat_view::progress::{Position, WHOLE, share};
-use vivat_view::quantity::{ByteSize, TimeSpan, counted};
-use vivat_view::{failed_inputs, stages, worker_names};
+use vivat_view::progress::{Position, WHOLE, pace, share};
+use vivat_view::quantity::counted;
+use vivat_view::{failed_inputs, worker_names};
 
 use super::frame::{card, job_state, statement, text};
 use super::site::Site;
@@ -218,44 +215,4 @@ fn job(job: &JobView) -> Markup {
             }
         }
     }
-}
-
-/// Says how fast the first phase of the current round has been, and how long it still takes at that
-/// rate. Nothing tells how long later phases will take.
-pub fn pace(job: &JobView) -> Option<String> {
-    let (tasks, what) = match job.map.total {
-        0 => (job.reduce, "stage"),
-        _ => (job.map, "maps"),
-    };
-    // The time before a retry would count as running time.
-    if job.state != JobState::Running || job.retries > 0 || tasks.completed == tasks.total {
-        return None;
-    }
-    let earlier_ms: u64 = job.rounds.iter().map(|it| it.elapsed_ms).sum();
-    let elapsed_ms = match &job.running_stage {
-        Some(stage) => stage.elapsed_ms,
-        None => now_ms().checked_sub(job.started_at_ms? + earlier_ms)?,
-    }
-    .max(1);
-    let elapsed = Duration::from_millis(elapsed_ms);
-    let left = TimeSpan(
-        elapsed
-            .checked_div(tasks.completed)?
-            .saturating_mul(tasks.total - tasks.completed),
-    );
-    let bytes = job
-        .counters
-        .get(MAP_INPUT_BYTES)
-        .filter(|_| job.rounds.is_empty() && !stages::is_staged(job));
-    let rate = match bytes.map(|bytes| bytes.saturating_mul(1_000) / elapsed_ms) {
-        Some(rate @ 1_024..) => format!("{}/s", ByteSize(rate)),
-        _ => format!(
-            "{:.2} tasks/s",
-            f64::from(tasks.completed) / elapsed.as_secs_f64()
-        ),
-    };
-    Some(format!(
-        "{rate}, about {} left for the {what}",
-        left.coarse()
-    ))
 }

@@ -232,8 +232,8 @@ impl Site {
     pub async fn failed_inputs(&self, job: &JobView) -> Arc<Vec<FailedInput>> {
         let ask = async {
             let began = Instant::now();
-            let failed = vivat_view::failed_inputs::list(&self.0.client, job).await;
-            (Arc::new(failed.unwrap_or_default()), rest_after(began))
+            let failed = vivat_view::failed_inputs::list_if_quick(&self.0.client, job).await;
+            (Arc::new(failed), rest_after(began))
         };
         self.0
             .failed_inputs

@@ -1,6 +1,7 @@
 //! Reads and shows the inputs that a job has left out.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
@@ -21,6 +22,8 @@ use crate::logs;
 /// How many an error names, if all can be found elsewhere.
 pub const NAMED_MAX: usize = 10;
 const LOGS_AT_ONCE: usize = 8;
+/// How long a view of a job waits for workers.
+const GLANCE: Duration = Duration::from_secs(2);
 
 /// What has become of the inputs of a job whose first step has no shuffle.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
@@ -69,7 +72,13 @@ impl InputCounts {
 /// Says how many inputs have failed, if any have.
 pub fn summary(job: &JobView) -> Option<String> {
     let InputCounts { total, failed, .. } = InputCounts::new(job);
-    (failed > 0).then(|| format!("{failed} of {total} inputs failed"))
+    let has_total = job.state == JobState::Succeeded || job.counters.contains_key(INPUTS_TOTAL);
+    let all = if has_total {
+        total.to_string()
+    } else {
+        "its".to_owned()
+    };
+    (failed > 0).then(|| format!("{failed} of {all} inputs failed"))
 }
 
 /// Returns the failed inputs in their order, as far as their logs can be read.
@@ -106,6 +115,12 @@ pub async fn list(client: &LeaderClient, job: &JobView) -> Result<Vec<FailedInpu
         .flatten()
         .filter(|it| Some(it.retries) == last_run);
     Ok(lists.flat_map(|it| it.inputs).collect())
+}
+
+/// Like [`list`], for a view that is useful without them: it is empty unless workers answer soon.
+pub async fn list_if_quick(client: &LeaderClient, job: &JobView) -> Vec<FailedInput> {
+    let listed = tokio::time::timeout(GLANCE, list(client, job)).await;
+    listed.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Names the failed inputs of a job that has ended. `others` says where all of them are listed.

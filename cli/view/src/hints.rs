@@ -44,7 +44,15 @@ pub fn hint(job: &JobView, failure: &JobFailure) -> String {
     if let Some(hint) = of_sandbox.or_else(|| hint_of_each(job, &failure.cause)) {
         return hint.to_owned();
     }
+    let is_query = job.programs == [vivat_shared::query::PROGRAM];
     let path = match (&failure.cause, &failure.attempt) {
+        (cause, _) if query::mistake(cause).is_some() => {
+            return "correct the query, and run it again".to_owned();
+        }
+        (FailureCause::InvalidInput { .. }, _) if is_query => {
+            return "`vivat describe FILE` shows how a file is read, and --format changes that"
+                .to_owned();
+        }
         (FailureCause::InvalidInput { path, .. }, None) => path,
         (cause, _) => return hint_of(cause),
     };

@@ -17,7 +17,7 @@ use vivat_shared::shown::shown;
 use vivat_shared::submission::Submission;
 use vivat_shared::view::{AttemptCounts, JobState, JobView, RoundView};
 
-use crate::failed_inputs::{self, InputCounts, NAMED_MAX};
+use crate::failed_inputs::{self, InputCounts};
 use crate::failure::cause_code;
 use crate::format::{self, quoted};
 use crate::progress::{Position, Progress, Round, Tasks};
@@ -43,7 +43,7 @@ pub struct Job<'a> {
     rounds: Vec<Round>,
     /// The stages of its queries.
     pub stages: Vec<Stage>,
-    /// The inputs that it has left out. Only workers have them, so the caller fetches them.
+    /// The first inputs that it has left out. Only workers have them, so the caller fetches them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failed_inputs: Vec<FailedInput>,
     skipped: Vec<Skipped<'a>>,
@@ -253,7 +253,13 @@ impl<'a> Job<'a> {
                 counts: stages::tasks(job),
                 ..self.progress.reduce
             };
-            lines.push(("tasks", tasks.to_string()));
+            let (done, all) = (tasks.counts.completed, tasks.counts.total);
+            let text = if job.state.is_final() {
+                format!("{done} of {all} done")
+            } else {
+                tasks.to_string()
+            };
+            lines.push(("tasks", text));
         } else {
             lines.push(("map", self.progress.map.to_string()));
             lines.push(("reduce", self.progress.reduce.to_string()));
@@ -287,7 +293,6 @@ impl<'a> Job<'a> {
         let mut lines: Vec<String> = self
             .failed_inputs
             .iter()
-            .take(NAMED_MAX)
             .map(|failed| format!("{}: {}", failed.input, failed.cause))
             .collect();
         let failed = InputCounts::new(self.view).failed;
@@ -366,6 +371,9 @@ fn stage_heading(job: &JobView, stage: &Stage) -> String {
         text += &format!(" of step {}", stage.step + 1);
     }
     text += &format!(" {}", stage.state);
+    if stage.is_skewed() {
+        text += ", skewed";
+    }
     let reads = stage.reads.iter().map(|read| format!("read stage {read}"));
     let work: Vec<String> = reads.chain(stage.operators.iter().cloned()).collect();
     if !work.is_empty() {

@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use serde::Serialize;
 use vivat_client::JobChange;
-use vivat_shared::attempt::counters::{INPUTS_TOTAL, settled};
+use vivat_shared::attempt::counters::{INPUTS_TOTAL, MAP_INPUT_BYTES, settled};
 use vivat_shared::commands::EACH_PROGRAM;
 use vivat_shared::shown::thousands;
 use vivat_shared::view::{JobState, JobView, RoundView, TaskCounts};
 
 use crate::failed_inputs::{self, InputCounts};
+use crate::format::now_ms;
+use crate::quantity::{ByteSize, TimeSpan};
 use crate::stages;
 
 /// The length of a whole bar.
@@ -74,6 +76,47 @@ pub fn share(done: u64, all: u64) -> u64 {
         .saturating_mul(WHOLE)
         .checked_div(all)
         .unwrap_or(0)
+}
+
+/// Says how fast the first phase of the current round has been, and how long it still takes at that
+/// rate. Nothing tells how long later phases will take.
+pub fn pace(job: &JobView) -> Option<String> {
+    let (tasks, what) = match job.map.total {
+        0 if stages::running(job).is_some() => (job.reduce, "stage"),
+        0 => (job.reduce, "tasks"),
+        _ => (job.map, "maps"),
+    };
+    // The time before a retry would count as running time.
+    if job.state != JobState::Running || job.retries > 0 || tasks.completed == tasks.total {
+        return None;
+    }
+    let earlier_ms: u64 = job.rounds.iter().map(|it| it.elapsed_ms).sum();
+    let elapsed_ms = match &job.current_stage {
+        Some(stage) => stage.elapsed_ms,
+        None => now_ms().checked_sub(job.started_at_ms? + earlier_ms)?,
+    }
+    .max(1);
+    let elapsed = Duration::from_millis(elapsed_ms);
+    let left = TimeSpan(
+        elapsed
+            .checked_div(tasks.completed)?
+            .saturating_mul(tasks.total - tasks.completed),
+    );
+    let bytes = job
+        .counters
+        .get(MAP_INPUT_BYTES)
+        .filter(|_| job.rounds.is_empty() && !stages::is_staged(job));
+    let rate = match bytes.map(|bytes| bytes.saturating_mul(1_000) / elapsed_ms) {
+        Some(rate @ 1_024..) => format!("{}/s", ByteSize(rate)),
+        _ => format!(
+            "{:.2} tasks/s",
+            f64::from(tasks.completed) / elapsed.as_secs_f64()
+        ),
+    };
+    Some(format!(
+        "{rate}, about {} left for the {what}",
+        left.coarse()
+    ))
 }
 
 /// Says in a list of jobs what maps and reduces do not tell. It is empty if they tell all.

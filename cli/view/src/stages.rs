@@ -214,7 +214,7 @@ fn all(job: &JobView) -> Vec<Stage> {
             stages.insert((stage.step, stage.round), stage);
         }
     }
-    if let Some(round) = &job.running_stage {
+    if let Some(round) = &job.current_stage {
         stages
             .entry((round.step, round.round))
             .or_default()
@@ -268,7 +268,7 @@ pub(crate) struct RunningStage {
 
 pub(crate) fn running(job: &JobView) -> Option<RunningStage> {
     let round = job
-        .running_stage
+        .current_stage
         .as_ref()
         .filter(|round| is_query(job, round.step))?;
     Some(RunningStage {

@@ -6,7 +6,7 @@ use serde::Serialize;
 use vivat_client::{LeaderClient, NodeView, json};
 use vivat_shared::activity::{AttemptRun, JobSummary, runs};
 use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind, WorkerId};
-use vivat_shared::timeline::{AttemptEnd, AttemptSpan, LeaderChange};
+use vivat_shared::timeline::{AttemptEnd, AttemptSpan, LeaderChange, Timeline};
 
 use crate::failure::Failure;
 use crate::worker_names::{WorkerNames, label};
@@ -91,9 +91,9 @@ pub async fn all_runs(
     }
     Ok(Attempts {
         runs: runs(&timeline.attempts, &slots(nodes)),
+        discarded: discarded(&timeline),
         leaders: timeline.leaders,
         inputs: timeline.inputs,
-        discarded: discarded(&timeline.attempts),
         end_ms,
     })
 }
@@ -108,29 +108,35 @@ pub(crate) fn shuffles<'s>(spans: impl Iterator<Item = &'s AttemptSpan>) -> BTre
 }
 
 /// Finds the accepted maps and reduces that ran again, and the tasks of stages whose query was
-/// planned again. The spans must be sorted by attempt.
-fn discarded(spans: &[AttemptSpan]) -> BTreeSet<AttemptId> {
+/// planned again.
+fn discarded(timeline: &Timeline) -> BTreeSet<AttemptId> {
+    let spans = &timeline.attempts;
     let shuffles = shuffles(spans.iter());
-    let last_plans: BTreeMap<u16, u32> = spans
+    let mut planned_ms = BTreeMap::<u16, u32>::new();
+    for plan in spans
         .iter()
-        .map(|span| span.attempt.task)
-        .filter(|task| task.kind == TaskKind::Plan)
-        .map(|task| (task.round.step, task.round.round))
-        .collect();
+        .filter(|span| span.attempt.task.kind == TaskKind::Plan)
+    {
+        let last_ms = planned_ms.entry(plan.attempt.task.round.step).or_default();
+        *last_ms = plan.began_ms.max(*last_ms);
+    }
 
     let mut discarded = BTreeSet::new();
     for attempts in spans.chunk_by(|one, next| one.attempt.task == next.attempt.task) {
-        let TaskId { round, kind, .. } = attempts[0].attempt.task;
-        // A rerun is killed if the lost output comes back.
-        let is_good = |span: &AttemptSpan| matches!(span.end, None | Some(AttemptEnd::Accepted));
-        let replaced = if kind.is_control() {
+        let task = attempts[0].attempt.task;
+        let replaced = if task.kind.is_control() {
             0
-        } else if shuffles.contains(&round) {
-            attempts.iter().rposition(is_good).unwrap_or(0)
-        } else if last_plans.get(&round.step) > Some(&round.round) {
-            attempts.len()
+        } else if shuffles.contains(&task.round) {
+            // A rerun is killed if the lost output comes back.
+            attempts
+                .iter()
+                .rposition(|span| matches!(span.end, None | Some(AttemptEnd::Accepted)))
+                .unwrap_or(0)
+        } else if timeline.inputs.contains_key(&task) {
+            // A new plan of a step without a shuffle keeps the finished inputs.
+            0
         } else {
-            0
+            attempts.partition_point(|span| Some(&span.began_ms) < planned_ms.get(&task.round.step))
         };
         discarded.extend(
             attempts[..replaced]

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind, WorkerEpoch};
 
+use crate::level::Level;
 use crate::limits::{
     AGE_BEHIND_MAX_MS, AGE_BEHIND_PART, AGE_BEHIND_RUNNING_MS, FINISHED_JOBS_MAX, SPEC_BYTES_MAX,
     UNSTORED_JOBS_MAX,
@@ -94,13 +95,16 @@ pub fn due(state: &State, age_ms: u64) -> Duties {
 
 fn is_age_behind(state: &State, age_ms: u64) -> bool {
     let behind_ms = age_ms.saturating_sub(state.age_ms);
-    if behind_ms < AGE_BEHIND_RUNNING_MS {
+    if behind_ms >= AGE_BEHIND_RUNNING_MS && state.level >= Level::V0_4 && state.is_working() {
+        return true;
+    }
+    if behind_ms < AGE_BEHIND_MAX_MS {
         return false;
     }
     // A job may wait for days on an idle cluster, so write few entries until its deadline is near.
     // Only the earliest deadline needs checking.
     let is_due = |(limit_ms, _): &(u64, JobId)| {
-        behind_ms >= AGE_BEHIND_MAX_MS.max(limit_ms.saturating_sub(age_ms) / AGE_BEHIND_PART)
+        behind_ms >= limit_ms.saturating_sub(age_ms) / AGE_BEHIND_PART
     };
     state.workers().any(|it| it.held() > 0) || state.timeouts.first().is_some_and(is_due)
 }

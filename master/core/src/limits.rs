@@ -44,11 +44,11 @@ pub const SHORT_INPUT_BYTES_MAX: u64 = 16 * 1024 * 1024;
 pub const SHORT_TASKS_MAX: u32 = 64;
 /// For how long the finished tasks of such a job may have run in all, in microseconds.
 pub const SHORT_ELAPSED_US_MAX: u64 = 10_000_000;
-/// How far the state's age may be behind the leader's while attempts run, in milliseconds. An
+/// How far the state's age may be behind the leader's while a job runs, in milliseconds. An
 /// outage counts from the last entry before it, so timelines show it longer by up to this much.
 pub const AGE_BEHIND_RUNNING_MS: u64 = 400;
-/// How far it may be behind near a job's time limit. The next leader counts from the state's age,
-/// so the limit ends later by as much.
+/// How far it may be behind near a job's time limit, or before level 3. The next leader counts from
+/// the state's age, so the limit ends later by as much.
 pub const AGE_BEHIND_MAX_MS: u64 = 2_000;
 /// While only time limits need the age, it may lag by the time until the earliest deadline divided
 /// by this number.

@@ -177,7 +177,7 @@ impl From<JobView> for v1::Job {
             submission: Some(view.submission.into()),
             statement: view.statement,
             stages: view.stages.into_iter().map(Into::into).collect(),
-            running_stage: view.running_stage.map(Into::into),
+            current_stage: view.current_stage.map(Into::into),
             running_records: view.running_counts.records,
             running_inputs_succeeded: view.running_counts.inputs_succeeded,
             running_inputs_failed: view.running_counts.inputs_failed,
@@ -232,7 +232,7 @@ impl TryFrom<v1::Job> for JobView {
             submission: job.submission.map(Into::into).unwrap_or_default(),
             statement: job.statement,
             stages: collect(job.stages)?,
-            running_stage: job.running_stage.map(TryInto::try_into).transpose()?,
+            current_stage: job.current_stage.map(TryInto::try_into).transpose()?,
             running_counts: RunningCounts {
                 records: job.running_records,
                 inputs_succeeded: job.running_inputs_succeeded,

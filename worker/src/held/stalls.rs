@@ -11,9 +11,11 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use vivat_shared::run_time::RunTime;
 
-/// A shorter call is no stall. Work beside a stall is moved only if it is shorter, too.
+/// A shorter call is no stall.
 const NOTICEABLE: Duration = Duration::from_millis(500);
 const STALLS_MAX: usize = 64;
+/// A stall is at an end of its attempt if it is this many times as long as the work beyond it.
+const END_RATIO: u32 = 4;
 
 /// The long calls of one attempt to the leader, in order.
 #[derive(Debug, Default)]
@@ -38,13 +40,14 @@ impl Stalls {
     pub(super) fn run_time(&self, waited: Duration, in_slot: Range<Instant>) -> RunTime {
         let (mut stalls, mut ran) = (self.0.lock(), in_slot.clone());
         while let Some(stall) = stalls.pop_if(|stall| {
-            let after = ran.end - stall.end;
-            after < NOTICEABLE && after < stall.start - ran.start
+            let (before, after) = (stall.start - ran.start, ran.end - stall.end);
+            let is_at_beginning = before < after.min(NOTICEABLE);
+            after * END_RATIO < stall.end - stall.start && !is_at_beginning
         }) {
             ran.end -= stall.end - stall.start;
         }
         for stall in stalls.iter() {
-            if stall.start - ran.start < NOTICEABLE {
+            if (stall.start - ran.start) * END_RATIO < stall.end - stall.start {
                 ran.start += stall.end - stall.start;
             }
         }

@@ -32,7 +32,7 @@ use super::cluster::span;
 use super::frame::{heads, job_state, lines, table, text};
 use super::result::{self, ResultPreview};
 use super::site::Site;
-use super::{Page, drawing, overview};
+use super::{Page, drawing};
 
 /// Maximum number of partitions shown.
 const PARTITIONS_MAX: usize = 32;
@@ -213,12 +213,12 @@ fn headline(job: &JobView) -> Markup {
             @if !job.submission.submitted_by.is_empty() {
                 " by " (text(&job.submission.submitted_by))
             }
-            @if !job.phase.is_empty() && job.running_stage.is_none() { ", phase " (job.phase) }
+            @if !job.phase.is_empty() && job.current_stage.is_none() { ", phase " (job.phase) }
             @if job.programs.len() > 1 { ", step " (job.step + 1) " of " (job.programs.len()) }
             @if !is_staged(job) && (job.round > 0 || job.rounds.len() > 1) {
                 ", round " (job.round + 1)
             }
-            @if let Some(pace) = overview::pace(job) { ", " (pace) }
+            @if let Some(pace) = vivat_view::progress::pace(job) { ", " (pace) }
             @if let Some(took) = format::took(job) { ", took " (TimeSpan(took)) }
         }
     }

@@ -2,13 +2,11 @@
 //! and attempts are refused.
 
 use vivat_shared::ids::{ClusterId, Seat};
-use vivat_shared::view::JobState;
 
 use super::Context;
 use crate::command::{Event, LeaderRecord, Rejection, Reply};
 use crate::level::Level;
 use crate::state::outages::Outage;
-use crate::state::{State, Worker};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -54,15 +52,9 @@ fn note_outage(context: &mut Context<'_>, term: u64, seat: Seat) {
         age_ms: state.age_ms,
         ended_at_ms: state.now_ms,
         missed_ms,
-        length_ms: if is_working(state) { length_ms } else { 0 },
+        length_ms: if state.is_working() { length_ms } else { 0 },
         term,
         seat,
     };
     state.timeline.outages.push(outage);
-}
-
-/// Returns true if a leader would have written entries all the time.
-fn is_working(state: &State) -> bool {
-    let mut jobs = state.active.iter().filter_map(|job| state.job(*job));
-    jobs.any(|job| job.state() == JobState::Running) && state.workers().any(Worker::is_registered)
 }

@@ -161,6 +161,7 @@ fn begin(context: &mut Context<'_>, id: JobId, key: &str, resume: Resume, start:
     if !commits {
         job.history.forget_from(start);
         job.forget_outline(start.step);
+        job.stopped_stage = None;
         job.counters.clone_from(&active.before.counters);
         job.skipped_records = active.before.skipped_records;
     }

@@ -68,6 +68,7 @@ pub(super) fn apply(
         reduce_resets: 0,
         reuse: Reuse::default(),
         outline: Arc::default(),
+        stopped_stage: None,
         counters: BTreeMap::new(),
         input_bytes: 0,
         history: History::default(),

@@ -18,6 +18,7 @@ use vivat_shared::passed_over::PassedOver;
 use vivat_shared::plan::{samples, set_samples};
 use vivat_shared::run_time::RunTime;
 use vivat_shared::stage::StageOutline;
+use vivat_shared::view::RoundView;
 
 use super::v9;
 use crate::state::clock::ClockMarks;
@@ -54,6 +55,7 @@ enum Added<'s> {
     Outages(Cow<'s, Outages>),
     Outline(JobId, Arc<[StageOutline]>),
     SlotEnds(WorkerId, Cow<'s, SlotEnds>),
+    StoppedStage(JobId, RoundView),
 }
 
 /// Appends version and body to `bytes`.
@@ -133,6 +135,11 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
     if !job.outline.is_empty() {
         added.push(Added::Outline(id, job.outline.clone()));
     }
+    added.extend(
+        job.stopped_stage
+            .clone()
+            .map(|stage| Added::StoppedStage(id, stage)),
+    );
     if job.reduce_resets > 0 {
         added.push(Added::ReduceResets(id, job.reduce_resets));
     }
@@ -185,6 +192,7 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
         Added::SlotEnds(id, ends) => {
             state.workers.get_mut(&id).map(Arc::make_mut)?.slot_ends = ends.into_owned()
         }
+        Added::StoppedStage(id, stage) => job(state, id)?.stopped_stage = Some(stage),
         Added::Repeats(id, repeats) => {
             job(state, id)?.active_mut()?.round_mut().repeats = repeats.into_owned();
         }

@@ -33,7 +33,7 @@ use vivat_shared::limits::COUNTERS_MAX;
 use vivat_shared::limits::NAME_BYTES_MAX;
 use vivat_shared::logs::log_dataset;
 use vivat_shared::stage::StageOutline;
-use vivat_shared::view::{AttemptCounts, JobState, TaskCounts};
+use vivat_shared::view::{AttemptCounts, JobState, RoundView, TaskCounts};
 
 use super::history::History;
 use super::logs::Logs;
@@ -228,6 +228,9 @@ pub struct Job {
     /// The stages of each step's latest plan. Snapshots have them in their list of added fields.
     #[serde(skip)]
     pub outline: Arc<[StageOutline]>,
+    /// The stage in which it has failed or was cancelled. Snapshots have it in the same list.
+    #[serde(skip)]
+    pub stopped_stage: Option<RoundView>,
 }
 
 impl Active {

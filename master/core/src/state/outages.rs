@@ -9,8 +9,10 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 use vivat_shared::ids::Seat;
 use vivat_shared::timeline::{AttemptSpan, LeaderChange};
+use vivat_shared::view::JobState;
 
 use super::job::Job;
+use super::{State, Worker};
 use crate::limits::LEADER_CHANGES_MAX;
 
 /// The time between a leader's `OpenTerm` and the entry before it.
@@ -72,6 +74,16 @@ impl Outages {
             });
         }
         JobClock { shifts }
+    }
+}
+
+impl State {
+    /// Returns true while the leader writes entries often, so that the last one tells when an
+    /// outage began.
+    pub(crate) fn is_working(&self) -> bool {
+        let mut jobs = self.active.iter().filter_map(|job| self.job(*job));
+        self.workers().any(Worker::is_registered)
+            && jobs.any(|job| job.state() == JobState::Running)
     }
 }
 

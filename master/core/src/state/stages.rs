@@ -8,7 +8,9 @@ use vivat_shared::attempt::{Metric, Metrics, PartOutput, counters};
 use vivat_shared::ids::{DatasetId, RoundId, TaskKind};
 use vivat_shared::limits::OPERATORS_BYTES_MAX;
 use vivat_shared::stage::{StageOutline, StageSpec, StagedPlan, metrics};
+use vivat_shared::view::RoundView;
 
+use super::State;
 use super::job::{Active, Job, StoredBroadcast};
 use crate::level::Level;
 
@@ -130,5 +132,18 @@ impl Job {
             .filter(|stage| stage.step < step)
             .cloned()
             .collect();
+    }
+}
+
+impl State {
+    /// Returns the stage that a job is in, with its figures so far.
+    pub(crate) fn running_stage(&self, job: &Job) -> Option<RoundView> {
+        let round = job.round_id();
+        Some(RoundView {
+            step: round.step,
+            round: round.round,
+            metrics: job.active()?.stage_metrics(self.level)?,
+            elapsed_ms: self.timeline.round_elapsed_ms(job, self.age_ms)?,
+        })
     }
 }

@@ -14,8 +14,7 @@ use vivat_shared::cause::JobFailure;
 use vivat_shared::ids::JobId;
 use vivat_shared::submission::Submission;
 use vivat_shared::view::{
-    JobState, JobView, RoundView, RunningCounts, TaskCounts, WaitingOnWorkers, WorkerState,
-    WorkerView,
+    JobState, JobView, RunningCounts, TaskCounts, WaitingOnWorkers, WorkerState, WorkerView,
 };
 
 use crate::scheduler::LivenessView;
@@ -102,7 +101,9 @@ fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
         // Workers report these to the leader, not to the log. The leader fills them in.
         statuses: Vec::new(),
         running_counts: RunningCounts::default(),
-        running_stage: running_stage(state, job),
+        current_stage: state
+            .running_stage(job)
+            .or_else(|| job.stopped_stage.clone()),
         stages: Vec::new(),
         statement: statement::beginning(&job.spec),
         comment: job.spec.comment.clone(),
@@ -133,16 +134,6 @@ fn reason(
             .map_or_else(String::new, |reason| reason.word().to_owned()),
         (None, JobState::Succeeded | JobState::Failed | JobState::Cancelled) => unsettled,
     }
-}
-
-fn running_stage(state: &State, job: &Job) -> Option<RoundView> {
-    let round = job.round_id();
-    Some(RoundView {
-        step: round.step,
-        round: round.round,
-        metrics: job.active()?.stage_metrics(state.level)?,
-        elapsed_ms: state.timeline.round_elapsed_ms(job, state.age_ms)?,
-    })
 }
 
 fn submitted_by(state: &State, job: JobId) -> &str {

@@ -31,7 +31,17 @@ pub(super) fn whole(spec: &JobSpec) -> String {
 
 /// Returns their beginning, in one line.
 pub(super) fn beginning(spec: &JobSpec) -> String {
-    let mut text = in_one_line(&whole(spec));
+    let mut text = String::new();
+    // A list may have thousands of long queries.
+    for word in whole(spec).split_whitespace() {
+        if text.len() > STATEMENT_BYTES_MAX {
+            break;
+        }
+        if !text.is_empty() {
+            text.push(' ');
+        }
+        text.push_str(word);
+    }
     shorten(&mut text, STATEMENT_BYTES_MAX);
     text
 }

@@ -313,6 +313,14 @@ impl InputReader for PeekedReader {
         self.reader.other_lines()
     }
 
+    fn bad_records(&self) -> (u64, Vec<SkippedRecord>) {
+        self.reader.bad_records()
+    }
+
+    fn cut_off(&self) -> Option<u64> {
+        self.reader.cut_off()
+    }
+
     fn check(&mut self) -> Result<(), InputError> {
         self.reader.check()
     }

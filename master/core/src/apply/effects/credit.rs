@@ -33,7 +33,12 @@ pub(super) fn give_credit(
         return;
     };
     let bytes = [names::MAP_INPUT_BYTES, names::REDUCE_OUTPUT_BYTES];
-    let bytes = bytes.iter().filter_map(|name| counters.get(*name));
+    // The plan of a query counts all of its input, but the tasks read it.
+    let has_read = state.level < Level::V0_4 || !attempt.task.kind.is_control();
+    let bytes = bytes
+        .iter()
+        .filter(|_| has_read)
+        .filter_map(|name| counters.get(*name));
     let credit = Credit {
         ran_ms,
         bytes: bytes.fold(0, |sum, more| sum.saturating_add(*more)),

@@ -14,6 +14,7 @@ use super::reuse::keep_tasks;
 use crate::apply::Context;
 use crate::apply::retry_job::bound_kept;
 use crate::command::Event;
+use crate::level::Level;
 use crate::state::{Active, Ended, Job, JobEnd, Life, Resume, State};
 
 /// Ends an active job: revokes its attempts and drops its tables. Does nothing if the job has
@@ -21,6 +22,7 @@ use crate::state::{Active, Ended, Job, JobEnd, Life, Resume, State};
 pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEnd) {
     let now_ms = context.state.now_ms;
     stop_all(context.state, id);
+    keep_stage(context.state, id);
     keep_rows(context.state, id);
     let Some(job) = context.state.job_mut(id) else {
         return;
@@ -83,6 +85,16 @@ fn stop_all(state: &mut State, id: JobId) {
     let live = state.job(id).and_then(Job::active).map(Active::live);
     for (attempt, worker) in live.into_iter().flatten() {
         note_mishap(state, attempt, worker, AttemptEnd::Killed);
+    }
+}
+
+/// Keeps the figures of a stage that will not finish.
+fn keep_stage(state: &mut State, id: JobId) {
+    if state.level >= Level::V0_4
+        && let Some(stage) = state.job(id).and_then(|job| state.running_stage(job))
+        && let Some(job) = state.job_mut(id)
+    {
+        job.stopped_stage = Some(stage);
     }
 }
 
