@@ -153,6 +153,7 @@ fn identifier(name: &str) -> String {
 }
 
 impl fmt::Display for TableRemark {
+    #[expect(clippy::too_many_lines, reason = "it is a table of texts")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [column, value, detail] = [&*self.column, &self.value, &self.detail].map(shown);
         let typed = identifier(&column);

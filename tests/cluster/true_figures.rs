@@ -16,9 +16,12 @@ pub const ONE_SLOT: Shape = Shape {
     workers: 1,
     slots: 1,
 };
+const MAPS: usize = 24;
 const OUTAGE: Duration = Duration::from_secs(20);
 /// How far the timeline may be from the clock.
 const ERROR_MS: i64 = 1_000;
+/// On a busy machine, an attempt may really take this much longer than its command.
+const OVERHEAD_MS_MAX: i64 = 8_000;
 /// Each map prints its attempt, and when it began and ended. To store its log it needs a leader.
 const STAMPS: &str = "-pmapper=began=$(date +%s%3N); sleep 0.7; echo done >&2; \
     echo $mapreduce_task_attempt_id $began $(date +%s%3N)";
@@ -35,7 +38,6 @@ fn number(value: &Value) -> i64 {
 
 /// Freezes two masters amid a job. They are counted from the leader's seat.
 fn assert_timeline_follows_the_clock(frozen: [usize; 2]) {
-    const MAPS: usize = 24;
     let mut cluster = Cluster::start(Shape {
         masters: 3,
         workers: 2,
@@ -96,8 +98,13 @@ fn assert_timeline_follows_the_clock(frozen: [usize; 2]) {
     );
     assert!(ui.page(&format!("/jobs/{job}")).contains("class='outage'"));
 
-    let rows = timeline(&cluster, &job);
-    let stamps = String::from_utf8(cluster.run(&["job", "output", &job])).expect("text");
+    assert_maps_are_in_place(&cluster, &job, submitted);
+}
+
+/// Compares each map's bar with the times that its command has printed.
+fn assert_maps_are_in_place(cluster: &Cluster, job: &str, submitted: Timestamp) {
+    let rows = timeline(cluster, job);
+    let stamps = String::from_utf8(cluster.run(&["job", "output", job])).expect("text");
     assert_eq!(stamps.lines().count(), MAPS);
     for line in stamps.lines() {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -107,14 +114,14 @@ fn assert_timeline_follows_the_clock(frozen: [usize; 2]) {
             .find(|row| row["task"] == task && row["attempt"].as_u64() == attempt.parse().ok())
             .expect("its row");
         let [began_ms, ended_ms] = [1, 2].map(|at| words[at].parse::<i64>().expect("a time"));
-        let from_ms = clock_ms(&row["ran_from_ms"]);
+        let from_ms = submitted.as_millisecond() + number(&row["ran_from_ms"]);
         let until_ms = from_ms + number(&row["ran_ms"]);
         assert!(
             from_ms - ERROR_MS < began_ms && ended_ms < until_ms + ERROR_MS,
             "{line}: {from_ms}..{until_ms}"
         );
         assert!(
-            until_ms - from_ms < (thawed_ms - frozen_ms) / 2,
+            until_ms - from_ms < ended_ms - began_ms + OVERHEAD_MS_MAX,
             "it did not work through the outage: {row}"
         );
     }

@@ -10,6 +10,17 @@ use crate::sql_stages::POINT;
 use crate::timeline::timeline;
 use crate::true_figures::ONE_SLOT;
 
+const QUERY: &str = "select shop, sum(price) total\n  from 'sales.csv' -- <b>all</b>\n  \
+        where price >= 10\n  group by shop";
+
+fn sales() -> String {
+    let mut sales = "shop,price\n".to_owned();
+    for row in 0..6_000 {
+        writeln!(sales, "{},{row}", row % 40).expect("memory takes it");
+    }
+    sales
+}
+
 fn printed(cluster: &Cluster, args: &[&str]) -> String {
     String::from_utf8(cluster.run(args)).expect("it is text")
 }
@@ -122,14 +133,8 @@ fn bar_counts_the_files_of_a_task_that_still_runs() {
 
 #[test]
 fn query_shows_its_text_and_its_stages_while_it_runs_and_afterwards() {
-    const QUERY: &str = "select shop, sum(price) total\n  from 'sales.csv' -- <b>all</b>\n  \
-        where price >= 10\n  group by shop";
     let cluster = Cluster::start(ONE_SLOT);
-    let mut sales = "shop,price\n".to_owned();
-    for row in 0..6_000 {
-        writeln!(sales, "{},{row}", row % 40).unwrap();
-    }
-    write(cluster.dir(), "sales.csv", sales);
+    write(cluster.dir(), "sales.csv", sales());
     let orders = cluster.worker_orders(0);
     orders.give(&[format!("{POINT} wait 1")]);
     let job = cluster.submit_line(&[

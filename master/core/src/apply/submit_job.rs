@@ -36,16 +36,7 @@ pub(super) fn apply(
     let side_files = spec.side_files.iter().map(|file| &file.location);
     let side_datasets = named_datasets(context, side_files)?;
     let state = &mut *context.state;
-    if state.active.len() >= JOBS_ACTIVE_MAX {
-        return Err(Rejection::Limit {
-            limit: format!("{JOBS_ACTIVE_MAX} jobs that have not ended"),
-        });
-    }
-    if state.spec_bytes + u64::from(spec_bytes) > SPEC_BYTES_MAX {
-        return Err(Rejection::Limit {
-            limit: format!("{SPEC_BYTES_MAX} bytes of all jobs' specifications"),
-        });
-    }
+    check_room(state, spec_bytes)?;
     let id = JobId(state.last_job + 1);
     let first = RoundId {
         job: id,
@@ -216,4 +207,19 @@ fn check(key: &str, spec: &JobSpec, level: Level) -> Result<u32, SpecError> {
         return fail("input", format!("{JOB_SPEC_BYTES_MAX} bytes for the whole"));
     }
     Ok(u32::try_from(bytes).unwrap_or(u32::MAX))
+}
+
+/// Refuses a job for which the cluster has no room.
+fn check_room(state: &State, spec_bytes: u32) -> Result<(), Rejection> {
+    if state.active.len() >= JOBS_ACTIVE_MAX {
+        return Err(Rejection::Limit {
+            limit: format!("{JOBS_ACTIVE_MAX} jobs that have not ended"),
+        });
+    }
+    if state.spec_bytes + u64::from(spec_bytes) > SPEC_BYTES_MAX {
+        return Err(Rejection::Limit {
+            limit: format!("{SPEC_BYTES_MAX} bytes of all jobs' specifications"),
+        });
+    }
+    Ok(())
 }
