@@ -436,6 +436,11 @@ impl<'a> FlagSources<'a> {
             .collect()
     }
 
+    /// Returns true if the user has set the flag anywhere, also in the config file.
+    pub fn is_set(&self, id: &str) -> bool {
+        self.rank(id).is_some()
+    }
+
     /// Returns true if the flag overrides a job file: it was typed, or is set in the environment.
     pub fn explicit(&self, id: &str) -> bool {
         self.rank(id) >= Some(Rank::Environment)

@@ -115,7 +115,7 @@ impl Draft {
         let steps = steps.map_err(|failure| inputs::with_input(failure, &typed_inputs))?;
         settings.name.get_or_insert_with(|| name_of(&steps));
         // A command that takes longer for some files is no straggler, and should run only once.
-        let is_asked = given.explicit("speculation") || file.has_key("speculation");
+        let is_asked = given.is_set("speculation") || file.has_key("speculation");
         settings.speculation &=
             is_asked || !settings.keep_going && !steps.iter().any(query::is_each);
         let typed_inputs = typed_inputs?;

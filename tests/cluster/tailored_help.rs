@@ -66,6 +66,29 @@ fn jobs_have_the_defaults_that_help_names_and_take_hidden_flags() {
 }
 
 #[test]
+fn config_file_overrides_the_defaults_of_sql_and_each() {
+    let cluster = Cluster::start(Shape {
+        masters: 1,
+        workers: 1,
+        slots: 1,
+    });
+    let config = "[sql]\nreducers = 3\n[each]\nspeculation = \"on\"\n";
+    std::fs::write(cluster.path("own.toml"), config).expect("the test owns it");
+    std::fs::write(cluster.path("a"), "a\n").expect("the test owns it");
+    let settings = |line: &[&str]| {
+        let job = cluster.submit_line(line);
+        cluster.await_success(&job);
+        describe(&cluster.vivat(&["job", "show", &job, "-o=toml"]))
+    };
+
+    let query = settings(&["sql", "--config=own.toml", "--detach", "from 'a'"]);
+    assert!(query.contains("partitions = \"3\""), "{query}");
+    let each = settings(&["each", "--config=own.toml", "--detach", "a", "--", "cat"]);
+    assert!(each.contains("program = \"each\""), "{each}");
+    assert!(!each.contains("speculation = false"), "{each}");
+}
+
+#[test]
 fn help_has_the_long_description_of_a_command() {
     for (command, sentence) in [
         ("sql", "a terminal gets a prompt"),

@@ -206,7 +206,7 @@ impl Session<'_> {
             (PARTS_FORMAT, format.to_owned()),
         ];
         let suffix = has_files.then(|| (PART_SUFFIX, format!(".{format}")));
-        let partitions = self.given.explicit("reducers");
+        let partitions = self.given.is_set("reducers");
         let partitions = partitions.then(|| (PARTITIONS, job.reducers.to_string()));
         let parts = args.parts.map(|count| (PARTS, count.to_string()));
         let params = params.into_iter().chain(suffix).chain(partitions);
