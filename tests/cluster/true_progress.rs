@@ -224,3 +224,26 @@ fn rows_of_a_query_grow_before_its_only_task_ends() {
         "{stage}"
     );
 }
+
+#[test]
+fn stages_have_the_words_of_the_query_and_not_those_of_the_planner() {
+    let cluster = Cluster::start(ONE_SLOT);
+    write(cluster.dir(), "sales.csv", sales());
+    for (query, expected) in [
+        (
+            "select shop, count(distinct price) from 'sales.csv' group by 1",
+            "group by shop, price",
+        ),
+        (
+            "select price % 7, shop || 'x', count(*) from 'sales.csv' group by 1, 2",
+            "price % 7",
+        ),
+    ] {
+        let job = cluster.submit_line(&["sql", query, "--detach", "--split-size=4KiB"]);
+        let stages = cluster.await_success(&job).0["stages"].to_string();
+        assert_has(&stages, &[expected]);
+        for generated in ["alias", "Int64(", "Utf8("] {
+            assert!(!stages.contains(generated), "{stages}");
+        }
+    }
+}

@@ -6,7 +6,7 @@
 //!     DataSourceExec: file_groups={...}                                 partly group by city
 //! ```
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use datafusion::common::JoinType;
 use datafusion::physical_expr::{LexOrdering, PhysicalExpr};
@@ -15,8 +15,10 @@ use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::utils::JoinOnRef;
 use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
+use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use regex::{Captures, Regex};
 use vivat_shared::limits::OPERATORS_BYTES_MAX;
 use vivat_shared::shown::{shorten, shown};
 
@@ -39,6 +41,16 @@ const PLAIN: [(&str, &str); 9] = [
     ("Recursive", "recursive query"),
     ("LazyMemory", "generate rows"),
 ];
+
+/// What DataFusion writes into the names of columns: typed constants, and names of its own.
+static GENERATED: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r#"(?x) \b (?:
+          (?:U?Int\d+|Float\d+|Boolean) \( (?<constant>[^()]*) \)
+        | Utf8(?:View)? \(" (?<text>[^"]*) "\)
+        | (?:alias|group_alias_|__common_expr_) \d+ \b
+    )"#;
+    Regex::new(pattern).expect("the pattern is valid")
+});
 
 impl Stages {
     /// Returns a text for each stage, with a line for each operator.
@@ -99,10 +111,46 @@ fn add_plan(plan: &Plan, lines: &mut Vec<String>) {
 
 fn describe(plan: &Plan) -> Option<String> {
     let limit = plan.fetch().map(|rows| format!("limit {rows}"));
-    [operator(plan), limit]
+    [operator(plan).map(|line| as_typed(&line, plan)), limit]
         .into_iter()
         .flatten()
         .reduce(|operator, limit| format!("{operator}, {limit}"))
+}
+
+/// Writes `t.n % Int64(7)` as `t.n % 7`, and `alias1` as the expression that it names.
+fn as_typed(line: &str, plan: &Plan) -> String {
+    let replace = |found: &Captures<'_>| {
+        if let Some(constant) = found.name("constant") {
+            constant.as_str().to_owned()
+        } else if let Some(text) = found.name("text") {
+            format!("'{}'", text.as_str())
+        } else {
+            definition(&found[0], plan).unwrap_or_else(|| found[0].to_owned())
+        }
+    };
+    GENERATED.replace_all(line, replace).into_owned()
+}
+
+/// Returns the expression that gets this name in the nearest operator below a plan.
+fn definition(name: &str, plan: &Plan) -> Option<String> {
+    plan.children().into_iter().find_map(|child| {
+        let expression = if let Some(projection) = child.downcast_ref::<ProjectionExec>() {
+            let column = projection.expr().iter().find(|column| column.alias == name);
+            column.map(|column| &column.expr)
+        } else if let Some(aggregate) = child.downcast_ref::<AggregateExec>() {
+            let mut keys = aggregate.group_expr().expr().iter();
+            keys.find(|(_, alias)| alias == name).map(|(key, _)| key)
+        } else {
+            None
+        };
+        match expression {
+            Some(expression) if expression.children().is_empty() => {
+                Some(as_typed(&sql(expression), child))
+            }
+            Some(expression) => Some(format!("({})", as_typed(&sql(expression), child))),
+            None => definition(name, child),
+        }
+    })
 }
 
 fn operator(plan: &Plan) -> Option<String> {
