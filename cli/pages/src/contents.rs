@@ -31,7 +31,7 @@ pub struct Contents {
     /// The first file that has these columns.
     sample: String,
     /// Why something is missing.
-    problem: Option<String>,
+    pub problem: Option<String>,
 }
 
 #[derive(Serialize)]

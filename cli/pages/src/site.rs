@@ -47,8 +47,10 @@ const LOGS_MAX: usize = 32;
 const SUMMARY_REST: u32 = 50;
 /// Maximum time for which a summary is cached.
 const SUMMARY_FOR_MAX: Duration = Duration::from_secs(60);
-/// How long the contents of a dataset are cached. They never change, but may become readable.
+/// How long the contents of a dataset are cached. They never change.
 const CONTENTS_FOR: Duration = Duration::from_secs(60);
+/// The same if they could not be read. That may end with an election.
+const UNREAD_CONTENTS_FOR: Duration = Duration::from_secs(5);
 
 /// A job, and whether it had ended.
 type SummaryKey = (JobId, bool);
@@ -245,10 +247,13 @@ impl Site {
     /// Returns the files and columns of a dataset.
     pub async fn contents(&self, view: &DatasetView) -> Arc<Contents> {
         let ask = async {
-            (
-                Arc::new(Contents::fetch(&self.0.client, view).await),
-                CONTENTS_FOR,
-            )
+            let contents = Contents::fetch(&self.0.client, view).await;
+            let cached_for = if contents.problem.is_some() {
+                UNREAD_CONTENTS_FOR
+            } else {
+                CONTENTS_FOR
+            };
+            (Arc::new(contents), cached_for)
         };
         self.0.contents.entry(view.id).get(ask).await
     }
