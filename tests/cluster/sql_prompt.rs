@@ -147,6 +147,20 @@ fn tab_completes_names_without_starting_a_job() {
 }
 
 #[test]
+fn tab_knows_the_columns_of_the_last_statement_after_a_comment() {
+    let (cluster, mut terminal) = start();
+    fs::write(cluster.path("other.csv"), "zebras,n\n1,2\n").expect("the test owns it");
+    enter(&mut terminal, "from 'other.csv';");
+    enter(&mut terminal, "-- a note");
+    let offset = terminal.text().len();
+    terminal.press("select zeb");
+    await_true("the column", || {
+        terminal.press("\t");
+        terminal.text()[offset..].contains("zebras")
+    });
+}
+
+#[test]
 fn wide_result_fits_the_terminal_and_a_pipe_gets_all_of_it() {
     let (cluster, mut terminal) = start();
     let query = "select null a, x b, x c, x d, 12345 e from (select repeat('東京', 20) x);";

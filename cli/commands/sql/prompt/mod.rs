@@ -81,7 +81,10 @@ pub async fn run(session: &mut Session<'_>) -> Result<(), Failure> {
         let ended = match command::parse(&text) {
             Ok(Some(command)) => execute(session, command).await,
             Ok(None) => {
-                previous.clone_from(&text);
+                // A comment alone names no table whose columns Tab could complete.
+                if !tokens::statement_at(&text, 0).is_empty() {
+                    previous.clone_from(&text);
+                }
                 execute(session, Command::Sql(text)).await
             }
             Err(failure) => Err(failure),
