@@ -268,6 +268,10 @@ def test_mode_of_other_writers_names_our_keywords() -> None:
         write(pa.table({"n": [1]}), mode="append")
     with pytest.raises(vivat.UsageError, match="append=True"):
         vivat.items([{"n": 1}]).save("lake", "delta", mode="append")
+    with pytest.raises(vivat.UsageError) as refusal:
+        vivat.items([{"n": 1}]).map_batches(list, mode="pandas")
+    assert "'mode'" in str(refusal.value)
+    assert "append=True" not in str(refusal.value)
 
 
 @pytest.mark.parametrize("is_in_cluster", [False, True])

@@ -171,7 +171,7 @@ def unknown_keyword(name: str, known: Sequence[str]) -> UsageError:
 
     close = get_close_matches(name, known, 1, 0.55)
     advice = f"did you mean {close[0]!r}?" if close else f"there are {', '.join(sorted(known))}"
-    if name == "mode":
+    if name == "mode" and "overwrite" in known:
         # Spark, Polars and deltalake have it.
         advice = "write append=True or overwrite=True"
     return usage(f"unexpected keyword argument {name!r}: {advice}")
