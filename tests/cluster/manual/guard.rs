@@ -52,6 +52,12 @@ pub fn check(block: &Block) -> Result<(), String> {
     } else {
         block.text.clone()
     };
+    if matches!(block.language, Language::Shell | Language::Console) && code.contains("&&") {
+        return Err(format!(
+            "line {}: `set -e` ignores a failure before `&&`; write two lines",
+            block.line
+        ));
+    }
     match objection(&code) {
         None => Ok(()),
         Some(why) => Err(format!(
