@@ -60,7 +60,9 @@ fn a_job_ends_although_a_worker_drags_and_is_never_released() {
     let path = drawing.to_string_lossy();
     lab.cluster.run(&["job", "timeline", &id, "--svg", &path]);
     let drawn = fs::read_to_string(&drawing).expect("it was written");
-    assert!(drawn.contains("<title>worker-1, ") && drawn.contains(">killed<"));
+    for part in ["<title>worker-1</title>", ">killed<"] {
+        assert!(drawn.contains(part), "{part}: {drawn}");
+    }
 
     fs::write(lab.cluster.path("marks").join("go"), "").expect("the test owns it");
     lab.assert_workers_live();
