@@ -14,6 +14,7 @@ mod macros;
 mod naming;
 mod outer_names;
 mod patterns;
+mod precedence;
 mod queries;
 pub(crate) mod scopes;
 mod select;
@@ -38,6 +39,7 @@ type Result<T = ()> = std::result::Result<T, Refusal>;
 
 /// Rewrites a statement. `materialized` are the ends of the common tables with that keyword.
 pub(super) fn rewrite(tree: &mut Statement, materialized: &[Location]) -> Result {
+    build::for_each_expr(tree, precedence::regroup);
     match tree.visit(&mut Pass {
         materialized,
         added_nodes: 0,
