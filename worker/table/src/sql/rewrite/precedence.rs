@@ -1,4 +1,6 @@
 //! Computes arithmetic before `||`, as DuckDB does. The parser gives `||` the precedence of `*`.
+//!
+//! It reads `'a' || n + 1` as `('a' || n) + 1`, which becomes `'a' || (n + 1)`.
 
 use std::mem;
 
