@@ -37,6 +37,8 @@ pub struct Totals {
     pub acknowledged: u64,
     /// Disks that did not open any more.
     pub refused: u64,
+    /// Those of them that had held acknowledged writes.
+    pub refused_with_data: u64,
 }
 
 impl Totals {
@@ -47,6 +49,7 @@ impl Totals {
         self.lost_bytes += other.lost_bytes;
         self.acknowledged += other.acknowledged;
         self.refused += other.refused;
+        self.refused_with_data += other.refused_with_data;
     }
 
     fn add_cut(&mut self, report: CutReport) {
@@ -122,21 +125,38 @@ impl PowerCutRun {
             };
             let operations = self.dice.up_to(before);
             match cut {
+                // A segment is most likely lost just before a sync.
+                Cut::Reorder { .. } if self.kind.is_bulky() => {
+                    self.fs.arm_before_sync(operations, cut)
+                }
                 Cut::Drop | Cut::Reorder { .. } => self.fs.arm(operations, cut),
                 Cut::Torn { .. } => self.fs.arm_before_sync(operations, cut),
             }
-            let told = self.write(OPERATIONS);
+            let order = self.order(OPERATIONS, 0);
+            let told = self.write(&order);
             self.judge(&told)?;
-            if self.last_cut.is_none() {
-                assert!(told.found.is_none(), "the writer ended with power on");
+            if self.last_cut.is_some() {
+                self.fs.remount().unwrap();
+            } else if told.found.is_none() {
                 self.begin_anew();
             } else {
-                self.fs.remount().unwrap();
+                let stderr = order.stderr();
+                let story = self.story(&format!("the writer ended with power on: {stderr}"));
+                // Without the limit a cut can lose a page, which sled misses only at a later write.
+                let may_lack_a_page = self.kind == Kind::Unlimited && self.former_cut.is_some();
+                assert!(may_lack_a_page, "{story}");
+                return Err(story);
             }
         }
-        let told = self.write(0);
-        self.judge(&told)?;
+        self.check_disk()?;
         Ok(self.totals)
+    }
+
+    /// Opens the store without writing to it, and checks what it holds.
+    fn check_disk(&mut self) -> Result<(), String> {
+        let order = self.order(0, 0);
+        let told = self.write(&order);
+        self.judge(&told)
     }
 
     /// Continues with an empty disk, because the replica is lost.
@@ -177,8 +197,7 @@ impl PowerCutRun {
         self.last_cut = armed.or_else(|| self.fs.power_cut(Cut::Drop).ok());
         self.judge(&Told::read(&order.diary))?;
         self.fs.remount().unwrap();
-        let told = self.write(0);
-        self.judge(&told)?;
+        self.check_disk()?;
         Ok(goes_on)
     }
 
@@ -200,8 +219,7 @@ impl PowerCutRun {
     }
 
     /// Lets a writer work until its power is cut or it exits.
-    fn write(&mut self, operations: u64) -> Told {
-        let order = self.order(operations, 0);
+    fn write(&mut self, order: &WriterInstructions) -> Told {
         self.former_cut = self.last_cut;
         let mut writer = order.start();
         self.last_cut = self.wait(&mut writer);
@@ -245,6 +263,8 @@ impl PowerCutRun {
                     self.story(&format!("refused to open: {reason}"))
                 );
                 self.totals.refused += 1;
+                let had_data = self.acknowledged > 0 || self.before != State::default();
+                self.totals.refused_with_data += u64::from(had_data);
             }
             return Ok(());
         };

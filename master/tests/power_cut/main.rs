@@ -61,6 +61,9 @@ const OF_THE_MACHINE: [&str; 3] = ["apply-", "build-", "install-"];
 const REPLACED_FILES: [&str; 3] = ["guard", "identity", "snapshot"];
 /// How many lives it may take to catch a store that acknowledges too early.
 const LIVES_UNTIL_CAUGHT: u64 = 3;
+/// How many lives it may take a store without the limit to lose a disk. Most lives lose none, and
+/// the timing of the database's threads decides which do.
+const LIVES_UNTIL_LOST: u64 = 40;
 
 fn seeds() -> std::ops::Range<u64> {
     of_power_cuts(LIVES)
@@ -128,10 +131,13 @@ fn store_that_writes_whole_segments_between_two_syncs_loses_a_disk() {
         return;
     }
     let loses = |seed| match PowerCutRun::new(Kind::Unlimited, seed).live(CUTS) {
-        Ok(life) => life.refused > 0,
-        Err(_) => true,
+        Ok(life) => life.refused_with_data > 0,
+        Err(wrong) => {
+            eprintln!("caught with seed {seed}: {wrong}");
+            true
+        }
     };
-    assert!((0..LIVES).any(loses), "the limit is of no use");
+    assert!((0..LIVES_UNTIL_LOST).any(loses), "the limit is of no use");
 }
 
 fn is_caught(kind: Kind) {

@@ -1,6 +1,7 @@
 //! The process that writes: it opens the store, reports what it found, and continues until its disk
 //! is dead.
 
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
 use vivat_master::storage::{Done, Record};
+use vivat_shared::shown::with_sources;
 use vivat_testkit::dice::Dice;
 use vivat_testkit::failpoints::{self, Orders};
 
@@ -71,7 +73,7 @@ impl WriterInstructions {
             .env(ENVIRONMENT, words.join("\n"))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(Stdio::null());
+            .stderr(File::create(self.stderr_file()).unwrap());
         if self.kind == Kind::Unlimited {
             command.env(UNSYNCED_BYTES, usize::MAX.to_string());
         }
@@ -79,6 +81,15 @@ impl WriterInstructions {
             command.env(failpoints::VARIABLE, orders.file());
         }
         Process(command.spawn().unwrap())
+    }
+
+    /// Returns the errors and panics that the process has printed.
+    pub fn stderr(&self) -> String {
+        fs::read_to_string(self.stderr_file()).unwrap()
+    }
+
+    fn stderr_file(&self) -> PathBuf {
+        self.diary.with_extension("stderr")
     }
 
     fn from_environment() -> Option<Self> {
@@ -235,8 +246,9 @@ impl Writer {
         let number = self.begun;
         let told = told.clone();
         let done: Done = Box::new(move |outcome| {
-            if outcome.is_ok() {
-                diary.acknowledged(number);
+            match &outcome {
+                Ok(()) => diary.acknowledged(number),
+                Err(error) => eprintln!("operation {number}: {}", with_sources(&**error)),
             }
             told.send(outcome.is_ok()).ok();
         });
