@@ -144,14 +144,18 @@ impl Progress {
         let (Some(since), Some(change)) = (self.gap_told.take(), &self.latest) else {
             return;
         };
-        if matches!(self.form, Form::Lines) {
-            note(&format!(
-                "{}: seat {} leads (term {}), after {:.1} s without a leader",
-                change.job.job_id,
-                change.leader_seat,
-                change.term,
-                since.elapsed().as_secs_f64()
-            ));
+        let line = format!(
+            "{}: seat {} leads (term {}), after {:.1} s without a leader",
+            change.job.job_id,
+            change.leader_seat,
+            change.term,
+            since.elapsed().as_secs_f64()
+        );
+        match &self.form {
+            // An election is too short to be read in the bar.
+            Form::Bar(bar, _) => bar.suspend(|| note(&line)),
+            Form::Lines => note(&line),
+            Form::Json | Form::Nothing => {}
         }
     }
 

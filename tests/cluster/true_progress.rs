@@ -132,6 +132,26 @@ fn bar_counts_the_files_of_a_task_that_still_runs() {
 }
 
 #[test]
+fn time_without_a_leader_leaves_a_line_above_the_bar() {
+    let mut cluster = Cluster::start(ONE_SLOT);
+    let job = submit_scripts(&cluster, 1, |_| "sleep 1000");
+    let terminal = Terminal::start(&cluster, &["job", "wait", &job]);
+    terminal.await_text(0, |text| text.contains("0 of 1 file"));
+
+    cluster.kill_master(0);
+    terminal.await_text(0, |text| text.contains("no leader for "));
+    cluster.restart_master(0);
+
+    terminal.await_text(0, |text| text.contains(" s without a leader\n"));
+    // The bar is erased before the line is printed.
+    assert_has(
+        &terminal.printed(),
+        &[&format!("\x1b[2K{job}: seat 0 leads (term ")],
+    );
+    cluster.run(&["job", "cancel", &job]);
+}
+
+#[test]
 fn query_shows_its_text_and_its_stages_while_it_runs_and_afterwards() {
     let cluster = Cluster::start(ONE_SLOT);
     write(cluster.dir(), "sales.csv", sales());
