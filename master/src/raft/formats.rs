@@ -4,8 +4,8 @@
 //! fuzzer, names a format instead.
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    TransferLeaderResponse, VoteResponse,
 };
 use prost::Message;
 use vivat_core::command::encoding;
@@ -85,9 +85,9 @@ impl Format {
             }
             Self::SnapshotMeta => reencode::<SnapshotMeta>(bytes),
             Self::AppendRequest => reencode::<AppendEntriesRequest<TypeConfig>>(bytes),
-            Self::AppendResponse => reencode::<AppendEntriesResponse<TypeConfig>>(bytes),
+            Self::AppendResponse => reencode::<codec::AppendResponse>(bytes),
             Self::StreamAppendResponse => reencode::<StreamAppendResult<TypeConfig>>(bytes),
-            Self::VoteRequest => reencode::<VoteRequest<TypeConfig>>(bytes),
+            Self::VoteRequest => reencode::<codec::Candidacy>(bytes),
             Self::VoteResponse => reencode::<VoteResponse<TypeConfig>>(bytes),
             Self::SnapshotHeader => reencode::<(Vote, SnapshotMeta)>(bytes),
             Self::SnapshotResponse => reencode::<SnapshotResponse<TypeConfig>>(bytes),

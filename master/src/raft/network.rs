@@ -18,8 +18,8 @@ use openraft::base::BoxFuture;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
@@ -31,7 +31,7 @@ use vivat_proto::raft::v1 as proto;
 use vivat_proto::raft::v1::raft_service_client::RaftServiceClient;
 use vivat_shared::ids::{ClusterId, NodeId, Seat};
 
-use super::codec::{self, Codec};
+use super::codec::{self, Candidacy, Codec};
 use super::following::Following;
 use super::peers::{KeepAliveTimeout, Peers};
 use super::types::{MemberNode, Snapshot, TypeConfig, Vote};
@@ -175,23 +175,17 @@ impl RaftNetworkV2<C> for Connection {
         &mut self,
         rpc: AppendEntriesRequest<C>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<C>, Failure> {
-        let message = proto::AppendEntriesRequest {
-            payload: codec::encode(&rpc),
-        };
-        let request = self.request(message, &option);
-        let mut client = self.client()?;
-        let response = self
-            .answer(option.soft_ttl(), client.append_entries(request))
-            .await?;
-        decoded(&response.payload)
+    ) -> Result<AppendResult<C>, Failure> {
+        let mut answers = self.open_stream(stream::iter([rpc]), option).await?;
+        let answer = answers.next().await;
+        answer.ok_or_else(|| unreachable(&Status::unavailable("follower sent no answer")))?
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<C>, Failure>>, Failure>>
+    ) -> BoxFuture<'s, Result<Answers<'s>, Failure>>
     where
         S: Stream<Item = AppendEntriesRequest<C>> + OptionalSend + Unpin + 'static,
     {
@@ -204,7 +198,7 @@ impl RaftNetworkV2<C> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<C>, Failure> {
         let message = proto::RequestVoteRequest {
-            payload: codec::encode(&rpc),
+            payload: codec::encode(&Candidacy::from(rpc)),
         };
         let request = self.request(message, &option);
         let mut client = self.client()?;
@@ -220,7 +214,7 @@ impl RaftNetworkV2<C> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<C>, Failure> {
         let message = proto::RequestPreVoteRequest {
-            payload: codec::encode(&rpc),
+            payload: codec::encode(&Candidacy::from(rpc)),
         };
         let request = self.request(message, &option);
         let mut client = self.client()?;
@@ -276,7 +270,7 @@ impl RaftNetworkV2<C> for Connection {
     }
 }
 
-type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<C>, Failure>>;
+type Answers<'s> = BoxStream<'s, Result<AppendResult<C>, Failure>>;
 
 impl Connection {
     /// Opens a stream of appends.
@@ -355,7 +349,7 @@ impl Inbound {
 /// Returns the next answer. The stream ends after the first error.
 async fn next_answer(
     state: Option<Inbound>,
-) -> Option<(Result<StreamAppendResult<C>, Failure>, Option<Inbound>)> {
+) -> Option<(Result<AppendResult<C>, Failure>, Option<Inbound>)> {
     let mut state = state?;
     loop {
         let owed = state.sent.load(Ordering::Relaxed) > state.received;
@@ -364,7 +358,7 @@ async fn next_answer(
                 state.received += 1;
                 let answer = decoded::<StreamAppendResult<C>>(&answer.payload);
                 return match answer.and_then(|answer| state.checked(answer)) {
-                    Ok(result) => Some((Ok(result), Some(state))),
+                    Ok(result) => Some((Ok(result.map_err(Into::into)), Some(state))),
                     Err(failure) => Some((Err(failure), None)),
                 };
             }

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt, stream};
-use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, StreamAppendError, VoteRequest};
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Server;
@@ -140,7 +141,8 @@ impl RaftService for RaftServer {
         let rpc: AppendEntriesRequest<TypeConfig> = wire::decode(&request.get_ref().payload)?;
         running.shared.latency().heard(&rpc.vote);
         let answer = running.raft.append_entries(rpc).await.map_err(stopped)?;
-        let payload = codec::encode(&answer);
+        let answer = answer.map_err(StreamAppendError::from);
+        let payload = codec::encode(&codec::AppendResponse::from(answer));
         Ok(Response::new(proto::AppendEntriesResponse { payload }))
     }
 
@@ -157,7 +159,7 @@ impl RaftService for RaftServer {
             .stream_append(appends)
             .map(|answer| match answer {
                 Ok(answer) => Ok(proto::StreamAppendResponse {
-                    payload: codec::encode(&answer),
+                    payload: codec::encode(&answer.map_err(StreamAppendError::from)),
                 }),
                 Err(error) => Err(stopped(error)),
             });
@@ -169,7 +171,7 @@ impl RaftService for RaftServer {
         request: Request<proto::RequestVoteRequest>,
     ) -> Result<Response<proto::RequestVoteResponse>, Status> {
         let raft = self.raft(request.metadata())?;
-        let rpc = wire::decode(&request.get_ref().payload)?;
+        let rpc = vote_request(raft, &request.get_ref().payload)?;
         let payload = codec::encode(&raft.vote(rpc).await.map_err(stopped)?);
         Ok(Response::new(proto::RequestVoteResponse { payload }))
     }
@@ -179,7 +181,7 @@ impl RaftService for RaftServer {
         request: Request<proto::RequestPreVoteRequest>,
     ) -> Result<Response<proto::RequestPreVoteResponse>, Status> {
         let raft = self.raft(request.metadata())?;
-        let rpc = wire::decode(&request.get_ref().payload)?;
+        let rpc = vote_request(raft, &request.get_ref().payload)?;
         let payload = codec::encode(&raft.pre_vote(rpc).await.map_err(stopped)?);
         Ok(Response::new(proto::RequestPreVoteResponse { payload }))
     }
@@ -205,6 +207,12 @@ impl RaftService for RaftServer {
         let payload = codec::encode(&answer);
         Ok(Response::new(proto::TransferLeaderResponse { payload }))
     }
+}
+
+fn vote_request(raft: &OurRaft, payload: &[u8]) -> Result<VoteRequest<TypeConfig>, Status> {
+    let candidacy: codec::Candidacy = wire::decode(payload)?;
+    let own = raft.metrics().borrow_watched().vote;
+    Ok(candidacy.into_request(own))
 }
 
 /// Returns the requests up to the first bad one. Skipping that one would shift the answers.

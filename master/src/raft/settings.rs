@@ -247,7 +247,7 @@ pub(crate) fn openraft_config(timing: &Timing, limits: &RaftLimits) -> Result<Co
         // that still gets its messages would never vote for another leader, even if its vote
         // completed a majority.
         quorum_loss_probe_interval: Some(timing.election_max_ms.saturating_mul(2)),
-        backoff: BACKOFF.to_owned(),
+        backoff: Some(BACKOFF.to_owned()),
         ..Config::default()
     };
     config.validate().map_err(|source| ConfigError::Refused {

@@ -137,7 +137,7 @@ async fn snapshot_of_entries_that_are_not_synced_is_not_acknowledged() {
     assert!(early.is_err(), "acknowledged before the sync: {early:?}");
     store.sync();
     assert_eq!(installing.await.unwrap().vote, vote);
-    assert!(appending.await.unwrap().unwrap().is_success());
+    assert!(appending.await.unwrap().unwrap().is_ok());
 }
 
 async fn lone_node(dir: &TempDir, limits: RaftLimits) -> Node {

@@ -11,14 +11,14 @@ use serde::{Deserialize, Serialize};
 use crate::raft::types::{MemberNode, Payload};
 
 /// The position of an entry, and the term in which it was written.
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct LogId {
     pub term: u64,
     pub index: u64,
 }
 
 /// A master's vote.
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Vote {
     pub term: u64,
     /// Always set.
@@ -71,7 +71,7 @@ pub struct AppendRequest {
 }
 
 /// The answer to a single [`AppendRequest`].
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum AppendResponse {
     Appended,
     AppendedUpTo(Option<LogId>),

@@ -3,14 +3,13 @@
 use std::io;
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use super::Codec;
-use super::layout::{self, AppendRefusal, TransferRefusal};
-use crate::raft::types::{SnapshotMeta, TypeConfig, Vote};
+use super::layout::{self, AppendRefusal, AppendResponse, TransferRefusal};
+use crate::raft::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 
 impl Codec for AppendEntriesRequest<TypeConfig> {
     type Layout = layout::AppendRequest;
@@ -35,27 +34,26 @@ impl Codec for AppendEntriesRequest<TypeConfig> {
     }
 }
 
-impl Codec for AppendEntriesResponse<TypeConfig> {
-    type Layout = layout::AppendResponse;
-
-    fn to_layout(&self) -> Self::Layout {
-        match self {
-            Self::Success => layout::AppendResponse::Appended,
-            Self::PartialSuccess(last) => layout::AppendResponse::AppendedUpTo(last.to_layout()),
-            Self::Conflict => layout::AppendResponse::Conflict,
-            Self::HigherVote(vote) => layout::AppendResponse::HigherVote(vote.to_layout()),
+impl From<StreamAppendResult<TypeConfig>> for AppendResponse {
+    fn from(result: StreamAppendResult<TypeConfig>) -> Self {
+        match result {
+            Ok(_) => Self::Appended,
+            Err(StreamAppendError::Conflict(_)) => Self::Conflict,
+            Err(StreamAppendError::HigherVote(vote)) => Self::HigherVote(vote.to_layout()),
         }
     }
+}
 
-    fn from_layout(response: Self::Layout) -> io::Result<Self> {
-        Ok(match response {
-            layout::AppendResponse::Appended => Self::Success,
-            layout::AppendResponse::AppendedUpTo(last) => {
-                Self::PartialSuccess(Codec::from_layout(last)?)
-            }
-            layout::AppendResponse::Conflict => Self::Conflict,
-            layout::AppendResponse::HigherVote(vote) => Self::HigherVote(Codec::from_layout(vote)?),
-        })
+// openraft has no type for this answer.
+impl Codec for AppendResponse {
+    type Layout = Self;
+
+    fn to_layout(&self) -> Self {
+        self.clone()
+    }
+
+    fn from_layout(response: Self) -> io::Result<Self> {
+        Ok(response)
     }
 }
 
@@ -84,14 +82,49 @@ impl Codec for StreamAppendResult<TypeConfig> {
     }
 }
 
-impl Codec for VoteRequest<TypeConfig> {
+/// A request for a vote as masters send it. It says whether a leader has handed over, but not
+/// which leader, as openraft's request does.
+#[derive(Debug)]
+pub struct Candidacy {
+    vote: Vote,
+    last_log_id: Option<LogId>,
+    is_hand_over: bool,
+}
+
+impl Candidacy {
+    /// Returns openraft's request for a voter whose current vote is `own`.
+    ///
+    /// A candidate takes over from the leader of the term before its own, and a term has only one
+    /// leader. So a voter that follows the leader of that term knows who has handed over.
+    pub fn into_request(self, own: Vote) -> VoteRequest<TypeConfig> {
+        let is_next_term = own.leader_id.term.checked_add(1) == Some(self.vote.leader_id.term);
+        let is_from_own_leader = self.is_hand_over && own.committed && is_next_term;
+        VoteRequest {
+            vote: self.vote,
+            last_log_id: self.last_log_id,
+            leadership_transfer_from: is_from_own_leader.then_some(own),
+        }
+    }
+}
+
+impl From<VoteRequest<TypeConfig>> for Candidacy {
+    fn from(request: VoteRequest<TypeConfig>) -> Self {
+        Self {
+            vote: request.vote,
+            last_log_id: request.last_log_id,
+            is_hand_over: request.leadership_transfer_from.is_some(),
+        }
+    }
+}
+
+impl Codec for Candidacy {
     type Layout = layout::VoteRequest;
 
     fn to_layout(&self) -> Self::Layout {
         layout::VoteRequest {
             vote: self.vote.to_layout(),
             last_log_id: self.last_log_id.to_layout(),
-            is_hand_over: self.leadership_transfer,
+            is_hand_over: self.is_hand_over,
         }
     }
 
@@ -99,7 +132,7 @@ impl Codec for VoteRequest<TypeConfig> {
         Ok(Self {
             vote: Codec::from_layout(request.vote)?,
             last_log_id: Codec::from_layout(request.last_log_id)?,
-            leadership_transfer: request.is_hand_over,
+            is_hand_over: request.is_hand_over,
         })
     }
 }

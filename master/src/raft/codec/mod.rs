@@ -15,6 +15,9 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub use self::layout::AppendResponse;
+pub use self::messages::Candidacy;
+
 /// A type of openraft that masters store or send.
 pub trait Codec: Sized {
     /// Our type that decides its bytes.

@@ -6,12 +6,11 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
-use super::{Codec, decode, encode};
+use super::{AppendResponse, Candidacy, Codec, decode, encode};
 use crate::raft::types::{
     Entry, LogId, MemberNode, Membership, Payload, SnapshotMeta, StoredMembership, TypeConfig,
     Vote, committed_leader,
@@ -53,7 +52,7 @@ fn membership() -> Membership {
     Membership::new(voters, BTreeMap::from([0, 1, 2].map(node))).unwrap()
 }
 
-fn entry(payload: EntryPayload<Payload, u64, MemberNode>) -> Entry {
+fn entry(payload: EntryPayload<Payload, Membership>) -> Entry {
     let log_id = log_id();
     Entry { log_id, payload }
 }
@@ -99,12 +98,15 @@ fn appends_have_the_bytes_of_former_releases() {
     let parts = [VOTE, SOME, OTHER_LOG_ID, &[1], LOG_ID, &[0], NONE];
     assert_bytes(request, &parts);
 
-    type Response = AppendEntriesResponse<TypeConfig>;
-    assert_bytes(Response::Success, &[&[0]]);
-    let partial = Response::PartialSuccess(Some(log_id()));
+    assert_bytes(AppendResponse::from(Ok(Some(log_id()))), &[&[0]]);
+    let partial = AppendResponse::AppendedUpTo(Some(log_id().to_layout()));
     assert_bytes(partial, &[&[1], SOME, LOG_ID]);
-    assert_bytes(Response::Conflict, &[&[2]]);
-    assert_bytes(Response::HigherVote(vote()), &[&[3], VOTE]);
+    let refusal = |error| AppendResponse::from(Err(error));
+    assert_bytes(refusal(StreamAppendError::Conflict(log_id())), &[&[2]]);
+    assert_bytes(
+        refusal(StreamAppendError::HigherVote(vote())),
+        &[&[3], VOTE],
+    );
 
     let streamed = assert_bytes::<StreamAppendResult<TypeConfig>>;
     streamed(Ok(Some(log_id())), &[&[0], SOME, LOG_ID]);
@@ -116,11 +118,27 @@ fn appends_have_the_bytes_of_former_releases() {
 #[test]
 fn elections_have_the_bytes_of_former_releases() {
     let mut request = VoteRequest::<TypeConfig>::new(other_vote(), Some(log_id()));
-    assert_bytes(request.clone(), &[OTHER_VOTE, SOME, LOG_ID, &[0]]);
-    request.leadership_transfer = true;
-    assert_bytes(request, &[OTHER_VOTE, SOME, LOG_ID, &[1]]);
+    assert_bytes(
+        Candidacy::from(request.clone()),
+        &[OTHER_VOTE, SOME, LOG_ID, &[0]],
+    );
+    request.leadership_transfer_from = Some(vote());
+    assert_bytes(Candidacy::from(request), &[OTHER_VOTE, SOME, LOG_ID, &[1]]);
     let response = VoteResponse::<TypeConfig>::new(other_vote(), None, true);
     assert_bytes(response, &[OTHER_VOTE, &[1], NONE]);
+}
+
+#[test]
+fn hand_over_overrides_only_the_lease_of_the_term_before_the_candidates() {
+    let handed_over_by = |flag: u8, own: Vote| {
+        let candidacy: Candidacy = decode(&[OTHER_VOTE, NONE, &[flag]].concat()).unwrap();
+        candidacy.into_request(own).leadership_transfer_from
+    };
+    assert_eq!(handed_over_by(1, vote()), Some(vote()));
+    assert_eq!(handed_over_by(0, vote()), None);
+    assert_eq!(handed_over_by(1, Vote::new_committed(6, 2)), None);
+    assert_eq!(handed_over_by(1, Vote::new_committed(8, 1)), None);
+    assert_eq!(handed_over_by(1, Vote::new(7, 2)), None);
 }
 
 #[test]
