@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import functools
+import os
+import shutil
 import sqlite3
+import subprocess
+import sys
 import threading
 from pathlib import Path
 from typing import Any
 
+import cloudpickle
 import pytest
 from conftest import BOOKS
 
@@ -18,6 +23,16 @@ from vivat.packing import pack
 def first(function: Any) -> Any:
     """Returns what a function makes of one line."""
     return vivat.files(BOOKS).map(function).take(1)[0]
+
+
+def test_function_runs_if_cloudpickle_is_on_the_pythonpath(tmp_path: Path) -> None:
+    shutil.copytree(cloudpickle.__path__[0], tmp_path / "cloudpickle")
+    path = os.pathsep.join([str(tmp_path), str(Path(vivat.__file__).parent.parent)])
+    script = "import vivat; print(vivat.items([1, 2]).map(lambda n: n + 1).collect())"
+    printed = subprocess.check_output(
+        [sys.executable, "-c", script], env={**os.environ, "PYTHONPATH": path}, text=True
+    )
+    assert printed == "[2, 3]\n"
 
 
 def test_modules_that_functions_import_when_they_run_travel(

@@ -46,6 +46,8 @@ from vivat.worker import main
 from zipimport import zipimporter
 main(zipimporter(sys.path[0]).get_data, finish)
 """
+# Every job gets these packages, wherever they are installed.
+_LIBRARIES = (vivat, cloudpickle)
 # Size limits for the data files beside the user's modules: per file, and in total.
 _FILE_BYTES_MAX = 4 << 20
 _FILES_BYTES_MAX = 32 << 20
@@ -181,7 +183,7 @@ def _libraries() -> dict[str, bytes]:
     """Returns the compiled modules of this package and of cloudpickle."""
     names = [
         name
-        for package in (vivat, cloudpickle)
+        for package in _LIBRARIES
         for name in (
             package.__name__,
             *(module.name for module in iter_modules(package.__path__, f"{package.__name__}.")),
@@ -226,8 +228,8 @@ def _spec(name: str) -> ModuleSpec | None:
 def _installed() -> tuple[str, ...]:
     """Returns the directories of installed modules, which are not sent to workers."""
     paths = [sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib")]
-    package = str(Path(__file__).parent)
-    return tuple(os.path.realpath(path) for path in [*paths, site.getusersitepackages(), package])
+    paths.append(site.getusersitepackages())
+    return tuple(os.path.realpath(path) for path in paths)
 
 
 def is_own(module: str) -> bool:
@@ -237,6 +239,8 @@ def is_own(module: str) -> bool:
 
 
 def _is_own(spec: ModuleSpec) -> bool:
+    if any(spec.name.partition(".")[0] == package.__name__ for package in _LIBRARIES):
+        return False
     if spec.origin and not spec.origin.endswith(".py"):
         return False
     # A package without `__init__.py` has no origin, only directories.
