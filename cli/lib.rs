@@ -72,6 +72,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command, CommandFactory, FromArgMatches};
+use vivat_shared::threads;
 use vivat_view::failure::{Failure, exit};
 
 use app::App;
@@ -230,7 +231,7 @@ fn run(invocation: Invocation) -> ExitCode {
             }
         });
         // What still runs on blocking threads ends with the process.
-        runtime.shutdown_background();
+        threads::drop_in_background(runtime);
         result
     });
     match result {

@@ -8,6 +8,7 @@ use rustix::termios::{
     LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr,
 };
 use tokio::sync::Notify;
+use vivat_shared::threads;
 use vivat_view::failure::Failure;
 
 use crate::app::App;
@@ -42,8 +43,8 @@ impl Screen {
         };
         if screen.before.is_some() {
             let quit = Arc::clone(&screen.quit);
-            // Use a detached thread: a read cannot be cancelled, and must not delay the exit.
-            std::thread::spawn(move || {
+            // Nobody waits for the thread: a read cannot be cancelled, and must not delay the exit.
+            let _ctrl_c_still_quits = threads::named("keys").spawn(move || {
                 let mut keys = io::stdin().lock().bytes().map_while(Result::ok);
                 if keys.any(|key| key == QUIT) {
                     quit.notify_one();

@@ -12,6 +12,7 @@ use clap_complete::env::{CompleteEnv, Shells};
 use vivat_client::{ClientError, LeaderClient};
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::shown::shown;
+use vivat_shared::threads;
 use vivat_view::failure::Failure;
 
 use crate::app::App;
@@ -168,6 +169,6 @@ fn ask<T>(question: impl AsyncFnOnce(LeaderClient) -> Result<T, ClientError>) ->
             .ok()?
             .ok()
     });
-    runtime.shutdown_background();
+    threads::drop_in_background(runtime);
     answer
 }

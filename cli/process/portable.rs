@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use rustix::process::{Signal, getpid, getppid, kill_process};
+use vivat_shared::threads;
 
 /// Interval between two checks whether the parent has ended.
 const PARENT_INTERVAL: Duration = Duration::from_millis(200);
@@ -17,7 +18,7 @@ pub fn allow_huge_pages(_is_allowed: bool) {}
 /// Starts a thread that kills this process when its parent has ended.
 pub fn end_with_parent() -> io::Result<()> {
     let parent = getppid();
-    thread::Builder::new().spawn(move || {
+    threads::named("parent-watch").spawn(move || {
         while getppid() == parent {
             thread::sleep(PARENT_INTERVAL);
         }

@@ -9,10 +9,10 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, Once};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use tempfile::{Builder, TempDir};
+use vivat_shared::threads::{self, Thread};
 use vivat_view::failure::Failure;
 
 /// What the names of all temporary directories begin with.
@@ -37,7 +37,7 @@ pub struct TemporaryDir {
 /// Sweeps `TMPDIR` beside the command, which would otherwise wait for a long listing before it
 /// begins. Dropping it waits for the end.
 #[derive(Debug)]
-struct Sweeper(Option<JoinHandle<()>>);
+struct Sweeper(Option<Thread<()>>);
 
 impl Sweeper {
     /// Starts the sweep, unless this process has started it before.
@@ -45,7 +45,7 @@ impl Sweeper {
         static STARTED: Once = Once::new();
         let mut thread = None;
         STARTED.call_once(|| {
-            let builder = thread::Builder::new().name("sweep".to_owned());
+            let builder = threads::named("sweep");
             thread = builder.spawn(|| sweep(&std::env::temp_dir(), PREFIX)).ok();
         });
         Self(thread)
@@ -54,7 +54,7 @@ impl Sweeper {
 
 impl Drop for Sweeper {
     fn drop(&mut self) {
-        let _panicked = self.0.take().map(JoinHandle::join);
+        let _panicked = self.0.take().map(Thread::join);
     }
 }
 

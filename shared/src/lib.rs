@@ -42,5 +42,6 @@ pub mod submission;
 pub mod table_output;
 pub mod table_remark;
 pub mod task_settings;
+pub mod threads;
 pub mod timeline;
 pub mod view;

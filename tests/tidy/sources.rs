@@ -74,6 +74,12 @@ pub fn check_boundaries(tree: &Tree) -> Vec<String> {
                 file.path
             ));
         }
+        if may_detach_threads(file, &code) {
+            violations.push(format!(
+                "{}: may detach a thread, which can crash: use `vivat_shared::threads`",
+                file.path
+            ));
+        }
         if file.path.starts_with("master/core/src/") {
             for name in IMPURE.iter().filter(|name| has_word(&code, name)) {
                 violations.push(format!(
@@ -104,6 +110,21 @@ pub fn check_style(tree: &Tree) -> Vec<String> {
 }
 
 /// Returns true for the files of this test, whose samples break the rules on purpose.
+/// Returns true if code of the product starts threads whose handles it could drop.
+fn may_detach_threads(file: &SourceFile, code: &str) -> bool {
+    let is_exempt = ["tests", "benches/", "examples/", "shared/src/threads.rs"]
+        .iter()
+        .any(|part| file.path.contains(part));
+    let product = code.split("mod tests {").next().unwrap_or(code);
+    let calls = [
+        "thread::spawn",
+        "thread::Builder",
+        "scope.spawn(",
+        "shutdown_background",
+    ];
+    !is_exempt && calls.iter().any(|call| product.contains(call))
+}
+
 fn is_own(file: &SourceFile) -> bool {
     file.path.starts_with("tests/tidy/")
 }

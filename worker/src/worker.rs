@@ -1,7 +1,6 @@
 //! Starts the parts of a worker, owns them, and ends them.
 
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -9,6 +8,7 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use vivat_client::{ClientOptions, LeaderClient};
 use vivat_ground::{Environment, Threads, Transport};
+use vivat_shared::threads::Thread;
 
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
 use vivat_shared::limits::SLOTS_MAX;
@@ -61,7 +61,7 @@ pub struct WorkerHandle {
     session_error: oneshot::Receiver<DirError>,
     /// The tasks of the session and the server.
     tasks: TaskTracker,
-    threads: Vec<JoinHandle<()>>,
+    threads: Vec<Thread<()>>,
     /// Checks blocks in the background; stops when it is dropped.
     scrub: Option<ScrubDriver>,
 }
@@ -358,7 +358,7 @@ fn start_slots(
     count: u32,
     pace: fn() -> Duration,
     tasks: &TaskTracker,
-) -> Result<Vec<JoinHandle<()>>, StartError> {
+) -> Result<Vec<Thread<()>>, StartError> {
     match environment.threads {
         Threads::Own => runner.start(count).map_err(StartError::Thread),
         Threads::Callers => {

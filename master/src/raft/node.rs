@@ -11,6 +11,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::{Semaphore, watch};
 use vivat_ground::{Environment, Listener, Threads};
 use vivat_shared::ids::Seat;
+use vivat_shared::threads;
 
 use super::api::{FatalReason, Leadership, StartError};
 use super::bootstrap::{self, Local};
@@ -135,7 +136,7 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+            threads::drop_in_background(runtime);
         }
     }
 }
@@ -156,7 +157,7 @@ impl Owned {
 impl Drop for Owned {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+            threads::drop_in_background(runtime);
         }
     }
 }

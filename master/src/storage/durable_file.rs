@@ -58,8 +58,13 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
 ///
 /// Returns an error if the directory cannot be synced.
 pub fn sync_directory(path: &Path) -> Result<(), StorageError> {
-    let directory = File::open(path).map_err(io("open", path))?;
-    directory.sync_all().map_err(io("sync", path))
+    sync_file(path)
+}
+
+/// Makes the content of a file durable.
+pub(super) fn sync_file(path: &Path) -> Result<(), StorageError> {
+    let file = File::open(path).map_err(io("open", path))?;
+    file.sync_all().map_err(io("sync", path))
 }
 
 /// Creates a directory and its missing parents, durably.
@@ -113,7 +118,8 @@ pub(super) fn io<'a>(
     }
 }
 
-fn temporary_beside(path: &Path) -> PathBuf {
+/// Returns the file that [`replace`] writes first.
+pub(super) fn temporary_beside(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".");
     name.push(TEMPORARY_ENDING);

@@ -13,9 +13,13 @@ use super::subject::Kind;
 use super::writer::{Process, WriterInstructions};
 
 /// Most file system operations before a cut. Some cuts hit the opening of the store.
-const OPERATIONS_BEFORE_CUT_MAX: u64 = 120;
+const OPERATIONS_BEFORE_CUT_MAX: u64 = 200;
 /// The same for writers of large batches: segments must have been overwritten by then.
 const BULK_OPERATIONS_BEFORE_CUT_MAX: u64 = 2_000;
+/// Opening a store with a few segments takes about this many file system operations.
+const OPENING_OPERATIONS_MAX: u64 = 100;
+/// How often the power fails again before a store gets time to write.
+const RECOVERIES_IN_A_ROW: u64 = 4;
 /// More operations than a writer has time for.
 const OPERATIONS: u64 = 10_000;
 /// How many failures end a writer that must continue after errors.
@@ -113,43 +117,73 @@ impl PowerCutRun {
     /// Returns what was wrong on the disk.
     pub fn live(mut self, cuts: u64) -> Result<Totals, String> {
         while self.totals.cuts < cuts {
-            let seed = self.dice.roll();
-            let cut = match self.dice.up_to(3) {
-                0 => Cut::Drop,
-                1 => Cut::Reorder { seed },
-                _ => Cut::Torn { seed },
-            };
-            let before = match self.kind.is_bulky() {
-                true => BULK_OPERATIONS_BEFORE_CUT_MAX,
-                false => OPERATIONS_BEFORE_CUT_MAX,
-            };
-            let operations = self.dice.up_to(before);
-            match cut {
-                // A segment is most likely lost just before a sync.
-                Cut::Reorder { .. } if self.kind.is_bulky() => {
-                    self.fs.arm_before_sync(operations, cut)
-                }
-                Cut::Drop | Cut::Reorder { .. } => self.fs.arm(operations, cut),
-                Cut::Torn { .. } => self.fs.arm_before_sync(operations, cut),
-            }
-            let order = self.order(OPERATIONS, 0);
-            let told = self.write(&order);
-            self.judge(&told)?;
-            if self.last_cut.is_some() {
-                self.fs.remount().unwrap();
-            } else if told.found.is_none() {
-                self.begin_anew();
-            } else {
-                let stderr = order.stderr();
-                let story = self.story(&format!("the writer ended with power on: {stderr}"));
-                // Without the limit a cut can lose a page, which sled misses only at a later write.
-                let may_lack_a_page = self.kind == Kind::Unlimited && self.former_cut.is_some();
-                assert!(may_lack_a_page, "{story}");
-                return Err(story);
+            let operations = self.dice.up_to(self.operations_max());
+            self.write_until_cut(operations)?;
+        }
+        self.check_disk()?;
+        Ok(self.totals)
+    }
+
+    /// Starts a writer, and cuts its power after this many file system operations. Returns true if
+    /// it had opened the store by then.
+    fn write_until_cut(&mut self, operations: u64) -> Result<bool, String> {
+        let seed = self.dice.roll();
+        let cut = match self.dice.up_to(3) {
+            0 => Cut::Drop,
+            1 => Cut::Reorder { seed },
+            _ => Cut::Torn { seed },
+        };
+        match cut {
+            // A segment is most likely lost just before a sync.
+            Cut::Reorder { .. } if self.kind.is_bulky() => self.fs.arm_before_sync(operations, cut),
+            Cut::Drop | Cut::Reorder { .. } => self.fs.arm(operations, cut),
+            Cut::Torn { .. } => self.fs.arm_before_sync(operations, cut),
+        }
+        let order = self.order(OPERATIONS, 0);
+        let told = self.write(&order);
+        self.judge(&told)?;
+        if self.last_cut.is_some() {
+            self.fs.remount().unwrap();
+        } else if told.found.is_none() {
+            self.begin_anew();
+        } else {
+            let stderr = order.stderr();
+            let story = self.story(&format!("the writer ended with power on: {stderr}"));
+            // Without the limit a cut can lose a page, which sled misses only at a later write.
+            let may_lack_a_page = self.kind == Kind::Unlimited && self.former_cut.is_some();
+            assert!(may_lack_a_page, "{story}");
+            return Err(story);
+        }
+        Ok(told.found.is_some())
+    }
+
+    /// Cuts the power this many times while a store with data recovers from the cut before.
+    ///
+    /// # Errors
+    ///
+    /// Returns what was wrong on the disk.
+    pub fn live_through_recoveries(mut self, cuts: u64) -> Result<Totals, String> {
+        let mut recoveries_cut = 0;
+        while recoveries_cut < cuts && self.totals.refused == 0 {
+            // The first recovery after this cut has new segments to read, and old ones to erase.
+            let operations = self.dice.up_to(self.operations_max());
+            self.write_until_cut(OPENING_OPERATIONS_MAX + operations)?;
+            for _ in 0..RECOVERIES_IN_A_ROW {
+                let operations = self.dice.up_to(OPENING_OPERATIONS_MAX);
+                let has_opened = self.write_until_cut(operations)?;
+                recoveries_cut += u64::from(!has_opened);
             }
         }
         self.check_disk()?;
         Ok(self.totals)
+    }
+
+    fn operations_max(&self) -> u64 {
+        if self.kind.is_bulky() {
+            BULK_OPERATIONS_BEFORE_CUT_MAX
+        } else {
+            OPERATIONS_BEFORE_CUT_MAX
+        }
     }
 
     /// Opens the store without writing to it, and checks what it holds.

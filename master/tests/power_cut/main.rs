@@ -4,8 +4,8 @@
 //! A separate process writes to a disk that loses its power at a random but seeded moment. The
 //! process dies with it, and the next one opens what is left. One life has many such cuts. The
 //! state on the disk must result from the first operations before the cut, and these must include
-//! every acknowledged one. A store may refuse to open. This loses the replica visibly, so it is
-//! allowed and counted. A store that opens with wrong data is a bug.
+//! every acknowledged one. The real store must open after every cut. Only a damaged disk may be
+//! refused.
 //!
 //! Stores that acknowledge too early show that the tests can fail.
 //!
@@ -43,9 +43,6 @@ const LIVES: u64 = 12;
 const BULKY_LIVES: usize = 6;
 /// Cuts in each life.
 const CUTS: u64 = 10;
-/// Percentage of disks that may refuse to open, because a cut hit the creation of the database's
-/// first files.
-const REFUSED_PERCENT_MAX: u64 = 5;
 /// How many cuts must have torn a write.
 const TORN_MIN: u64 = 20;
 /// How soon a panic must be noticed although nobody writes.
@@ -99,8 +96,35 @@ fn no_acknowledged_record_or_vote_is_missing_after_a_power_cut() {
             totals.lost_bytes > 0 && totals.torn >= TORN_MIN,
             "{totals:?}"
         );
-        let refused_percent = totals.refused * 100 / totals.cuts;
-        assert!(refused_percent <= REFUSED_PERCENT_MAX, "{totals:?}");
+        assert_eq!(totals.refused, 0, "{totals:?}");
+    }
+}
+
+/// The database erases segments before the name of its new page table is durable.
+#[test]
+fn log_opens_whole_after_power_cuts_during_its_recovery() {
+    survives_cut_recoveries(Kind::Real, of_power_cuts(2), 20);
+}
+
+#[test]
+#[ignore = "slow"]
+fn log_opens_whole_after_a_thousand_power_cuts_during_its_recovery() {
+    survives_cut_recoveries(Kind::Real, of_power_cuts(45), 20);
+    survives_cut_recoveries(Kind::Bulk, of_power_cuts(5), 20);
+}
+
+fn survives_cut_recoveries(kind: Kind, seeds: std::ops::Range<u64>, cuts: u64) {
+    if is_skipped() {
+        return;
+    }
+    for seed in seeds {
+        let life = PowerCutRun::new(kind, seed).live_through_recoveries(cuts);
+        let totals = life.unwrap_or_else(|wrong| panic!("{wrong}\nseed={seed}"));
+        assert_eq!(totals.refused, 0, "seed={seed}: {totals:?}");
+        assert!(
+            totals.acknowledged > 0 && totals.cuts_that_took > 0,
+            "seed={seed}: {totals:?}"
+        );
     }
 }
 
@@ -120,8 +144,7 @@ fn writes_larger_than_a_segment_lose_nothing_acknowledged_and_no_disk() {
         }
     }
     eprintln!("{totals:?}");
-    let refused_percent = totals.refused * 100 / totals.cuts;
-    assert!(refused_percent <= REFUSED_PERCENT_MAX, "{totals:?}");
+    assert_eq!(totals.refused, 0, "{totals:?}");
 }
 
 #[test]
@@ -155,6 +178,19 @@ fn is_caught(kind: Kind) {
         }
     }
     panic!("{kind:?} lost nothing: {totals:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn store_that_recovers_without_a_copy_loses_a_disk() {
+    if is_skipped() {
+        return;
+    }
+    let loses = |seed| {
+        let life = PowerCutRun::new(Kind::NoRollback, seed).live_through_recoveries(20);
+        life.is_ok_and(|totals| totals.refused_with_data > 0)
+    };
+    assert!((0..LIVES_UNTIL_LOST).any(loses), "the copy is of no use");
 }
 
 #[test]

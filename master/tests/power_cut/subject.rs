@@ -31,6 +31,8 @@ pub enum Kind {
     Bulk,
     /// The same without a limit on what is written between two syncs.
     Unlimited,
+    /// The product's log, but it never goes back to the copy from before a recovery.
+    NoRollback,
     /// The product's log, but it acknowledges writes before they are on the disk.
     Hasty,
     /// A log that mistakes the flush of its database for an fsync.
@@ -49,6 +51,7 @@ impl Kind {
         match self {
             Self::Bulk | Self::Unlimited => true,
             Self::Real
+            | Self::NoRollback
             | Self::Hasty
             | Self::TrustsFlush
             | Self::RetriesSync
@@ -63,6 +66,7 @@ impl Kind {
             Self::Real => "real",
             Self::Bulk => "bulk",
             Self::Unlimited => "unlimited",
+            Self::NoRollback => "no-rollback",
             Self::Hasty => "hasty",
             Self::TrustsFlush => "trusts-flush",
             Self::RetriesSync => "retries-sync",
@@ -77,6 +81,7 @@ impl Kind {
             Self::Real
             | Self::Bulk
             | Self::Unlimited
+            | Self::NoRollback
             | Self::Hasty
             | Self::TrustsFlush
             | Self::RetriesSync => false,
@@ -90,6 +95,7 @@ impl Kind {
             Self::Real,
             Self::Bulk,
             Self::Unlimited,
+            Self::NoRollback,
             Self::Hasty,
             Self::TrustsFlush,
             Self::RetriesSync,
@@ -104,6 +110,10 @@ impl Kind {
         let real = || SledLog::open(directory).map_err(|error| with_sources(&error));
         Ok(match self {
             Self::Real | Self::Bulk | Self::Unlimited => Box::new(real()?),
+            Self::NoRollback => {
+                std::fs::remove_file(directory.join("guard.tmp")).ok();
+                Box::new(real()?)
+            }
             Self::Hasty => Box::new(Hasty(real()?)),
             Self::TrustsFlush | Self::RetriesSync => {
                 let opened = Homemade::open(directory, self == Self::RetriesSync);

@@ -15,6 +15,7 @@ use vivat_engine::program::entry::OracleInput;
 use vivat_engine::program::parameters::Parameters;
 use vivat_mapreduce::SideFiles;
 use vivat_shared::job::InputFormat;
+use vivat_shared::threads;
 
 use super::environment::{MODULES, both_names, input_name};
 use super::fields::Fields;
@@ -268,10 +269,10 @@ impl<'s> Commands<'s> {
         let (input, output) = (child.stdin.take(), child.stdout.take());
         let mut printed = Vec::new();
         std::thread::scope(|scope| {
-            scope.spawn(move || {
+            let _writer = threads::named("stdin").spawn_scoped(scope, move || {
                 // The command may stop reading early.
                 let _unread = input.map(|mut input| input.write_all(text));
-            });
+            })?;
             output.map_or(Ok(0), |mut output| output.read_to_end(&mut printed))
         })?;
         let status = child.wait()?;

@@ -13,6 +13,7 @@ use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags};
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use vivat_shared::commands::{MissingPart, SandboxPart};
+use vivat_shared::threads;
 
 use super::confinement::Confinement;
 use super::wire::{Excess, Limits};
@@ -48,7 +49,7 @@ pub(super) fn adopt_orphans() -> io::Result<()> {
 /// Returns a descriptor that becomes readable when the child exits. Does not reap the child.
 pub(super) fn end_of(child: Pid) -> io::Result<OwnedFd> {
     let (ended, open) = io::pipe()?;
-    std::thread::Builder::new().spawn(move || {
+    threads::named("child-watch").spawn(move || {
         // The child must stay a zombie, so that its pid is not reused.
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
         while matches!(waitid(WaitId::Pid(child), options), Err(Errno::INTR)) {}

@@ -33,7 +33,6 @@ mod work;
 
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::thread::{self, JoinHandle};
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -46,6 +45,7 @@ use vivat_shared::cause::{FailureCause, InputRange};
 use vivat_shared::ids::{AttemptId, JobId, TaskKind};
 use vivat_shared::limits::{OUTPUT_TAIL_BYTES_MAX, STATUS_BYTES_MAX};
 use vivat_shared::stage::ReplanReason;
+use vivat_shared::threads::{self, Thread};
 
 use crate::blocks::Blocks;
 use crate::datasets::BlockLists;
@@ -174,7 +174,7 @@ impl Runner {
     }
 
     /// Starts the threads. They end when the worker ends.
-    pub(crate) fn start(self: &Arc<Self>, slots: u32) -> std::io::Result<Vec<JoinHandle<()>>> {
+    pub(crate) fn start(self: &Arc<Self>, slots: u32) -> std::io::Result<Vec<Thread<()>>> {
         let mut threads = Vec::new();
         for (kind, cell) in self::slots(slots) {
             threads.push(self.spawn_slot(kind, cell)?);
@@ -182,20 +182,14 @@ impl Runner {
         Ok(threads)
     }
 
-    fn spawn_slot(
-        self: &Arc<Self>,
-        kind: SlotKind,
-        cell: usize,
-    ) -> std::io::Result<JoinHandle<()>> {
+    fn spawn_slot(self: &Arc<Self>, kind: SlotKind, cell: usize) -> std::io::Result<Thread<()>> {
         let name = match kind {
             SlotKind::Control => "control".to_owned(),
             SlotKind::Task => format!("slot-{}", cell - 1),
             SlotKind::Spare => "spare".to_owned(),
         };
         let runner = self.clone();
-        thread::Builder::new()
-            .name(name)
-            .spawn(move || runner.run_slot(kind, cell))
+        threads::named(&name).spawn(move || runner.run_slot(kind, cell))
     }
 
     /// Takes the spare slot and the control slot from long attempts, and replaces the slots whose
@@ -522,7 +516,7 @@ impl Runner {
         tracing::debug!(attempt = %grant.attempt, "delayed, as --load-probability asks");
         let end = std::time::Instant::now() + load::DELAY;
         while std::time::Instant::now() < end && !grant.cancel.is_cancelled() {
-            thread::sleep(LOOK_INTERVAL);
+            std::thread::sleep(LOOK_INTERVAL);
         }
     }
 

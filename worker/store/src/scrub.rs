@@ -5,12 +5,12 @@
 //! calls it, at the rate that a [`TokenBucket`] allows.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::BlockId;
 use vivat_shared::limits::STREAM_CHUNK_BYTES;
+use vivat_shared::threads::{self, Thread};
 
 use crate::error::{Damage, StoreError, is_disk_fault};
 use crate::format::HEADER_BYTES;
@@ -246,7 +246,7 @@ impl TokenBucket {
 #[derive(Debug)]
 pub struct ScrubDriver {
     stop: Option<Sender<()>>,
-    thread: Option<JoinHandle<()>>,
+    thread: Option<Thread<()>>,
 }
 
 impl ScrubDriver {
@@ -270,9 +270,7 @@ impl ScrubDriver {
                 }
             }
         };
-        let thread = thread::Builder::new()
-            .name("scrub".to_owned())
-            .spawn(work)?;
+        let thread = threads::named("scrub").spawn(work)?;
         Ok(Self {
             stop: Some(stop),
             thread: Some(thread),

@@ -5,19 +5,20 @@
 //! completely at every start. If anything does not open or decode, the disk counts as lost and is
 //! never repaired. Its flush is not enough (see `writer`), and neither is its recovery, which
 //! mistakes a damaged byte for the end of the log and drops everything after it (see `progress`).
+//! That recovery does not survive a power cut, either (see `rollback`).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use sled::Tree;
 use tokio::sync::watch;
 use vivat_disk::FileLock;
+use vivat_shared::threads::{self, Thread};
 
 use self::chunks::Assembler;
 use self::index::Index;
@@ -30,6 +31,7 @@ mod index;
 mod meta;
 pub mod progress;
 mod recover;
+mod rollback;
 mod writer;
 
 /// Maximum number of writes that may wait. Raft's own limits are far lower.
@@ -87,7 +89,7 @@ pub struct SledLog {
     /// them. Lock the index after this lock, never before it: the writer needs the index while a
     /// caller waits for room in the queue.
     requests: Mutex<Option<SyncSender<Request>>>,
-    writer: Option<JoinHandle<()>>,
+    writer: Option<Thread<()>>,
     /// The lock of the directory, released when the database is closed.
     lock: Option<FileLock>,
 }
@@ -109,8 +111,7 @@ impl SledLog {
         let log = recovered.log.clone();
         let writer = Writer::new(Arc::clone(&shared), recovered);
         let (requests, waiting) = sync_channel(REQUESTS_MAX);
-        let thread = std::thread::Builder::new()
-            .name("raft-log".to_owned())
+        let thread = threads::named("raft-log")
             .spawn(move || writer.run(&waiting))
             .map_err(io("start the writer of", directory))?;
         Ok(Self {

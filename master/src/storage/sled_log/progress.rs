@@ -121,6 +121,11 @@ impl Guard {
         }
     }
 
+    /// Returns the file that the next [`Guard::save`] overwrites and renames.
+    pub fn temporary_path(directory: &Path) -> PathBuf {
+        durable_file::temporary_beside(&directory.join(FILE))
+    }
+
     /// Returns the highest write number known to have been reached, or `None` if there is no guard.
     pub fn load(directory: &Path) -> Result<Option<u64>, StorageError> {
         let path = directory.join(FILE);

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use sled::{Db, Tree};
 
-use super::super::durable_file::{create_directory, io, point, sync_directory};
+use super::super::durable_file::{create_directory, io, point, sync_directory, sync_file};
 use super::super::{MetaKey, StorageError};
 use super::chunks::Assembler;
 use super::index::Index;
 use super::progress::{Guard, Progress};
-use super::{DatabaseError, chunks, meta};
+use super::{DatabaseError, chunks, meta, rollback};
 
 /// The format version of everything in this folder.
 const FORMAT: u32 = 1;
@@ -51,8 +51,9 @@ pub fn recover(
 ) -> Result<(Recovered, Index, BTreeMap<MetaKey, Bytes>), StorageError> {
     point("open-begin")?;
     create_directory(directory)?;
-    wait_until_closed(directory);
+    wait_until_closed(directory)?;
     let guarded = Guard::load(directory)?;
+    rollback::prepare(directory)?;
     remove_unfinished(directory)?;
     let db = open_database(directory)?;
     point("open-database")?;
@@ -88,15 +89,13 @@ pub fn recover(
     db.flush().map_err(refused("flush"))?;
     file.sync_all().map_err(io("sync", &path))?;
     // sled writes this file once and never syncs it.
-    let configuration = directory.join(CONFIGURATION_FILE);
-    File::open(&configuration)
-        .and_then(|file| file.sync_all())
-        .map_err(io("sync", &configuration))?;
+    sync_file(&directory.join(CONFIGURATION_FILE))?;
     sync_directory(directory)?;
     point("open-synced")?;
     let progress = progress.unwrap_or_default();
     let mut guard = Guard::new(directory);
     guard.save(&progress)?;
+    rollback::finish(directory)?;
     point("open-done")?;
     let recovered = Recovered {
         db,
@@ -111,17 +110,22 @@ pub fn recover(
 }
 
 /// Waits while the database is locked. Threads of sled's pool keep its file, and with it the lock,
-/// for a moment after the database is dropped. If the lock stays, sled's open reports that.
-fn wait_until_closed(directory: &Path) {
-    let Ok(file) = File::open(directory.join(DATA_FILE)) else {
-        return;
+/// for a moment after the database is dropped. Returns an error if the lock stays.
+fn wait_until_closed(directory: &Path) -> Result<(), StorageError> {
+    let path = directory.join(DATA_FILE);
+    let Ok(file) = File::open(&path) else {
+        return Ok(());
     };
     let deadline = Instant::now() + CLOSE_WAIT;
-    while matches!(file.try_lock(), Err(TryLockError::WouldBlock)) && Instant::now() < deadline {
+    while let Err(error @ TryLockError::WouldBlock) = file.try_lock() {
+        if Instant::now() >= deadline {
+            return Err(io("lock", &path)(error.into()));
+        }
         std::thread::sleep(CLOSE_PAUSE);
     }
     // A child process may have a copy of the file, so closing it may not release the lock.
     let _closed_anyway = file.unlock();
+    Ok(())
 }
 
 fn load_progress(directory: &Path, tree: &Tree) -> Result<Option<Progress>, StorageError> {

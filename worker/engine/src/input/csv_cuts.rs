@@ -19,6 +19,7 @@ use memchr::memchr;
 use vivat_mapreduce::CsvScanner;
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::reading::Reading;
+use vivat_shared::threads;
 
 use super::csv::{READ_BYTES, csv_header, table};
 use super::{CutOptions, Input, InputOpener, is_indivisible};
@@ -224,11 +225,13 @@ fn count_right<'t>(
         }
     };
     thread::scope(|scope| {
-        for _ in 1..threads.get().min(splits.len()) {
-            // Without the thread, the others do its share.
-            let _refused = thread::Builder::new()
-                .spawn_scoped(scope, crate::cpu::delegated(|| check(&|| false)));
-        }
+        // If a thread cannot start, the others do its share.
+        let _others: Vec<_> = (1..threads.get().min(splits.len()))
+            .map(|_| {
+                let work = crate::cpu::delegated(|| check(&|| false));
+                threads::named("csv-cuts").spawn_scoped(scope, work)
+            })
+            .collect();
         check(stopped);
     });
     right.into_inner()

@@ -5,6 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
+use vivat_shared::threads;
 use wasmtime::{Config, Engine, Linker, Module, Store, StoreLimitsBuilder, Trap};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -126,7 +127,7 @@ fn explain(error: &wasmtime::Error, guest: Guest, world: &mut World) -> io::Resu
 fn end_after(engine: &Engine, limit: Duration) {
     let engine = engine.weak();
     let end = cpu_time() + limit;
-    std::thread::spawn(move || {
+    let started = threads::named("cpu-limit").spawn(move || {
         while cpu_time() < end {
             std::thread::sleep(TICK);
             if engine.upgrade().is_none() {
@@ -137,6 +138,7 @@ fn end_after(engine: &Engine, limit: Duration) {
             engine.increment_epoch();
         }
     });
+    started.expect("a module must not run without its limit");
 }
 
 fn cpu_time() -> Duration {

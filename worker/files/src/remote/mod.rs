@@ -23,6 +23,7 @@ pub use location::{Location, Scheme, shown};
 pub use object::{ObjectStat, RemoteObject, soon, upload};
 pub use reader::RemoteFile;
 pub use stores::{Stores, has_credentials};
+pub(crate) use waiting::block_off_runtime;
 pub use waiting::{Waiting, off_runtime};
 pub use web::{check_url, posting_client};
 

@@ -3,6 +3,7 @@
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::threads;
 
 use super::error::{RemoteError, stopped};
 
@@ -44,10 +45,28 @@ pub async fn off_runtime<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, FailureCause> + Send + 'static,
 ) -> Result<T, FailureCause> {
     let (sender, receiver) = tokio::sync::oneshot::channel();
-    std::thread::spawn(move || {
-        let _unread = sender.send(work());
-    });
-    receiver.await.map_err(|_| FailureCause::Internal {
-        detail: "listing files panicked".to_owned(),
-    })?
+    threads::named("remote")
+        .spawn(move || drop(sender.send(work())))
+        .map_err(|error| no_thread(&error))?;
+    receiver.await.map_err(|_| panicked())?
+}
+
+/// Like [`off_runtime`], but blocks the calling thread.
+pub(crate) fn block_off_runtime<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, FailureCause> + Send + 'static,
+) -> Result<T, FailureCause> {
+    let thread = threads::named("remote")
+        .spawn(work)
+        .map_err(|error| no_thread(&error))?;
+    thread.join().map_err(|_| panicked())?
+}
+
+fn no_thread(error: &std::io::Error) -> FailureCause {
+    let detail = format!("cannot start a thread: {error}");
+    FailureCause::Internal { detail }
+}
+
+fn panicked() -> FailureCause {
+    let detail = "listing or reading files panicked".to_owned();
+    FailureCause::Internal { detail }
 }

@@ -4,7 +4,6 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use vivat_engine::folders::table_folder;
@@ -14,6 +13,7 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::delta::{IMMUTABLE, LOG, log_entry};
 use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::job::{InputPattern, is_url};
+use vivat_shared::threads;
 
 use super::list::{IfNone, is_absent, unreadable};
 use super::remote::{RemoteListing, RemoteOpener, list_log};
@@ -171,7 +171,7 @@ pub fn client_sees_table(pattern: &InputPattern) -> bool {
         return false;
     };
     // The caller may be on the only thread of its runtime.
-    let asked = thread::spawn(move || {
+    let asked = threads::named("remote").spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -179,10 +179,10 @@ pub fn client_sees_table(pattern: &InputPattern) -> bool {
         let stores = Stores::default();
         let answer = runtime
             .block_on(async { tokio::time::timeout(CLIENT_TIMEOUT, has_log(&stores, &url)).await });
-        runtime.shutdown_background();
+        threads::drop_in_background(runtime);
         answer.ok()?.ok()
     });
-    matches!(asked.join(), Ok(Some(true)))
+    asked.is_ok_and(|thread| matches!(thread.join(), Ok(Some(true))))
 }
 
 async fn has_log(stores: &Stores, url: &str) -> Result<bool, RemoteError> {

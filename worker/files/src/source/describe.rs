@@ -1,7 +1,6 @@
 //! Describes the files of an input on the machine of a client.
 
 use std::sync::Arc;
-use std::thread;
 
 use vivat_client::LeaderClient;
 use vivat_client::data::DatasetView;
@@ -80,7 +79,7 @@ pub fn describe_url(
     let waiting = urls::waiting();
     let (pattern, reading) = (pattern.clone(), reading.clone());
     // A thread of the runtime cannot wait for the runtime's tasks.
-    let described = thread::spawn(move || {
+    crate::remote::block_off_runtime(move || {
         let stores = Arc::new(Stores::default());
         let mut planned = list_remote(&stores, &pattern, &waiting)?;
         leave_empty_tables(&mut planned);
@@ -91,11 +90,7 @@ pub fn describe_url(
         };
         let files = planned.into_iter().map(|planned| planned.file);
         described(files.collect(), &opener, &reading, LOOKED_BYTES)
-    });
-    let panicked = |_| FailureCause::Internal {
-        detail: "reading a URL panicked".to_owned(),
-    };
-    described.join().map_err(panicked)?
+    })
 }
 
 /// Describes the files of a dataset, from about `bytes_max` of them.

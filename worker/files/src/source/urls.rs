@@ -3,7 +3,6 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread;
 
 use tokio::runtime::Handle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -11,6 +10,7 @@ use vivat_engine::InputOpener;
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{InputPattern, Visibility};
+use vivat_shared::threads;
 
 use super::remote::{RemoteOpener, list_remote};
 use crate::remote::{Stores, Waiting};
@@ -52,10 +52,8 @@ impl UrlFile {
         let waiting = waiting();
         let listing = Arc::clone(&stores);
         // A thread of the runtime cannot wait for the runtime's tasks.
-        let listed = thread::spawn(move || list_remote(&listing, &pattern, &waiting)).join();
-        let listed = listed.map_err(|_panicked| FailureCause::Internal {
-            detail: "listing a URL panicked".to_owned(),
-        })??;
+        let listed =
+            crate::remote::block_off_runtime(move || list_remote(&listing, &pattern, &waiting))?;
         let file = |file| Self {
             file,
             stores: Arc::clone(&stores),
@@ -88,9 +86,7 @@ impl UrlFile {
         let waiting = waiting();
         let stop = waiting.stopped.clone().drop_guard();
         let this = self.clone();
-        thread::Builder::new()
-            .name("url".to_owned())
-            .spawn(move || this.bring(waiting, &sender))?;
+        threads::named("url").spawn(move || this.bring(waiting, &sender))?;
         Ok(UrlReader {
             pieces,
             piece: io::Cursor::new(Vec::new()),

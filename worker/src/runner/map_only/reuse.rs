@@ -12,6 +12,7 @@ use vivat_shared::attempt::counters::{INPUTS_REUSED, RESULTS_DROPPED};
 use vivat_shared::failed_inputs::FIRST_INPUTS;
 use vivat_shared::stage::PlanWork;
 use vivat_shared::task_settings::{self, EARLIER, REUSE};
+use vivat_shared::threads;
 
 use super::task::add;
 use super::{Item, keeps_records};
@@ -34,8 +35,8 @@ impl Runner {
             return (list(), None);
         }
         thread::scope(|scope| {
-            let other = thread::Builder::new().spawn_scoped(scope, || self.prepare_output(grant));
-            (list(), other.ok().and_then(|other| other.join().ok()))
+            let other = threads::named("output").spawn_scoped(scope, || self.prepare_output(grant));
+            (list(), other.ok().map(threads::ScopedThread::join))
         })
     }
 

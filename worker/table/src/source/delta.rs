@@ -16,6 +16,7 @@ use vivat_engine::{EngineError, WholeFile};
 use vivat_shared::delta::VERSION_PREFIX;
 use vivat_shared::limits::NAME_BYTES_MAX;
 use vivat_shared::stage::ReplanReason;
+use vivat_shared::threads;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::inspect::Inspection;
@@ -149,12 +150,9 @@ pub(super) fn remaining_rows(
     file: &WholeFile,
 ) -> Result<ParquetRowSelection, EngineError> {
     thread::scope(|scope| {
-        let reading = thread::Builder::new()
+        let reading = threads::named("deletions")
             .spawn_scoped(scope, || deletions.remaining(file))
             .map_err(|error| crate::errors::failed(format!("cannot start a thread: {error}")))?;
-        let remaining = reading
-            .join()
-            .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        remaining.map(ParquetRowSelection::new)
+        reading.join().map(ParquetRowSelection::new)
     })
 }

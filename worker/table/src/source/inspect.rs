@@ -1,7 +1,6 @@
 //! Finds the format, the columns and the splits of an input, for a plan.
 
 use std::num::NonZeroUsize;
-use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -15,6 +14,7 @@ use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::reading::TableFormat;
 use vivat_shared::table_output::counters::{TEXT_PREFIX, short};
 use vivat_shared::table_remark::TableRemark;
+use vivat_shared::threads;
 
 use super::declared::{with_declared, with_declared_texts};
 use super::settings::Consumer;
@@ -454,7 +454,7 @@ fn in_parallel<T: Send>(
     let mut done = thread::scope(|scope| {
         // This thread does the work of one that cannot start.
         let start = |_| {
-            thread::Builder::new()
+            threads::named("inspect")
                 .spawn_scoped(scope, vivat_engine::cpu::delegated(work))
                 .ok()
         };
@@ -463,7 +463,7 @@ fn in_parallel<T: Send>(
             .collect();
         let mut done = work();
         for other in others {
-            done.extend(other.join().unwrap_or_else(|panic| resume_unwind(panic)));
+            done.extend(other.join());
         }
         done
     });

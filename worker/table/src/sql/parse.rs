@@ -1,7 +1,6 @@
 //! Divides a text into statements, and refuses those that a job may not run.
 
 use std::ops::ControlFlow;
-use std::panic::resume_unwind;
 use std::thread;
 
 use datafusion::sql::sqlparser::ast::{self, Expr, Visit, Visitor};
@@ -9,6 +8,7 @@ use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
+use vivat_shared::threads;
 
 use super::copy::{self, CopyTarget, Source};
 use super::error::Refusal;
@@ -87,10 +87,8 @@ pub(crate) struct Parsed {
 }
 
 /// Returns a builder for threads that parse or plan.
-pub(crate) fn deep_thread() -> thread::Builder {
-    thread::Builder::new()
-        .name("query".to_owned())
-        .stack_size(STACK_BYTES)
+pub(crate) fn deep_thread() -> threads::ThreadBuilder {
+    threads::named("query").stack_bytes(STACK_BYTES)
 }
 
 fn on_deep_thread<T: Send>(
@@ -101,7 +99,6 @@ fn on_deep_thread<T: Send>(
             .spawn_scoped(scope, run)
             .map_err(|error| SqlError::new(&format!("no thread: {error}")))?
             .join()
-            .unwrap_or_else(|panic| resume_unwind(panic))
     })
 }
 

@@ -25,7 +25,7 @@ use crate::source::Refusal;
 use crate::source::{
     Access, Extra, InspectedInput, Inspection, PlannedTable, Settings, Table, Versions, no_table,
 };
-use crate::task::runtime::{TaskRuntime, joined};
+use crate::task::runtime::TaskRuntime;
 use crate::types::map_field;
 
 pub(crate) const READER: BatchReader = BatchReader { plan, open };
@@ -93,7 +93,7 @@ fn plan(task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError
         }
     };
     let planned =
-        thread::scope(|scope| joined(TaskRuntime::start(scope, (task.setting, ""), work)?))?
+        thread::scope(|scope| TaskRuntime::start(scope, (task.setting, ""), work)?.join())?
             .planned()?;
     let plan = postcard::to_stdvec(&(&planned, planned.samples())).map_err(internal)?;
     let table = table(&plan, task.setting)?;
@@ -165,7 +165,7 @@ fn read(
         pieces
             .into_iter()
             .try_for_each(|piece| take(&piece))
-            .and(joined(running))
+            .and(running.join())
     })
 }
 

@@ -16,7 +16,7 @@ use vivat_engine::{
 use vivat_shared::job::{InputFormat, SPLIT_BYTES_DEFAULT};
 use vivat_shared::reading::{Reading, TableFormat};
 
-use super::runtime::{TaskRuntime, joined};
+use super::runtime::TaskRuntime;
 use super::{batches, planning};
 use crate::plan::script::{Request, Script};
 use crate::plan::tuning::{PlanContext, Tuning};
@@ -176,5 +176,5 @@ fn with_runtime<T: Send>(
         memory_bytes: 0,
         cancel: &cancel,
     };
-    thread::scope(|scope| joined(TaskRuntime::start(scope, (setting, ""), work)?))
+    thread::scope(|scope| TaskRuntime::start(scope, (setting, ""), work)?.join())
 }

@@ -80,6 +80,15 @@ impl Consumer {
         .find_map(|(word, consumer)| name.contains(word).then_some(consumer))
     }
 
+    /// Says that it is short of memory, and what helps.
+    pub(crate) fn shortage(self) -> String {
+        let advice = self.advice();
+        format!(
+            "{self} needs more memory than a slot has: {advice}; or give the workers more \
+             --memory, or fewer --slots"
+        )
+    }
+
     pub(crate) fn advice(self) -> &'static str {
         match self {
             Self::Rows => "select fewer columns or shorter values",
@@ -112,12 +121,7 @@ impl Activity {
         if self.can_replan {
             return Ok(ReplanReason::OutOfMemory);
         }
-        let (consumer, advice) = (self.consumer, self.consumer.advice());
-        Err(SqlError::new(&format!(
-            "{consumer} needs more memory than a slot has: {advice}; or give the workers more \
-             --memory, or fewer --slots"
-        ))
-        .into())
+        Err(SqlError::new(&self.consumer.shortage()).into())
     }
 }
 

@@ -34,7 +34,7 @@ use crate::sql::{self, SqlError};
 use crate::stages::{Parts, Stages};
 use crate::task::planning::{self, PlanRequest, StoredPlan};
 use crate::task::process::Isolated;
-use crate::task::runtime::{TaskRuntime, joined};
+use crate::task::runtime::TaskRuntime;
 use crate::task::{Ended, Task};
 
 /// How many pieces of a part may wait for the slot's thread.
@@ -355,11 +355,7 @@ impl StagedProgram for Sql {
             Ok(report)
         };
         thread::scope(|scope| {
-            joined(TaskRuntime::start(
-                scope,
-                (task.setting, self.request.text()),
-                work,
-            )?)
+            TaskRuntime::start(scope, (task.setting, self.request.text()), work)?.join()
         })
     }
 
@@ -385,7 +381,7 @@ impl StagedProgram for Sql {
                 part.crc32c = crc32c::crc32c_append(part.crc32c, &piece);
                 output.write_all(&piece)
             });
-            let ended = joined(running);
+            let ended = running.join();
             let written = written.and_then(|()| output.flush());
             written.map_err(|source| EngineError::Output { source })?;
             ended

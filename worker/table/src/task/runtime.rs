@@ -1,13 +1,13 @@
 //! Runs DataFusion on the thread of one attempt, and says what its errors mean.
 
 use std::io;
-use std::panic::resume_unwind;
-use std::thread::{Scope, ScopedJoinHandle};
+use std::thread::Scope;
 use std::time::Duration;
 
 use datafusion::common::DataFusionError;
 use tokio::runtime::{Builder, Runtime};
 use vivat_engine::{EngineError, StageSetting, StorageUse, cpu};
+use vivat_shared::threads::ScopedThread;
 
 use super::monitor::{self, Activity, Consumer};
 use crate::sink::Unwritable;
@@ -31,7 +31,7 @@ impl<'t> TaskRuntime<'t> {
         scope: &'s Scope<'s, '_>,
         (setting, query): (StageSetting<'t>, &'t str),
         work: impl FnOnce(&Self) -> Result<T, EngineError> + Send + 's,
-    ) -> Result<ScopedJoinHandle<'s, Result<T, EngineError>>, EngineError>
+    ) -> Result<ScopedThread<'s, Result<T, EngineError>>, EngineError>
     where
         't: 's,
     {
@@ -101,11 +101,6 @@ impl<'t> TaskRuntime<'t> {
             _ => SqlError::from_engine(error, self.query).into(),
         }
     }
-}
-
-/// Waits for a thread, and passes its panic on.
-pub(crate) fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
-    thread.join().unwrap_or_else(|panic| resume_unwind(panic))
 }
 
 fn spills_too_large(setting: StageSetting<'_>) -> EngineError {

@@ -16,7 +16,7 @@ use vivat_shared::attempt::counters::MAP_INPUT_RECORDS;
 use vivat_shared::job::InputFormat;
 
 use super::batches;
-use super::runtime::{TaskRuntime, joined};
+use super::runtime::TaskRuntime;
 use crate::source::{Access, Extra, Settings, Table};
 
 const SAMPLE_ROWS: usize = 20_000;
@@ -82,7 +82,7 @@ pub fn sample_delta(listed: Vec<WholeFile>, path: &Path) -> Result<DeltaTotals, 
         runtime.wait(written)?.map_err(failed)?;
         Ok(totals)
     };
-    thread::scope(|scope| joined(TaskRuntime::start(scope, (setting, ""), work)?))
+    thread::scope(|scope| TaskRuntime::start(scope, (setting, ""), work)?.join())
 }
 
 async fn write(table: &Table, access: &Access, path: &Path) -> Result<()> {

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
-use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
@@ -11,6 +10,7 @@ use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::job::InputFormat;
 use vivat_shared::limits::CSV_HEADER_BYTES_MAX;
 use vivat_shared::reading::{Reading, TableFormat};
+use vivat_shared::threads;
 
 use super::{BadLine, is_cut_off, object, problem};
 use crate::error::{EngineError, InputProblem};
@@ -278,14 +278,14 @@ fn in_parts(
         let (part, has_failed) = (&part, &has_failed);
         let start = |number| {
             let work = move || part(number, &|| has_failed.load(Ordering::Relaxed));
-            thread::Builder::new().spawn_scoped(scope, crate::cpu::delegated(work))
+            threads::named("json-columns").spawn_scoped(scope, crate::cpu::delegated(work))
         };
         let others: Vec<_> = (1..parts).map(start).collect();
         let mut all =
             part(0, stopped).inspect_err(|_| has_failed.store(true, Ordering::Relaxed))?;
         for (number, other) in (1..).zip(others) {
             all.extend(match other {
-                Ok(other) => other.join().unwrap_or_else(|panic| resume_unwind(panic))?,
+                Ok(other) => other.join()?,
                 // The system allows no more threads.
                 Err(_) => part(number, stopped)?,
             });

@@ -9,6 +9,7 @@ use rustix::fs::{Access, access};
 use rustix::process::geteuid;
 use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::shown::shown;
+use vivat_shared::threads;
 
 use super::{Directory, STAGING, entries, if_present};
 use crate::output::Manifest;
@@ -111,11 +112,9 @@ pub(super) fn tree_contents(root: &Path) -> io::Result<Contents> {
     let mut contents = Contents::default();
     if fs::metadata(root.join(MANIFEST)).is_ok_and(|file| file.len() > LARGE_MANIFEST_BYTES) {
         contents.result = thread::scope(|scope| {
-            let reader = thread::Builder::new().spawn_scoped(scope, || Manifest::read(root))?;
+            let reader = threads::named("manifest").spawn_scoped(scope, || Manifest::read(root))?;
             walk(root, "", Depth::Result, &mut contents)?;
-            reader
-                .join()
-                .map_err(|_| io::Error::other("reading the manifest panicked"))?
+            reader.join()
         })?;
         return Ok(contents);
     }

@@ -28,6 +28,7 @@ use std::thread;
 use vivat_engine::disk::describe;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{is_contained, part_name};
+use vivat_shared::threads;
 use vivat_store::is_full;
 
 use self::part::PartFile;
@@ -77,12 +78,11 @@ impl Durability {
         thread::scope(|scope| {
             let threads = paths
                 .chunks(paths.len().div_ceil(SYNC_THREADS))
-                .map(|paths| thread::Builder::new().spawn_scoped(scope, move || sync(paths)))
+                .map(|paths| threads::named("sync").spawn_scoped(scope, move || sync(paths)))
                 .collect::<io::Result<Vec<_>>>()?;
-            let panicked = |_| Err(io::Error::other("syncing a result panicked"));
             threads
                 .into_iter()
-                .try_for_each(|thread| thread.join().unwrap_or_else(panicked))
+                .try_for_each(threads::ScopedThread::join)
         })
     }
 }

@@ -9,7 +9,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::thread::{self, JoinHandle};
+
+use vivat_shared::threads::{self, Thread};
 
 use super::Durability;
 use crate::output::StagedFile;
@@ -98,11 +99,11 @@ impl Write for PartFile {
 }
 
 /// A thread that syncs a file when it is asked to. A failed or stopped attempt drops this value,
-/// and the thread ends after its current sync. It is not joined, because the file is deleted
-/// anyway.
+/// and the thread ends after its current sync. Nobody waits for that, because the file is
+/// deleted anyway.
 struct EarlySyncs {
     requests: SyncSender<()>,
-    thread: JoinHandle<io::Result<()>>,
+    thread: Thread<io::Result<()>>,
 }
 
 impl EarlySyncs {
@@ -114,7 +115,7 @@ impl EarlySyncs {
             // A failed sync is never repeated.
             requested.iter().try_for_each(|()| file.sync_data())
         };
-        let thread = thread::Builder::new().name("part-sync".to_owned());
+        let thread = threads::named("part-sync");
         Ok(Self {
             requests,
             thread: thread.spawn(sync)?,
@@ -151,7 +152,7 @@ mod tests {
             assert!(Instant::now() < deadline, "no early sync has begun");
             part.write_all(PIECE).unwrap();
             pieces += 1;
-            thread::yield_now();
+            std::thread::yield_now();
         }
         pieces
     }

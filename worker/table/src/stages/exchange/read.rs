@@ -14,6 +14,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::mpsc::Sender;
 use vivat_engine::WholeFile;
 use vivat_shared::attempt::InputFile;
+use vivat_shared::threads;
 
 use super::{ENTRY_BYTES, LZ4, PLAIN, Selection, ZSTD, damaged};
 use crate::source::{Access, on_thread};
@@ -161,12 +162,13 @@ impl Reader {
                         sender.send(ended.map(|()| None)).is_ok()
                     })
                 };
-                thread::Builder::new()
+                let thread = threads::named("exchange")
                     .spawn_scoped(scope, vivat_engine::cpu::delegated(fetch_all))?;
-                fetchers.push(fetched);
+                // The receiver is dropped first, which ends a thread that still sends.
+                fetchers.push((fetched, thread));
             }
 
-            for fetched in fetchers.iter().cycle().take(parts.len()) {
+            for (fetched, _) in fetchers.iter().cycle().take(parts.len()) {
                 while let Some(runs) = fetched.recv().map_err(|_| damaged())?? {
                     self.frames(&runs)?;
                 }

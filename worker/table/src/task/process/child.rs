@@ -5,7 +5,6 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
 use std::sync::{Arc, mpsc};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -14,6 +13,7 @@ use vivat_engine::{
     WholeFile, WholeInput, cpu,
 };
 use vivat_shared::stage::ReplanReason;
+use vivat_shared::threads;
 
 use super::inputs::Client;
 use super::wire::{self, Ending, Event, Failure, Order, SentInput, Work};
@@ -85,7 +85,7 @@ fn supervise(
     let (progress, mut rows_sent) = (Arc::<Progress>::default(), 0);
     let (own_channel, own_progress) = (channel.clone(), progress.clone());
     monitor::publish(Activity::default());
-    let running = thread::Builder::new()
+    let running = threads::named("attempt")
         .spawn(move || drop(sender.send(attempt(&query, order, own_channel, own_progress))))?;
 
     let (mut reported, mut since) = (None, Instant::now());

@@ -3,9 +3,7 @@
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
-use std::process::ExitStatus;
 use std::sync::Arc;
-use std::thread;
 
 use parking_lot::Mutex;
 use rustix::process::Signal;
@@ -14,9 +12,10 @@ use vivat_engine::{
     StageTask, StagedProgram, cpu, of_input,
 };
 use vivat_shared::stage::ReplanReason;
+use vivat_shared::threads;
 
 use super::inputs::Server;
-use super::pool::{POOL, Pool};
+use super::pool::{Death, POOL, Pool};
 use super::wire::{self, Ending, Event, Failure, Order, SentInput, Work};
 use crate::errors::failed;
 use crate::task::monitor::Activity;
@@ -80,7 +79,7 @@ impl Isolated {
         }
 
         // A process that has failed may still be working, and leaves its spills behind.
-        let status = self.pool.remove(&socket);
+        let death = self.pool.remove(&socket);
         for entry in std::fs::read_dir(setting.scratch)
             .into_iter()
             .flatten()
@@ -91,7 +90,7 @@ impl Isolated {
         if setting.cancel.is_cancelled() {
             return Err(EngineError::Cancelled);
         }
-        ended.unwrap_or_else(|error| attempt.after_death(&error, status))
+        ended.unwrap_or_else(|error| attempt.after_death(&error, death))
     }
 }
 
@@ -112,8 +111,7 @@ impl Attempt<'_> {
                     let (socket, other_end) = UnixStream::pair()?;
                     let server = self.server.clone();
                     // The thread ends with its socket, or with the attempt's wait for an input.
-                    thread::Builder::new()
-                        .name("query-input".to_owned())
+                    threads::named("query-input")
                         .spawn(cpu::delegated(move || server.serve(&socket)))?;
                     wire::send_socket(self.socket, &other_end)?;
                 }
@@ -144,30 +142,29 @@ impl Attempt<'_> {
         }
     }
 
-    fn after_death(
-        &self,
-        error: &io::Error,
-        status: Option<ExitStatus>,
-    ) -> Result<Ending, EngineError> {
+    fn after_death(&self, error: &io::Error, death: Option<Death>) -> Result<Ending, EngineError> {
         use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
-        let Some(status) =
-            status.filter(|_| matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof))
+        let Some(death) =
+            death.filter(|_| matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof))
         else {
             return Err(failed(format!("cannot serve the query's process: {error}")));
         };
-        // The pool and the kernel kill for memory, and an allocation that fails aborts.
-        if [Signal::KILL, Signal::ABORT]
-            .iter()
-            .any(|signal| status.signal() == Some(signal.as_raw()))
-        {
-            return self
-                .activity
-                .out_of_memory()
-                .map(|reason| Ending::Outdated(reason.to_string()));
+        match death {
+            Death::OutOfMemory => {
+                let reason = self.activity.out_of_memory()?;
+                Ok(Ending::Outdated(reason.to_string()))
+            }
+            // An allocation that fails aborts, but so do other faults.
+            Death::Other(status) if status.signal() == Some(Signal::ABORT.as_raw()) => {
+                let shortage = self.activity.consumer.shortage();
+                Err(failed(format!(
+                    "the query's process has ended with {status}; perhaps {shortage}"
+                )))
+            }
+            Death::Other(status) => Err(failed(format!(
+                "the query's process has ended with {status}"
+            ))),
         }
-        Err(failed(format!(
-            "the query's process has ended with {status}"
-        )))
     }
 }
 

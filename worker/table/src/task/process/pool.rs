@@ -8,14 +8,15 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, OnceLock};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
+use rustix::process::Signal;
 use vivat_engine::CancelFlag;
+use vivat_shared::threads;
 
 use super::QUERY_PROCESS_ARGUMENT;
 
@@ -45,8 +46,7 @@ pub fn isolate_queries(memory_bytes: u64) -> io::Result<()> {
         has_work: Condvar::new(),
     });
     // The thread ends with the worker. It starts here, because slots have a lower priority.
-    thread::Builder::new()
-        .name("query-watch".to_owned())
+    threads::named("query-watch")
         .spawn(|| pool.watch())
         .map(drop)
 }
@@ -62,6 +62,16 @@ struct Process {
     socket: Arc<UnixStream>,
     memory: MemoryGauge,
     state: State,
+    is_killed_for_memory: bool,
+    /// The result of [`kernel_kills`] when it started.
+    kernel_kills: Option<u64>,
+}
+
+/// How a process has ended.
+pub(super) enum Death {
+    /// The pool or the kernel has killed it to free memory.
+    OutOfMemory,
+    Other(ExitStatus),
 }
 
 enum State {
@@ -120,10 +130,18 @@ impl Pool {
     }
 
     /// Kills a process unless it has ended, and returns how it has ended.
-    pub(super) fn remove(&self, socket: &Arc<UnixStream>) -> Option<ExitStatus> {
+    pub(super) fn remove(&self, socket: &Arc<UnixStream>) -> Option<Death> {
         let mut process = self.extract(socket)?;
         process.kill();
-        process.child.wait().ok()
+        let status = process.child.wait().ok()?;
+        // The kernel counts its kills, but does not say whom they hit.
+        let is_by_kernel =
+            status.signal() == Some(Signal::KILL.as_raw()) && kernel_kills() > process.kernel_kills;
+        Some(if process.is_killed_for_memory || is_by_kernel {
+            Death::OutOfMemory
+        } else {
+            Death::Other(status)
+        })
     }
 
     fn extract(&self, socket: &Arc<UnixStream>) -> Option<Process> {
@@ -174,8 +192,18 @@ fn free_memory(processes: &mut Vec<Process>) {
             .max_by_key(|process| (process.excess_bytes(), process.bytes()))
         && (greediest.excess_bytes() > 0 || greediest.bytes() > SMALL_PROCESS_BYTES)
     {
+        greediest.is_killed_for_memory = true;
         greediest.kill();
     }
+}
+
+/// Returns how many processes Linux has killed for memory, also that of a control group.
+fn kernel_kills() -> Option<u64> {
+    let counts = std::fs::read_to_string("/proc/vmstat").ok()?;
+    let count = counts
+        .lines()
+        .find_map(|line| line.strip_prefix("oom_kill "))?;
+    count.parse().ok()
 }
 
 impl Process {
@@ -192,6 +220,8 @@ impl Process {
         Ok(Self {
             memory: MemoryGauge::new(child.id()),
             child,
+            is_killed_for_memory: false,
+            kernel_kills: kernel_kills(),
             socket: Arc::new(socket),
             state: State::Idle {
                 since: Instant::now(),
