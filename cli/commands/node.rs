@@ -32,6 +32,9 @@ const COLUMNS: &[Column<NodeView>] = &[
         None => or_dash(it.worker.last_heartbeat_ms.map(|ms| format!("{ms} ms ago"))),
     }),
     Column::Usual("ADDRESS", |it| text(&it.worker.address)),
+    Column::Usual("RELEASE", |node| {
+        text(vivat_view::compat::release(&node.worker))
+    }),
     Column::Wide("EPOCH", |it| number(it.worker.epoch.0)),
     Column::Wide("PID", |it| number(it.worker.pid)),
     Column::Wide("SCORE", |it| number(it.worker.score)),

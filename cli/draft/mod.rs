@@ -59,8 +59,6 @@ pub struct Draft {
     pub is_interim: bool,
     /// The file that this process makes of such an output.
     pub final_file: Option<Location>,
-    /// The dataset with the names of its inputs, if they are stored separately.
-    pub names: Option<String>,
     /// The steps and side files with which programs over typed tables read rows of text. `None` if
     /// no such program runs as a query.
     over_text: Option<(Vec<StepSpec>, SideFiles)>,
@@ -163,7 +161,6 @@ impl Draft {
             typed: submission,
             is_interim: false,
             final_file: None,
-            names: None,
             over_text,
             _piped: piped,
             settings,

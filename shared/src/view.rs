@@ -294,6 +294,8 @@ pub struct JobView {
     pub input_changed: bool,
     /// How often all reduces of a round began again, because a repeated map wrote other records.
     pub reduce_resets: u32,
+    /// Blocks of its result that have too few copies now, if the result stays in a dataset.
+    pub short_blocks: u32,
     /// The state of the notification of its end; `None` if none was requested.
     pub notify: Option<NotifyState>,
     /// Status lines that workers have reported to this leader for the job's attempts; at most

@@ -52,9 +52,8 @@ fn names_are_read_however_many_a_shell_makes() {
         assert!(far.status.success(), "{}", describe(&far));
         assert!(far.stdout == oracle, "with workers on another machine");
     }
-    // The dataset with the names is kept for the job that no client waited for, so that it
-    // can be retried.
-    assert_eq!(names_kept(&cluster), 1);
+    // The names go with a job that succeeds. A failed one keeps them for its retry.
+    cluster.poll("no names", || Some(names_kept(&cluster)), |kept| *kept == 0);
 
     let missing = [&["submit", "grep", "logs/later"], &grep[..], &names].concat();
     let job = cluster.run(&missing);

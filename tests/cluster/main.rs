@@ -43,6 +43,7 @@ mod faults_points_master;
 mod faults_restart;
 mod floods;
 mod following;
+mod goes_on;
 mod harness;
 mod held_manifest;
 mod inputs;

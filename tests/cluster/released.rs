@@ -76,7 +76,9 @@ fn clusters_of_older_releases_keep_their_jobs_and_data() {
         assert_eq!(job["comment"], "a remark", "{job}");
         assert_eq!(*at(&job, "/inputs/0"), "vivat://lines", "{job}");
         assert_eq!(job["submitted_by"], submitter, "{job}");
-        cluster.await_status("the newest level", |status| status.level() == 3);
+        cluster.await_status("the newest level", |status| {
+            status.level() == crate::upgrade::LEVEL
+        });
         let args = [
             "submit",
             "grep",
@@ -115,22 +117,77 @@ fn group_by_over_parquet_that_an_older_release_has_begun_is_finished() {
 
 #[test]
 fn query_that_an_older_release_left_between_two_stages_is_finished() {
-    let cluster = resume(fixture("query-0.3.0"));
-    cluster.await_success("job-1");
-    let expected = "rest,total\n0,1501500\n1,1499500\n2,1500500\n";
-    assert_eq!(printed(&cluster, &["data", "cat", "sums"]), expected);
+    for name in ["query-0.3.0", "query-0.4.0"] {
+        let cluster = resume(fixture(name));
+        cluster.await_success("job-1");
+        let expected = "rest,total\n0,1501500\n1,1499500\n2,1500500\n";
+        assert_eq!(printed(&cluster, &["data", "cat", "sums"]), expected);
+    }
 }
 
-/// The result has `a` and `b`. A later job has finished `c`, and failed at `d`.
-#[test]
-fn results_and_pending_files_of_an_older_release_are_reused() {
+/// Copies a fixture, and gives its files the time that the recorded inputs had.
+fn copy_with_times(name: &str) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    files::copy(&fixture("each-0.3.0"), dir.path());
+    files::copy(&fixture(name), dir.path());
     let recorded_at = UNIX_EPOCH + Duration::from_secs(1_700_000_000);
     for path in files::below(dir.path()) {
         let dated = File::open(path).and_then(|file| file.set_modified(recorded_at));
         dated.expect("the test owns it");
     }
+    dir
+}
+
+/// A ledger has absolute paths. Replaces their folder, and the checksum.
+fn move_ledger(path: &Path, folder: &Path) {
+    let text = fs::read_to_string(path).expect("it is text");
+    let (head, rest) = text.split_once(r#""ledger":"#).expect("it has a ledger");
+    let (ledger, checksum) = rest.rsplit_once(r#","crc32c":"#).expect("and a checksum");
+    assert_eq!(checksum, format!("{}}}", crc32c::crc32c(ledger.as_bytes())));
+
+    let recorded = regex::Regex::new(r#"/[^"]*/raw/"#).expect("it is valid");
+    let moved = recorded.replace_all(ledger, format!("{}/raw/", folder.display()));
+    let checksum = crc32c::crc32c(moved.as_bytes());
+    let text = format!(r#"{head}"ledger":{moved},"crc32c":{checksum}}}"#);
+    fs::write(path, text).expect("the test owns it");
+}
+
+#[test]
+fn load_goes_on_from_the_ledgers_of_an_older_release() {
+    let dir = copy_with_times("delta-0.4.0");
+    let folder = dir.path().canonicalize().expect("it exists");
+    for ledger in files::below(&folder.join("table/_vivat/loads")) {
+        move_ledger(&ledger, &folder);
+    }
+    each::write(&folder, "raw/3.csv", "id,shop\n3,south\n");
+    let sql = |flags: &str, query: &str| {
+        let output = crate::harness::vivat(
+            &folder,
+            None,
+            &Vec::from_iter(flags.split(' ').chain([query])),
+        );
+        assert!(output.status.success(), "{}", describe(&output));
+        String::from_utf8(output.stdout).expect("it is text")
+    };
+
+    sql(
+        "sql --table raw=raw --only-new raw --output table --parts-format delta --append",
+        "from raw",
+    );
+    assert_eq!(
+        sql("sql", "from 'table' order by id"),
+        "id,shop\n1,north\n2,north\n3,south\n"
+    );
+}
+
+/// The result has `a` and `b`. A later job has finished `c`, and failed at `d`.
+#[test]
+fn results_and_pending_files_of_an_older_release_are_reused() {
+    assert_reused("each-0.3.0");
+    assert_reused("each-0.4.0");
+}
+
+fn assert_reused(name: &str) {
+    let dir = copy_with_times(name);
     each::write(dir.path(), "in/d", "good d\n");
 
     let line = "each in --output out --reuse -o json --stdout {name}.found -- grep good";

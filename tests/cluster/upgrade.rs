@@ -12,7 +12,7 @@ use crate::harness::{Cluster, Extras, JobView, Setup, Status, command_of, descri
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 
 /// The level of the tested binary.
-const LEVEL: u64 = 3;
+pub const LEVEL: u64 = 4;
 
 fn released() -> Option<PathBuf> {
     let binary = std::env::var_os("VIVAT_RELEASED").map(PathBuf::from);
@@ -31,6 +31,7 @@ fn level_of(binary: &Path) -> u64 {
         Some("0.1.0") => 0,
         Some("0.2.0") => 1,
         Some("0.3.0") => 2,
+        Some("0.4.0") => 3,
         _ => panic!("the level of {version} is not known"),
     }
 }
@@ -232,5 +233,21 @@ fn worker_of_a_former_release_reads_csv_of_another_dialect_that_this_release_has
             sums.contains("a,20000") && sums.contains("b,40000"),
             "{sums}"
         );
+    }
+}
+
+#[test]
+fn leadership_is_handed_over_between_releases_in_both_directions() {
+    let Some(binary) = released() else { return };
+    let mut cluster = start(binary);
+    // The third master votes once as the former release, and once as this one.
+    for upgraded in [0, 2] {
+        replace_master(&mut cluster, upgraded, None);
+        for seat in [1, 0, 1, 0] {
+            let before = cluster.await_status("all masters, caught up", Status::is_caught_up);
+            cluster.run(&["cluster", "transfer-leader", "--to", &seat.to_string()]);
+            let after = cluster.await_status("that leader", |status| status.leader() == Some(seat));
+            assert!(after.term() <= before.term() + 1, "an election followed");
+        }
     }
 }

@@ -7,6 +7,7 @@ mod prune;
 mod put;
 mod sources;
 mod table;
+pub mod uploads;
 
 pub use get::{Download, cat, download, get};
 pub use put::{put, put_sources};

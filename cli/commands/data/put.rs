@@ -18,6 +18,7 @@ use vivat_view::worker_names::WorkerNames;
 
 use super::cutting::{Cut, Cutting, Watch};
 use super::sources::{self, Sources};
+use super::uploads::Uploads;
 use crate::app::App;
 use crate::app::transfer::{Transfer, Transferred};
 use crate::args::Print;
@@ -35,15 +36,21 @@ pub async fn put(app: &App, args: PutArgs) -> Result<(), Failure> {
     check_name("NAME", &args.name)?;
     let typed = args.sources.clone();
     let sources = tokio::task::spawn_blocking(move || sources::find(&typed)).await??;
-    put_sources(app, args, sources).await
+    put_sources(app, args, sources, None).await
 }
 
-/// Puts files that were already found, and ignores the sources that `args` names.
+/// Puts files that were already found, and ignores the sources that `args` names. With `uploads`,
+/// the dataset becomes one of them.
 ///
 /// # Errors
 ///
 /// Those of `data put`.
-pub async fn put_sources(app: &App, args: PutArgs, sources: Sources) -> Result<(), Failure> {
+pub async fn put_sources(
+    app: &App,
+    args: PutArgs,
+    sources: Sources,
+    uploads: Option<&mut Uploads>,
+) -> Result<(), Failure> {
     let client = app.client()?;
     if sources.files.len() > INPUT_FILES_MAX as usize {
         return Err(Failure::usage(format!(
@@ -64,7 +71,7 @@ pub async fn put_sources(app: &App, args: PutArgs, sources: Sources) -> Result<(
     let mut interrupt = Interrupt::new()?;
     let began = Instant::now();
     let (workers, opened) = tokio::select! {
-        opened = open(&client, &spec) => opened?,
+        opened = open(&client, &spec, uploads) => opened?,
         // If it was opened anyway, the leader abandons it after a while.
         () = interrupt.wait() => return Err(given_up(&spec.name)),
     };
@@ -96,11 +103,19 @@ pub async fn put_sources(app: &App, args: PutArgs, sources: Sources) -> Result<(
     report(app, &view, short_blocks, began.elapsed())
 }
 
-async fn open(client: &LeaderClient, spec: &DatasetSpec) -> Result<(Workers, Opened), Failure> {
+async fn open(
+    client: &LeaderClient,
+    spec: &DatasetSpec,
+    uploads: Option<&mut Uploads>,
+) -> Result<(Workers, Opened), Failure> {
     let workers = Workers::of(client).await?;
     // All tries have the same key, so a try whose answer was lost opens no second dataset.
     let key = format!("put-{:032x}", rand::random::<u128>());
-    Ok((workers, client.open_dataset(&key, spec).await?))
+    let opened = client.open_dataset(&key, spec).await?;
+    if let Some(uploads) = uploads {
+        uploads.add(client, &spec.name, opened).await?;
+    }
+    Ok((workers, opened))
 }
 
 fn given_up(name: &str) -> Failure {

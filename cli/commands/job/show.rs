@@ -189,6 +189,7 @@ pub fn summary(job: &JobView) -> String {
 fn warnings(job: &JobView) -> Vec<String> {
     let sum = |name| job.counters.get(name).copied().filter(|sum| *sum > 0);
     let mut lines = Vec::new();
+    lines.extend(format::short_blocks(job));
     lines.extend(sum(counters::RESULTS_DROPPED).map(dropped_results));
     let without = sum(counters::INPUTS_WITHOUT_RESULT);
     if without.is_some() && without == sum(counters::INPUTS_SUCCEEDED) {

@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 use std::io::{self, Write};
+use std::time::Duration;
 
 use vivat_client::LeaderClient;
 use vivat_files::output::{
@@ -19,10 +20,12 @@ use vivat_view::failure::Failure;
 
 use super::directory::{directory_output, first_attempt};
 use crate::app::App;
-use crate::commands::data::{Download, download};
+use crate::commands::data::{Download, download, uploads};
 use crate::commands::job::dropped_results;
 use crate::draft::Draft;
 use crate::draft::paths::Location;
+
+const KEEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A directory of this machine that will get a job's result.
 pub struct Fetch {
@@ -125,9 +128,10 @@ impl Fetch {
         if let Err(failure) = download(app, name, write).await {
             output.abandon();
             if has_all_failed {
-                client.remove_dataset(name).await?;
+                remove_fetched(app, client, name).await;
                 return Err(failure.hint(format!("`vivat job failures {}` says why", job.job_id)));
             }
+            mark_result(client, job.job_id, false).await;
             app.note(&format!(
                 "the result of {} stays in {}",
                 job.job_id, job.output
@@ -137,8 +141,40 @@ impl Fetch {
         if dropped > 0 {
             app.note(&dropped_results(dropped as u64));
         }
-        client.remove_dataset(name).await?;
+        remove_fetched(app, client, name).await;
         Ok(())
+    }
+}
+
+/// Waits for a job whose result this command will fetch. If the command is killed, the cluster
+/// removes the result after some days. If it stops waiting by itself, the result stays.
+pub async fn until_fetched(
+    client: &LeaderClient,
+    job: JobId,
+    waiting: impl Future<Output = Result<JobView, Failure>>,
+) -> Result<JobView, Failure> {
+    mark_result(client, job, true).await;
+    let ended = waiting.await;
+    if ended.is_err() {
+        // Ctrl-C and `--timeout` must not wait long for a leader.
+        let _no_leader = tokio::time::timeout(KEEP_TIMEOUT, mark_result(client, job, false)).await;
+    }
+    ended
+}
+
+async fn mark_result(client: &LeaderClient, job: JobId, is_temporary: bool) {
+    if let Err(error) = client.mark_result(job, is_temporary).await {
+        tracing::warn!(%job, is_temporary, error = %error, "the result was not marked");
+    }
+}
+
+/// Removes a result from the cluster. The user has it by now, so a failure is only a remark.
+pub async fn remove_fetched(app: &App, client: &LeaderClient, name: &str) {
+    if let Err(failure) = uploads::remove(client, name).await {
+        app.note(&format!(
+            "`{name}` was not removed; `vivat data rm {name}` removes it: {}",
+            failure.message
+        ));
     }
 }
 

@@ -25,7 +25,7 @@ use vivat_view::quantity::TimeSpan;
 
 use self::embedded::Embedded;
 use self::fit::fit_to_cluster;
-use self::submit::{leave_names, needs_upload, submit_draft, upload_and_submit};
+use self::submit::{needs_upload, submit_draft, upload_and_submit};
 use super::result::file::ResultFile;
 use super::result::{parts, table_file};
 use crate::app::App;
@@ -232,10 +232,14 @@ impl Run<'_> {
     ) -> Result<(), Failure> {
         let (submitted, fetched) =
             upload_and_submit(self.app, self.client, draft, true, true).await?;
-        let job = self.follow(submitted.job, interrupt).await?;
+        let following = self.follow(submitted.job, interrupt);
+        let job = if fetched.is_some() || draft.output.is_none() {
+            fetch::until_fetched(self.client, submitted.job, following).await?
+        } else {
+            following.await?
+        };
         self.print_json(draft, &job).await?;
         self.check_end(draft, &job).await?;
-        leave_names(self.client, draft).await;
         self.app.note(&summary(&job));
         match (&draft.output, fetched) {
             (_, Some(fetch)) => {
@@ -250,7 +254,7 @@ impl Run<'_> {
                 } else if !self.app.print.is_json() {
                     super::data::cat(self.app, name).await?;
                 }
-                self.client.remove_dataset(name).await?;
+                fetch::remove_fetched(self.app, self.client, name).await;
             }
         }
         self.check_inputs(draft, &job).await

@@ -10,15 +10,16 @@ use vivat_shared::view::JobState;
 use vivat_view::failure::Failure;
 use vivat_view::quantity::TimeSpan;
 
-use super::fetch::Fetch;
+use super::fetch::{Fetch, until_fetched};
 use super::fit::fit_to_cluster;
 use super::hidden::note_hidden;
-use super::input_names::{self, Names};
-use super::upload::{UploadScope, Uploads};
+use super::input_names;
+use super::upload::{UploadScope, upload};
 use crate::app::App;
 use crate::app::progress::Progress;
 use crate::args::FlagSources;
 use crate::args::job::SubmitArgs;
+use crate::commands::data::uploads::Uploads;
 use crate::commands::job::{summary, wait_for};
 use crate::draft::paths;
 use crate::draft::{Draft, piped};
@@ -60,13 +61,17 @@ pub async fn submit_as(
     if !app.print.is_json() {
         app.data(&format!("{}\n", submitted.job))?;
     }
-    let job = wait_for(app, &client, submitted.job, timeout, Progress::new(app)).await?;
+    let waiting = wait_for(app, &client, submitted.job, timeout, Progress::new(app));
+    let job = if fetched.is_some() {
+        until_fetched(&client, submitted.job, waiting).await?
+    } else {
+        waiting.await?
+    };
     app.job_json(&client, &job).await?;
     let ended = vivat_view::failed_inputs::check(&client, &job).await;
     if job.state != JobState::Succeeded {
         return ended;
     }
-    leave_names(&client, &draft).await;
     app.note(&summary(&job));
     if let Some(fetch) = fetched {
         fetch.run(app, &client, &job).await?;
@@ -80,7 +85,7 @@ pub async fn submit_as(
 ///
 /// # Errors
 ///
-/// Those of [`Fetch::new`], [`Uploads::upload`] and [`submit_draft`].
+/// Those of [`Fetch::new`], [`upload`] and [`submit_draft`].
 pub async fn upload_and_submit(
     app: &App,
     client: &LeaderClient,
@@ -113,19 +118,17 @@ pub async fn upload_and_submit(
     } else {
         UploadScope::Piped
     };
-    let uploads = Uploads::upload(app, client, draft, brought).await?;
-    let submitted = match draft.spec(output, &host) {
-        Ok(spec) => submit_with_names(client, draft, &spec, NamesStay::ForRetries).await,
-        Err(failure) => Err(failure),
-    };
-    uploads.leave(app, client).await;
-    let (submitted, names) = submitted?;
-    draft.names = names;
-    Ok((submitted, fetched))
+    let mut uploads = Uploads::new(draft.key.as_deref());
+    let submitted = async {
+        upload(app, &mut uploads, draft, brought).await?;
+        send(client, &mut uploads, draft, &draft.spec(output, &host)?).await
+    }
+    .await;
+    uploads.release(client, submitted.is_ok()).await;
+    Ok((submitted?, fetched))
 }
 
-/// Sends the specification under the draft's key, or under a new one. If the input names do not fit
-/// into the specification, they are stored separately until the job ends.
+/// Submits a job whose files need no upload.
 ///
 /// # Errors
 ///
@@ -135,57 +138,35 @@ pub async fn submit_draft(
     draft: &Draft,
     spec: &JobSpec,
 ) -> Result<Submitted, Failure> {
-    let sent = submit_with_names(client, draft, spec, NamesStay::UntilItEnds).await;
-    sent.map(|(submitted, _)| submitted)
+    let mut uploads = Uploads::new(draft.key.as_deref());
+    let submitted = send(client, &mut uploads, draft, spec).await;
+    uploads.release(client, submitted.is_ok()).await;
+    submitted
 }
 
-/// How long to keep the dataset of input names, if the names are stored separately.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum NamesStay {
-    UntilItEnds,
-    /// A retry of a failed job reads them again.
-    ForRetries,
-}
-
-/// Like [`submit_draft`], but also returns the dataset of the names, if there is one.
-async fn submit_with_names(
+/// Sends the specification under the draft's key, or under a new one. If the input names do not fit
+/// into the specification, they become one more upload.
+async fn send(
     client: &LeaderClient,
+    uploads: &mut Uploads,
     draft: &Draft,
     spec: &JobSpec,
-    stay: NamesStay,
-) -> Result<(Submitted, Option<String>), Failure> {
+) -> Result<Submitted, Failure> {
     let key = match &draft.key {
         Some(key) => key.clone(),
         None => format!("once-{:032x}", rand::random::<u128>()),
     };
-    let typed = Some(draft.typed.clone());
-    if !input_list::is_needed(spec) {
-        let submitted = client.submit_typed_job(&key, spec, typed).await?;
-        return Ok((submitted, None));
-    }
-    let names = Names::put(client, &key, spec).await?;
-    let submitted = client.submit_typed_job(&key, &names.spec, typed).await;
-    if submitted.is_err() || stay == NamesStay::UntilItEnds {
-        // The dataset is deleted once no job reads it. After a failed submission, no job does.
-        leave(client, &names.dataset).await;
+    let spec = if input_list::is_needed(spec) {
+        &input_names::store(client, uploads, &key, spec).await?
     } else {
-        input_names::remove_old(client).await;
-    }
-    Ok((submitted?, Some(names.dataset)))
-}
-
-/// Removes the names of the inputs if they were stored separately. Call this after the job has
-/// ended.
-pub async fn leave_names(client: &LeaderClient, draft: &Draft) {
-    if let Some(names) = &draft.names {
-        leave(client, names).await;
-    }
-}
-
-async fn leave(client: &LeaderClient, names: &str) {
-    if let Err(error) = client.remove_dataset_when_unread(names).await {
-        tracing::warn!(dataset = names, error = %error, "input names not removed");
-    }
+        spec
+    };
+    let mut submitted = client
+        .submit_typed_job(&key, spec, Some(draft.typed.clone()))
+        .await?;
+    // Only a try whose reply was lost can have used a new key before.
+    submitted.created |= draft.key.is_none();
+    Ok(submitted)
 }
 
 /// Returns true if local files must be copied to the workers. That is so if some workers are alive,

@@ -1,4 +1,4 @@
-//! Copies files of this machine to workers elsewhere, as datasets that exist as long as the job.
+//! Copies files of this machine to workers elsewhere, as datasets that exist only for the job.
 //!
 //! Files are listed in the same way as when a worker plans a job. So a job reads the same files,
 //! and its programs print the same names, wherever the workers are.
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::mem;
 use std::path::{Path, PathBuf};
 
-use vivat_client::{LeaderClient, host};
+use vivat_client::host;
 use vivat_files::source::delta;
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
@@ -20,6 +20,7 @@ use vivat_view::query;
 use crate::app::App;
 use crate::args::Print;
 use crate::args::data::PutArgs;
+use crate::commands::data::uploads::Uploads;
 use crate::commands::data::{self, Origin, Source, Sources};
 use crate::draft::paths::{Location, LocationKind};
 use crate::draft::{Draft, piped};
@@ -43,150 +44,102 @@ impl UploadScope {
     }
 }
 
-/// Datasets that were uploaded for one job.
-#[derive(Debug, Default)]
-pub struct Uploads {
-    names: Vec<String>,
+/// Copies inputs and side files of this machine to the workers, and replaces them in the draft by
+/// their datasets.
+///
+/// # Errors
+///
+/// Those of `data put`.
+pub async fn upload(
+    app: &App,
+    uploads: &mut Uploads,
+    draft: &mut Draft,
+    brought: UploadScope,
+) -> Result<(), Failure> {
+    let typed = mem::take(&mut draft.inputs);
+    // Each input of a query is a table of its own.
+    let are_tables = query::reads_input(&draft.steps);
+    let format = if query::has_no_maps(&draft.steps) {
+        CUT_ANYWHERE
+    } else {
+        draft.format
+    };
+    let go_together = |one: &Location, next: &Location| {
+        !are_tables
+            && brought.has(one) == brought.has(next)
+            && !is_delta_table(one)
+            && !is_delta_table(next)
+    };
+    for places in typed.chunk_by(go_together) {
+        if !brought.has(&places[0]) {
+            draft.inputs.extend_from_slice(places);
+            continue;
+        }
+        let is_each = draft.steps.first().is_some_and(query::is_each);
+        let is_typed = draft.steps.first().is_some_and(query::reads_batches);
+        let are_tables = are_tables || is_typed || draft.format == InputFormat::Csv;
+        let reads_logs = is_typed || !is_each && query::has_no_maps(&draft.steps);
+        if let [place] = places
+            && reads_logs
+            && let Some(load) = Load::delta_table(place).await?
+        {
+            let place = put(app, uploads, load, CUT_ANYWHERE).await?;
+            draft.inputs.push(place);
+            continue;
+        }
+        let output = draft
+            .output
+            .as_ref()
+            .map(|place| PathBuf::from(&place.path));
+        for load in loads(places, are_tables, is_each, output).await? {
+            let place = put(app, uploads, load, format).await?;
+            draft.inputs.push(place);
+        }
+    }
+    for (_, place) in &mut draft.side_files {
+        if brought.has(place) {
+            let load = Load::side_file(place)?;
+            *place = put(app, uploads, load, CUT_ANYWHERE).await?;
+        }
+    }
+    Ok(())
 }
 
-impl Uploads {
-    /// Copies inputs and side files of this machine to the workers, and replaces them in the draft
-    /// by their datasets.
-    ///
-    /// # Errors
-    ///
-    /// Those of `data put`. What was already copied is removed.
-    pub async fn upload(
-        app: &App,
-        client: &LeaderClient,
-        draft: &mut Draft,
-        brought: UploadScope,
-    ) -> Result<Self, Failure> {
-        let mut uploads = Self::default();
-        let done = uploads.bring_all(app, draft, brought).await;
-        if let Err(failure) = done {
-            uploads.leave(app, client).await;
-            return Err(failure);
-        }
-        Ok(uploads)
-    }
-
-    async fn bring_all(
-        &mut self,
-        app: &App,
-        draft: &mut Draft,
-        brought: UploadScope,
-    ) -> Result<(), Failure> {
-        // The same key gives the datasets the same names, and so makes the same job.
-        let key = match &draft.key {
-            Some(key) => sum(key),
-            None => rand::random(),
-        };
-        let typed = mem::take(&mut draft.inputs);
-        // Each input of a query is a table of its own.
-        let are_tables = query::reads_input(&draft.steps);
-        let format = if query::has_no_maps(&draft.steps) {
-            CUT_ANYWHERE
-        } else {
-            draft.format
-        };
-        let go_together = |one: &Location, next: &Location| {
-            !are_tables
-                && brought.has(one) == brought.has(next)
-                && !is_delta_table(one)
-                && !is_delta_table(next)
-        };
-        for places in typed.chunk_by(go_together) {
-            if !brought.has(&places[0]) {
-                draft.inputs.extend_from_slice(places);
-                continue;
-            }
-            let is_each = draft.steps.first().is_some_and(query::is_each);
-            let is_typed = draft.steps.first().is_some_and(query::reads_batches);
-            let are_tables = are_tables || is_typed || draft.format == InputFormat::Csv;
-            let reads_logs = is_typed || !is_each && query::has_no_maps(&draft.steps);
-            if let [place] = places
-                && reads_logs
-                && let Some(load) = Load::delta_table(place).await?
-            {
-                let place = self.put(app, key, load, CUT_ANYWHERE).await?;
-                draft.inputs.push(place);
-                continue;
-            }
-            let output = draft
-                .output
-                .as_ref()
-                .map(|place| PathBuf::from(&place.path));
-            for load in loads(places, are_tables, is_each, output).await? {
-                let place = self.put(app, key, load, format).await?;
-                draft.inputs.push(place);
-            }
-        }
-        for (_, place) in &mut draft.side_files {
-            if brought.has(place) {
-                let load = Load::side_file(place)?;
-                *place = self.put(app, key, load, CUT_ANYWHERE).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn put(
-        &mut self,
-        app: &App,
-        key: u64,
-        load: Load,
-        format: InputFormat,
-    ) -> Result<Location, Failure> {
-        let name = format!("upload-{key:016x}-{}", self.names.len());
-        let args = PutArgs {
-            name: name.clone(),
-            sources: Vec::new(),
-            format: Some(format),
-            replicas: REPLICAS_DEFAULT,
-            block_size: ByteSize(BLOCK_BYTES_DEFAULT),
-        };
-        let sources = Sources {
-            files: load.files,
-            shape: load.shape,
-            remarks: Vec::new(),
-        };
-        // Standard output is for the job.
-        let aside = App {
-            print: Print::Table,
-            ..app.clone()
-        };
-        data::put_sources(&aside, args, sources).await?;
-        let place = Location {
-            kind: LocationKind::Dataset,
-            path: format!("{SCHEME}{name}"),
-            display: load.display,
-            everyone: true,
-        };
-        self.names.push(name);
-        Ok(place)
-    }
-
-    /// Asks for the removal of the datasets as soon as no job reads them. If that fails, they stay,
-    /// and a remark says so.
-    pub async fn leave(&self, app: &App, client: &LeaderClient) {
-        for name in &self.names {
-            if let Err(error) = client.remove_dataset_when_unread(name).await {
-                app.note(&format!(
-                    "`{name}` was not removed; `vivat data rm {name}` removes it: {error}"
-                ));
-            }
-        }
-    }
+async fn put(
+    app: &App,
+    uploads: &mut Uploads,
+    load: Load,
+    format: InputFormat,
+) -> Result<Location, Failure> {
+    let name = uploads.next_name(&app.client()?).await?;
+    let args = PutArgs {
+        name: name.clone(),
+        sources: Vec::new(),
+        format: Some(format),
+        replicas: REPLICAS_DEFAULT,
+        block_size: ByteSize(BLOCK_BYTES_DEFAULT),
+    };
+    let sources = Sources {
+        files: load.files,
+        shape: load.shape,
+        remarks: Vec::new(),
+    };
+    // Standard output is for the job.
+    let aside = App {
+        print: Print::Table,
+        ..app.clone()
+    };
+    data::put_sources(&aside, args, sources, Some(uploads)).await?;
+    Ok(Location {
+        kind: LocationKind::Dataset,
+        path: format!("{SCHEME}{name}"),
+        display: load.display,
+        everyone: true,
+    })
 }
 
 fn is_delta_table(place: &Location) -> bool {
     delta::is_local_table(Path::new(&place.path))
-}
-
-fn sum(key: &str) -> u64 {
-    let (forth, back) = (key.as_bytes(), key.bytes().rev().collect::<Vec<_>>());
-    u64::from(crc32c::crc32c(forth)) << 32 | u64::from(crc32c::crc32c(&back))
 }
 
 /// The content of one dataset: one file, or several whose typed names share a prefix.

@@ -76,6 +76,7 @@ struct Stored {
     tasks_reused: u32,
     input_changed: bool,
     reduce_resets: u32,
+    short_blocks: u32,
     comment: String,
     source: String,
     statement: String,
@@ -214,6 +215,7 @@ impl<'a> Job<'a> {
         lines.push(("input", ByteSize(job.input_bytes).to_string()));
         lines.extend(self.work());
         lines.push(("attempts", attempts(&job.attempts)));
+        lines.extend(format::short_blocks(job).map(|lack| ("copies", lack)));
         if job.reduce_resets > 0 {
             let resets = format!("{}: {}", job.reduce_resets, format::WHY_RESET);
             lines.push(("resets", resets));

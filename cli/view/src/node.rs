@@ -26,6 +26,7 @@ pub struct Node<'a> {
     #[serde(flatten, with = "Stored")]
     view: &'a NodeView,
     host_name: &'a str,
+    release: &'a str,
     held_by: Option<&'static str>,
     settings: Settings<'a>,
     sandbox: Option<Sandbox<'a>>,
@@ -98,6 +99,7 @@ impl<'a> Node<'a> {
         Self {
             view,
             host_name: format::host_name(view),
+            release: compat::release(&view.worker),
             held_by: view.held_by.map(WorkerLimit::word),
             settings: Settings {
                 programs: list(PROGRAMS_LABEL, PROGRAMS_SEPARATOR),
@@ -131,7 +133,7 @@ impl<'a> Node<'a> {
             ("pid", worker.pid.to_string()),
             ("hostname", self.host_name.to_owned()),
             ("host", node.host.0.clone()),
-            ("vivat", compat::release(worker).to_owned()),
+            ("vivat", self.release.to_owned()),
             ("busy", format!("{} of {} slots", worker.busy, worker.slots)),
             ("heard", heard.unwrap_or_else(|| "-".to_owned())),
             ("score", worker.score.to_string()),

@@ -36,6 +36,7 @@
 //! | 3 | 0.4.0 | outages are recorded, and count in the times of attempts and rounds |
 //! | 3 | 0.4.0 | a job keeps the outline of its stages, and more of their figures |
 //! | 3 | 0.4.0 | credit counts only time in a slot |
+//! | 4 | 0.5.0 | uploads and fetched results are temporary, and a failed job keeps its uploads |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!
@@ -58,11 +59,13 @@ impl Level {
     pub const V0_2: Self = Self(1);
     /// What release 0.3.0 added.
     pub const V0_3: Self = Self(2);
-    /// What release 0.4.0 adds.
+    /// What release 0.4.0 added.
     pub const V0_4: Self = Self(3);
+    /// What release 0.5.0 adds.
+    pub const V0_5: Self = Self(4);
 
     /// The newest level that this program reads and writes.
-    pub const NEWEST: Self = Self::V0_4;
+    pub const NEWEST: Self = Self::V0_5;
 
     /// Returns the first version of vivat that reads this level, or this program's own version if
     /// it does not know the level.
@@ -73,6 +76,7 @@ impl Level {
             1 => "0.2.0",
             2 => "0.3.0",
             3 => "0.4.0",
+            4 => "0.5.0",
             _ => env!("CARGO_PKG_VERSION"),
         }
     }

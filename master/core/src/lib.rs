@@ -20,6 +20,7 @@ pub mod scheduler;
 pub mod seats;
 pub mod snapshot;
 pub mod state;
+pub mod temporary;
 pub mod view;
 
 pub use age::AgeClock;

@@ -132,6 +132,9 @@ pub const RESUMABLE_MAX: usize = 64;
 /// How long an ended job keeps its finished tasks for a retry, in milliseconds: a day, so that a
 /// job which fails at night can go on the next morning.
 pub const KEPT_TASKS_FOR_MS: u64 = 24 * 60 * 60 * 1_000;
+/// How long a result stays whose client was killed before it fetched it, in milliseconds: three
+/// days, so that it outlasts a weekend.
+pub const UNFETCHED_FOR_MS: u64 = 3 * 24 * 60 * 60 * 1_000;
 /// Bytes of memory in every master for the tasks that ended jobs keep: two million tasks of small
 /// jobs. At most [`RESUMABLE_MAX`] jobs keep tasks. The oldest give way first.
 pub const KEPT_TASKS_BYTES_MAX: u64 = 128 * 1024 * 1024;

@@ -175,7 +175,12 @@ impl ClusterService for Services {
         request: Request<v1::TransferLeaderRequest>,
     ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
         let leader = self.leader()?;
-        let to = request.into_inner().to_seat.map(Seat);
+        let request = request.into_inner();
+        if request.from_term.is_some_and(|term| term < leader.term()) {
+            let leader_seat = leader.raft().status().seat.0;
+            return Ok(Response::new(v1::TransferLeaderResponse { leader_seat }));
+        }
+        let to = request.to_seat.map(Seat);
         let seat = leader
             .raft()
             .transfer_leader(to)
@@ -246,7 +251,13 @@ impl ClusterService for Services {
         let (caller, request) = opened(request)?;
         let address = Some(request.raft_address).filter(|address| !address.is_empty());
         let alive = request.although_it_answers;
-        self.leader()?
+        let leader = self.leader()?;
+        let members = leader.raft().members();
+        let has_left = |node_id| members.iter().all(|member| member.node_id.0 != node_id);
+        if request.node_id.is_some_and(has_left) {
+            return Ok(Response::new(v1::ReplaceMasterResponse {}));
+        }
+        leader
             .replace_master(&caller, Seat(request.seat), address, alive)
             .await
             .map_err(|error| self.seat_status(error))?;

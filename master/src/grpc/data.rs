@@ -21,7 +21,7 @@ use vivat_proto::v1;
 use vivat_proto::v1::data_service_server::DataService;
 use vivat_shared::caller::Caller;
 use vivat_shared::identity::Role;
-use vivat_shared::ids::{DatasetId, WorkerId};
+use vivat_shared::ids::{DatasetId, JobId, WorkerId};
 use vivat_shared::limits::{BLOCKS_LISTED_MAX, MESSAGE_BYTES_MAX, REPLICAS_MAX};
 use vivat_shared::logs::job_of_log_dataset;
 
@@ -88,12 +88,18 @@ impl DataService for Services {
         }
         let ticket = self.write_ticket(&caller, dataset)?;
         let may_write = !ticket.is_empty();
+        let read_ticket = if may_write && caller.owner().is_none() {
+            self.ticket(&caller, dataset, BlockRight::Read)?
+        } else {
+            Bytes::new()
+        };
         let pipelines = pipelines
             .into_iter()
             .map(|hops| pipeline(&leader, &caller, dataset, hops, may_write));
         Ok(Response::new(v1::PlaceBlocksResponse {
             pipelines: pipelines.collect::<Result<_, Status>>()?,
             ticket,
+            read_ticket,
         }))
     }
 
@@ -267,6 +273,30 @@ impl DataService for Services {
         };
         self.change(&caller, command).await?;
         Ok(Response::new(v1::RemoveDatasetResponse {}))
+    }
+
+    async fn mark_temporary(
+        &self,
+        request: Request<v1::MarkTemporaryRequest>,
+    ) -> Result<Response<v1::MarkTemporaryResponse>, Status> {
+        use v1::mark_temporary_request::What;
+        let (caller, request) = opened(request)?;
+        self.check_level(Level::V0_5)?;
+        let what = required(request.what, "what")?;
+        match what {
+            What::Upload(dataset) => {
+                let dataset = DatasetId(dataset);
+                self.change(&caller, DataCommand::MarkUpload { dataset })
+                    .await?;
+                self.leader()?.renew_upload(dataset);
+            }
+            What::FetchedJob(job) | What::KeptJob(job) => {
+                let (job, is_temporary) = (JobId(job), matches!(what, What::FetchedJob(_)));
+                self.change(&caller, DataCommand::MarkResult { job, is_temporary })
+                    .await?;
+            }
+        }
+        Ok(Response::new(v1::MarkTemporaryResponse {}))
     }
 
     async fn share_dataset(

@@ -200,6 +200,9 @@ impl WorkerService for Services {
         let leader = self.leader_for_worker()?;
         let (caller, request) = opened(request)?;
         let worker = self.calling_worker(&caller, request.worker)?;
+        if request.is_disk_full {
+            leader.note_limit(worker.worker, Some(WorkerLimit::FullDisk));
+        }
         let pull = PullRequest {
             held: attempts(request.held)?,
             want: request.want,

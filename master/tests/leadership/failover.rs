@@ -86,7 +86,7 @@ async fn waiting_pull_ends_with_not_leader_when_leadership_closes() {
     let waiting = tokio::spawn(async move { client.pull_attempts(request).await });
     let mut admin = v1::cluster_service_client::ClusterServiceClient::new(cluster.channel(old));
     let moved = admin
-        .transfer_leader(v1::TransferLeaderRequest { to_seat: None })
+        .transfer_leader(v1::TransferLeaderRequest::default())
         .await
         .unwrap();
     assert_ne!(moved.into_inner().leader_seat, old);

@@ -74,6 +74,7 @@ pub const RULES: &[(&str, &[Rule])] = &[
             ("ListDatasets", &[Reader]),
             ("ListBlocks", &[Reader, Worker]),
             ("RemoveDataset", &[Submitter]),
+            ("MarkTemporary", &[Submitter]),
             ("ShareDataset", &[Submitter]),
             ("RemoveForgotten", &[Admin]),
             ("ReportBlocks", &[Worker]),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
+use tonic::Code;
 use tonic::Streaming;
 use vivat_proto::v1;
 use vivat_shared::identity::Name;
@@ -162,6 +163,21 @@ pub struct DrainView {
     pub disk_used_bytes: u64,
 }
 
+impl ClusterView {
+    /// Returns the master that votes for a seat.
+    fn voter(&self, seat: Seat) -> Option<NodeId> {
+        let voter = self
+            .masters
+            .iter()
+            .find(|master| master.seat == seat && master.votes);
+        voter.map(|master| master.node_id)
+    }
+
+    fn is_changing(&self, seat: Seat) -> bool {
+        self.seat_changes.iter().any(|change| change.seat == seat)
+    }
+}
+
 /// A no-op that was committed and applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NoopCommit {
@@ -243,7 +259,11 @@ impl LeaderClient {
     /// The same as [`LeaderClient::call`].
     pub async fn transfer_leader(&self, to: Option<Seat>) -> Result<Seat, ClientError> {
         let to_seat = to.map(|seat| seat.0);
-        let message = v1::TransferLeaderRequest { to_seat };
+        let from_term = match to {
+            Some(_) => None,
+            None => Some(self.commit_noop().await?.term),
+        };
+        let message = v1::TransferLeaderRequest { to_seat, from_term };
         let answer = self.ask(Cluster::transfer_leader, message).await?;
         Ok(Seat(answer.leader_seat))
     }
@@ -261,6 +281,11 @@ impl LeaderClient {
         although_it_answers: bool,
     ) -> Result<(), ClientError> {
         let message = v1::ReplaceMasterRequest {
+            node_id: self
+                .cluster_status()
+                .await?
+                .voter(seat)
+                .map(|node_id| node_id.0),
             seat: seat.0,
             raft_address: raft_address.unwrap_or_default(),
             although_it_answers,
@@ -277,10 +302,18 @@ impl LeaderClient {
     /// new master is already a voter.
     pub async fn cancel_replacement(&self, seat: Seat) -> Result<(), ClientError> {
         let message = v1::CancelReplacementRequest { seat: seat.0 };
-        self.ask(Cluster::cancel_replacement, message)
-            .await
-            .map_err(|error| error.or_too_old("cannot cancel a replacement"))?;
-        Ok(())
+        let before = self.cluster_status().await?;
+        let Err(error) = self.ask(Cluster::cancel_replacement, message).await else {
+            return Ok(());
+        };
+        // A try whose reply was lost may have cancelled it.
+        if error.is_refused_with(Code::FailedPrecondition) && before.is_changing(seat) {
+            let after = self.cluster_status().await?;
+            if !after.is_changing(seat) && after.voter(seat) == before.voter(seat) {
+                return Ok(());
+            }
+        }
+        Err(error.or_too_old("cannot cancel a replacement"))
     }
 
     /// Lets a master with an empty disk join under a new number.
@@ -293,8 +326,12 @@ impl LeaderClient {
             seat: seat.0,
             raft_address,
         };
-        self.ask(Cluster::add_master, message).await?;
-        Ok(())
+        let was_free = self.cluster_status().await?.voter(seat).is_none();
+        match self.ask(Cluster::add_master, message).await {
+            // The master has joined after a try whose reply was lost.
+            Err(error) if was_free && error.is_refused_with(Code::AlreadyExists) => Ok(()),
+            answer => answer.map(drop),
+        }
     }
 
     /// Removes a master, or cancels a pending join.

@@ -53,6 +53,10 @@ pub enum Refusal {
 }
 
 impl ClientError {
+    pub(crate) fn is_refused_with(&self, code: Code) -> bool {
+        matches!(self, Self::Refused(status) if status.code() == code)
+    }
+
     /// Returns the typed reason of a refusal, if it has one.
     #[must_use]
     pub fn detail(&self) -> Option<Kind> {

@@ -6,7 +6,7 @@
 //! continues. So two masters that name each other cost two tries and a pause, not an endless loop.
 
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -31,6 +31,10 @@ const LEARNT_MAX: usize = 16;
 /// Number of short pauses at the start of a search. After a leadership transfer there is a new
 /// leader within about 30 ms.
 const SEARCHES_EVEN: u32 = 6;
+
+/// Tests let this share of the calls lose their first reply, so that they are repeated.
+static LOST_REPLIES_PERCENT: LazyLock<usize> =
+    LazyLock::new(|| vivat_failpoint::setting("VIVAT_LOST_REPLIES_PERCENT", 0));
 
 /// Sends requests to the current leader. Cheap to clone; clones share channels and what they know
 /// about the leader.
@@ -152,9 +156,12 @@ impl LeaderClient {
         let mut backoff = Backoff::new(min, max);
         let mut search = Backoff::new(min / 4, max).evenly(SEARCHES_EVEN);
         let (mut last, mut distrust, mut busy) = (None, None, None);
+        let mut loses_reply =
+            *LOST_REPLIES_PERCENT > 0 && rand::random_range(0..100) < *LOST_REPLIES_PERCENT;
         loop {
             let is_short = deadline.saturating_duration_since(Instant::now()) < per_try;
             match self.round(deadline, per_try, &call).await {
+                Ok(_) if std::mem::take(&mut loses_reply) => continue,
                 Ok(answer) => return Ok(answer),
                 Err(TryError::Refused(status) | TryError::Barred(status)) => {
                     return Err(ClientError::Refused(Box::new(status)));
@@ -301,7 +308,7 @@ impl LeaderClient {
     }
 
     /// Asks masters in turn, leader or not, until `is_enough` accepts an answer. If it accepts
-    /// none, returns the first answer.
+    /// none, returns the first answer. While no master answers, it tries again within the budget.
     pub(crate) async fn call_any<T, F, Fut>(
         &self,
         per_try: Duration,
@@ -312,7 +319,29 @@ impl LeaderClient {
         F: Fn(Channel) -> Fut,
         Fut: Future<Output = Result<T, Status>>,
     {
-        let began = Instant::now();
+        let (began, options) = (Instant::now(), self.options());
+        let mut backoff = Backoff::new(options.backoff_min, options.backoff_max);
+        loop {
+            let answer = self.ask_each(began, per_try, &call, &is_enough).await;
+            let left = options.call_budget.saturating_sub(began.elapsed());
+            if left.is_zero() || !matches!(answer, Err(ClientError::NoLeader { .. })) {
+                return answer;
+            }
+            tokio::time::sleep(backoff.pause().min(left)).await;
+        }
+    }
+
+    async fn ask_each<T, F, Fut>(
+        &self,
+        began: Instant,
+        per_try: Duration,
+        call: F,
+        is_enough: impl Fn(&T) -> bool,
+    ) -> Result<T, ClientError>
+    where
+        F: Fn(Channel) -> Fut,
+        Fut: Future<Output = Result<T, Status>>,
+    {
         let (mut first, mut last, mut distrust) = (None, None, None);
         let mut all_barred = true;
         for endpoint in self.endpoints() {

@@ -39,7 +39,7 @@ pub const DETAILS: Target = Target::new("error_details", details, detail_values)
 type Check = fn(&[u8]);
 
 /// First the messages with a domain type, then those that are read field by field.
-const CHECKS: [Check; 152] = [
+const CHECKS: [Check; 153] = [
     |bytes| both::<v1::JobSpec, JobSpec>(bytes),
     |bytes| both::<v1::Job, JobView>(bytes),
     |bytes| both::<v1::JobFailure, JobFailure>(bytes),
@@ -178,6 +178,7 @@ const CHECKS: [Check; 152] = [
     message::<v1::ShareJobRequest>,
     message::<v1::CancelReplacementRequest>,
     message::<v1::RemoveForgottenRequest>,
+    message::<v1::MarkTemporaryRequest>,
     message::<v1::DatasetTicket>,
     message::<v1::ListCreditsRequest>,
     message::<v1::ListCreditsResponse>,

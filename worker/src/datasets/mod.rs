@@ -7,7 +7,9 @@
 mod input;
 mod lists;
 mod part;
+mod replicas;
 
 pub(crate) use input::{DatasetOpener, Served};
 pub(crate) use lists::{BlockList, BlockLists};
-pub(crate) use part::{DatasetPart, PartOrder, next_hops};
+pub(crate) use part::{DatasetPart, PartOrder};
+pub(crate) use replicas::Replicator;

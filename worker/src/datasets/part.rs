@@ -2,21 +2,16 @@
 //! reduce runs.
 
 use std::io::{self, Write};
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use memchr::memrchr;
 use tokio_util::sync::CancellationToken;
-use vivat_client::LeaderClient;
-use vivat_client::services::Data;
-use vivat_proto::v1;
-use vivat_shared::dataset::output_block;
-use vivat_shared::dataset::{BLOCK_BYTES_DEFAULT, Holder, REPLICAS_DEFAULT, ReplicatedBlock};
-use vivat_shared::ids::{DatasetId, WorkerId};
+use vivat_shared::dataset::{BLOCK_BYTES_DEFAULT, ReplicatedBlock, output_block};
+use vivat_shared::ids::DatasetId;
 use vivat_shared::limits::{OUTPUT_BLOCKS_MAX, STREAM_CHUNK_BYTES};
+use vivat_store::FIRST_RESERVATION_BYTES;
 
-use crate::blocks::{BlockOutput, Blocks, NextHops};
-use crate::held::Stalls;
+use super::replicas::{OpenBlock, Replicator};
 
 /// Number of blocks of the ordinary size. Later blocks are larger, because a part may have at most
 /// [`OUTPUT_BLOCKS_MAX`].
@@ -25,26 +20,26 @@ const ORDINARY_BLOCKS: usize = OUTPUT_BLOCKS_MAX / 2;
 const LARGE_BLOCK_BYTES: u64 = 4 * BLOCK_BYTES_DEFAULT;
 /// A block may exceed its size by this much, to end with a line.
 const OVERSHOOT_BYTES: u64 = BLOCK_BYTES_DEFAULT;
-/// Total time to wait for the leader to choose workers for a block's replicas. Without an answer
-/// the block is written only here, and copied later.
-const PLACE_BUDGET: Duration = Duration::from_secs(10);
-/// Timeout of one such call.
-const PLACE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The arguments for writing a part.
 #[derive(Debug)]
 pub(crate) struct PartOrder<'t> {
-    pub(crate) blocks: &'t Blocks,
-    pub(crate) leader: &'t LeaderClient,
+    pub(crate) replicator: Replicator<'t>,
     pub(crate) stopped: &'t CancellationToken,
-    pub(crate) stalls: &'t Stalls,
     /// The dataset that the job writes.
     pub(crate) output: DatasetId,
     pub(crate) partition: u32,
     /// The number of the attempt.
     pub(crate) attempt: u16,
-    /// This worker, which stores the first replica.
-    pub(crate) worker: WorkerId,
+}
+
+impl PartOrder<'_> {
+    fn wait<T>(&self, work: impl Future<Output = T>) -> io::Result<T> {
+        self.replicator
+            .blocks
+            .wait(work, self.stopped)
+            .ok_or_else(stopped)
+    }
 }
 
 /// A part that is being written.
@@ -52,7 +47,7 @@ pub(crate) struct PartOrder<'t> {
 pub(crate) struct DatasetPart<'t> {
     order: PartOrder<'t>,
     gathered: BytesMut,
-    current: Option<BlockOutput>,
+    current: Option<OpenBlock>,
     written: Vec<ReplicatedBlock>,
 }
 
@@ -66,7 +61,7 @@ impl<'t> DatasetPart<'t> {
         }
     }
 
-    /// Waits until every block is stored. A block may still have fewer replicas than wanted.
+    /// Waits until every block is stored.
     ///
     /// # Errors
     ///
@@ -81,7 +76,10 @@ impl<'t> DatasetPart<'t> {
     /// Appends a piece. Ends the block at the end of a line once it is large enough.
     fn push(&mut self, mut piece: Bytes) -> io::Result<()> {
         while !piece.is_empty() {
-            let bytes = self.current.as_ref().map_or(0, BlockOutput::bytes);
+            let bytes = self
+                .current
+                .as_ref()
+                .map_or(0, |block| block.output.bytes());
             let after = bytes + piece.len() as u64;
             if after < self.block_bytes() {
                 return self.send(piece);
@@ -109,47 +107,28 @@ impl<'t> DatasetPart<'t> {
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        let order = &self.order;
-        match order.blocks.wait(current.write(piece), order.stopped) {
-            Some(written) => written.map_err(io::Error::other),
-            None => Err(stopped()),
-        }
+        self.order
+            .wait(current.output.write(piece))?
+            .map_err(io::Error::other)
     }
 
-    fn begin(&self) -> io::Result<BlockOutput> {
+    fn begin(&self) -> io::Result<OpenBlock> {
         let number = number_of(self.written.len())?;
         let order = &self.order;
         let block = output_block(order.output, order.partition, order.attempt, number);
         let bytes_max = self.block_bytes() + OVERSHOOT_BYTES + STREAM_CHUNK_BYTES as u64;
-        let hops = next_hops(
-            order.leader,
-            order.output,
-            order.worker,
-            vivat_store::FIRST_RESERVATION_BYTES,
-        );
-        let next = order
-            .blocks
-            .wait(order.stalls.watch(hops), order.stopped)
-            .ok_or_else(stopped)?;
-        Ok(order.blocks.write(block, bytes_max, next))
+        order.wait(
+            order
+                .replicator
+                .begin(block, FIRST_RESERVATION_BYTES, bytes_max),
+        )?
     }
 
     fn end_block(&mut self) -> io::Result<()> {
-        let Some(current) = self.current.take() else {
-            return Ok(());
-        };
-        let order = &self.order;
-        let ended = order.blocks.wait(current.finish(), order.stopped);
-        let written = ended.ok_or_else(stopped)?.map_err(io::Error::other)?;
-        for failed in &written.failed {
-            tracing::warn!(
-                block = %written.block.summary.id,
-                worker_id = %failed.worker,
-                problem = failed.problem,
-                "a replica of an output's block was not written"
-            );
+        if let Some(current) = self.current.take() {
+            let block = self.order.wait(self.order.replicator.finish(current))??;
+            self.written.push(block);
         }
-        self.written.push(written.block);
         Ok(())
     }
 }
@@ -195,41 +174,6 @@ fn number_of(before: usize) -> io::Result<u16> {
 /// Returns the error of a stopped attempt. Not `Interrupted`, which writers would retry.
 fn stopped() -> io::Error {
     io::Error::other("the attempt was stopped")
-}
-
-/// Asks the leader which other workers should get a block. Without an answer, returns no hops.
-pub(crate) async fn next_hops(
-    leader: &LeaderClient,
-    dataset: DatasetId,
-    this: WorkerId,
-    block_bytes: u64,
-) -> NextHops {
-    let request = v1::PlaceBlocksRequest {
-        dataset: dataset.0,
-        count: 1,
-        replicas: u32::from(REPLICAS_DEFAULT.saturating_sub(1)),
-        block_bytes,
-        avoid: vec![this.0],
-        near_host: String::new(),
-    };
-    let answered = leader
-        .ask_within(PLACE_BUDGET, PLACE_TIMEOUT, Data::place_blocks, &request)
-        .await;
-    match answered {
-        Ok(answer) => {
-            let pipeline = answer.pipelines.into_iter().next();
-            let pipeline = pipeline.unwrap_or_default();
-            NextHops {
-                workers: pipeline.hops.into_iter().map(Holder::from).collect(),
-                ticket: answer.ticket,
-                next_tickets: pipeline.write_tickets,
-            }
-        }
-        Err(error) => {
-            tracing::debug!(error = %error, "no other worker for a block of an output");
-            NextHops::default()
-        }
-    }
 }
 
 #[cfg(test)]

@@ -18,12 +18,11 @@ use vivat_shared::attempt::Outcome;
 use vivat_shared::commands::CommandRules;
 use vivat_shared::ids::AttemptId;
 use vivat_shared::limits::{LOG_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX, STREAM_CHUNK_BYTES};
-use vivat_shared::logs::{AttemptLog, log_block, log_dataset};
+use vivat_shared::logs::{AttemptLog, log_block};
 use vivat_shared::resources::Allocation;
 
 use super::Runner;
 use super::kept::KeptForSlot;
-use crate::datasets::next_hops;
 use crate::held::{Grant, LogEnd, StatusLine};
 
 /// Maximum size of the head, the file with the log's beginning.
@@ -256,30 +255,24 @@ impl Runner {
     fn store_log(&self, grant: &Grant, log: &KeptLog) -> io::Result<AttemptLog> {
         let stopped = || io::Error::other("the attempt was stopped");
         let (text, truncated) = log.text()?;
-        let bytes_max = LOG_BYTES_MAX;
-        let dataset = log_dataset(grant.attempt.job());
-        let hops = next_hops(&self.leader, dataset, grant.worker.worker, bytes_max);
-        let hops = self
-            .blocks
-            .wait(grant.stalls.watch(hops), &grant.stopped)
-            .ok_or_else(stopped)?;
-        let mut block = self
-            .blocks
-            .write(log_block(grant.attempt, 0), bytes_max, hops);
+        let (replicator, id) = (self.replicator(grant), log_block(grant.attempt, 0));
         let mut text = Bytes::from(text);
         let writing = async {
+            let mut block = replicator.begin(id, LOG_BYTES_MAX, LOG_BYTES_MAX).await?;
             while !text.is_empty() {
                 let piece = text.split_to(text.len().min(STREAM_CHUNK_BYTES));
-                block.write(piece).await?;
+                block.output.write(piece).await.map_err(io::Error::other)?;
             }
-            block.finish().await
+            replicator.finish(block).await
         };
-        let written = self.blocks.wait(writing, &grant.stopped);
-        let written = written.ok_or_else(stopped)?.map_err(io::Error::other)?;
+        let written = self
+            .blocks
+            .wait(writing, &grant.stopped)
+            .ok_or_else(stopped)??;
         Ok(AttemptLog {
             bytes: log.bytes(),
             truncated,
-            blocks: vec![written.block],
+            blocks: vec![written],
         })
     }
 }

@@ -27,7 +27,7 @@ use vivat_shared::limits::{BROADCAST_INLINE_BYTES_MAX, METRICS_MAX, STREAM_CHUNK
 
 use super::work::fault;
 use super::{Fault, Runner};
-use crate::datasets::{DatasetPart, PartOrder};
+use crate::datasets::{DatasetPart, PartOrder, Replicator};
 use crate::held::Grant;
 
 /// Number of broadcasts cached in a job's scratch directory: the newest, and the previous one,
@@ -105,15 +105,21 @@ impl Runner {
         partition: u32,
     ) -> DatasetPart<'p> {
         DatasetPart::new(PartOrder {
-            blocks: &self.blocks,
-            leader: &self.leader,
-            stalls: &grant.stalls,
+            replicator: self.replicator(grant),
             stopped: &grant.stopped,
             output,
             partition,
             attempt: grant.attempt.number,
-            worker: grant.worker.worker,
         })
+    }
+
+    pub(super) fn replicator<'r>(&'r self, grant: &'r Grant) -> Replicator<'r> {
+        Replicator {
+            blocks: &self.blocks,
+            leader: &self.leader,
+            stalls: &grant.stalls,
+            worker: grant.worker.worker,
+        }
     }
 
     /// Returns the broadcast and side files for an attempt.

@@ -15,7 +15,7 @@ use super::finish_close::checked_broadcast;
 use crate::command::Event;
 use crate::level::Level;
 use crate::limits::{OWNER_TASKS_MAX, SEGMENTS_MAX};
-use crate::state::{Phase, Plan, PlanDraft, State};
+use crate::state::{Phase, Plan, PlanDraft, PlanRelease, State};
 
 /// What the outcome of a plan attempt says about its chunks.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -124,7 +124,10 @@ pub(super) fn finish_stages(
     note_first_plan(context.state, attempt, staged.input_bytes, replaces);
     accept(context, attempt, worker, &staged.counters);
     let plan = keep_broadcast(context, id, &plan);
+    let planner = context.state.worker(worker.worker);
+    let release = planner.map(PlanRelease::from_planner).unwrap_or_default();
     if let Some(active) = context.state.active_mut(id) {
+        active.stages.release = release;
         active.stages.planned = staged.stages.as_slice().into();
         active.stages.first_round = round.round;
         active.stages.plan = plan;

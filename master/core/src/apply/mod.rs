@@ -27,6 +27,7 @@ mod finish_plan;
 mod forget_job;
 mod full_disk;
 mod judge_segment;
+mod mark_temporary;
 mod move_segments;
 mod open_dataset;
 mod open_term;
@@ -302,5 +303,9 @@ fn dispatch_data(context: &mut Context<'_>, command: &DataCommand) -> Result<Rep
             seal,
             jobs,
         } => store_jobs::apply(context, *dataset, seal, jobs),
+        DataCommand::MarkUpload { dataset } => mark_temporary::upload(context, *dataset),
+        DataCommand::MarkResult { job, is_temporary } => {
+            mark_temporary::result(context, *job, *is_temporary)
+        }
     }
 }

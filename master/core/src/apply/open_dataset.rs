@@ -12,7 +12,7 @@ use vivat_shared::limits::JOB_KEY_BYTES_MAX;
 use super::Context;
 use crate::command::{Event, Rejection, Reply};
 use crate::limits::{DATASETS_OPEN_MAX, OWNER_DATASETS_MAX, OWNER_DATASETS_OPEN_MAX};
-use crate::state::{BlockTable, Dataset, State, indexed_key};
+use crate::state::{BlockTable, Dataset, Lifetime, State, indexed_key};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -62,6 +62,7 @@ pub(super) fn apply(
         sealed: None,
         blocks: BlockTable::default(),
         readers: BTreeSet::new(),
+        lifetime: Lifetime::Permanent,
     });
     context.events.push(Event::DatasetChanged { dataset });
     Ok(Reply::Dataset {

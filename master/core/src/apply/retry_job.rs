@@ -15,7 +15,9 @@ use super::{Context, check_job_change, not_yours};
 use crate::command::{Event, Rejection, Reply};
 use crate::level::Level;
 use crate::limits::{JOBS_ACTIVE_MAX, RETRY_NUMBER_MAX};
-use crate::state::{Active, Job, JobEnd, Life, Resume, State, StoredBroadcast, TaskTable};
+use crate::state::{
+    Active, Job, JobEnd, Life, Lifetime, Resume, State, StoredBroadcast, TaskTable,
+};
 
 pub(super) fn apply(context: &mut Context<'_>, key: &str, id: JobId) -> Result<Reply, Rejection> {
     let known = context.state.job(id).ok_or(Rejection::UnknownJob(id))?;
@@ -172,6 +174,8 @@ fn begin(context: &mut Context<'_>, id: JobId, key: &str, resume: Resume, start:
     job.reuse.checks_input = job.reuse.fingerprint.is_some() && !commits;
     job.reuse.tasks_reused = 0;
     job.reuse.input_changed = false;
+    // The client that would have fetched the result is gone.
+    job.result_lifetime = Lifetime::Permanent;
     job.retry_key = Some(Arc::from(key));
     job.begun_age_ms = age_ms;
     let reads = job.reads();

@@ -60,6 +60,7 @@ pub(super) fn apply(
         reuse: Reuse::default(),
         outline: Arc::default(),
         stopped_stage: None,
+        result_lifetime: crate::state::Lifetime::Permanent,
         counters: BTreeMap::new(),
         input_bytes: 0,
         history: History::default(),

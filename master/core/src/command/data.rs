@@ -108,6 +108,18 @@ pub enum DataCommand {
         /// The jobs, each with the end time written in the dataset, in milliseconds since 1970.
         jobs: BTreeMap<JobId, u64>,
     },
+    /// Marks a dataset as an upload, which exists only for the jobs that read it. Needs level 4.
+    MarkUpload {
+        /// The dataset.
+        dataset: DatasetId,
+    },
+    /// Sets whether a job's result is only waiting for its client to fetch it. Needs level 4.
+    MarkResult {
+        /// The job.
+        job: JobId,
+        /// False if the result must stay.
+        is_temporary: bool,
+    },
 }
 
 /// What a sealed dataset must consist of.

@@ -3,8 +3,8 @@
 //!
 //! These are pure functions of the state and of what the leader knows about the workers' disks.
 //! This knowledge may be out of date. That does no harm: a worker without room refuses the block,
-//! and `apply` checks every proposal. A worker gets blocks only after it has reported how much room
-//! it has.
+//! and `apply` checks every proposal. A worker that has not reported its room yet gets new blocks, too:
+//! a new leader would otherwise give them too few copies (S22).
 
 mod copies;
 mod handover;
@@ -51,7 +51,8 @@ pub struct PlacementRequest<'a> {
 /// A worker that may get blocks, and how many blocks this request has given it.
 struct Candidate<'a> {
     worker: &'a Worker,
-    free: u64,
+    /// `None` until it has reported to this leader.
+    free: Option<u64>,
     blocks: u64,
     /// Its place in this request's order.
     order: usize,
@@ -60,7 +61,7 @@ struct Candidate<'a> {
 impl Candidate<'_> {
     fn has_room(&self, block_bytes: u64) -> bool {
         let taken = (self.blocks + 1).checked_mul(block_bytes);
-        taken.is_some_and(|taken| taken <= self.free)
+        taken.is_some_and(|taken| self.free.is_none_or(|free| taken <= free))
     }
 }
 
@@ -96,13 +97,11 @@ fn candidates<'a>(
     let mut candidates: Vec<Candidate<'a>> = state
         .workers()
         .filter(|worker| worker.accepts_work() && !request.avoid.contains(&worker.id))
-        .filter_map(|worker| {
-            Some(Candidate {
-                worker,
-                free: *view.free.get(&worker.id)?,
-                blocks: 0,
-                order: 0,
-            })
+        .map(|worker| Candidate {
+            worker,
+            free: view.free.get(&worker.id).copied(),
+            blocks: 0,
+            order: 0,
         })
         .collect();
     let count = candidates.len();
@@ -123,13 +122,17 @@ fn next_hop(
     request: &PlacementRequest<'_>,
 ) -> Option<usize> {
     let hosts: Vec<_> = hops.iter().map(|&hop| host(&candidates[hop])).collect();
-    let most = candidates.iter().map(|it| it.free).max().unwrap_or(0);
+    let most = candidates
+        .iter()
+        .filter_map(|candidate| candidate.free)
+        .max()
+        .unwrap_or(0);
     (0..candidates.len())
         .filter(|at| !hops.contains(at) && candidates[*at].has_room(request.block_bytes))
         .min_by_key(|&at| {
             let candidate = &candidates[at];
             let is_near = hops.is_empty() && request.near_host == Some(host(candidate));
-            let is_small = candidate.free < most / 2;
+            let is_small = candidate.free.is_some_and(|free| free < most / 2);
             (
                 hosts.contains(&host(candidate)),
                 Reverse(is_near),
@@ -207,10 +210,20 @@ mod tests {
     }
 
     #[test]
-    fn worker_without_room_or_figures_or_that_did_not_answer_gets_nothing() {
+    fn new_leader_gives_blocks_all_copies_before_workers_have_reported() {
+        let state = world(&["a", "b", "c"]);
+        let none = BTreeSet::new();
+        for reported in [&[][..], &[1_000], &[9]] {
+            let pipelines = place(&state, &view(reported), &request(&none, 3, 0));
+            let lengths: Vec<usize> = pipelines.iter().map(Vec::len).collect();
+            assert_eq!(lengths, [2, 2, 2], "{reported:?}");
+        }
+    }
+
+    #[test]
+    fn worker_without_room_or_that_did_not_answer_gets_nothing() {
         let state = world(&["a", "b", "c", "d"]);
-        let mut view = view(&[1_000, 9, 1_000, 25]);
-        view.free.remove(&WorkerId(3));
+        let view = view(&[1_000, 9, 0, 25]);
         let none = BTreeSet::new();
         // The fourth worker has room for two blocks, and the first for all.
         let pipelines = place(&state, &view, &request(&none, 3, 0));

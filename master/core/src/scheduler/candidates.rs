@@ -14,7 +14,7 @@ use vivat_shared::resources::Resources;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::capacity::{Capacities, Rank, TaskRequest};
-use super::permission::has_resources;
+use super::permission::{self, has_resources};
 use crate::state::{Lane, Worker};
 
 /// The workers that may run the tasks of one kind of a job.
@@ -119,10 +119,17 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     if !permitting.iter().all(|&at| capacities.is_full(at)) {
         permitting.retain(|&at| !capacities.is_full(at));
     }
-    if permitting.is_empty() {
+    if !permitting.is_empty() {
+        return permitting;
+    }
+    // If the release of a plan is gone, a worker that could run the query asks for a new plan.
+    let (replanning, refusing): (Vec<usize>, Vec<usize>) = refusing
+        .into_iter()
+        .partition(|&at| permission::permits(capacities.worker(at), &want.job.spec, want.task));
+    if replanning.is_empty() {
         refusing
     } else {
-        permitting
+        replanning
     }
 }
 

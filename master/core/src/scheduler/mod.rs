@@ -37,7 +37,7 @@ pub use last_turns::LastTurns;
 pub(crate) use locality::holders;
 pub use next_control::{grant_ahead, next_control};
 pub use overtaking::overtaken;
-pub(crate) use permission::has_resources;
+pub(crate) use permission::{has_resources, permits_for_job};
 pub use permission::{permits, suits};
 pub(crate) use restoring::awaited_holder;
 pub use short_jobs::{ShortJob, SpareSlot, fill_spare_slots, short_job};

@@ -15,6 +15,7 @@ use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::permission::refusal;
 use vivat_shared::resources::Resources;
 use vivat_shared::settings::COMMAND_NETWORK_LABEL;
+use vivat_shared::task_settings::is_map_only;
 use vivat_shared::view::RELEASE_LABEL;
 
 use crate::state::{Job, Worker};
@@ -65,9 +66,19 @@ pub fn permits(worker: &Worker, spec: &JobSpec, task: TaskId) -> bool {
 }
 
 /// Like [`permits`], but also leaves out workers that would not recognise the result that a commit
-/// replaces.
+/// replaces, or the plan of a query.
 pub(crate) fn permits_for_job(worker: &Worker, job: &Job, task: TaskId) -> bool {
     let replaces = job.active().and_then(|active| active.replaces.as_ref());
     let needs_hashes = task.kind == TaskKind::Commit && replaces.is_some_and(|old| old.is_hash());
-    permits(worker, &job.spec, task) && (!needs_hashes || worker.has(Feature::OutputHashes))
+    permits(worker, &job.spec, task)
+        && (!needs_hashes || worker.has(Feature::OutputHashes))
+        && knows_plan(worker, job)
+}
+
+/// Returns false if another release has planned the job's query. All releases share the plans of
+/// steps without a shuffle.
+fn knows_plan(worker: &Worker, job: &Job) -> bool {
+    job.active()
+        .is_none_or(|active| active.stages.release.admits(worker))
+        || job.current_step().is_some_and(is_map_only)
 }

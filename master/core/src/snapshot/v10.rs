@@ -8,12 +8,12 @@
 //! only where it does not have its default, so older snapshots of this format stay valid.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::InputFile;
-use vivat_shared::ids::{JobId, TaskId, WorkerId};
+use vivat_shared::ids::{DatasetId, JobId, TaskId, WorkerId};
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::plan::{samples, set_samples};
 use vivat_shared::run_time::RunTime;
@@ -26,7 +26,7 @@ use crate::state::credit::SlotEnds;
 use crate::state::outages::Outages;
 use crate::state::timeline::Span;
 use crate::state::times::RunTimes;
-use crate::state::{Job, Repeats, Reuse, Round, Stages, State};
+use crate::state::{Job, Lifetime, Repeats, Reuse, Round, Stages, State};
 
 pub(super) const VERSION: u32 = 10;
 
@@ -56,6 +56,9 @@ enum Added<'s> {
     Outline(JobId, Arc<[StageOutline]>),
     SlotEnds(WorkerId, Cow<'s, SlotEnds>),
     StoppedStage(JobId, RoundView),
+    Lifetime(DatasetId, Lifetime),
+    ResultLifetime(JobId, Lifetime),
+    KeptUploads(JobId, Cow<'s, BTreeSet<DatasetId>>),
 }
 
 /// Appends version and body to `bytes`.
@@ -78,6 +81,11 @@ pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
         .filter(|worker| worker.slot_ends != SlotEnds::default())
     {
         added.push(Added::SlotEnds(worker.id, Cow::Borrowed(&worker.slot_ends)));
+    }
+    for dataset in state.directory.iter() {
+        if dataset.lifetime != Lifetime::Permanent {
+            added.push(Added::Lifetime(dataset.id, dataset.lifetime));
+        }
     }
     postcard::to_extend(&added, v9::encode_body(state, bytes))
         .expect("the state is integers, strings, sequences of known length and enums")
@@ -140,6 +148,12 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
             .clone()
             .map(|stage| Added::StoppedStage(id, stage)),
     );
+    if job.result_lifetime != Lifetime::Permanent {
+        added.push(Added::ResultLifetime(id, job.result_lifetime));
+    }
+    if let Some(resume) = job.resume().filter(|resume| !resume.uploads.is_empty()) {
+        added.push(Added::KeptUploads(id, Cow::Borrowed(&resume.uploads)));
+    }
     if job.reduce_resets > 0 {
         added.push(Added::ReduceResets(id, job.reduce_resets));
     }
@@ -193,6 +207,13 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
             state.workers.get_mut(&id).map(Arc::make_mut)?.slot_ends = ends.into_owned()
         }
         Added::StoppedStage(id, stage) => job(state, id)?.stopped_stage = Some(stage),
+        Added::Lifetime(id, lifetime) => state
+            .directory
+            .update(id, |known| known.lifetime = lifetime)?,
+        Added::ResultLifetime(id, lifetime) => job(state, id)?.result_lifetime = lifetime,
+        Added::KeptUploads(id, uploads) => {
+            job(state, id)?.resume_mut()?.uploads = uploads.into_owned()
+        }
         Added::Repeats(id, repeats) => {
             job(state, id)?.active_mut()?.round_mut().repeats = repeats.into_owned();
         }

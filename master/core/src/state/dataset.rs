@@ -209,8 +209,23 @@ pub struct Dataset {
     pub sealed: Option<Sealed>,
     /// Its blocks. If the list of files is in blocks, those are the last.
     pub blocks: BlockTable,
-    /// Jobs that read it and have not ended.
+    /// Jobs that read it and have not ended, or that keep it for a retry.
     pub readers: BTreeSet<JobId>,
+    /// When it is removed.
+    #[serde(skip)]
+    pub lifetime: Lifetime,
+}
+
+/// When a named dataset is removed, if no user removes it before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum Lifetime {
+    /// Never.
+    #[default]
+    Permanent,
+    /// When its last reader has succeeded or is forgotten. Without a reader, when its client is gone.
+    Upload,
+    /// After [`crate::limits::UNFETCHED_FOR_MS`]. Its client fetches and removes it sooner.
+    UntilFetched,
 }
 
 impl Dataset {

@@ -231,6 +231,9 @@ pub struct Job {
     /// The stage in which it has failed or was cancelled. Snapshots have it in the same list.
     #[serde(skip)]
     pub stopped_stage: Option<RoundView>,
+    /// The lifetime that its result gets, if that is a dataset.
+    #[serde(skip)]
+    pub result_lifetime: super::Lifetime,
 }
 
 impl Active {
@@ -454,7 +457,16 @@ impl Job {
         let owned = self.active().into_iter().flat_map(Active::owned);
         let kept = self.resume().into_iter().flat_map(Resume::owned);
         let logs = self.logs.stored.then(|| log_dataset(self.id));
-        given.chain(owned).chain(kept).chain(logs).collect()
+        let uploads = self
+            .resume()
+            .into_iter()
+            .flat_map(|resume| resume.uploads.iter().copied());
+        given
+            .chain(owned)
+            .chain(kept)
+            .chain(uploads)
+            .chain(logs)
+            .collect()
     }
 
     /// Returns what a retry would start from.

@@ -50,7 +50,7 @@ use vivat_shared::submission::Submission;
 
 pub use admission::{Admission, Member, Token};
 pub use credit::Credit;
-pub use dataset::{BlockRow, BlockTable, Dataset, FileList, Sealed};
+pub use dataset::{BlockRow, BlockTable, Dataset, FileList, Lifetime, Sealed};
 pub use directory::Directory;
 pub use history::History;
 pub use job::{Active, Ended, Job, JobEnd, Life, Phase, StoredBroadcast};
@@ -66,6 +66,7 @@ pub use resume::{Resume, SumsBefore};
 pub use reuse::{KeptTasks, Reuse};
 pub use round::{Plan, PlanDraft, Round, Suspicion};
 pub use shares::Shares;
+pub(crate) use stages::PlanRelease;
 pub use stages::Stages;
 pub use tasks::{AttemptLoss, Running, TaskState, TaskTable};
 pub use throughput::Throughput;

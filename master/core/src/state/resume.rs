@@ -46,11 +46,19 @@ pub struct Resume {
     pub let_go: bool,
     /// A commit attempt whose result is unknown.
     pub unsettled: Option<AttemptId>,
+    /// Those of its inputs and side files that were uploaded for it. It stays their reader.
+    #[serde(skip)]
+    pub uploads: BTreeSet<DatasetId>,
 }
 
 impl Resume {
     /// Returns what to keep of a job that ends now without a result.
-    pub(crate) fn new(job: &Job, active: &Active, unsettled: Option<AttemptId>) -> Self {
+    pub(crate) fn new(
+        job: &Job,
+        active: &Active,
+        unsettled: Option<AttemptId>,
+        uploads: BTreeSet<DatasetId>,
+    ) -> Self {
         let copies = active.phase == Phase::Commit && active.written.is_some();
         Self {
             round: active.round().id,
@@ -63,6 +71,7 @@ impl Resume {
             commit: copies.then(|| Box::new(stripped(active))),
             let_go: false,
             unsettled,
+            uploads,
         }
     }
 

@@ -8,10 +8,10 @@ use vivat_shared::attempt::{Metric, Metrics, PartOutput, counters};
 use vivat_shared::ids::{DatasetId, RoundId, TaskKind};
 use vivat_shared::limits::OPERATORS_BYTES_MAX;
 use vivat_shared::stage::{StageOutline, StageSpec, StagedPlan, metrics};
-use vivat_shared::view::RoundView;
+use vivat_shared::view::{RELEASE_LABEL, RoundView};
 
-use super::State;
 use super::job::{Active, Job, StoredBroadcast};
+use super::{State, Worker};
 use crate::level::Level;
 
 /// The stages of a step. They are empty if it has none, before its plan, and after its last stage.
@@ -27,7 +27,36 @@ pub struct Stages {
     pub written: BTreeMap<u32, DatasetId>,
     /// Why earlier plans of the step were discarded.
     pub reasons: Vec<String>,
+    #[serde(skip)]
+    pub(crate) release: PlanRelease,
 }
+
+/// The release of the worker that made a query's plan. Workers of another release cannot run it.
+///
+/// This is a hint for the scheduler, and no part of the replicated state: it is needed amid an
+/// upgrade, when the level may not allow a new field. `apply` never reads it. A leader that has lost
+/// it with a restart may choose another release, which costs one new plan.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct PlanRelease(Option<String>);
+
+impl PlanRelease {
+    pub(crate) fn from_planner(worker: &Worker) -> Self {
+        Self(worker.info.labels.get(RELEASE_LABEL).cloned())
+    }
+
+    /// Returns true unless the worker is known to have another release.
+    pub(crate) fn admits(&self, worker: &Worker) -> bool {
+        self.0.is_none() || self.0.as_ref() == worker.info.labels.get(RELEASE_LABEL)
+    }
+}
+
+impl PartialEq for PlanRelease {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for PlanRelease {}
 
 impl Stages {
     /// Returns the datasets that only these stages read.

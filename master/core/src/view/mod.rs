@@ -97,6 +97,7 @@ fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
         tasks_reused: job.reuse.tasks_reused,
         input_changed: job.reuse.input_changed,
         reduce_resets: job.reduce_resets,
+        short_blocks: short_blocks(state, job),
         notify: job.notice.as_ref().map(Notice::view),
         // Workers report these to the leader, not to the log. The leader fills them in.
         statuses: Vec::new(),
@@ -114,6 +115,16 @@ fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
             ..Submission::default()
         },
     }
+}
+
+/// Counts the blocks of a job's result that lack copies, unless the result is about to be fetched.
+fn short_blocks(state: &State, job: &Job) -> u32 {
+    state
+        .result_dataset(job)
+        .filter(|result| result.lifetime == crate::state::Lifetime::Permanent)
+        .map_or(0, |result| {
+            crate::placement::shortages(state, result).short_blocks
+        })
 }
 
 /// Says why a job waits or has failed.

@@ -11,7 +11,7 @@ use vivat_shared::view::WaitReason;
 use crate::limits::RETURN_WAIT_MS;
 use crate::scheduler::{
     InputAvailability, LivenessView, WorkerLiveness, awaited_holder, has_resources, holders,
-    input_availability, missing_holders, permits, retry_availability,
+    input_availability, missing_holders, permits_for_job, retry_availability,
 };
 use crate::state::{Active, Job, Phase, State, Worker, turn_of};
 
@@ -223,8 +223,8 @@ fn unmet(
         return Some(WaitReason::NoResources);
     }
     // If no worker permits the task, one gets it anyway and refuses it.
-    let any_permits = accepting().any(|worker| permits(worker, &job.spec, next));
-    let eligible = |worker: &Worker| !any_permits || permits(worker, &job.spec, next);
+    let any_permits = accepting().any(|worker| permits_for_job(worker, job, next));
+    let eligible = |worker: &Worker| !any_permits || permits_for_job(worker, job, next);
     let avoided: Vec<WorkerId> = active
         .table(next)
         .map_or_else(Vec::new, |table| table.avoided(next.index).collect());

@@ -205,6 +205,7 @@ pub fn info(uid: &str, options: &Options<'_>) -> WorkerInfo {
             ("files", OPEN_FILES_LABEL),
             ("features", FEATURES_LABEL),
             ("hours", HOURS_LABEL),
+            ("vivat", RELEASE_LABEL),
             ("urls", NETWORKS_LABEL),
             ("network", COMMAND_NETWORK_LABEL),
             ("sandbox", SANDBOX_LABEL),

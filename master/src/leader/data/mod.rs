@@ -8,6 +8,7 @@
 mod copies;
 mod handovers;
 mod reports;
+mod temporary;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -63,6 +64,8 @@ struct Seen {
     limits: BTreeMap<WorkerId, WorkerLimit>,
     /// When an open dataset was last written to, or first seen by this leader.
     touched: BTreeMap<DatasetId, Instant>,
+    /// When the client of an upload without a job last called, or this leader first saw it.
+    renewed: BTreeMap<DatasetId, Instant>,
     copying: BTreeMap<BlockId, CopyOrder>,
     /// The draining workers whose segments are being copied.
     handing_over: BTreeSet<WorkerId>,
@@ -134,8 +137,13 @@ pub(super) async fn run(leader: Arc<Leader>) {
     leader.data.look_at_all();
     let mut looked = Instant::now();
     leader.data.seen().began = Some(looked);
+    let mut swept = looked;
     loop {
         leader.give_up_idle().await;
+        if swept.elapsed() >= temporary::SWEEP_INTERVAL {
+            leader.sweep_temporary().await;
+            swept = Instant::now();
+        }
         if looked.elapsed() >= LOOK_AGAIN {
             leader.data.look_at_all();
             looked = Instant::now();

@@ -263,8 +263,7 @@ impl LeaderClient {
     /// The same as [`LeaderClient::call`].
     pub async fn abandon_dataset(&self, dataset: DatasetId) -> Result<(), ClientError> {
         let message = v1::AbandonDatasetRequest { dataset: dataset.0 };
-        self.ask(Data::abandon_dataset, message).await?;
-        Ok(())
+        gone(self.ask(Data::abandon_dataset, message).await)
     }
 
     /// Returns a dataset by its name, with its files if their list is short.
@@ -404,8 +403,15 @@ impl LeaderClient {
             dataset: dataset.0,
             when_unread,
         };
-        self.ask(Data::remove_dataset, request).await?;
-        Ok(())
+        gone(self.ask(Data::remove_dataset, request).await)
+    }
+}
+
+/// Counts a removal as done if the dataset is unknown: the reply to an earlier try may be lost.
+fn gone<T>(answer: Result<T, ClientError>) -> Result<(), ClientError> {
+    match answer {
+        Err(error) if error.is_refused_with(tonic::Code::NotFound) => Ok(()),
+        answer => answer.map(drop),
     }
 }
 

@@ -20,6 +20,7 @@ mod read;
 mod running_log;
 mod send;
 mod stream;
+mod temporary;
 mod values;
 mod workers;
 

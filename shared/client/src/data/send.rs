@@ -46,8 +46,6 @@ const STALL: Duration = Duration::from_secs(60);
 const RETRY_MS: usize = 30_000;
 /// The environment variable with which tests shorten `RETRY_MS`.
 const RETRY_SET_BY_TESTS: &str = "VIVAT_BLOCK_RETRY_MS";
-/// Number of workers to ask for a missing copy before leaving it to the leader.
-const COPIES_TRIED: u32 = 3;
 /// Capacity of the queue of blocks to record. It exceeds the number of blocks in flight.
 const APPEND_QUEUE: usize = 64;
 
@@ -297,7 +295,7 @@ fn permits(bytes: u64) -> usize {
 }
 
 impl Shared {
-    /// Writes a block to the wanted number of workers, or to fewer if there aren't enough.
+    /// Writes a block to the wanted number of workers, or to fewer if there aren't enough (S22).
     async fn replicate(
         &self,
         position: u32,
@@ -312,14 +310,15 @@ impl Shared {
             crc32c: block.crc32c,
         };
         let mut holders = self.first_copies(position, summary, block).await?;
-        let mut tried = 0;
-        while holders.len() < self.replicas && tried < COPIES_TRIED {
-            tried += 1;
-            let Some(target) = self.placer.another(&holders, summary.bytes).await? else {
+        // Each worker is asked at most once.
+        let mut asked = holders.clone();
+        while holders.len() < self.replicas {
+            let Some(target) = self.placer.another(&asked, summary.bytes).await? else {
                 break;
             };
+            asked.push(target.clone());
             // Rotates through the sources, because any of them may be failing.
-            let source = &holders[tried as usize % holders.len()];
+            let source = &holders[asked.len() % holders.len()];
             let tickets = self.placer.copy_tickets(target.worker);
             let copied = self.workers.copy_block(source, &target, summary, tickets);
             match copied.await {

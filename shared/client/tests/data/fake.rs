@@ -477,6 +477,7 @@ impl DataService for DirectoryPart {
         });
         let pipelines = pipelines.collect();
         Ok(Response::new(PlaceBlocksResponse {
+            read_ticket: Bytes::new(),
             pipelines,
             ticket: Bytes::new(),
         }))
@@ -573,6 +574,13 @@ impl DataService for DirectoryPart {
         _request: Request<ShareDatasetRequest>,
     ) -> Result<Response<ShareDatasetResponse>, Status> {
         Ok(Response::new(ShareDatasetResponse {}))
+    }
+
+    async fn mark_temporary(
+        &self,
+        _request: Request<MarkTemporaryRequest>,
+    ) -> Result<Response<MarkTemporaryResponse>, Status> {
+        Err(Status::unimplemented("these tests upload nothing"))
     }
 
     async fn remove_forgotten(

@@ -125,6 +125,13 @@ impl DataService for Service {
         unused()
     }
 
+    async fn mark_temporary(
+        &self,
+        _request: Request<v1::MarkTemporaryRequest>,
+    ) -> Result<Response<v1::MarkTemporaryResponse>, Status> {
+        Err(Status::unimplemented("these tests upload nothing"))
+    }
+
     async fn remove_forgotten(
         &self,
         _request: Request<v1::RemoveForgottenRequest>,

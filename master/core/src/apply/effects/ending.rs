@@ -24,6 +24,7 @@ pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEn
     stop_all(context.state, id);
     keep_stage(context.state, id);
     keep_rows(context.state, id);
+    let uploads = context.state.uploads(id);
     let Some(job) = context.state.job_mut(id) else {
         return;
     };
@@ -39,7 +40,7 @@ pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEn
     let resume = match &end {
         JobEnd::Succeeded => None,
         JobEnd::Failed(_) | JobEnd::Cancelled => {
-            Some(Box::new(Resume::new(job, active, unsettled)))
+            Some(Box::new(Resume::new(job, active, unsettled, uploads)))
         }
     };
     let read = job.reads();

@@ -18,7 +18,7 @@ use super::rounds::resume_work;
 use super::{Lost, charge_loss, end_job};
 use crate::apply::Context;
 use crate::command::Event;
-use crate::state::{BlockTable, Dataset, FileList, Job, JobEnd, Sealed, State};
+use crate::state::{BlockTable, Dataset, FileList, Job, JobEnd, Lifetime, Sealed, State};
 
 /// Returns the name of a job's output, if the output is a dataset.
 pub(in crate::apply) fn output_name(job: &Job) -> Option<String> {
@@ -130,6 +130,7 @@ fn dataset_of(state: &State, job: &Job, name: Option<&str>) -> Option<Dataset> {
     name.clone_into(&mut dataset.spec.name);
     dataset.spec.shape = Shape::Directory;
     dataset.readers.clear();
+    dataset.lifetime = job.result_lifetime;
     Some(dataset)
 }
 
@@ -169,6 +170,7 @@ pub(super) fn owned(
         }),
         blocks,
         readers: BTreeSet::from([job]),
+        lifetime: Lifetime::Permanent,
     }
 }
 
@@ -187,9 +189,13 @@ pub(super) fn own_output(context: &mut Context<'_>, id: JobId) -> Option<Dataset
 /// Deletes an unnamed dataset if no job reads it.
 pub(in crate::apply) fn release_dataset(context: &mut Context<'_>, dataset: DatasetId) {
     let unwanted = context.state.directory.get(dataset).is_some_and(|known| {
-        known.readers.is_empty() && known.sealed.as_ref().is_some_and(|sealed| !sealed.named)
+        let is_unnamed = known.sealed.as_ref().is_some_and(|sealed| !sealed.named);
+        known.readers.is_empty() && (is_unnamed || known.lifetime == Lifetime::Upload)
     });
     if unwanted {
+        if context.state.level >= crate::Level::V0_5 {
+            context.state.shares.set_dataset(dataset, None);
+        }
         context.state.directory.remove(dataset);
         context.events.push(Event::DatasetChanged { dataset });
     }

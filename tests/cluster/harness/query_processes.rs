@@ -1,0 +1,58 @@
+//! Finds the query processes of a worker, and sends them signals.
+
+use std::fs;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+/// The children of one worker that run queries.
+#[derive(Debug)]
+pub struct QueryProcesses(Vec<Pid>);
+
+impl QueryProcesses {
+    /// Finds those that a worker has now.
+    pub fn find(worker: u32) -> Self {
+        let children = of_threads(worker, "children");
+        let runs_queries = |child: &&str| {
+            let line = fs::read_to_string(format!("/proc/{child}/cmdline"));
+            line.is_ok_and(|line| line.contains("query-process"))
+        };
+        let pids = children.split_whitespace().filter(runs_queries);
+        Self(
+            pids.filter_map(|pid| Pid::from_raw(pid.parse().ok()?))
+                .collect(),
+        )
+    }
+
+    /// Returns true if a thread of the worker is blocked in reading from a process's socket.
+    pub fn is_awaited_by(worker: u32) -> bool {
+        of_threads(worker, "wchan").contains("unix_stream")
+    }
+
+    /// Returns true if there is at least one.
+    pub fn exist(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    /// Stops them, so that the next attempt waits in one.
+    pub fn pause(&self) {
+        self.signal(Signal::STOP);
+    }
+
+    /// Sends a signal to those that their worker has not ended meanwhile.
+    pub fn signal(&self, signal: Signal) {
+        for pid in &self.0 {
+            kill_process(*pid, signal).ok();
+        }
+    }
+}
+
+/// Returns a file of `/proc` for all threads of a process, one after the other.
+fn of_threads(process: u32, file: &str) -> String {
+    let threads = fs::read_dir(format!("/proc/{process}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    threads
+        .filter_map(|thread| fs::read_to_string(thread.path().join(file)).ok())
+        .collect()
+}
