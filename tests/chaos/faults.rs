@@ -2,15 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use vivat_testkit::dice::Dice;
 
-use crate::home::Home;
+use crate::harness::QueryProcesses;
+use crate::home::{Home, poll};
 use crate::place::Place;
 use crate::stalls::Stalls;
-use crate::{MASTERS, Node, WORKERS, nodes};
+use crate::{MASTERS, Node, WORKERS, former_binary, nodes};
 
 /// How long links are broken and masters are stopped, in milliseconds. This is longer
 /// than an election and shorter than a worker's lease of ten seconds.
@@ -23,6 +26,9 @@ const BEYOND_LEASE: Duration = Duration::from_millis(12_500);
 /// are valid from one hour before they are issued, so machines whose clocks differ by
 /// more don't accept each other's certificates.
 const CLOCK_MINUTES: (u64, u64) = (10, 50);
+
+/// Some faults last until so many jobs have ended.
+const JOBS_AMID_A_FAULT: u32 = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
@@ -61,11 +67,20 @@ pub enum Fault {
     FillDisk,
     /// The leader's wall clock jumps.
     TurnClock,
+    /// The leader is killed, and a worker as soon as there is a new one.
+    KillWorkerAfterElection,
+    /// The query processes of a worker are killed.
+    KillQueryProcesses,
+    /// The team's commands lose the first reply to each call.
+    LoseReplies,
+    /// Masters and workers are upgraded one after the other. The next time, the workers go back to
+    /// the former release first; the masters no longer can.
+    Upgrade,
 }
 
 impl Fault {
     /// All faults.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 20] = [
         Self::KillLeader,
         Self::KillTwoLeaders,
         Self::KillWorker,
@@ -82,6 +97,10 @@ impl Fault {
         Self::SlowLinks,
         Self::FillDisk,
         Self::TurnClock,
+        Self::KillWorkerAfterElection,
+        Self::KillQueryProcesses,
+        Self::LoseReplies,
+        Self::Upgrade,
     ];
 }
 
@@ -104,6 +123,10 @@ impl fmt::Display for Fault {
             Self::SlowLinks => "slow-links",
             Self::FillDisk => "fill-disk",
             Self::TurnClock => "turn-clock",
+            Self::KillWorkerAfterElection => "kill-worker-after-election",
+            Self::KillQueryProcesses => "kill-query-processes",
+            Self::LoseReplies => "lose-replies",
+            Self::Upgrade => "upgrade",
         })
     }
 }
@@ -124,7 +147,7 @@ impl Deck {
         Self {
             dice,
             kinds,
-            left: Vec::new(),
+            left: Vec::from_iter(former_binary().map(|_| Fault::Upgrade)),
             dealt: BTreeMap::new(),
             kill_next: false,
         }
@@ -226,14 +249,7 @@ impl<P: Place> Round<'_, P> {
             Fault::LeaveLeaderOneWorker => self.leave_one_worker(leader, term),
             Fault::DeafenLeader => self.cut_from_masters(leader, |leader, other| (other, leader)),
             Fault::MuteLeader => self.cut_from_masters(leader, |leader, other| (leader, other)),
-            Fault::LosePackets => {
-                let masters = || (0..MASTERS).map(Node::Master);
-                let ways = masters().flat_map(|from| masters().map(move |to| (from, to)));
-                let ways: Vec<_> = ways.filter(|(from, to)| from != to).collect();
-                self.place.lose(&ways, 10);
-                self.hold();
-                self.place.heal();
-            }
+            Fault::LosePackets => self.lose_packets(),
             Fault::SlowLinks => {
                 let seat = self.dice.up_to(MASTERS as u64 - 1);
                 let seat = usize::try_from(seat).expect("few seats");
@@ -246,6 +262,10 @@ impl<P: Place> Round<'_, P> {
                 let minutes = self.dice.between(CLOCK_MINUTES.0, CLOCK_MINUTES.1);
                 self.place.turn_clock(leader, minutes);
             }
+            Fault::KillWorkerAfterElection => self.kill_worker_after_election(leader, term),
+            Fault::KillQueryProcesses => self.kill_query_processes(),
+            Fault::LoseReplies => self.lose_replies(),
+            Fault::Upgrade => self.upgrade(),
         }
         self.home.await_steady(WORKERS);
         let after = self.home.epochs();
@@ -254,6 +274,87 @@ impl<P: Place> Round<'_, P> {
             kept,
             "{fault}: workers were declared lost: {before:?}, now {after:?}"
         );
+    }
+
+    fn lose_packets(&mut self) {
+        let masters = || (0..MASTERS).map(Node::Master);
+        let ways = masters().flat_map(|from| masters().map(move |to| (from, to)));
+        let ways: Vec<_> = ways.filter(|(from, to)| from != to).collect();
+        self.place.lose(&ways, 10);
+        self.hold();
+        self.place.heal();
+    }
+
+    /// The worker stays away until jobs have ended without it.
+    fn kill_worker_after_election(&mut self, leader: usize, term: u64) {
+        let (before, worker) = (self.home.epochs(), self.some_worker());
+        self.place.kill(Node::Master(leader));
+        self.other_leader(leader, term);
+        self.place.kill(worker);
+        self.place.start(Node::Master(leader));
+        self.await_jobs();
+        self.place.start(worker);
+        self.home.await_newcomer(&before);
+    }
+
+    fn kill_query_processes(&mut self) {
+        let workers: Vec<u32> = (0..WORKERS)
+            .map(|number| self.place.pid(Node::Worker(number)))
+            .collect();
+        let find = || {
+            workers
+                .iter()
+                .map(|pid| QueryProcesses::find(*pid))
+                .find(QueryProcesses::exist)
+        };
+        let processes = poll("a query process", find, |_| true);
+        self.home.tally.query_kills.fetch_add(1, Ordering::SeqCst);
+        // While they are stopped, the next attempts go to them.
+        processes.pause();
+        self.hold();
+        processes.signal(rustix::process::Signal::KILL);
+        self.home.tally.query_kills.fetch_add(1, Ordering::SeqCst);
+    }
+
+    fn lose_replies(&self) {
+        let left = &self.home.tally.lossy_commands;
+        left.store(JOBS_AMID_A_FAULT, Ordering::SeqCst);
+        poll(
+            "commands that lose replies",
+            || Some(left.load(Ordering::SeqCst)),
+            |left| *left == 0,
+        );
+    }
+
+    fn upgrade(&mut self) {
+        let is_first = self.home.tally.upgrades.fetch_add(1, Ordering::SeqCst) == 0;
+        if is_first {
+            for seat in 0..MASTERS {
+                self.replace(Node::Master(seat), None);
+            }
+        } else {
+            for number in 0..WORKERS {
+                self.replace(Node::Worker(number), former_binary());
+            }
+        }
+        for number in 0..WORKERS {
+            self.replace(Node::Worker(number), None);
+            let releases = if number + 1 < WORKERS { 2 } else { 1 };
+            assert_eq!(self.home.releases().len(), releases);
+        }
+    }
+
+    /// Restarts a node with another binary, and lets jobs run with it.
+    fn replace(&mut self, node: Node, binary: Option<PathBuf>) {
+        self.place.install(node, binary);
+        self.roll(Fault::Upgrade, std::iter::once(node));
+        self.await_jobs();
+    }
+
+    fn await_jobs(&self) {
+        let count = || self.home.tally.jobs.load(Ordering::SeqCst);
+        let wanted = count() + JOBS_AMID_A_FAULT;
+        poll("more jobs", || Some(count()), |jobs| *jobs >= wanted);
     }
 
     fn kill_two_leaders(&mut self, leader: usize, term: u64) {

@@ -1,12 +1,13 @@
 //! The side of the clients: a directory, the addresses of the cluster, and the
 //! requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::fs;
 use std::path::PathBuf;
-use std::process::Output;
+use std::process::{Command, Output};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -20,6 +21,10 @@ use crate::loads::Lake;
 
 /// Time limit for the cluster to recover after a fault.
 pub const STEADY_WITHIN: Duration = Duration::from_secs(60);
+/// Time limit for a job. Without faults it takes about a second.
+pub const JOB_DEADLINE: Duration = Duration::from_secs(180);
+/// The share of a process's calls to the leader that lose their first reply.
+pub const LOST_REPLIES: &str = "VIVAT_LOST_REPLIES_PERCENT";
 /// Time between two checks. Each check starts a process.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -43,6 +48,19 @@ pub struct Home {
     admin: Keyring,
     /// `None` if the workers share no folder.
     pub lake: Option<Lake>,
+    pub tally: Arc<Tally>,
+}
+
+/// What faults and jobs tell one another.
+#[derive(Default)]
+pub struct Tally {
+    /// Jobs that have ended with the right answer.
+    pub jobs: AtomicU32,
+    /// How many of the team's next commands lose the first reply to each call.
+    pub lossy_commands: AtomicU32,
+    /// It is odd while query processes are being killed, and rises before and after that.
+    pub query_kills: AtomicU32,
+    pub upgrades: AtomicU32,
 }
 
 impl Home {
@@ -56,6 +74,7 @@ impl Home {
             addresses,
             admin,
             lake: shared_folder.map(Lake),
+            tally: Arc::default(),
         }
     }
 
@@ -78,6 +97,31 @@ impl Home {
             assert!(!late, "vivat {args:?}: {}", describe(&output));
             thread::sleep(LOOK_INTERVAL);
         }
+    }
+
+    /// Runs a command of the team, which finds the cluster in its environment.
+    pub fn run_once(&self, mut command: Command) -> Output {
+        let is_lossy = self.tally.lossy_commands.load(Ordering::SeqCst) > 0;
+        command
+            .env("VIVAT_CLUSTER", &self.addresses)
+            .env("VIVAT_IDENTITY", self.path(IDENTITY))
+            .env(LOST_REPLIES, if is_lossy { "100" } else { "0" });
+        let mut command = assert_cmd::Command::from_std(command);
+        let output = command
+            .timeout(JOB_DEADLINE)
+            .output()
+            .expect("it can be started");
+        self.tally
+            .lossy_commands
+            .fetch_sub(is_lossy.into(), Ordering::SeqCst);
+        output
+    }
+
+    /// Checks that the team's commands have left no upload behind.
+    pub fn assert_tidy(&self) {
+        let listed = self.insist(&["data", "ls", "-o", "name"]).stdout;
+        let listed = String::from_utf8_lossy(&listed);
+        assert!(!listed.contains("upload-"), "{listed}");
     }
 
     /// Creates a client inside this process.
@@ -150,6 +194,16 @@ impl Home {
         .collect()
     }
 
+    /// Returns the releases that the workers run.
+    pub fn releases(&self) -> BTreeSet<String> {
+        let nodes = parse(&self.insist(&["node", "list", "-o", "json"]));
+        let nodes = nodes.as_array().expect("a list of workers");
+        nodes
+            .iter()
+            .map(|node| node["release"].to_string())
+            .collect()
+    }
+
     /// Checks that this many workers have gone, and that nothing on them is needed.
     pub fn assert_handed_over(&self, workers: usize) {
         let nodes = parse(&self.insist(&["node", "list", "-o", "json"]));
@@ -189,7 +243,7 @@ impl Home {
 }
 
 /// Repeats a check until the result is as wanted. Fails after [`STEADY_WITHIN`].
-fn poll<T: Debug>(what: &str, look: impl Fn() -> Option<T>, wanted: impl Fn(&T) -> bool) -> T {
+pub fn poll<T: Debug>(what: &str, look: impl Fn() -> Option<T>, wanted: impl Fn(&T) -> bool) -> T {
     let began = Instant::now();
     let mut last = None;
     while began.elapsed() < STEADY_WITHIN {

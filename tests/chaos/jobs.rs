@@ -7,15 +7,12 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::harness::{JobView, describe, parse};
-use crate::home::{Home, REDUCERS, WORDS};
+use crate::home::{Home, JOB_DEADLINE, REDUCERS, WORDS};
 use crate::random_keys;
+use crate::team::Typed;
 
-/// Number of threads that submit jobs, so that there is always work.
-const CHAINS: usize = 2;
 /// Small enough to give each job many tasks, so that faults hit jobs halfway.
 const SPLIT_BYTES: &str = "128KiB";
-/// Time limit for a job. Without faults it takes about a second.
-const JOB_DEADLINE: Duration = Duration::from_secs(180);
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy)]
@@ -36,55 +33,71 @@ struct Accepted {
 /// The threads that submit jobs.
 pub struct Jobs {
     stop: Arc<AtomicBool>,
-    chains: Vec<JoinHandle<Vec<Accepted>>>,
+    submitted: JoinHandle<Vec<Accepted>>,
+    typed: JoinHandle<usize>,
 }
 
 impl Jobs {
-    /// Starts the threads.
-    pub fn start(home: &Home, chapter: u64) -> Self {
+    /// Starts one thread that submits jobs over datasets, and one that types the team's.
+    pub fn start(home: &Home, chapter: u64, typed: Vec<Typed>) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let oracle = Arc::new(home.oracle());
-        let chain = |number: usize| {
-            let (home, stop, oracle) = (home.clone(), Arc::clone(&stop), Arc::clone(&oracle));
-            thread::spawn(move || {
-                let mut accepted = Vec::new();
-                while !stop.load(Ordering::Relaxed) {
-                    let kind = match (number + accepted.len()) % 4 {
-                        1 => Kind::RandomKeys,
-                        // With one thread, each load finds one new file.
-                        2 if number == 0 && home.lake.is_some() => Kind::Load,
-                        3 => Kind::Query,
-                        _ => Kind::WordCount,
-                    };
-                    let key = format!("load-{chapter}-{number}-{}", accepted.len());
-                    accepted.push(run(&home, kind, key, &oracle));
-                }
-                accepted
-            })
-        };
+        let mut kinds = vec![Kind::WordCount, Kind::RandomKeys, Kind::Query];
+        kinds.extend(home.lake.as_ref().map(|_| Kind::Load));
+
+        let (own_home, stopped, oracle) = (home.clone(), Arc::clone(&stop), home.oracle());
+        let submitted = thread::spawn(move || {
+            let mut accepted = Vec::new();
+            while accepted.len() < kinds.len() || !stopped.load(Ordering::Relaxed) {
+                let key = format!("load-{chapter}-{}", accepted.len());
+                accepted.push(run(
+                    &own_home,
+                    kinds[accepted.len() % kinds.len()],
+                    key,
+                    &oracle,
+                ));
+                own_home.tally.jobs.fetch_add(1, Ordering::SeqCst);
+            }
+            accepted
+        });
+
+        let (own_home, stopped) = (home.clone(), Arc::clone(&stop));
+        let typed = thread::spawn(move || {
+            let mut count = 0;
+            while count < typed.len() || !stopped.load(Ordering::Relaxed) {
+                typed[count % typed.len()].run(&own_home);
+                own_home.tally.jobs.fetch_add(1, Ordering::SeqCst);
+                count += 1;
+            }
+            count
+        });
         Self {
-            chains: (0..CHAINS).map(chain).collect(),
             stop,
+            submitted,
+            typed,
         }
+    }
+
+    /// Returns true if a job has failed.
+    pub fn has_failed(&self) -> bool {
+        self.submitted.is_finished() || self.typed.is_finished()
     }
 
     /// Waits for the running jobs. Then submits each job again with the same key, which
     /// must return the same id (S1, S5).
     pub fn finish(self, home: &Home) {
         self.stop.store(true, Ordering::Relaxed);
-        let (mut jobs, mut loads) = (0, 0);
-        for chain in self.chains {
-            let accepted = chain.join().expect("every job succeeded");
-            for job in &accepted {
-                let again = submit(home, job.kind, &job.key);
-                assert_eq!(again, job.id, "the key {} now returns another job", job.key);
-            }
-            jobs += accepted.len();
-            let is_load = |job: &&Accepted| matches!(job.kind, Kind::Load);
-            loads += accepted.iter().filter(is_load).count();
+        let accepted = self.submitted.join().expect("every job succeeded");
+        let typed = self.typed.join().expect("every job of the team succeeded");
+        for job in &accepted {
+            let again = submit(home, job.kind, &job.key);
+            assert_eq!(again, job.id, "the key {} now returns another job", job.key);
         }
-        println!("chaos: {jobs} jobs with {loads} loads, all with the expected output");
-        assert!(jobs > 0, "no job was submitted");
+        home.assert_tidy();
+        println!(
+            "chaos: {} jobs over datasets and {typed} over the client's files, all with the \
+             expected output",
+            accepted.len()
+        );
     }
 }
 
@@ -102,6 +115,8 @@ pub fn serve_one(home: &Home, chapter: u64) {
 fn run(home: &Home, kind: Kind, key: String, oracle: &[u8]) -> Accepted {
     let lake = home.lake.as_ref().filter(|_| matches!(kind, Kind::Load));
     lake.inspect(|lake| lake.add_file());
+    let query_kills = || home.tally.query_kills.load(Ordering::SeqCst);
+    let kills_before = query_kills();
     let id = submit(home, kind, &key);
     let began = Instant::now();
     let ended = loop {
@@ -117,10 +132,14 @@ fn run(home: &Home, kind: Kind, key: String, oracle: &[u8]) -> Accepted {
         thread::sleep(LOOK_INTERVAL);
     };
     assert_eq!(ended.state(), "succeeded", "{id}: {}", ended.0);
-    assert_eq!(ended.attempts("failed"), 0, "{id}: {}", ended.0);
+    // Only a killed query process may cost an attempt.
+    if kills_before % 2 == 0 && kills_before == query_kills() {
+        assert_eq!(ended.attempts("failed"), 0, "{id}: {}", ended.0);
+    }
     let take_output = || {
         let output = home.insist(&["data", "cat", &key]).stdout;
-        remove(home, &key);
+        let removed = home.vivat(&["data", "rm", &key, "--yes"]);
+        assert!(removed.status.success(), "{key}: {}", describe(&removed));
         output
     };
     let is_right = match kind {
@@ -154,20 +173,4 @@ fn submit(home: &Home, kind: Kind, key: &str) -> String {
     let submitted = home.insist(&line.split(' ').chain(query).collect::<Vec<_>>());
     let id = String::from_utf8(submitted.stdout).expect("ids are text");
     id.trim_end().to_owned()
-}
-
-/// Removes a dataset. If the answer to the first attempt was lost, the second one
-/// reports that the dataset does not exist.
-fn remove(home: &Home, name: &str) {
-    const NOT_FOUND: i32 = 3;
-    let began = Instant::now();
-    loop {
-        let output = home.vivat(&["data", "rm", name, "--yes"]);
-        if matches!(output.status.code(), Some(0 | NOT_FOUND)) {
-            return;
-        }
-        let late = began.elapsed() > crate::home::STEADY_WITHIN;
-        assert!(!late, "data rm {name}: {}", describe(&output));
-        thread::sleep(LOOK_INTERVAL);
-    }
 }

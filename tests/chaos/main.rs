@@ -3,6 +3,7 @@
 //!
 //! `cargo test --test chaos -- --seed 1`          some minutes, when a Docker engine answers
 //! `cargo test --test chaos -- --hours 8`         a night
+//! `cargo test --test chaos -- --jobs 400`        until so many jobs have ended
 //! `cargo test --test chaos -- --only kill-leader --times 60`
 //! `cargo test --test chaos -- --on compose`       with the compose file that users have
 //!
@@ -10,12 +11,13 @@
 //! stays fast. `--on processes` uses plain processes on this machine instead of
 //! containers. `--on compose` breaks no network, disk or clock, but replaces all
 //! containers, and checks that datasets are still there. `--seed N` repeats the random
-//! choices of a run.
+//! choices of a run. If `VIVAT_RELEASED` names the binary of a former release, the cluster
+//! starts with that, and the first fault is its upgrade.
 //!
 //! Jobs run and clients write all the time. The run fails if
 //!
 //! - a fault did not take effect,
-//! - a job's output differs from the expected one, even if its mapper draws random keys,
+//! - a job fails, or its output differs from the expected one, even with random keys,
 //! - a worker that had notice took something with it that was needed,
 //! - the history of the clients' calls is not linearizable,
 //! - a worker was declared lost because of a master's fault, or
@@ -41,6 +43,7 @@ mod place;
 mod project;
 mod random_keys;
 mod stalls;
+mod team;
 
 use std::time::{Duration, Instant};
 
@@ -92,17 +95,19 @@ fn run(options: &Options, mut place: impl Place) {
     home.await_steady(WORKERS);
     home.put_inputs();
     random_keys::put(&home);
+    team::write_files(&home);
     let mut stalls = Stalls::start(&home);
     let mut deck = Deck::new(Dice::new(options.seed), options.only);
     let began = Instant::now();
     let mut rounds = 0;
     for chapter in 0_u64.. {
-        let jobs = Jobs::start(&home, chapter);
+        let jobs = Jobs::start(&home, chapter, team::Typed::all(place.has_tools()));
         let clients = Clients::start(&home, chapter, options.seed);
         let chapter_began = Instant::now();
-        while options.goes_on(began.elapsed(), rounds) && chapter_began.elapsed() < CHAPTER {
+        while options.goes_on(began.elapsed(), rounds, &home) && chapter_began.elapsed() < CHAPTER {
+            assert!(!jobs.has_failed(), "a job has failed; see above");
             let (fault, dice) = deck.deal();
-            if let Some(reason) = place.cannot(fault) {
+            if let Some(reason) = fault.lacks().or_else(|| place.cannot(fault)) {
                 deck.remove(fault, &reason);
                 continue;
             }
@@ -120,7 +125,7 @@ fn run(options: &Options, mut place: impl Place) {
         jobs.finish(&home);
         home.assert_whole();
         remake(&mut place, &home, chapter);
-        if !options.goes_on(began.elapsed(), rounds) {
+        if !options.goes_on(began.elapsed(), rounds, &home) {
             break;
         }
     }
@@ -184,11 +189,27 @@ fn nodes() -> impl Iterator<Item = Node> {
     masters.chain((0..WORKERS).map(Node::Worker))
 }
 
+/// Returns the binary of a former release, if there is one.
+fn former_binary() -> Option<std::path::PathBuf> {
+    std::env::var_os("VIVAT_RELEASED").map(|path| std::path::absolute(path).expect("it is a path"))
+}
+
 impl Fault {
+    /// Returns why this fault is possible nowhere, if it is not.
+    fn lacks(self) -> Option<String> {
+        (self == Self::Upgrade && former_binary().is_none())
+            .then(|| "VIVAT_RELEASED names no binary of a former release".to_owned())
+    }
+
     /// Returns true if workers may be declared lost because of this fault.
     fn may_lose_workers(self) -> bool {
         match self {
-            Self::KillWorker | Self::PauseWorker | Self::RollWorkers | Self::GiveNotice => true,
+            Self::KillWorker
+            | Self::PauseWorker
+            | Self::RollWorkers
+            | Self::GiveNotice
+            | Self::KillWorkerAfterElection
+            | Self::Upgrade => true,
             Self::KillLeader
             | Self::KillTwoLeaders
             | Self::RollMasters
@@ -200,6 +221,8 @@ impl Fault {
             | Self::LosePackets
             | Self::SlowLinks
             | Self::FillDisk
+            | Self::KillQueryProcesses
+            | Self::LoseReplies
             | Self::TurnClock => false,
         }
     }

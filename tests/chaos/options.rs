@@ -1,15 +1,17 @@
 //! The command-line options of a chaos run.
 
 use std::fmt;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::faults::Fault;
+use crate::home::Home;
 
 /// Default duration, which is enough for every fault to occur once.
-const SHORT: Duration = Duration::from_secs(300);
+const SHORT: Duration = Duration::from_secs(400);
 /// Options that start a run. Without any of them there is no run, because it would take
 /// minutes in every `cargo test`.
-const OWN: [&str; 5] = ["--on", "--seed", "--times", "--only", "--hours"];
+const OWN: [&str; 6] = ["--on", "--seed", "--times", "--jobs", "--only", "--hours"];
 const SECONDS_PER_HOUR: f64 = 3600.0;
 
 /// Where the cluster runs.
@@ -31,6 +33,7 @@ pub struct Options {
     pub only: Option<Fault>,
     duration: Duration,
     times: Option<u32>,
+    jobs: Option<u32>,
 }
 
 impl Options {
@@ -43,6 +46,7 @@ impl Options {
             only: None,
             duration: SHORT,
             times: None,
+            jobs: None,
         };
         let mut is_asked = false;
         while let Some(argument) = arguments.next() {
@@ -59,6 +63,7 @@ impl Options {
                 "--on" => options.on = place(&value()),
                 "--seed" => options.seed = number(&value()),
                 "--times" => options.times = Some(number(&value())),
+                "--jobs" => options.jobs = Some(number(&value())),
                 "--only" => options.only = Some(fault(&value())),
                 "--hours" => {
                     let hours: f64 = number(&value());
@@ -90,10 +95,11 @@ impl Options {
     }
 
     /// Returns true if the run must cause another fault.
-    pub fn goes_on(&self, elapsed: Duration, rounds: u32) -> bool {
-        match self.times {
-            Some(times) => rounds < times,
-            None => elapsed < self.duration,
+    pub fn goes_on(&self, elapsed: Duration, rounds: u32, home: &Home) -> bool {
+        match (self.times, self.jobs) {
+            (Some(times), _) => rounds < times,
+            (None, Some(jobs)) => home.tally.jobs.load(Ordering::SeqCst) < jobs,
+            (None, None) => elapsed < self.duration,
         }
     }
 }
@@ -134,9 +140,10 @@ impl fmt::Display for Options {
         if let Some(only) = self.only {
             write!(f, " --only {only}")?;
         }
-        match self.times {
-            Some(times) => write!(f, " --times {times}"),
-            None => {
+        match (self.times, self.jobs) {
+            (Some(times), _) => write!(f, " --times {times}"),
+            (None, Some(jobs)) => write!(f, " --jobs {jobs}"),
+            (None, None) => {
                 let hours = self.duration.as_secs_f64() / SECONDS_PER_HOUR;
                 write!(f, " --hours {hours:.3}")
             }

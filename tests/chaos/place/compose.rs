@@ -96,6 +96,9 @@ impl Place for Compose {
             | Fault::RollMasters
             | Fault::RollWorkers
             | Fault::PauseLeader
+            | Fault::KillWorkerAfterElection
+            | Fault::KillQueryProcesses
+            | Fault::LoseReplies
             | Fault::PauseWorker => None,
             Fault::GiveNotice
             | Fault::UnplugLeader
@@ -104,9 +107,22 @@ impl Place for Compose {
             | Fault::MuteLeader
             | Fault::LosePackets
             | Fault::SlowLinks
+            | Fault::Upgrade
             | Fault::FillDisk
             | Fault::TurnClock => Some("only `--on containers` can do it".to_owned()),
         }
+    }
+
+    fn has_tools(&self) -> bool {
+        false
+    }
+
+    fn pid(&mut self, node: Node) -> u32 {
+        super::docker::pid(self.id(node))
+    }
+
+    fn install(&mut self, _node: Node, _binary: Option<std::path::PathBuf>) {
+        unreachable!("refused by `cannot`");
     }
 
     fn kill(&mut self, node: Node) {

@@ -16,10 +16,11 @@ use vivat_identity::Keyring;
 use vivat_identity::files::{self, AUTHORITY_FILE, IDENTITY_FILE};
 use vivat_testkit::small_disk::SmallDisk;
 
-use super::Place;
 use super::docker::{clock_library, docker, inside, missing, run, stop};
+use super::{Place, WORKERS_LOSE_PERCENT};
 use crate::faults::Fault;
 use crate::harness::Identities;
+use crate::home::LOST_REPLIES;
 use crate::{MASTERS, Node, nodes};
 
 /// The user in the images.
@@ -109,6 +110,14 @@ impl Containers {
         }
     }
 
+    /// Points a node's link at a binary, and returns the link. Docker follows it at each start.
+    fn link_binary(&self, node: Node, binary: &Path) -> PathBuf {
+        let link = self.dir.path().join(format!("{node}.vivat"));
+        fs::remove_file(&link).ok();
+        std::os::unix::fs::symlink(binary, &link).expect("the test owns it");
+        link
+    }
+
     fn create(&self, node: Node) {
         let disk = self.disk_of(node);
         self.furnish(node, &disk);
@@ -124,14 +133,11 @@ impl Containers {
             "--ip",
             &address,
             "--read-only",
-            "--cap-drop",
-            "ALL",
-            "--security-opt",
-            "no-new-privileges",
+            "--cap-drop=ALL",
+            "--security-opt=no-new-privileges",
             "--volume",
             &volume,
-            "--env",
-            "RUST_BACKTRACE=0",
+            "--env=RUST_BACKTRACE=0",
         ]
         .map(str::to_owned)
         .into();
@@ -150,10 +156,7 @@ impl Containers {
                     set("FAKETIME_TIMESTAMP_FILE", "/var/lib/vivat/clock");
                     set("FAKETIME_DONT_FAKE_MONOTONIC", "1");
                     set("FAKETIME_CACHE_DURATION", "1");
-                    args.extend([
-                        "--volume".to_owned(),
-                        format!("{}:/clock.so:ro", library.display()),
-                    ]);
+                    args.push(format!("--volume={}:/clock.so:ro", library.display()));
                     self.write_clock(seat, "+0");
                 }
                 "vivat-master"
@@ -167,10 +170,18 @@ impl Containers {
                 }
                 let lake = self.lake().display().to_string();
                 set("VIVAT_WORKER_FILES", &lake);
-                args.extend(["--volume".to_owned(), format!("{lake}:{lake}")]);
+                set(LOST_REPLIES, &WORKERS_LOSE_PERCENT.to_string());
+                args.extend([
+                    format!("--volume={lake}:{lake}"),
+                    "--volume=/usr:/usr:ro".to_owned(),
+                ]);
                 "vivat-worker"
             }
         };
+        if let Some(former) = crate::former_binary() {
+            let link = self.link_binary(node, &former);
+            args.push(format!("--volume={}:/vivat:ro", link.display()));
+        }
         args.push(format!("{image}:{}", self.prefix));
         docker(&args.iter().map(String::as_str).collect::<Vec<_>>());
     }
@@ -279,6 +290,17 @@ impl Place for Containers {
     fn cannot(&self, fault: Fault) -> Option<String> {
         let clock = fault == Fault::TurnClock && clock_library().is_none();
         clock.then(|| "libfaketime is missing (package faketime)".to_owned())
+    }
+
+    fn pid(&mut self, node: Node) -> u32 {
+        super::docker::pid(&self.name(node))
+    }
+
+    fn install(&mut self, node: Node, binary: Option<PathBuf>) {
+        self.link_binary(
+            node,
+            &binary.unwrap_or_else(|| env!("CARGO_BIN_EXE_vivat").into()),
+        );
     }
 
     fn kill(&mut self, node: Node) {

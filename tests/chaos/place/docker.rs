@@ -74,3 +74,9 @@ pub fn stop(containers: &[&str]) {
         assert_eq!(code, "0", "{container} did not shut down cleanly");
     }
 }
+
+/// Returns the id that a container's first process has on this machine.
+pub fn pid(container: &str) -> u32 {
+    let pid = docker(&["inspect", "-f", "{{.State.Pid}}", container]);
+    pid.parse().expect("Docker prints a number")
+}

@@ -21,6 +21,9 @@ use crate::faults::Fault;
 /// has handed back its attempts, or for its `--leave-within`.
 const STOPS_WITHIN: Duration = Duration::from_secs(25);
 
+/// The share of the workers' calls to the leader that lose their first reply, all the time.
+const WORKERS_LOSE_PERCENT: u32 = 2;
+
 /// Starts and stops nodes, and causes faults. Each method checks that its fault took
 /// effect before it returns; for links, [`Place::heal`] checks this. If a fault had no
 /// effect, the run fails.
@@ -38,6 +41,17 @@ pub trait Place {
 
     /// Returns why a fault is not possible here, or `None` if it is.
     fn cannot(&self, fault: Fault) -> Option<String>;
+
+    /// Returns true if the workers have the commands and the Python of this machine's `/usr`.
+    fn has_tools(&self) -> bool {
+        true
+    }
+
+    /// Returns the id that a node's process has on this machine.
+    fn pid(&mut self, node: Node) -> u32;
+
+    /// Sets the binary for a node's next start. `None` is the one under test.
+    fn install(&mut self, node: Node, binary: Option<PathBuf>);
 
     /// Kills a node with SIGKILL.
     fn kill(&mut self, node: Node);

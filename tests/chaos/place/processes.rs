@@ -7,7 +7,7 @@ use std::time::Duration;
 use vivat_identity::Keyring;
 use vivat_testkit::proxy::{Direction, Rule};
 
-use super::{Place, STOPS_WITHIN};
+use super::{Place, STOPS_WITHIN, WORKERS_LOSE_PERCENT};
 use crate::faults::Fault;
 use crate::harness::network::{Fault as Broken, Link, way};
 use crate::harness::{Cluster, Extras, Process, Setup, Shape};
@@ -19,6 +19,8 @@ const SLOW_BYTES_PER_SECOND: u64 = 250_000;
 pub struct Processes {
     cluster: Cluster,
     broken: Vec<Broken>,
+    /// The only folder that the workers open.
+    lake: tempfile::TempDir,
 }
 
 impl Processes {
@@ -28,6 +30,7 @@ impl Processes {
             let within = Node::Worker(number).leaves_within();
             Vec::from_iter(within.map(|within| format!("--leave-within={within}")))
         };
+        let lake = tempfile::tempdir().expect("a temporary directory");
         let cluster = Cluster::start_as(&Setup {
             shape: Shape {
                 masters: MASTERS,
@@ -36,6 +39,10 @@ impl Processes {
             },
             extras: Extras {
                 own_worker_args: (0..WORKERS).map(own_args).collect(),
+                worker_args: vec![format!("--files={}", lake.path().display())],
+                worker_path: Some("/usr/bin:/bin".to_owned()),
+                settings: vec![(crate::home::LOST_REPLIES, WORKERS_LOSE_PERCENT)],
+                binary: crate::former_binary(),
                 ..Extras::default()
             },
             proxied: true,
@@ -44,6 +51,7 @@ impl Processes {
         Self {
             cluster,
             broken: Vec::new(),
+            lake,
         }
     }
 
@@ -95,7 +103,7 @@ impl Place for Processes {
     }
 
     fn shared_folder(&self) -> Option<std::path::PathBuf> {
-        Some(self.cluster.path("lake"))
+        Some(self.lake.path().to_owned())
     }
 
     fn cannot(&self, fault: Fault) -> Option<String> {
@@ -116,8 +124,20 @@ impl Place for Processes {
             | Fault::DeafenLeader
             | Fault::MuteLeader
             | Fault::LosePackets
+            | Fault::KillWorkerAfterElection
+            | Fault::KillQueryProcesses
+            | Fault::LoseReplies
+            | Fault::Upgrade
             | Fault::SlowLinks => None,
         }
+    }
+
+    fn pid(&mut self, node: Node) -> u32 {
+        self.process(node).id()
+    }
+
+    fn install(&mut self, _node: Node, binary: Option<std::path::PathBuf>) {
+        self.cluster.run_with(binary);
     }
 
     fn kill(&mut self, node: Node) {
