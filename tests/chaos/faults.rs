@@ -301,18 +301,22 @@ impl<P: Place> Round<'_, P> {
         let workers: Vec<u32> = (0..WORKERS)
             .map(|number| self.place.pid(Node::Worker(number)))
             .collect();
-        let find = || {
-            workers
-                .iter()
-                .map(|pid| QueryProcesses::find(*pid))
-                .find(QueryProcesses::exist)
+        // The processes are stopped, until an attempt waits for one of them.
+        let catch = |worker: &u32| {
+            let processes = QueryProcesses::find(*worker);
+            processes.pause();
+            (processes.exist() && QueryProcesses::is_awaited_by(*worker)).then_some(processes)
         };
-        let processes = poll("a query process", find, |_| true);
         self.home.tally.query_kills.fetch_add(1, Ordering::SeqCst);
-        // While they are stopped, the next attempts go to them.
-        processes.pause();
-        self.hold();
+        let processes = poll(
+            "a busy query process",
+            || workers.iter().find_map(catch),
+            |_| true,
+        );
         processes.signal(rustix::process::Signal::KILL);
+        for worker in workers {
+            QueryProcesses::find(worker).signal(rustix::process::Signal::CONT);
+        }
         self.home.tally.query_kills.fetch_add(1, Ordering::SeqCst);
     }
 

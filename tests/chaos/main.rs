@@ -197,6 +197,9 @@ fn former_binary() -> Option<std::path::PathBuf> {
 impl Fault {
     /// Returns why this fault is possible nowhere, if it is not.
     fn lacks(self) -> Option<String> {
+        if self == Self::LoseReplies && !cfg!(debug_assertions) {
+            return Some("only a debug build drops replies".to_owned());
+        }
         (self == Self::Upgrade && former_binary().is_none())
             .then(|| "VIVAT_RELEASED names no binary of a former release".to_owned())
     }

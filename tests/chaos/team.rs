@@ -1,5 +1,5 @@
-//! Jobs as a team types them: over files that no worker can see, so that the inputs are uploaded and
-//! the results fetched. Each command runs once, and must end with 0 and the right answer.
+//! Jobs as a team types them: over files that no worker can see, so that the inputs are uploaded
+//! and the results fetched. Each command runs once, and must end with 0 and the right answer.
 
 use std::fs;
 use std::path::{Path, PathBuf};

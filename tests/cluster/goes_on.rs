@@ -48,17 +48,19 @@ fn blocks_get_two_copies_although_the_chosen_worker_is_dead() {
     cluster.kill_worker(2);
     cluster.await_other_leader(kill);
 
-    let job = cluster.submit_line(&words(
-        "submit word-count words.txt --reducers 8 --output vivat://out",
-    ));
-    assert_eq!(cluster.await_success(&job).0["short_blocks"], 0);
-    let failed = |index| {
-        cluster
-            .worker(index)
-            .log()
-            .contains("block was not written")
-    };
-    assert!((0..2).any(failed), "no block was sent to the dead worker");
+    // Workers get blocks in turn, so a job may miss the dead one.
+    let has_met_it = (1..=8).any(|n| {
+        let line = format!("submit word-count words.txt --reducers {n} --output vivat://out-{n}");
+        let job = cluster.submit_line(&words(&line));
+        assert_eq!(cluster.await_success(&job).0["short_blocks"], 0);
+        (0..2).any(|index| {
+            cluster
+                .worker(index)
+                .log()
+                .contains("block was not written")
+        })
+    });
+    assert!(has_met_it, "no block was sent to the dead worker");
     let has_repaired = |seat| cluster.master(seat).log().contains(" copied ");
     assert!(!(0..3).any(has_repaired), "the leader had to make a copy");
 }
@@ -74,7 +76,11 @@ fn job_says_that_its_result_lacks_copies_until_a_worker_has_taken_them() {
     assert!(printed(&cluster, "job show job-1").contains(lack));
 
     cluster.add_worker();
-    cluster.await_job("job-1", "all copies", |job| job.0["short_blocks"] == 0);
+    cluster.poll(
+        "all copies",
+        || cluster.show("job-1"),
+        |job| job.0["short_blocks"] == 0,
+    );
 }
 
 #[test]
@@ -115,9 +121,11 @@ fn lossy(cluster: &Cluster, line: &str) -> Output {
     command
         .args(words(line))
         .env("VIVAT_CLUSTER", cluster.addresses())
+        .env("VIVAT_LOG", "warn")
         .env("VIVAT_LOST_REPLIES_PERCENT", "100");
     let output = command.output().expect("it runs");
     assert!(output.status.success(), "{line}: {}", describe(&output));
+    assert!(describe(&output).contains("a reply was dropped"), "{line}");
     output
 }
 
@@ -166,7 +174,8 @@ fn uploaded_inputs_stay_for_a_retry_and_go_with_its_success() {
     assert!(printed(&cluster, "data ls -o name").starts_with("upload-"));
 
     cluster.add_worker_with(&["--resources=disks=1"]);
-    printed(&cluster, &format!("job retry {job} --wait"));
+    let retried = describe(&cluster.vivat(&["job", "retry", &job, "--wait"]));
+    assert!(retried.contains("as they were uploaded"), "{retried}");
     assert_eq!(
         printed(&cluster, "data cat out"),
         "boat\t1\nrope\t1\nsail\t1\n"

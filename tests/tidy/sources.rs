@@ -15,7 +15,7 @@ const BOUNDARIES: [(&str, &[&str], &str); 2] = [
     (
         "openraft",
         &["master/src/raft/", "master/tests/"],
-        "an unreleased Raft library stays behind one module",
+        "the Raft library stays behind one module",
     ),
     (
         "sled",
@@ -109,7 +109,6 @@ pub fn check_style(tree: &Tree) -> Vec<String> {
     violations
 }
 
-/// Returns true for the files of this test, whose samples break the rules on purpose.
 /// Returns true if code of the product starts threads whose handles it could drop.
 fn may_detach_threads(file: &SourceFile, code: &str) -> bool {
     let is_exempt = ["tests", "benches/", "examples/", "shared/src/threads.rs"]
@@ -125,6 +124,7 @@ fn may_detach_threads(file: &SourceFile, code: &str) -> bool {
     !is_exempt && calls.iter().any(|call| product.contains(call))
 }
 
+/// Returns true for the files of this test, whose samples break the rules on purpose.
 fn is_own(file: &SourceFile) -> bool {
     file.path.starts_with("tests/tidy/")
 }

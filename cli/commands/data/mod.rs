@@ -15,7 +15,6 @@ pub use sources::{Origin, Source, Sources};
 pub use table::{fetch_parts, get_table};
 
 use vivat_client::data::DatasetView;
-use vivat_proto::v1::error_detail::Kind;
 use vivat_view::data::{self as form, Block, Dataset};
 use vivat_view::failure::Failure;
 use vivat_view::format::age;
@@ -128,11 +127,6 @@ async fn remove(app: &App, name: &str, yes: bool) -> Result<(), Failure> {
         &format!("remove dataset {name} ({})?", ByteSize(view.bytes)),
     )
     .await?;
-    match client.remove_dataset(name).await {
-        Ok(()) => {}
-        // It existed a moment ago, so an earlier try removed it and its answer was lost.
-        Err(error) if matches!(error.detail(), Some(Kind::UnknownDataset(_))) => {}
-        Err(error) => return Err(error.into()),
-    }
+    client.remove_dataset(name).await?;
     app.print_change(&serde_json::json!({"name": name}), name, "removed")
 }

@@ -1,7 +1,7 @@
 //! The datasets that a command stores only for its job.
 //!
-//! They are marked as uploads before they are sealed. From then on the masters remove them: with the
-//! job, or a minute after this command is killed without having submitted one.
+//! They are marked as uploads before they are sealed. From then on the masters remove them: with
+//! the job, or a minute after this command is killed without having submitted one.
 
 use std::time::Duration;
 
@@ -10,6 +10,8 @@ use vivat_client::data::Opened;
 use vivat_client::{ClientError, LeaderClient};
 use vivat_view::failure::{Failure, exit};
 
+/// What the names of uploaded files begin with.
+pub const PREFIX: &str = "upload-";
 /// An upload is renewed this often within the time after which the leader would remove it.
 const RENEWALS: u32 = 3;
 const RENEWAL_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -49,7 +51,7 @@ impl Uploads {
     ///
     /// Those of [`remove`].
     pub async fn next_name(&self, client: &LeaderClient) -> Result<String, Failure> {
-        let name = format!("upload-{:016x}-{}", self.id, self.uploads.len());
+        let name = format!("{PREFIX}{:016x}-{}", self.id, self.uploads.len());
         // An earlier command with this key may have left it. Its job keeps the data.
         if self.has_key {
             remove(client, &name).await?;
@@ -77,12 +79,19 @@ impl Uploads {
         Ok(())
     }
 
+    /// Exempts those whose names begin like this from [`Self::release`].
+    pub fn keep(&mut self, prefix: &str) {
+        self.uploads
+            .retain(|upload| !upload.name.starts_with(prefix));
+    }
+
     /// Leaves the uploads to their job, or removes them if none was submitted.
     pub async fn release(self, client: &LeaderClient, is_submitted: bool) {
         drop(self.renewals);
         for Upload { name, is_marked } in self.uploads {
             // If the key was that of an earlier job, the masters remove the upload by themselves.
-            if is_marked && is_submitted {
+            // With a key, the name may be that of another command's upload by now.
+            if is_marked && (is_submitted || self.has_key) {
                 continue;
             }
             if let Err(failure) = remove(client, &name).await {

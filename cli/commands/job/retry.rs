@@ -2,6 +2,8 @@
 
 use serde_json::json;
 use vivat_client::LeaderClient;
+use vivat_shared::ids::JobId;
+use vivat_shared::job::OutputLocation;
 use vivat_view::failure::Failure;
 use vivat_view::format;
 
@@ -9,6 +11,7 @@ use super::{summary, wait_for};
 use crate::app::App;
 use crate::app::progress::Progress;
 use crate::args::job::RetryArgs;
+use crate::commands::data::uploads;
 
 /// Retries, and waits when asked to.
 pub async fn retry(app: &App, client: &LeaderClient, args: RetryArgs) -> Result<(), Failure> {
@@ -17,6 +20,7 @@ pub async fn retry(app: &App, client: &LeaderClient, args: RetryArgs) -> Result<
         .key
         .unwrap_or_else(|| format!("once-{:032x}", rand::random::<u128>()));
     let step = client.retry_job(&key, job).await?;
+    note_uploads(app, client, job).await;
     if !args.wait {
         let became = format!(
             "goes on with step {}, unless an input has changed",
@@ -33,4 +37,28 @@ pub async fn retry(app: &App, client: &LeaderClient, args: RetryArgs) -> Result<
     vivat_view::failed_inputs::check(client, &view).await?;
     app.note(&summary(&view));
     Ok(())
+}
+
+/// Says so if the job reads copies of the user's files, and where its result then goes.
+async fn note_uploads(app: &App, client: &LeaderClient, job: JobId) {
+    let Ok((_, Some(spec))) = client.get_submitted_job(job).await else {
+        return;
+    };
+    let side_files = spec.side_files.iter().map(|file| &file.location);
+    let mut datasets = spec
+        .inputs
+        .iter()
+        .chain(side_files)
+        .filter_map(|input| input.dataset());
+    if !datasets.any(|name| name.starts_with(uploads::PREFIX)) {
+        return;
+    }
+    app.note(&format!(
+        "{job} reads its files as they were uploaded; if you have changed one, submit the job again"
+    ));
+    if matches!(spec.output, OutputLocation::Dataset { name: None }) {
+        app.note(&format!(
+            "its result stays in the cluster; `vivat data get {job} DEST` fetches it"
+        ));
+    }
 }

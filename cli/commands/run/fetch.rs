@@ -131,7 +131,7 @@ impl Fetch {
                 remove_fetched(app, client, name).await;
                 return Err(failure.hint(format!("`vivat job failures {}` says why", job.job_id)));
             }
-            mark_result(client, job.job_id, false).await;
+            keep_result(app, client, job.job_id).await;
             app.note(&format!(
                 "the result of {} stays in {}",
                 job.job_id, job.output
@@ -149,22 +149,30 @@ impl Fetch {
 /// Waits for a job whose result this command will fetch. If the command is killed, the cluster
 /// removes the result after some days. If it stops waiting by itself, the result stays.
 pub async fn until_fetched(
+    app: &App,
     client: &LeaderClient,
     job: JobId,
     waiting: impl Future<Output = Result<JobView, Failure>>,
 ) -> Result<JobView, Failure> {
-    mark_result(client, job, true).await;
+    if let Err(error) = client.mark_result(job, true).await {
+        tracing::debug!(%job, error = %error, "the result was not marked");
+    }
     let ended = waiting.await;
     if ended.is_err() {
-        // Ctrl-C and `--timeout` must not wait long for a leader.
-        let _no_leader = tokio::time::timeout(KEEP_TIMEOUT, mark_result(client, job, false)).await;
+        keep_result(app, client, job).await;
     }
     ended
 }
 
-async fn mark_result(client: &LeaderClient, job: JobId, is_temporary: bool) {
-    if let Err(error) = client.mark_result(job, is_temporary).await {
-        tracing::warn!(%job, is_temporary, error = %error, "the result was not marked");
+/// Lets a result stay that this command will not fetch, or says that it may not.
+async fn keep_result(app: &App, client: &LeaderClient, job: JobId) {
+    // Ctrl-C and `--timeout` must not wait long for a leader.
+    let kept = tokio::time::timeout(KEEP_TIMEOUT, client.mark_result(job, false)).await;
+    if !matches!(kept, Ok(Ok(()))) {
+        app.note(&format!(
+            "the cluster removes the result three days after the job's end; \
+             `vivat data get {job} DEST` fetches it"
+        ));
     }
 }
 

@@ -16,7 +16,7 @@ use crate::commands::data::uploads::Uploads;
 const BLOCK_BYTES: usize = 8 * 1024 * 1024;
 
 /// The prefix of such a dataset's name. 16 digits follow.
-const PREFIX: &str = "names-of-inputs-";
+pub const PREFIX: &str = "names-of-inputs-";
 
 /// Stores the names, and returns the specification without them. The same key and names give the
 /// same dataset, and so the same job.

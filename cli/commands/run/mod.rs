@@ -234,7 +234,7 @@ impl Run<'_> {
             upload_and_submit(self.app, self.client, draft, true, true).await?;
         let following = self.follow(submitted.job, interrupt);
         let job = if fetched.is_some() || draft.output.is_none() {
-            fetch::until_fetched(self.client, submitted.job, following).await?
+            fetch::until_fetched(self.app, self.client, submitted.job, following).await?
         } else {
             following.await?
         };

@@ -63,7 +63,7 @@ pub async fn submit_as(
     }
     let waiting = wait_for(app, &client, submitted.job, timeout, Progress::new(app));
     let job = if fetched.is_some() {
-        until_fetched(&client, submitted.job, waiting).await?
+        until_fetched(app, &client, submitted.job, waiting).await?
     } else {
         waiting.await?
     };
@@ -124,6 +124,10 @@ pub async fn upload_and_submit(
         send(client, &mut uploads, draft, &draft.spec(output, &host)?).await
     }
     .await;
+    if submitted.is_ok() && !needs_upload {
+        // Masters that know no uploads can retry such a job, too, if its names stay.
+        uploads.keep(input_names::PREFIX);
+    }
     uploads.release(client, submitted.is_ok()).await;
     Ok((submitted?, fetched))
 }

@@ -114,7 +114,7 @@ mod tests {
 
     fn cluster() -> State {
         let mut state = world(&["a", "b"]);
-        let (term, to, needs) = (1, Level::V0_5, String::new());
+        let (term, to, needs) = (state.term(), Level::V0_5, String::new());
         run(&mut state, Command::RaiseLevel { term, to, needs });
         state
     }

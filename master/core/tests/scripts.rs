@@ -361,3 +361,32 @@ fn snapshot_of_format_10_without_the_fields_that_were_added_later_is_read_whole(
     let bytes = bytes_of(include_str!("golden/snapshot-v10-without-clock.hex"));
     assert_eq!(encode(&decode(&bytes).unwrap()), bytes);
 }
+
+#[test]
+fn result_expires_only_if_its_job_was_last_marked_as_temporary() {
+    const MARK: &str = "mark-result job-1 temporary";
+    let expires = |level: u32, before: &str, after: &str| {
+        let mut runner = script::Runner::default();
+        let lines = format!(
+            "open 1\nraise-level {level}\nregister alpha\nsubmit query rounds=stages dataset=out\n\
+             {before}\nrestart\nassign worker-1 job-1.0.0.plan-0\n\
+             staged worker-1 job-1.0.0.plan-0.1 1\nassign worker-1 job-1.0.0.reduce-0\n\
+             reduced worker-1 job-1.0.0.reduce-0.1 bytes=10 blocks=10:1\n{after}\nrestart\n---\n"
+        );
+        let printed = run(&mut runner, &lines);
+        assert!(
+            runner.state().directory().named("out").is_some(),
+            "{printed}"
+        );
+        vivat_core::temporary::unfetched(runner.state(), u64::MAX).count() == 1
+    };
+    assert!(expires(4, MARK, "restart"));
+    assert!(expires(4, "restart", MARK));
+    assert!(!expires(4, MARK, "mark-result job-1"));
+    assert!(!expires(
+        4,
+        &format!("{MARK}\ncancel job-1\nretry again job-1"),
+        "restart"
+    ));
+    assert!(!expires(3, MARK, MARK));
+}

@@ -62,11 +62,6 @@ impl RaftLog {
         Ok(None)
     }
 
-    /// Waits until all earlier writes are durable.
-    pub async fn sync(&self) -> Result<(), io::Error> {
-        durable(|done| self.store.append(Vec::new(), done)).await
-    }
-
     async fn read(&self, range: std::ops::Range<u64>) -> Result<Vec<Entry>, io::Error> {
         let records = match self.store.read_cached(range.clone()) {
             Some(records) => records,

@@ -11,7 +11,6 @@ use tokio::runtime::Runtime;
 use tokio::sync::{Semaphore, watch};
 use vivat_ground::{Environment, Listener, Threads};
 use vivat_shared::ids::Seat;
-use vivat_shared::threads;
 
 use super::api::{FatalReason, Leadership, StartError};
 use super::bootstrap::{self, Local};
@@ -136,7 +135,7 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            threads::drop_in_background(runtime);
+            vivat_shared::threads::drop_in_background(runtime);
         }
     }
 }
@@ -157,7 +156,7 @@ impl Owned {
 impl Drop for Owned {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            threads::drop_in_background(runtime);
+            vivat_shared::threads::drop_in_background(runtime);
         }
     }
 }
@@ -353,7 +352,6 @@ async fn run(
     let _ = running.set(Running {
         target,
         raft: raft.clone(),
-        log,
         ends,
         shared: Arc::clone(&inner.shared),
     });

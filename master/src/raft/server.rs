@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::{AppendEntriesRequest, SnapshotResponse, StreamAppendError, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, VoteRequest};
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Server;
@@ -26,7 +26,6 @@ use super::api::FatalReason;
 use super::bootstrap::Local;
 use super::bootstrap::local::PeerServer;
 use super::early::{EndGuard, StreamEnds};
-use super::log::RaftLog;
 use super::machine::{Machine, Shared};
 use super::peers::{BULK_SILENCE_MAX, Peers};
 use super::types::{Snapshot, SnapshotMeta, TypeConfig, Vote};
@@ -46,8 +45,6 @@ pub struct Running {
     pub target: Target,
     /// openraft's handle.
     pub raft: OurRaft,
-    /// Its log.
-    pub log: RaftLog,
     /// Signals broken streams of entries.
     pub ends: StreamEnds,
     /// Records when the leader last sent a message.
@@ -192,7 +189,11 @@ impl RaftService for RaftServer {
     ) -> Result<Response<proto::InstallSnapshotResponse>, Status> {
         let running = self.running(request.metadata())?;
         let (vote, snapshot) = receive_snapshot(request.into_inner()).await?;
-        let answer = install(&running.raft, &running.log, vote, snapshot).await?;
+        let answer = running
+            .raft
+            .install_full_snapshot(vote, snapshot)
+            .await
+            .map_err(stopped)?;
         let payload = codec::encode(&answer);
         Ok(Response::new(proto::InstallSnapshotResponse { payload }))
     }
@@ -268,21 +269,6 @@ async fn receive_snapshot(
         snapshot: content,
     };
     Ok((vote, snapshot))
-}
-
-/// Installs a snapshot, and returns when everything that it covers is durable.
-pub(super) async fn install(
-    raft: &OurRaft,
-    log: &RaftLog,
-    vote: Vote,
-    snapshot: Snapshot,
-) -> Result<SnapshotResponse<TypeConfig>, Status> {
-    let answer = raft.install_full_snapshot(vote, snapshot).await;
-    let answer = answer.map_err(stopped)?;
-    // If the log has the snapshot's entries already, openraft answers at once, even if they are not
-    // synced yet. The leader would count them as durable.
-    log.sync().await.map_err(stopped)?;
-    Ok(answer)
 }
 
 fn stopped<E: std::fmt::Display>(error: E) -> Status {

@@ -21,7 +21,7 @@ use super::log::RaftLog;
 use super::machine::{Machine, Shared};
 use super::network::Network;
 use super::peers::Peers;
-use super::server::{self, OurRaft};
+use super::server::OurRaft;
 use super::types::{Entry, Payload, Snapshot, SnapshotMeta, TypeConfig, Vote};
 use super::{Node, NodeConfig, RaftLimits, Timing, settings};
 use crate::disk::{Disk, Memory};
@@ -107,7 +107,7 @@ async fn learner(log: RaftLog) -> OurRaft {
 async fn snapshot_of_entries_that_are_not_synced_is_not_acknowledged() {
     let store = MemoryLog::new(SyncMode::OnDemand);
     let log = RaftLog::new(Arc::new(store.clone()));
-    let raft = learner(log.clone()).await;
+    let raft = learner(log).await;
     let vote = Vote::new_committed(1, 2);
     let entries = Vec::from_iter((0..3).map(|index| blank_ent::<TypeConfig>(1, 2, index)));
     let last = Some(entries[2].log_id);
@@ -131,12 +131,13 @@ async fn snapshot_of_entries_that_are_not_synced_is_not_acknowledged() {
         },
         snapshot: bytes::Bytes::new(),
     };
-    let mut installing = std::pin::pin!(server::install(&raft, &log, vote, snapshot));
+    let mut installing = std::pin::pin!(raft.install_full_snapshot(vote, snapshot));
     // The clock is paused, so this time passes only when nothing else can happen.
     let early = tokio::time::timeout(TIMEOUT, &mut installing).await;
     assert!(early.is_err(), "acknowledged before the sync: {early:?}");
     store.sync();
-    assert_eq!(installing.await.unwrap().vote, vote);
+    let installed = tokio::time::timeout(TIMEOUT, installing).await;
+    assert_eq!(installed.unwrap().unwrap().vote, vote);
     assert!(appending.await.unwrap().unwrap().is_ok());
 }
 

@@ -139,6 +139,10 @@ impl PowerCutRun {
             Cut::Drop | Cut::Reorder { .. } => self.fs.arm(operations, cut),
             Cut::Torn { .. } => self.fs.arm_before_sync(operations, cut),
         }
+        self.write_until_armed_cut()
+    }
+
+    fn write_until_armed_cut(&mut self) -> Result<bool, String> {
         let order = self.order(OPERATIONS, 0);
         let told = self.write(&order);
         self.judge(&told)?;
@@ -175,6 +179,27 @@ impl PowerCutRun {
             }
         }
         self.check_disk()?;
+        Ok(self.totals)
+    }
+
+    /// Writes a new log, and cuts its recovery again and again, each time one step later.
+    ///
+    /// # Errors
+    ///
+    /// Returns what was wrong on the disk.
+    pub fn cut_each_step_of_recovery(mut self, seed: u64, writes: u64) -> Result<Totals, String> {
+        let order = WriterInstructions {
+            seed,
+            ..self.order(writes, 0)
+        };
+        let told = self.write(&order);
+        self.judge(&told)?;
+        for operations in 0.. {
+            self.fs.arm(operations, Cut::Drop);
+            if self.write_until_armed_cut()? || self.totals.refused > 0 {
+                break;
+            }
+        }
         Ok(self.totals)
     }
 

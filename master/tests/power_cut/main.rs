@@ -61,6 +61,9 @@ const LIVES_UNTIL_CAUGHT: u64 = 3;
 /// How many lives it may take a store without the limit to lose a disk. Most lives lose none, and
 /// the timing of the database's threads decides which do.
 const LIVES_UNTIL_LOST: u64 = 40;
+/// Seeds and numbers of writes that mostly leave a log which a cut recovery destroys, unless it has
+/// a copy. Few logs are like that, so random cuts seldom meet one.
+const FRAGILE_LOGS: [(u64, u64); 4] = [(21, 100), (31, 50), (1, 70), (5, 70)];
 
 fn seeds() -> std::ops::Range<u64> {
     of_power_cuts(LIVES)
@@ -103,7 +106,27 @@ fn no_acknowledged_record_or_vote_is_missing_after_a_power_cut() {
 /// The database erases segments before the name of its new page table is durable.
 #[test]
 fn log_opens_whole_after_power_cuts_during_its_recovery() {
-    survives_cut_recoveries(Kind::Real, of_power_cuts(2), 20);
+    survives_each_cut(&FRAGILE_LOGS[..1]);
+}
+
+fn survives_each_cut(logs: &[(u64, u64)]) {
+    if is_skipped() {
+        return;
+    }
+    for &(seed, writes) in logs {
+        let life = PowerCutRun::new(Kind::Real, seed).cut_each_step_of_recovery(seed, writes);
+        let totals = life.unwrap_or_else(|wrong| panic!("{wrong}\nseed={seed}"));
+        assert!(
+            totals.refused == 0 && totals.cuts_that_took > 0,
+            "seed={seed}: {totals:?}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn fragile_logs_open_whole_after_a_cut_at_each_step_of_their_recovery() {
+    survives_each_cut(&FRAGILE_LOGS);
 }
 
 #[test]
@@ -186,11 +209,14 @@ fn store_that_recovers_without_a_copy_loses_a_disk() {
     if is_skipped() {
         return;
     }
-    let loses = |seed| {
-        let life = PowerCutRun::new(Kind::NoRollback, seed).live_through_recoveries(20);
+    let loses = |(seed, writes)| {
+        let life = PowerCutRun::new(Kind::NoRollback, seed).cut_each_step_of_recovery(seed, writes);
         life.is_ok_and(|totals| totals.refused_with_data > 0)
     };
-    assert!((0..LIVES_UNTIL_LOST).any(loses), "the copy is of no use");
+    assert!(
+        FRAGILE_LOGS.repeat(3).into_iter().any(loses),
+        "the copy is of no use"
+    );
 }
 
 #[test]

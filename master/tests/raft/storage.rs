@@ -66,6 +66,26 @@ fn everything_acknowledged_is_there_after_reopening() {
     assert_eq!(records[25], record(31, 10));
 }
 
+#[test]
+fn copy_from_before_a_recovery_replaces_the_log_only_with_its_marker() {
+    let dir = tempfile::tempdir().unwrap();
+    append(&SledLog::open(dir.path()).unwrap(), vec![record(1, 10)]);
+    let copy = dir.path().join("before-recovery");
+    // An older release has saved its guard, and so has ended the recovery.
+    fs::create_dir(&copy).unwrap();
+    fs::write(copy.join("db"), "outdated").unwrap();
+    assert_eq!(SledLog::open(dir.path()).unwrap().range(), 1..2);
+    assert!(!copy.exists());
+
+    // An operator has deleted the copy.
+    fs::write(
+        dir.path().join("guard.tmp"),
+        "the database is being recovered",
+    )
+    .unwrap();
+    assert_eq!(SledLog::open(dir.path()).unwrap().range(), 1..2);
+}
+
 /// Threads of sled may still have the file of a database that was dropped.
 #[test]
 fn log_opens_once_the_one_before_it_has_let_go_of_its_file() {

@@ -161,7 +161,10 @@ impl LeaderClient {
         loop {
             let is_short = deadline.saturating_duration_since(Instant::now()) < per_try;
             match self.round(deadline, per_try, &call).await {
-                Ok(_) if std::mem::take(&mut loses_reply) => continue,
+                Ok(_) if std::mem::take(&mut loses_reply) => {
+                    tracing::warn!("a reply was dropped, as a test asks");
+                    continue;
+                }
                 Ok(answer) => return Ok(answer),
                 Err(TryError::Refused(status) | TryError::Barred(status)) => {
                     return Err(ClientError::Refused(Box::new(status)));

@@ -48,7 +48,7 @@ pub(crate) struct OpenBlock {
 enum Placement {
     Found { hops: NextHops, read_ticket: Bytes },
     NoWorker,
-    NoLeader,
+    NoAnswer,
 }
 
 impl Replicator<'_> {
@@ -61,7 +61,7 @@ impl Replicator<'_> {
     ) -> io::Result<OpenBlock> {
         let hops = match self.place(block.dataset, room_bytes, &[]).await? {
             Placement::Found { hops, .. } => hops,
-            Placement::NoWorker | Placement::NoLeader => NextHops::default(),
+            Placement::NoWorker | Placement::NoAnswer => NextHops::default(),
         };
         Ok(OpenBlock {
             chosen: hops.workers.clone(),
@@ -82,7 +82,7 @@ impl Replicator<'_> {
             let (hops, read_ticket) = match placement {
                 Placement::Found { hops, read_ticket } => (hops, read_ticket),
                 Placement::NoWorker => break,
-                Placement::NoLeader => continue,
+                Placement::NoAnswer => continue,
             };
             if chosen.len() >= REFUSALS_MAX {
                 return Err(io::Error::other(format!(
@@ -160,11 +160,11 @@ impl Replicator<'_> {
                 .ask_within(PLACE_BUDGET, PLACE_TIMEOUT, Data::place_blocks, &request);
         match self.stalls.watch(call).await {
             Ok(answer) => Ok(Placement::from_answer(answer)),
-            Err(ClientError::NoLeader { .. }) => Ok(Placement::NoLeader),
+            Err(ClientError::NoLeader { .. }) => Ok(Placement::NoAnswer),
             Err(ClientError::Refused(status)) => match (detail_of(&status), status.code()) {
                 (Some(v1::error_detail::Kind::NoRoom(_)), _) => Ok(Placement::NoWorker),
                 // The leader was busy for the whole budget.
-                (None, Code::Aborted | Code::ResourceExhausted) => Ok(Placement::NoLeader),
+                (None, Code::Aborted | Code::ResourceExhausted) => Ok(Placement::NoAnswer),
                 _ => Err(io::Error::other(ClientError::Refused(status))),
             },
             Err(error @ ClientError::BadAnswer { .. }) => Err(io::Error::other(error)),

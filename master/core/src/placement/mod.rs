@@ -3,8 +3,8 @@
 //!
 //! These are pure functions of the state and of what the leader knows about the workers' disks.
 //! This knowledge may be out of date. That does no harm: a worker without room refuses the block,
-//! and `apply` checks every proposal. A worker that has not reported its room yet gets new blocks, too:
-//! a new leader would otherwise give them too few copies (S22).
+//! and `apply` checks every proposal. A worker that has not reported its room yet gets new blocks,
+//! too: a new leader would otherwise give them too few copies (S22).
 
 mod copies;
 mod handover;

@@ -222,7 +222,7 @@ pub enum Lifetime {
     /// Never.
     #[default]
     Permanent,
-    /// When its last reader has succeeded or is forgotten. Without a reader, when its client is gone.
+    /// When its last reader has succeeded or is forgotten. Without one, when its client is gone.
     Upload,
     /// After [`crate::limits::UNFETCHED_FOR_MS`]. Its client fetches and removes it sooner.
     UntilFetched,

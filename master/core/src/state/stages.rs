@@ -34,7 +34,7 @@ pub struct Stages {
 /// The release of the worker that made a query's plan. Workers of another release cannot run it.
 ///
 /// This is a hint for the scheduler, and no part of the replicated state: it is needed amid an
-/// upgrade, when the level may not allow a new field. `apply` never reads it. A leader that has lost
+/// upgrade, when the level may not allow a new field. `apply` never reads it. A leader that lost
 /// it with a restart may choose another release, which costs one new plan.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PlanRelease(Option<String>);

@@ -130,6 +130,9 @@ impl World {
         assert_eq!(replies[0], replies[1], "S5");
         if matches!(replies[0], Reply::Dataset { .. }) {
             self.seen.insert("dataset sealed");
+            if dataset.0.is_multiple_of(3) {
+                self.one(DataCommand::MarkUpload { dataset }.into());
+            }
         }
     }
 

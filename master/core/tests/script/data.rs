@@ -5,7 +5,7 @@
 //! seal dataset-1 BLOCKS BYTES            abandon dataset-1 [term=N]
 //! remove-dataset NAME                    add worker-1 BLOCK ...
 //! drop worker-1 BLOCK ... [surplus]      put-value KEY NAME TEXT [version=N]
-//! remove-value KEY NAME [version=N]
+//! remove-value KEY NAME [version=N]      mark-result job-1 [temporary]
 //! ```
 
 use vivat_core::command::{Command, DataCommand};
@@ -50,6 +50,10 @@ impl Runner {
                     .named(words.at(1))
                     .map_or(DatasetId(0), |named| named.id),
                 when_unread: words.positional.get(2) == Some(&"when-unread"),
+            },
+            "mark-result" => DataCommand::MarkResult {
+                job: words.parse(1),
+                is_temporary: words.has("temporary"),
             },
             "add" => DataCommand::AddReplicas {
                 worker: self.worker(words.at(1)),

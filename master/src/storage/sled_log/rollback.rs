@@ -20,12 +20,14 @@ use super::progress::Guard;
 /// The folder of the copy, inside the database's directory.
 const FOLDER: &str = "before-recovery";
 const MARKER: &[u8] = b"the database is being recovered";
+/// The copy must leave this much room for the recovery itself.
+const RECOVERY_BYTES: u64 = 8 << 20;
 
 /// Leaves the database as it was before any unfinished recovery, with a durable copy.
 pub fn prepare(directory: &Path) -> Result<(), StorageError> {
     let copy = directory.join(FOLDER);
     let marker = Guard::temporary_path(directory);
-    if durable_file::read(&marker)?.as_deref() == Some(MARKER) {
+    if durable_file::read(&marker)?.as_deref() == Some(MARKER) && has_copy(directory)? {
         tracing::info!(path = %directory.display(), "repeating the recovery of the raft log");
         // The process that wrote the marker may have died before it synced it.
         sync_file(&marker)?;
@@ -64,11 +66,23 @@ pub fn finish(directory: &Path) -> Result<(), StorageError> {
     remove(&directory.join(FOLDER))
 }
 
+/// Returns false if somebody has deleted the copy. That of a log which was never opened is empty.
+fn has_copy(directory: &Path) -> Result<bool, StorageError> {
+    let copy = directory.join(FOLDER);
+    Ok(copy.join("db").exists() || copy.exists() && Guard::load(directory)?.is_none())
+}
+
 fn save(directory: &Path, copy: &Path, marker: &Path) -> Result<(), StorageError> {
     fs::create_dir(copy).map_err(io("create", copy))?;
     copy_all(&database_files(directory)?, copy)?;
     sync_directory(directory)?;
     point("open-copied")?;
+    let disk = rustix::fs::statvfs(directory)
+        .ok()
+        .filter(|disk| disk.f_blocks > 0);
+    if disk.is_some_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < RECOVERY_BYTES) {
+        return Err(io("recover in", directory)(ErrorKind::StorageFull.into()));
+    }
     fs::write(marker, MARKER).map_err(io("write", marker))?;
     sync_file(marker)?;
     sync_directory(directory)

@@ -5,7 +5,8 @@
 //!
 //! * If it is the first one, any worker may or may not have the block. The block is resent under
 //!   the same id. This is harmless, because the same id always means the same bytes.
-//! * If it is a later one, another worker fetches the block from one that has it.
+//! * If it is a later one, another worker fetches the block from one that has it. If that fails,
+//!   the block is sent to it.
 //! * If there is no other worker, the block is recorded with the copies that it has. The leader
 //!   adds the missing ones when it can.
 
@@ -326,7 +327,12 @@ impl Shared {
                 Err(problem) => {
                     tracing::debug!(block = %summary.id, worker = %target.worker, %problem,
                         "another copy was not made");
-                    self.placer.avoid(target.worker);
+                    // The fault may be the source's.
+                    let written = self.write(summary, block, &[target]).await;
+                    for holder in written.into_iter().flatten() {
+                        self.progress.lost(summary.bytes);
+                        holders.push(holder);
+                    }
                 }
             }
         }

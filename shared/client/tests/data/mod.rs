@@ -2,10 +2,12 @@
 //! right, or an error must say why they aren't.
 #![expect(clippy::unwrap_used, reason = "a test cannot go on if its fake fails")]
 
-mod fake;
+mod fake_leader;
+mod fake_worker;
 
 use bytes::Bytes;
-use fake::{FakeLeader, FakeWorker, Mood};
+use fake_leader::FakeLeader;
+use fake_worker::{FakeWorker, Mood};
 use vivat_client::data::{BlockBytes, BlockSender, DataError, DatasetReader, DatasetView, Opened};
 use vivat_shared::dataset::Shape;
 use vivat_shared::ids::DatasetId;

@@ -162,10 +162,9 @@ fn read(
     };
     thread::scope(|scope| {
         let running = TaskRuntime::start(scope, (task.setting, ""), work)?;
-        pieces
-            .into_iter()
-            .try_for_each(|piece| take(&piece))
-            .and(running.join())
+        // The receiver must be gone before the join, or a reader that still sends would never end.
+        let taken = pieces.into_iter().try_for_each(|piece| take(&piece));
+        taken.and(running.join())
     })
 }
 

@@ -149,22 +149,20 @@ impl Attempt<'_> {
         else {
             return Err(failed(format!("cannot serve the query's process: {error}")));
         };
-        match death {
-            Death::OutOfMemory => {
+        let (status, may_lack_memory) = match death {
+            Death::AmidKernelKill(status) if !self.activity.can_replan => (status, true),
+            Death::OutOfMemory | Death::AmidKernelKill(_) => {
                 let reason = self.activity.out_of_memory()?;
-                Ok(Ending::Outdated(reason.to_string()))
+                return Ok(Ending::Outdated(reason.to_string()));
             }
             // An allocation that fails aborts, but so do other faults.
-            Death::Other(status) if status.signal() == Some(Signal::ABORT.as_raw()) => {
-                let shortage = self.activity.consumer.shortage();
-                Err(failed(format!(
-                    "the query's process has ended with {status}; perhaps {shortage}"
-                )))
-            }
-            Death::Other(status) => Err(failed(format!(
-                "the query's process has ended with {status}"
-            ))),
+            Death::Other(status) => (status, status.signal() == Some(Signal::ABORT.as_raw())),
+        };
+        let mut detail = format!("the query's process has ended with {status}");
+        if may_lack_memory {
+            detail += &format!("; perhaps {}", self.activity.consumer.shortage());
         }
+        Err(failed(detail))
     }
 }
 

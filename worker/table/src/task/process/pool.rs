@@ -63,14 +63,16 @@ struct Process {
     memory: MemoryGauge,
     state: State,
     is_killed_for_memory: bool,
-    /// The result of [`kernel_kills`] when it started.
+    /// The result of [`kernel_kills`] when its attempt began.
     kernel_kills: Option<u64>,
 }
 
 /// How a process has ended.
 pub(super) enum Death {
-    /// The pool or the kernel has killed it to free memory.
+    /// The pool has killed it to free memory.
     OutOfMemory,
+    /// It was killed while the kernel killed some process of the machine for memory.
+    AmidKernelKill(ExitStatus),
     Other(ExitStatus),
 }
 
@@ -111,6 +113,7 @@ impl Pool {
             cancel: cancel.clone(),
             share_bytes: share_bytes as u64,
         };
+        process.kernel_kills = kernel_kills();
         let socket = process.socket.clone();
         self.processes.lock().push(process);
         self.has_work.notify_one();
@@ -137,8 +140,10 @@ impl Pool {
         // The kernel counts its kills, but does not say whom they hit.
         let is_by_kernel =
             status.signal() == Some(Signal::KILL.as_raw()) && kernel_kills() > process.kernel_kills;
-        Some(if process.is_killed_for_memory || is_by_kernel {
+        Some(if process.is_killed_for_memory {
             Death::OutOfMemory
+        } else if is_by_kernel {
+            Death::AmidKernelKill(status)
         } else {
             Death::Other(status)
         })
@@ -221,7 +226,7 @@ impl Process {
             memory: MemoryGauge::new(child.id()),
             child,
             is_killed_for_memory: false,
-            kernel_kills: kernel_kills(),
+            kernel_kills: None,
             socket: Arc::new(socket),
             state: State::Idle {
                 since: Instant::now(),
