@@ -74,3 +74,9 @@ pub fn ms(time: Duration) -> String {
         format!("{ms:.0}")
     }
 }
+
+/// Says whether a ratio of times is within its goal.
+pub fn ratio_goal(what: &str, ratio: f64, goal: f64) {
+    let verdict = if ratio <= goal { "met" } else { "MISSED" };
+    println!("  goal: {what} <= {goal} x: {verdict}");
+}

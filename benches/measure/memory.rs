@@ -13,6 +13,11 @@ pub fn peak_kib(pid: u64) -> u64 {
     kib_of(pid, "VmHWM:")
 }
 
+/// Returns the peaks of a process and of all that it has started and that still run, added up.
+pub fn family_peak_kib(pid: u64) -> u64 {
+    family(pid).into_iter().map(peak_kib).sum()
+}
+
 /// Returns the current memory of a process in KiB.
 pub fn resident_kib(pid: u64) -> u64 {
     kib_of(pid, "VmRSS:")

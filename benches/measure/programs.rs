@@ -182,6 +182,7 @@ impl Bench {
             shown(other),
             own.0 / other.0
         );
+        crate::figures::ratio_goal("the program", own.0 / other.0, 1.2);
         assert!(self.rows("program") == self.rows("sql"), "the rows differ");
     }
 

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use vivat_testkit::proxy::Rule;
 
+use crate::figures::ratio_goal;
 use crate::harness::network::Link;
 use crate::harness::{Cluster, Extras, JobView, Setup, Shape, command_of, describe, parse};
 use crate::memory;
@@ -113,6 +114,16 @@ fn print_ratios(own: &Seconds, other: &Seconds, other_name: &str) {
         .iter()
         .map(|(query, ratio)| format!("{query}: {ratio:.2}"));
     println!("    {}", each.collect::<Vec<_>>().join(", "));
+    match other_name {
+        REFERENCE => ratio_goal("all queries", ratio, 1.0),
+        "near" => ratio_goal("all queries", ratio, 1.3),
+        "duckdb" => {
+            let worst = ratios.iter().map(|(_, ratio)| *ratio).fold(0.0, f64::max);
+            ratio_goal("the geometric mean", mean.exp(), 1.5);
+            ratio_goal("each query", worst, 3.0);
+        }
+        _ => {}
+    }
 }
 
 fn medians(runs: &[Seconds]) -> Seconds {

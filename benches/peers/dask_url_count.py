@@ -1,17 +1,13 @@
-import dask.bag
+import re
+
+import dask_blocks
 import peer
 
-
-def url(line):
-    return line.split('"', 2)[1].split(" ", 2)[1]
+URL = re.compile(rb'\] "[A-Z]+ ([^ ]+)')
 
 
 def main(client, inputs, output):
-    lines = dask.bag.read_text(inputs, blocksize="32MiB", linedelimiter="\n")
-    counts = lines.map(url).frequencies().compute()
-    with open(output, "w") as file:
-        for name, number in counts:
-            file.write(f"{name}\t{number}\n")
+    dask_blocks.count(client, inputs, output, URL.findall)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
 import peer
 import top_groups
 
-peer.duckdb(top_groups.duckdb("read_csv"))
+peer.duckdb(top_groups.duckdb(peer.duck_games))

@@ -1,4 +1,6 @@
 import peer
 import top_groups
 
-peer.duckdb(top_groups.duckdb("read_ndjson"))
+COLUMNS = {"PLAYER_ID": "BIGINT", "WL": "VARCHAR", "PTS": "BIGINT"}
+
+peer.duckdb(top_groups.duckdb(lambda inputs: f"read_ndjson({inputs}, columns={COLUMNS})"))

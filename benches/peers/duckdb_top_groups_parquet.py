@@ -1,4 +1,4 @@
 import peer
 import top_groups
 
-peer.duckdb(top_groups.duckdb("read_parquet"))
+peer.duckdb(top_groups.duckdb(lambda inputs: f"read_parquet({inputs})"))

@@ -22,6 +22,8 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+import goals
+
 SLOTS = 2
 IS_TINY = os.environ.get("VIVAT_BENCH_TINY") == "1"
 RUNS = int(os.environ.get("VIVAT_BENCH_RUNS", "1" if IS_TINY else "3"))
@@ -161,6 +163,7 @@ def compare(
     sides: dict[str, list[str]],
     answer: Callable[[], Any],
     meanwhile: Callable[[], None] = lambda: None,
+    goal: float = 1,
 ) -> None:
     """Prints the medians. The first side is Vivat, and all must give its answer."""
     for name, found in PEERS.items():
@@ -180,6 +183,8 @@ def compare(
     for name, runs in figures.items():
         seconds, mib = map(median, zip(*runs))
         print(f"{name:10} {seconds:6.1f} s {mib:6.0f} MiB   Vivat takes {own / seconds:.2f} x")
+        if name != "vivat":
+            goals.at_most("ratio", own / seconds, goal)
 
 
 def each() -> None:
@@ -200,6 +205,7 @@ def each() -> None:
     first, *again = (timed(line)[0] for _ in range(1 + RUNS))
     Path("many/0").write_text("changed")
     print(f"{many:,}: {first:.1f} s; no change: {median(again):.1f} s; one: {timed(line)[0]:.1f} s")
+    goals.at_most("seconds without a change", median(again), 5)
 
 
 def identity() -> None:
@@ -274,7 +280,7 @@ def embed() -> None:
             line = next(line for line in dev.stdout or () if line.startswith("export "))
             os.environ.update(re.findall(r"(\w+)=(\S+)", line))
             sides = {"vivat": side(embed_vivat), "plain": side(embed_plain), "ray": side(embed_ray)}
-            compare(sides, answer, kill_leader)
+            compare(sides, answer, kill_leader, goal=1.1)
         finally:
             dev.terminate()
             dev.communicate()

@@ -24,6 +24,8 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
+import goals
+
 BINARY = os.environ.get("VIVAT_BINARY", "vivat")
 IS_TINY = os.environ.get("VIVAT_BENCH_TINY") == "1"
 RUNS = int(os.environ.get("VIVAT_BENCH_RUNS", "1" if IS_TINY else "3"))
@@ -150,6 +152,8 @@ def load() -> None:
             f"peak {max(run.peak_bytes for run in own) >> 20} MiB, "
             f"{len(sizes[name])} files of {sum(sizes[name]) >> 20} MiB"
         )
+        if name != "Polars":
+            goals.at_most("ratio", times[name] / times["Polars"], 1)
 
 
 def nothing_new() -> None:
@@ -164,6 +168,7 @@ def nothing_new() -> None:
     again = median(seconds(side) for _ in range(RUNS))
     assert vivat("sql", "select count(*) n from 'lake'") == f"n\n{count}\n"
     print(f"{count:,} files: loaded in {first:.2f} s, nothing new in {again:.2f} s")
+    goals.at_most("seconds with nothing new", again, 5)
 
 
 def tpch(tables: str, queries: str) -> None:
@@ -183,6 +188,7 @@ def tpch(tables: str, queries: str) -> None:
             sums[name] += median(run[name] for run in runs)
     ratio = sums["delta"] / sums["plain"]
     print(f"Delta {sums['delta']:.2f} s, Parquet {sums['plain']:.2f} s, ratio {ratio:.2f}")
+    goals.at_most("ratio", ratio, 1.15)
 
 
 if __name__ == "__main__":

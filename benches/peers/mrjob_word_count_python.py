@@ -1,10 +1,7 @@
-import re
 import sys
 from collections import Counter
 
 from mrjob.job import MRJob
-
-WORD = re.compile("[A-Za-z]+")
 
 
 class WordCount(MRJob):
@@ -13,7 +10,7 @@ class WordCount(MRJob):
         self.counts = Counter()
 
     def mapper(self, _, line):
-        self.counts.update(WORD.findall(line))
+        self.counts.update(line.split())
 
     def mapper_final(self):
         yield from self.counts.items()

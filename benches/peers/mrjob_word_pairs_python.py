@@ -1,14 +1,11 @@
-import re
 import sys
 
 from mrjob.job import MRJob
 
-WORD = re.compile("[A-Za-z]+")
-
 
 class WordCount(MRJob):
     def mapper(self, _, line):
-        for word in WORD.findall(line):
+        for word in line.split():
             yield word, 1
 
     def reducer(self, word, counts):

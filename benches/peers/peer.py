@@ -3,6 +3,9 @@
 A script defines `main(inputs, output)` or `main(session, inputs, output)` and ends
 with `run(main)` or a similar call. Only `main` is timed, without the start of the
 interpreter, of the imports and of the session.
+
+Each script has the fastest form that we found for the right answer on the generated input. It may
+rely on that input: words are split at single blanks, and types of columns may be declared.
 """
 
 import sys
@@ -23,7 +26,7 @@ def run(main, *session):
 def duckdb(main):
     import duckdb
 
-    connection = duckdb.connect(config={"threads": THREADS})
+    connection = duckdb.connect(config={"threads": THREADS, "preserve_insertion_order": False})
     run(main, connection)
 
 
@@ -78,10 +81,16 @@ def lines(inputs):
     """Returns a lazy Polars frame that has the lines in column `line`."""
     import polars
 
-    return polars.scan_csv(
-        inputs, has_header=False, new_columns=["line"], separator="\x01", quote_char=None
-    )
+    return polars.scan_lines(inputs, name="line")
 
 
-DUCK_LINES = "read_csv({}, columns={{'line': 'VARCHAR'}}, delim='\x01', quote='', escape='', header=false)"
+def duck_games(inputs):
+    """Returns DuckDB's reader of game logs in CSV, with nothing left to detect."""
+    with open(inputs[0]) as file:
+        names = file.readline().strip().split(",")
+    columns = {name: "BIGINT" if name in ("PLAYER_ID", "PTS") else "VARCHAR" for name in names}
+    return f"read_csv({inputs}, header=true, auto_detect=false, columns={columns})"
+
+
+DUCK_LINES = "read_csv({}, columns={{'line': 'VARCHAR'}}, delim='\x01', quote='', escape='', auto_detect=false, header=false)"
 DUCK_TSV = "(FORMAT csv, DELIMITER '\t', HEADER false, QUOTE '', ESCAPE '')"

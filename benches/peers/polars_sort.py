@@ -3,7 +3,7 @@ import polars as pl
 
 
 def main(inputs, output):
-    records = peer.lines(inputs).sort(pl.col("line").str.head(10), maintain_order=True)
+    records = peer.lines(inputs).sort(pl.col("line"))
     peer.tsv(records.collect(engine="streaming"), output)
 
 

@@ -4,4 +4,6 @@ import peer
 import polars as pl
 import top_groups
 
-peer.run(top_groups.polars(partial(pl.scan_ndjson, infer_schema_length=10_000)))
+SCHEMA = {"PLAYER_ID": pl.Int64, "WL": pl.String, "PTS": pl.Int64}
+
+peer.run(top_groups.polars(partial(pl.scan_ndjson, schema=SCHEMA)))

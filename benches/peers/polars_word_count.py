@@ -3,8 +3,8 @@ import polars as pl
 
 
 def main(inputs, output):
-    words = peer.lines(inputs).select(pl.col("line").str.extract_all("[A-Za-z]+").explode())
-    counts = words.drop_nulls().group_by("line").len()
+    words = peer.lines(inputs).select(pl.col("line").str.split(" ")).explode("line")
+    counts = words.group_by("line").len()
     peer.tsv(counts.collect(engine="streaming"), output)
 
 

@@ -2,7 +2,8 @@ import peer
 
 
 def main(spark, inputs, output):
-    spark.read.text(inputs).where("value rlike 'xu[a-z]*qo'").write.text(output)
+    lines = spark.read.text(inputs).where("contains(value, 'xu') and contains(value, 'qo')")
+    lines.where("value rlike 'xu[a-z]*qo'").write.text(output)
 
 
 peer.spark(main)

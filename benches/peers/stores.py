@@ -18,6 +18,8 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+import goals
+
 sys.path.append(str(Path(__file__).parents[2] / "tests/kit"))
 from distant_store import DistantStore
 
@@ -33,8 +35,13 @@ def vivat(*words: str) -> list[str]:
     return subprocess.check_output([BINARY, "-q", *words], text=True).splitlines()
 
 
-def compare(store: DistantStore, title: str, sides: dict[str, Side]) -> None:
-    """Runs two sides in turn, which must give one answer, and prints their medians."""
+def compare(
+    store: DistantStore, title: str, sides: dict[str, Side], goal: Callable[[float], float]
+) -> None:
+    """Runs two sides in turn, which must give one answer, and prints their medians.
+
+    `goal` returns the seconds that the first side may take, given those of the second.
+    """
     times: dict[str, list[float]] = {name: [] for name in sides}
     requests, answers = {}, []
     for _ in range(RUNS):
@@ -48,6 +55,7 @@ def compare(store: DistantStore, title: str, sides: dict[str, Side]) -> None:
     first, second = map(median, times.values())
     each = (f"{name} {median(times[name]):.2f} s, {requests[name]} requests" for name in sides)
     print(f"{title}: {'; '.join(each)}; ratio {first / second:.2f}")
+    goals.at_most("seconds", first, goal(second))
 
 
 def questions(store: DistantStore) -> None:
@@ -81,7 +89,7 @@ def questions(store: DistantStore) -> None:
             store.put(f"{files}/{number}.{suffix}", file.getvalue())
         url = f"s3://b/{files}/{'*' if files > 1 else 0}.{suffix}"
         sides = {"Vivat": partial(with_vivat, url), "Polars": partial(with_polars, url)}
-        compare(store, f"{files} {suffix}", sides)
+        compare(store, f"{files} {suffix}", sides, lambda seconds: 1.5 * seconds + 0.2)
 
 
 def fill(store: DistantStore, count: int) -> str:
@@ -98,13 +106,13 @@ def jobs(store: DistantStore) -> None:
     copy = ["--output=s3://b/out", "--overwrite", "--", "cp", "{}", "{out}"]
     for line in (["run", "word-count", fill(store, 2_000)], ["each", fill(store, 500), *copy]):
         sides = {"30 ms": partial(after, 0.03, *line), "none": partial(after, 0, *line)}
-        compare(store, " ".join(line[:2]), sides)
+        compare(store, " ".join(line[:2]), sides, lambda seconds: seconds + 5)
 
 
 def growth(store: DistantStore) -> None:
     queries = {count: f"select avg(n) from '{fill(store, count)}'" for count in (10_000, 1_000)}
     sides = {f"{count:,}": partial(vivat, "sql", query) for count, query in queries.items()}
-    compare(store, "objects", sides)
+    compare(store, "objects", sides, lambda seconds: 12 * seconds)
 
 
 if __name__ == "__main__":

@@ -2,12 +2,12 @@
 
 
 def duckdb(reader):
-    """Returns a main that reads with this table function of DuckDB."""
+    """Returns a main that reads with DuckDB. `reader` returns the table function for files."""
 
     def main(db, inputs, output):
         db.execute(
             f"""COPY (SELECT PLAYER_ID, count(*) AS games, sum(PTS) AS points
-                FROM {reader}({inputs}) WHERE WL = 'W' AND PTS >= 10 GROUP BY PLAYER_ID
+                FROM {reader(inputs)} WHERE WL = 'W' AND PTS >= 10 GROUP BY PLAYER_ID
                 ORDER BY points DESC, PLAYER_ID LIMIT 10)
                 TO '{output}' (FORMAT csv, HEADER true)"""
         )

@@ -1,15 +1,12 @@
 import os
-import re
 
 import peer
 import vivat
 
-WORD = re.compile("[A-Za-z]+")
-
 
 def main(inputs, output):
     # Without a cluster: what the module starts for the job is part of its time and memory.
-    vivat.files(inputs).flat_map(WORD.findall).counts().save(output)
+    vivat.files(inputs).flat_map(str.split).counts().save(output)
 
 
 # It would use all cores, and the others have as many threads as this.

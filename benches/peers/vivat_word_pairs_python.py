@@ -1,15 +1,12 @@
 import os
-import re
 
 import peer
 import vivat
 
-WORD = re.compile("[A-Za-z]+")
-
 
 class WordCount(vivat.MapReduce):
     def mapper(self, line):
-        for word in WORD.findall(line):
+        for word in line.split():
             yield word, 1
 
     def reducer(self, word, counts):

@@ -117,10 +117,13 @@ fn cluster(worker_args: &[&str]) -> Cluster {
     Cluster::start_with(shape, &extras)
 }
 
-/// Returns the peak memory of each worker in KiB.
+/// Returns the peak memory of each worker with its query processes, in KiB. Call it soon after a
+/// job, because idle query processes end.
 fn worker_peaks(cluster: &mut Cluster) -> Vec<u64> {
     let workers = (0..WORKERS).map(|worker| cluster.worker(worker).id());
-    workers.map(|pid| memory::peak_kib(pid.into())).collect()
+    workers
+        .map(|pid| memory::family_peak_kib(pid.into()))
+        .collect()
 }
 
 /// A row with its cluster, its input and its sides.
@@ -155,7 +158,7 @@ impl Bench {
 
     fn run(mut self, runs: usize) {
         let mut lines: Vec<Line> = self.sides.iter().map(Line::of).collect();
-        let mut phases = None;
+        let (mut phases, mut peaks) = (None, Vec::new());
         // In turn, so that a slow minute of the machine hits all.
         for turn in 0..runs {
             self.warm();
@@ -164,6 +167,9 @@ impl Bench {
                 let output = self.cluster.path(&format!("out-{}-{turn}", side.name));
                 let ran = side.run(&self.row, &self.cluster, &self.inputs, &output);
                 line.add(&ran);
+                if side.is_ours() {
+                    peaks = worker_peaks(&mut self.cluster);
+                }
                 if ran.took.is_none() {
                     continue;
                 }
@@ -176,7 +182,6 @@ impl Bench {
                 remove(&output);
             }
         }
-        let peaks = worker_peaks(&mut self.cluster);
         report::print(&self.row, &lines, &peaks);
         if let Some(job) = phases {
             Phases::read(&mut self.cluster, WORKERS, &job).print();

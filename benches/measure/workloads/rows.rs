@@ -186,9 +186,9 @@ pub const ROWS: [Row; 15] = [
         input: WORDS,
         limit: limit::word_count::run,
         tools: &[Tool {
-            name: "sort",
-            line: "LC_ALL=C tr -cs 'A-Za-z' '\\n' <{in} | LC_ALL=C sort | LC_ALL=C uniq -c \
-                   | mawk '{print $2 \"\\t\" $1}' >{out}",
+            name: "mawk",
+            line: "mawk '{for (i = 1; i <= NF; i++) count[$i]++} \
+                   END {for (word in count) print word \"\\t\" count[word]}' {in} >{out}",
         }],
         check: Check::Lines,
         goal: Some(1.5),
