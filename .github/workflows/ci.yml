@@ -40,7 +40,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
-      - run: cargo build --locked
+      - run: cargo build --locked --bin vivat
       # The tests of the other crates need Linux: its mounts, FUSE and /proc.
       - run: >-
           cargo test --locked -p vivat-shared -p vivat-core -p vivat-mapreduce

@@ -36,6 +36,16 @@ jobs:
       - run: conda create --yes --prefix "$RUNNER_TEMP/tools" --override-channels -c conda-forge micromamba
       - run: sudo env "PATH=$PATH:$RUNNER_TEMP/tools/bin" VIVAT_BINARY=target/release/vivat .ci/run kubernetes
 
+  cross:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: conda create --yes --prefix "$RUNNER_TEMP/tools" --override-channels -c conda-forge micromamba
+      - run: sudo env "PATH=$PATH:$RUNNER_TEMP/tools/bin" .ci/run cross
+
   long:
     runs-on: ubuntu-24.04
     timeout-minutes: 350

@@ -12,8 +12,9 @@ pub enum ServiceCommand {
         vivat service install --dry-run --cluster 10.0.0.1:7070 --cores 2 --memory 1GiB\n  \
         sudo vivat service install --config /etc/vivat/worker.toml\n  \
         vivat service install --user --cluster 10.0.0.1:7070 --hours 22:00-07:00\n\n\
-        The service's control group enforces --cores and --memory, for the commands of jobs too; \
-        the worker enforces --disk, --bandwidth and --hours.")]
+        It is a unit of systemd, or on macOS a file for launchd. With systemd, the service's \
+        control group enforces --cores and --memory, for the commands of jobs too. The \
+        worker enforces --disk, --bandwidth and --hours.")]
     Install(InstallArgs),
     /// Stop that worker and remove the service; its directory stays
     #[command(after_help = "Examples:\n  sudo vivat service remove\n  vivat service remove --user")]

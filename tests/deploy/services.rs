@@ -108,3 +108,65 @@ fn service_that_cannot_be_installed_leaves_no_files() {
     assert!(message.contains("leave out --user"), "{message}");
     assert!(!config.exists(), "{message}");
 }
+
+/// Python's own reader of property lists is the witness. `launchctl` is a stand-in that notes its
+/// arguments.
+#[test]
+fn launchd_gets_a_private_property_list_with_the_workers_command() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let home = tempfile::tempdir().unwrap();
+    let launchctl = home.path().join("launchctl");
+    // A script that this process had written might be busy, so the shell runs one called like the
+    // first argument.
+    symlink("/bin/sh", launchctl).unwrap();
+    for verb in ["bootstrap", "bootout"] {
+        fs::write(home.path().join(verb), "echo $0 $@ >>calls").unwrap();
+    }
+    let service = |line: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_vivat"));
+        command
+            .current_dir(&home)
+            .env_clear()
+            .env("VIVAT_LAUNCHD", "1");
+        command.env("HOME", home.path()).env("PATH", home.path());
+        command
+            .arg("service")
+            .args(line.split(' '))
+            .output()
+            .unwrap()
+    };
+    assert_eq!(
+        service("install --dry-run --cluster 127.0.0.1:1")
+            .status
+            .code(),
+        Some(2)
+    );
+    let installed =
+        service("install --user --cluster 127.0.0.1:1 --labels team=r&d --leave-within 25s");
+    assert!(installed.status.success(), "{installed:?}");
+
+    let path = home.path().join("Library/LaunchAgents/vivat.worker.plist");
+    assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o077, 0);
+    let calls = fs::read_to_string(home.path().join("calls")).unwrap();
+    assert!(
+        calls.contains("bootstrap gui/") && calls.ends_with(".plist\n"),
+        "{calls}"
+    );
+    let script = "import plistlib, sys; service = plistlib.load(open(sys.argv[1], 'rb')); \
+                  print(*service['ProgramArguments'][1:-1], service['ExitTimeOut'])";
+    match Command::new("python3")
+        .args(["-c", script])
+        .arg(&path)
+        .output()
+    {
+        Ok(read) => assert_eq!(
+            String::from_utf8_lossy(&read.stdout),
+            "worker --cluster 127.0.0.1:1 --labels team=r&d --leave-within 25s --dir 35\n"
+        ),
+        Err(_) => vivat_testkit::skip("no python3 to read a property list"),
+    }
+
+    assert!(service("remove --user").status.success());
+    assert!(!path.exists());
+}

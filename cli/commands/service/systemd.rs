@@ -1,4 +1,4 @@
-//! `vivat service install|remove`: makes a worker start by itself.
+//! A worker as a service of systemd.
 //!
 //! The unit is the one in `deploy/systemd`, with the worker's command line and limits filled in. So
 //! there is only one unit to maintain.
@@ -7,21 +7,17 @@ use std::ffi::{OsStr, OsString};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::{env, fs};
 
-use clap::CommandFactory;
 use vivat_identity::files;
 use vivat_view::failure::{Failure, exit};
 
+use super::{WorkerService, check_installed, manage, program, without_token, worker_flags};
 use crate::app::App;
 use crate::args::process::WorkerArgs;
-use crate::args::service::{InstallArgs, ScopeArgs, ServiceCommand};
-use crate::args::{self, Cli};
-use crate::config::{self, environment};
-use crate::{Invocation, Parsed};
+use crate::args::service::{InstallArgs, ScopeArgs};
 
-const UNIT: &str = include_str!("../../deploy/systemd/vivat-worker.service");
+const UNIT: &str = include_str!("../../../deploy/systemd/vivat-worker.service");
 const NAME: &str = "vivat-worker.service";
 /// The extension of the file with the worker's join token. The file is next to the unit. The unit
 /// is world-readable, but only the service manager and its user can read this file.
@@ -37,8 +33,6 @@ const MIB: u64 = 1024 * 1024;
 const PROCESS_MIB: u64 = 256;
 /// Additional memory per slot for the commands of jobs.
 const COMMANDS_MIB: u64 = 256;
-/// How much longer than `--leave-within` systemd waits for a worker, in seconds.
-const STOP_MARGIN_S: u64 = 10;
 /// Settings that only the system's service manager supports.
 const SYSTEM_ONLY: [&str; 6] = [
     "DynamicUser",
@@ -49,15 +43,7 @@ const SYSTEM_ONLY: [&str; 6] = [
     "LimitNOFILE",
 ];
 
-/// Runs the command.
-pub fn service(app: &App, command: ServiceCommand) -> Result<(), Failure> {
-    match command {
-        ServiceCommand::Install(args) => install(app, &args),
-        ServiceCommand::Remove(scope) => remove(app, scope),
-    }
-}
-
-fn install(app: &App, args: &InstallArgs) -> Result<(), Failure> {
+pub(super) fn install(app: &App, args: &InstallArgs) -> Result<(), Failure> {
     let scope = args.scope;
     let unit = unit(scope, &worker_flags())?;
     if args.dry_run {
@@ -101,17 +87,9 @@ fn install(app: &App, args: &InstallArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn remove(app: &App, scope: ScopeArgs) -> Result<(), Failure> {
+pub(super) fn remove(app: &App, scope: ScopeArgs) -> Result<(), Failure> {
     let path = place(scope)?;
-    if !path.exists() {
-        let other = if scope.user {
-            "without --user"
-        } else {
-            "with --user"
-        };
-        return Err(Failure::not_found(format!("no service {}", path.display()))
-            .hint(format!("try it {other}")));
-    }
+    check_installed(&path, scope)?;
     systemctl(scope, &["disable", "--now", NAME])?;
     fs::remove_file(&path).map_err(|error| Failure::file("remove", &path, &error))?;
     // There is none if the worker joined without a token.
@@ -122,14 +100,6 @@ fn remove(app: &App, scope: ScopeArgs) -> Result<(), Failure> {
         path.display()
     ));
     Ok(())
-}
-
-/// Returns the flags for the worker, which are typed after `install`. They come from the raw
-/// arguments, because clap strips the global flags from the parsed ones.
-fn worker_flags() -> Vec<OsString> {
-    let words = env::args_os().skip_while(|word| word != "install").skip(1);
-    let own = |word: &OsString| word == "--user" || word == "--dry-run";
-    words.filter(|word| !own(word)).collect()
 }
 
 /// Returns the path at which the service manager finds the unit.
@@ -146,52 +116,30 @@ fn place(scope: ScopeArgs) -> Result<PathBuf, Failure> {
 
 fn systemctl(scope: ScopeArgs, words: &[&str]) -> Result<(), Failure> {
     let user = scope.user.then_some("--user");
-    let typed = format!(
-        "systemctl {}{}",
-        user.map_or("", |_| "--user "),
-        words.join(" ")
-    );
-    let output = Command::new("systemctl").args(user).args(words).output();
-    let output = output.map_err(|error| {
-        Failure::failed(format!("cannot run `{typed}`: {error}"))
-            .hint("if this machine has no systemd, --dry-run still prints the unit")
-    })?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let printed = String::from_utf8_lossy(&output.stderr);
-    Err(Failure::new(
-        "service",
-        exit::FAILED,
-        format!("`{typed}`: {}", printed.trim()),
-    ))
+    let words: Vec<&str> = user.into_iter().chain(words.iter().copied()).collect();
+    manage(
+        "systemctl",
+        &words,
+        "if this machine has no systemd, --dry-run still prints the unit",
+    )
 }
 
 /// Returns the unit of a worker with these flags.
 fn unit(scope: ScopeArgs, flags: &[OsString]) -> Result<String, Failure> {
-    let here = env::current_dir()
-        .map_err(|error| Failure::failed(format!("cannot find the current directory: {error}")))?;
-    let mut typed = vec![program()?.into_os_string(), OsString::from("worker")];
-    typed.extend(flags.iter().cloned());
-    let names_dir = names_dir(&typed)?;
-    let (shown, token) = without_token(&typed);
-    let mut command: Vec<String> = shown.iter().map(|word| quoted(word)).collect();
+    let default_dir = if scope.user { USER_DIR } else { SYSTEM_DIR };
+    let service = WorkerService::from_flags(flags, Path::new(default_dir))?;
+    let stop_seconds = service.stop_seconds();
+    let WorkerService {
+        here,
+        words,
+        names_dir,
+        token,
+        worker,
+    } = service;
+    let mut command: Vec<String> = words.iter().map(|word| quoted(word)).collect();
     if !names_dir {
-        let dir = if scope.user { USER_DIR } else { SYSTEM_DIR };
-        typed.extend(["--dir", dir].map(OsString::from));
         // Not quoted, because the percent sign is meant for systemd.
-        command.push(format!("--dir {dir}"));
-    }
-    let Cli {
-        global,
-        command: parsed,
-    } = read(&typed)?;
-    let args::Command::Worker(worker) = parsed else {
-        return Err(Failure::usage("these are not flags of `vivat worker`"));
-    };
-    // The service does not inherit the installing user's environment and config file.
-    if !global.cluster.is_empty() && !has_flag(&typed, "--cluster") {
-        command.push(format!("--cluster {}", global.cluster.join(",")));
+        command.push(format!("--dir {default_dir}"));
     }
     // Only relative paths need this directory. It is optional if the service has its own user,
     // who may have no access to it.
@@ -205,9 +153,7 @@ fn unit(scope: ScopeArgs, flags: &[OsString]) -> Result<String, Failure> {
         added: vec![format!("WorkingDirectory={optional}{}", here.display())],
         left_out: Vec::new(),
     };
-    if let Some(within) = worker.leave_within {
-        // Otherwise systemd might kill the worker while it hands over.
-        let seconds = within.0.as_secs().saturating_add(STOP_MARGIN_S);
+    if let Some(seconds) = stop_seconds {
         unit.replaced.push(("TimeoutStopSec", seconds.to_string()));
     }
     if token.is_some() {
@@ -227,65 +173,6 @@ fn unit(scope: ScopeArgs, flags: &[OsString]) -> Result<String, Failure> {
         unit.added.extend(opened(&here, &worker));
     }
     Ok(unit.text())
-}
-
-/// Removes `--join` and its value from the words, and returns the value.
-fn without_token(words: &[OsString]) -> (Vec<OsString>, Option<String>) {
-    const FLAG: &str = "--join";
-    let mut rest = Vec::new();
-    let mut token = None;
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
-        let text = word.to_string_lossy();
-        if text == FLAG {
-            token = words
-                .next()
-                .map(|value| value.to_string_lossy().into_owned());
-        } else if let Some(value) = text.strip_prefix(FLAG).and_then(|it| it.strip_prefix('=')) {
-            token = Some(value.to_owned());
-        } else {
-            rest.push(word.clone());
-        }
-    }
-    (rest, token)
-}
-
-/// Returns true if a flag is among the words.
-fn has_flag(typed: &[OsString], flag: &str) -> bool {
-    typed.iter().any(|word| {
-        let word = word.to_string_lossy();
-        let value = word.strip_prefix(flag);
-        value.is_some_and(|value| value.is_empty() || value.starts_with('='))
-    })
-}
-
-/// Returns true if the worker's directory is set, on the command line or in its config file.
-fn names_dir(typed: &[OsString]) -> Result<bool, Failure> {
-    if has_flag(typed, "--dir") {
-        return Ok(true);
-    }
-    let Some((path, must_exist)) = config::locate(typed) else {
-        return Ok(false);
-    };
-    let file = config::load(&path, must_exist, &environment::name_all(Cli::command()))?;
-    let mut entries = file.entries.iter();
-    Ok(entries.any(|entry| entry.table == ["worker"] && entry.key == "dir"))
-}
-
-/// Reads the worker's settings from the same places as the worker itself.
-fn read(typed: &[OsString]) -> Result<Cli, Failure> {
-    match crate::parse(typed) {
-        Ok(Invocation { cli, .. }) => Ok(cli),
-        Err(Parsed::Failed(failure)) => Err(failure),
-        // clap has printed the problem.
-        Err(Parsed::Text(_)) => Err(Failure::usage("these are not flags of `vivat worker`")
-            .hint("see `vivat worker --help`")),
-    }
-}
-
-fn program() -> Result<PathBuf, Failure> {
-    env::current_exe()
-        .map_err(|error| Failure::failed(format!("cannot find this program's path: {error}")))
 }
 
 /// Checks that every user can run the program, because the service has a user of its own.
