@@ -5,6 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use vivat_testkit::python;
+use vivat_testkit::seeds::sample;
 
 use crate::faults::await_true;
 use crate::harness::{Cluster, Process, Shape, command, command_of, describe, vivat};
@@ -185,7 +186,7 @@ fn survive(cases: impl Iterator<Item = (usize, Victim, bool)>) {
 
 #[test]
 fn each_row_is_loaded_once_if_the_worker_is_killed_at_any_step() {
-    let of_workers = (0..6).map(|point| (point, Victim::Worker, point % 3 == 1));
+    let of_workers = sample(0..6, 1).map(|point| (point, Victim::Worker, point % 2 == 1));
     survive(of_workers.chain([(1, Victim::Leader, false), (2, Victim::Client, true)]));
 }
 

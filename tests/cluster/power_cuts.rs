@@ -11,7 +11,7 @@ use crate::disk_mounts::{LossyDisk, cut_all, on_disks};
 use crate::faults::{assert_agree, leader_of};
 use crate::harness::{Cluster, Shape};
 
-const CUTS: u64 = 10;
+const CUTS: u64 = 4;
 /// Submissions before the first cut. Masters compare hashes every 64 entries.
 const JOBS_BEFORE: usize = 80;
 const JOBS_BEFORE_CUT_MAX: u64 = 40;

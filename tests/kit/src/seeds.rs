@@ -57,6 +57,17 @@ pub fn side_by_side(seeds: Range<u64>, run: impl Fn(u64) -> bool + Sync) {
     });
 }
 
+/// Returns every third case, from the one that `turn` chooses. With `VIVAT_ALL_CASES`, which the
+/// slow tests set, it returns all.
+pub fn sample<T>(cases: impl IntoIterator<Item = T>, turn: usize) -> impl Iterator<Item = T> {
+    let step = if std::env::var_os("VIVAT_ALL_CASES").is_some() {
+        1
+    } else {
+        3
+    };
+    cases.into_iter().skip(turn % step).step_by(step)
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Mutex;

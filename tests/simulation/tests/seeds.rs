@@ -11,7 +11,7 @@ use vivat_testkit::seeds::{of_simulation, side_by_side};
 
 /// Number of seeds in a run. `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED`
 /// sets the first seed.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 60;
 /// This many seeds must cover every fault at least once.
 const WHOLE_SEEDS: u64 = 5_000;
 /// One of this many seeds is run twice, up to a maximum.

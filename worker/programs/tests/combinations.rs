@@ -15,6 +15,7 @@ use vivat_programs::{
 };
 use vivat_shared::attempt::counters;
 use vivat_shared::job::{InputFormat, StepSpec};
+use vivat_testkit::seeds::sample;
 
 const REDUCERS: [u32; 3] = [1, 2, 7];
 /// Splits of a few records, of a part of the file, and of all of it.
@@ -175,8 +176,8 @@ fn shapes(turn: usize) -> Vec<Shape> {
 
 fn check(workloads: &[Workload]) {
     let bench = Bench::new();
-    for workload in workloads {
-        for (turn, reducers) in REDUCERS.into_iter().enumerate() {
+    for (index, workload) in workloads.iter().enumerate() {
+        for (turn, reducers) in sample(REDUCERS.into_iter().enumerate(), index) {
             let steps = steps(workload, reducers);
             let expected = bench.expected(workload, &steps);
             assert!(!expected.is_empty(), "{} gives nothing", workload.program);

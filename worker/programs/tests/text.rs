@@ -3,6 +3,7 @@
 use crate::common::{Inputs, Shape, adversarial};
 use proptest::prelude::*;
 use vivat_shared::job::InputFormat;
+use vivat_testkit::seeds::sample;
 
 const LARGE: usize = 64 << 20;
 const ONE: Shape = Shape {
@@ -23,7 +24,7 @@ fn index_of_adversarial_texts_is_that_of_the_oracle_for_every_split_size() {
     let mut texts: Vec<&[u8]> = all.iter().map(Vec::as_slice).collect();
     texts.push(b"\x00nul \x01one \x02two \x00nul");
     let inputs = Inputs::new(&texts);
-    for parameters in WORD_VARIANTS {
+    for parameters in sample(WORD_VARIANTS, 0) {
         inputs.check(
             "inverted-index",
             parameters,

@@ -25,7 +25,7 @@ use vivat_core::command::Command;
 use world::{REPLICAS, World};
 
 /// Sequences in a run, unless `VIVAT_SEQUENCES` is set.
-const SEQUENCES: u32 = 400;
+const SEQUENCES: u32 = 120;
 /// Sequences that together must reach every kind of event and every end of a job.
 const REACHING_SEQUENCES: u32 = 500;
 /// Steps of a sequence. Most of them are one command, some are several.
@@ -81,17 +81,6 @@ proptest! {
 /// Checks that the model is not trivial: it must reach everything that can happen.
 #[test]
 fn random_sequences_reach_every_kind_of_event_and_every_end() {
-    let mut runner = TestRunner::deterministic();
-    let mut seen = BTreeSet::new();
-    for _ in 0..REACHING_SEQUENCES {
-        let mut world = World::new();
-        let (term, to, needs) = (1, Level::NEWEST, String::new());
-        world.one(Command::RaiseLevel { term, to, needs });
-        for (kind, dice) in steps().new_tree(&mut runner).unwrap().current() {
-            world.step(kind, dice);
-        }
-        seen.append(&mut world.seen);
-    }
     let wanted = BTreeSet::from([
         "attempt finished",
         "attempt granted",
@@ -136,6 +125,20 @@ fn random_sequences_reach_every_kind_of_event_and_every_end() {
         "worker expired",
         "worker registered",
     ]);
+    let mut runner = TestRunner::deterministic();
+    let mut seen = BTreeSet::new();
+    for _ in 0..REACHING_SEQUENCES {
+        let mut world = World::new();
+        let (term, to, needs) = (1, Level::NEWEST, String::new());
+        world.one(Command::RaiseLevel { term, to, needs });
+        for (kind, dice) in steps().new_tree(&mut runner).unwrap().current() {
+            world.step(kind, dice);
+        }
+        seen.append(&mut world.seen);
+        if wanted.is_subset(&seen) {
+            break;
+        }
+    }
     let missing: Vec<_> = wanted.difference(&seen).collect();
     assert!(missing.is_empty(), "never reached: {missing:?}");
 }

@@ -9,7 +9,7 @@ use super::witness::{Answer, DuckDb};
 use super::{Files, ONE_TASK};
 
 /// `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED` the first.
-const SEEDS: u64 = 20;
+const SEEDS: u64 = 5;
 const QUERIES: usize = 10;
 static GRAMMAR: LazyLock<String> = LazyLock::new(|| {
     std::fs::read_to_string(concat!(

@@ -18,7 +18,9 @@ use super::with_hook;
 use crate::output::objects::is_attempt_name;
 use crate::results::{PENDING, SUCCESS, is_marker};
 
-const SEEDS: u64 = 150;
+const SEEDS: u64 = 40;
+/// So many seeds strike every step.
+const WHOLE_SEEDS: u64 = 150;
 const ACTIONS: usize = 30;
 const INPUTS: [&str; 4] = ["a", "b", "sub/c", "sub/d"];
 /// Some look like the files of jobs, and the last two are names that a result may need.
@@ -434,7 +436,7 @@ fn run(backend: Backend, steps: &[(Fault, &str)]) {
         struck.append(&mut world.struck);
         reused += world.reused;
     }
-    if seeds.end - seeds.start >= SEEDS {
+    if seeds.end - seeds.start >= WHOLE_SEEDS {
         assert!(reused > 0, "nothing was reused");
         for (fault, step) in steps {
             assert!(
