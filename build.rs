@@ -2,6 +2,8 @@
 //!
 //! Other builds have the version alone: every commit would build the package again. They are
 //! linked so that they start sooner.
+//!
+//! `vivat-lite` has this script, too, and gets `cfg(lite)` from it.
 
 use std::env;
 use std::fs;
@@ -11,8 +13,11 @@ use std::process::Command;
 const SHOWN: usize = 9;
 
 fn main() {
-    println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=VIVAT_COMMIT");
+    println!("cargo::rustc-check-cfg=cfg(lite)");
+    if env::var("CARGO_PKG_NAME").is_ok_and(|name| name == "vivat-lite") {
+        println!("cargo::rustc-cfg=lite");
+    }
     let version = env::var("CARGO_PKG_VERSION").unwrap_or_default();
     let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
     if !is_release && env::var("TARGET").is_ok_and(|target| target.ends_with("-linux-gnu")) {

@@ -57,6 +57,11 @@
 //! }
 //! ```
 
+#![cfg_attr(
+    lite,
+    expect(dead_code, reason = "only the command `sql` uses some of the code")
+)]
+
 mod access;
 mod app;
 mod args;
@@ -66,7 +71,10 @@ mod draft;
 pub mod formats;
 mod process;
 #[cfg(test)]
+#[cfg(not(lite))]
 mod surface_tests;
+#[cfg_attr(lite, path = "lite/tables.rs")]
+mod tables;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -118,23 +126,19 @@ impl Vivat {
             return vivat_exec::supervise();
         }
         // A binary that had a program of this name before Vivat did keeps its own.
-        for entry in [vivat_table::ENTRY, vivat_exec::EACH_ENTRY] {
+        for entry in tables::install()
+            .into_iter()
+            .chain([vivat_exec::EACH_ENTRY])
+        {
             if self.programs.iter().all(|own| own.name != entry.name) {
                 self.programs.push(entry);
             }
         }
-        vivat_table::install();
         if let Err(error) = vivat_programs::register(&self.programs) {
             let failure = Failure::usage(format!("this binary's own programs: {error}"));
             return report(&failure, false, false);
         }
-        if std::env::args_os()
-            .nth(1)
-            .is_some_and(|first| first == vivat_table::QUERY_PROCESS_ARGUMENT)
-        {
-            return vivat_table::serve_queries(process::system::allow_huge_pages);
-        }
-        run_command()
+        tables::serve_if_asked().unwrap_or_else(run_command)
     }
 }
 

@@ -19,6 +19,7 @@ mod result;
 mod run;
 mod service;
 mod share;
+#[cfg_attr(lite, path = "../lite/sql.rs")]
 mod sql;
 mod top;
 mod ui;

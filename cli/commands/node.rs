@@ -33,7 +33,7 @@ const COLUMNS: &[Column<NodeView>] = &[
     }),
     Column::Usual("ADDRESS", |it| text(&it.worker.address)),
     Column::Usual("RELEASE", |node| {
-        text(vivat_view::compat::release(&node.worker))
+        text(vivat_view::node::release(&node.worker))
     }),
     Column::Wide("EPOCH", |it| number(it.worker.epoch.0)),
     Column::Wide("PID", |it| number(it.worker.pid)),

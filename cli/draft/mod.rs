@@ -312,6 +312,10 @@ pub fn build_program(step: &StepSpec) -> Result<(Parameters, Box<dyn Executable>
     let refused = |error: ParameterError| Failure::from(&error.cause());
     let mut parameters = step.parameters.clone();
     reading_of(&mut parameters)?;
+    if crate::tables::require().is_err() {
+        // Only queries know it. The worker that runs one checks it.
+        parameters.remove(vivat_shared::query::KEY_ORDER);
+    }
     vivat_programs::build(entry, &parameters, step.has_stages()).map_err(refused)
 }
 

@@ -7,6 +7,11 @@ use vivat_view::failure::Failure;
 /// Returns the program with this name, or a failure with the documented exit code.
 pub fn find(name: &str) -> Result<&'static ProgramEntry, Failure> {
     vivat_programs::find(name).ok_or_else(|| {
+        if name == vivat_shared::query::PROGRAM
+            && let Err(refusal) = crate::tables::require()
+        {
+            return refusal;
+        }
         let cause = FailureCause::ProgramNotFound {
             program: name.to_owned(),
         };

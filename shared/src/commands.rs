@@ -82,6 +82,16 @@ pub fn runs_commands(step: &StepSpec) -> bool {
     step.program == COMMAND_PROGRAM || step.program == EACH_PROGRAM && step.has_stages()
 }
 
+/// Returns true if a step hands its command the batches of a typed table.
+#[must_use]
+pub fn reads_batches(step: &StepSpec) -> bool {
+    step.program == EACH_PROGRAM
+        && step
+            .parameters
+            .get("serves")
+            .is_some_and(|form| form == "batches")
+}
+
 /// Returns true if a worker with these labels runs the program.
 #[must_use]
 pub fn may_run(labels: &BTreeMap<String, String>, program: &str) -> bool {

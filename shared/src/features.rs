@@ -6,15 +6,23 @@
 
 use std::collections::BTreeMap;
 
+use crate::commands::reads_batches;
 use crate::compat::IMPLIED_FEATURES;
 use crate::job::StepSpec;
-use crate::reading::{PREFIX, Reading};
+use crate::reading::{Layout, PREFIX, Reading, TableFormat};
 use crate::table_output::TableOutput;
 use crate::view::RELEASE_LABEL;
 use crate::{query, stage, task_settings};
 
 /// The label with the features and the settings of steps that came after release 0.2.0.
 pub const FEATURES_LABEL: &str = "setting.features";
+
+/// What a binary without tables says if it is asked for them.
+pub const LACKS_TABLES: &str = "vivat-lite has no SQL, Parquet, Arrow or Delta, \
+    and converts no tables; \
+    `cargo install --locked --path .` builds the whole vivat";
+/// The word among the features of such a worker.
+const NO_TABLES: &str = "no-tables";
 
 /// Something that a worker can do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,6 +102,28 @@ pub fn announce(labels: &mut BTreeMap<String, String>) {
     labels.insert(FEATURES_LABEL.to_owned(), later.join(","));
 }
 
+/// Takes the tables out of what a worker has announced. Masters of earlier releases then give it no
+/// queries, either.
+pub fn withdraw_tables(labels: &mut BTreeMap<String, String>) {
+    if let Some(words) = labels.get_mut(FEATURES_LABEL) {
+        let kept = words
+            .split(',')
+            .filter(|word| !stage::PROGRAMS.contains(word));
+        *words = Vec::from_iter(kept.chain([NO_TABLES])).join(",");
+    }
+}
+
+/// Returns true if a step is a query, or reads binary tables or batches.
+#[must_use]
+pub fn needs_tables(step: &StepSpec) -> bool {
+    let format = step.parameters.get(&format!("{PREFIX}format"));
+    let layout = format
+        .and_then(|name| TableFormat::named(name))
+        .map(TableFormat::layout);
+    let is_query = step.has_stages() && !task_settings::is_map_only(step);
+    is_query || matches!(layout, Some(Layout::Typed(_))) || reads_batches(step)
+}
+
 /// The features of one worker.
 #[derive(Debug, Clone, Copy)]
 pub struct Features<'l>(&'l BTreeMap<String, String>);
@@ -109,6 +139,12 @@ impl<'l> Features<'l> {
     #[must_use]
     pub fn has(self, feature: Feature) -> bool {
         self.has_word(feature.word())
+    }
+
+    /// Returns false for a worker of `vivat-lite`.
+    #[must_use]
+    pub fn has_tables(self) -> bool {
+        !self.has_word(NO_TABLES)
     }
 
     /// Returns true if the worker knows all settings of a step, and its program if that has

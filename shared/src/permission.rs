@@ -8,10 +8,10 @@ use crate::commands::{
     COMMAND_PROGRAM, SANDBOX_LABEL, SandboxMode, may_run, needs_network, refuses_commands,
     refuses_environment, refuses_network, runs_commands,
 };
-use crate::features::Features;
+use crate::features::{Features, needs_tables};
 use crate::files::{GLOB_CHARACTERS, OPEN_FILES_LABEL, OpenFiles};
 use crate::ids::{TaskId, TaskKind};
-use crate::job::{InputPattern, JobSpec, OutputLocation, is_url};
+use crate::job::{InputPattern, JobSpec, OutputLocation, StepSpec, is_url};
 use crate::networks::{NETWORKS_LABEL, Networks};
 use crate::notify::Notify;
 use crate::task_settings::is_map_only;
@@ -30,7 +30,12 @@ pub struct Rule {
 }
 
 /// All rules, in the order in which they are explained.
-pub const RULES: [Rule; 6] = [
+pub const RULES: [Rule; 7] = [
+    Rule {
+        holds: has_tables,
+        ability: "have SQL, Parquet and Delta (not vivat-lite)",
+        refusal: "it runs vivat-lite, which has no SQL, Parquet or Delta",
+    },
     Rule {
         holds: knows_settings,
         ability: "know its settings (a newer vivat)",
@@ -70,9 +75,19 @@ pub fn refusal(labels: &Labels, spec: &JobSpec, task: TaskId) -> Option<&'static
     broken.map(|rule| rule.refusal)
 }
 
+fn has_tables(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
+    Features::from_labels(labels).has_tables()
+        || !deciding_step(spec, task).is_some_and(needs_tables)
+}
+
 /// Returns false if the task's step has a setting that the worker has not announced.
 fn knows_settings(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
-    let step = match task.kind {
+    deciding_step(spec, task).is_none_or(|step| Features::from_labels(labels).knows_settings(step))
+}
+
+/// Returns the step whose settings a task must understand.
+fn deciding_step(spec: &JobSpec, task: TaskId) -> Option<&StepSpec> {
+    match task.kind {
         TaskKind::Plan | TaskKind::Map | TaskKind::Reduce | TaskKind::Close => {
             spec.steps.get(usize::from(task.round.step))
         }
@@ -82,8 +97,7 @@ fn knows_settings(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
             last.or(spec.steps.first().filter(|step| is_map_only(step)))
         }
         TaskKind::Notify => None,
-    };
-    step.is_none_or(|step| Features::from_labels(labels).knows_settings(step))
+    }
 }
 
 /// Returns true if the worker runs the task's program, and builds its environment.
@@ -192,6 +206,42 @@ fn named_part(pattern: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn worker_without_tables_is_left_out_only_of_steps_that_need_them() {
+        let mut full = Labels::new();
+        crate::features::announce(&mut full);
+        let mut lite = full.clone();
+        crate::features::withdraw_tables(&mut lite);
+        let round = crate::ids::RoundId {
+            job: crate::ids::JobId(1),
+            step: 0,
+            round: 0,
+        };
+        let task = TaskId::control(round, TaskKind::Plan);
+
+        for (program, reducers, (name, value), is_for_lite) in [
+            ("group-by", 4, ("input.format", "jsonl"), true),
+            ("group-by", 0, ("input.format", "jsonl"), false),
+            ("k-means", 1, ("input.format", "parquet"), false),
+            ("sql", 0, ("query", "select 1"), false),
+            ("each", 1, ("serves", "batches"), false),
+        ] {
+            let mut step = StepSpec::once(program, reducers);
+            step.parameters.insert(name.to_owned(), value.to_owned());
+            let spec = JobSpec::new(
+                Vec::new(),
+                vec![step],
+                OutputLocation::Dataset { name: None },
+            );
+            assert_eq!(refusal(&full, &spec, task), None, "{program}");
+            assert_eq!(
+                refusal(&lite, &spec, task).is_none(),
+                is_for_lite,
+                "{program}"
+            );
+        }
+    }
 
     #[test]
     fn patterns_are_known_by_what_stands_before_their_wildcards() {

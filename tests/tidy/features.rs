@@ -67,6 +67,21 @@ pub fn check_shipped() -> Vec<String> {
     for_tests(&["--package=vivat"])
 }
 
+/// Returns the libraries for tables that `vivat-lite` depends on.
+pub fn check_lite() -> Vec<String> {
+    let of_tables = [
+        "vivat-table",
+        "datafusion",
+        "arrow",
+        "parquet",
+        "delta_kernel",
+    ];
+    let builds = builds(&["--package=vivat-lite"], "normal,build").into_iter();
+    builds
+        .filter(|build| of_tables.iter().any(|name| build.starts_with(name)))
+        .collect()
+}
+
 /// Returns the documented release builds that would have the features of tests.
 pub fn check_commands(tree: &Tree) -> Vec<String> {
     let command = ["cargo build", "--release"].join(" ");

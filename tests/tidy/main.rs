@@ -46,6 +46,16 @@ fn tests_of_one_crate_share_the_build_of_the_workspace() {
 }
 
 #[test]
+fn first_command_builds_no_tables() {
+    assert_none(&features::check_lite());
+}
+
+#[test]
+fn crates_with_examples_in_their_docs_run_them() {
+    assert_none(&manifests::check_doc_tests(&Tree::load()));
+}
+
+#[test]
 fn heavy_crates_are_leaves() {
     assert_none(&manifests::check_leaves(&Tree::load()));
 }

@@ -108,7 +108,10 @@ const LEAVES: [(&str, &[&str]); 5] = [
     ("vivat", &["tests/decoders", "data/examples/own-program"]),
     ("vivat-decoders", &["tests/features", "fuzz"]),
     ("datafusion", &["worker/table"]),
-    ("vivat-master", &["", "tests/decoders", "tests/system"]),
+    (
+        "vivat-master",
+        &["", "cli/lite", "tests/decoders", "tests/system"],
+    ),
 ];
 
 /// The sections of a manifest with the dependencies of a crate's code.
@@ -135,6 +138,31 @@ pub fn check_leaves(tree: &Tree) -> Vec<String> {
     violations
 }
 
+/// Returns the files with a doc test that their crate's `doctest = false` would hide.
+pub fn check_doc_tests(tree: &Tree) -> Vec<String> {
+    let folders: Vec<String> = manifests(tree)
+        .filter(|manifest| manifest.text.contains("doctest = false"))
+        .map(|manifest| format!("{}/src/", folder_of(manifest)))
+        .collect();
+    tree.with_suffix(".rs")
+        .filter(|file| {
+            folders.iter().any(|folder| file.path.starts_with(folder)) && has_doc_test(file)
+        })
+        .map(|file| format!("{}: its crate runs no doc tests", file.path))
+        .collect()
+}
+
+fn has_doc_test(file: &SourceFile) -> bool {
+    let comments = file
+        .text
+        .lines()
+        .filter(|line| line.trim_start().starts_with("//"));
+    let fences = comments.filter_map(|line| Some(line.split_once("```")?.1));
+    fences
+        .step_by(2)
+        .any(|language| ["", "rust", "no_run", "compile_fail", "should_panic"].contains(&language))
+}
+
 /// Returns the dependencies that a crate must not know. Those of tests are not restricted: a test
 /// of the core may use random numbers.
 pub fn check(tree: &Tree) -> Vec<String> {
@@ -159,7 +187,10 @@ pub fn check(tree: &Tree) -> Vec<String> {
             }
         }
         for (name, owner) in OWNED {
-            if folder != owner && names.iter().any(|found| found == name) {
+            // `cli/lite` builds the sources of the root.
+            if folder.trim_start_matches("cli/lite") != owner
+                && names.iter().any(|found| found == name)
+            {
                 violations.push(format!("{}: `{name}` belongs to `{owner}/`", file.path));
             }
         }
@@ -172,6 +203,8 @@ pub fn check_lints(tree: &Tree) -> Vec<String> {
     manifests(tree)
         // Users copy the examples to places outside this workspace.
         .filter(|file| !file.path.starts_with("data/examples/"))
+        // It is no member, and has no code.
+        .filter(|file| !file.path.starts_with("master/no-histograms/"))
         .filter(|file| {
             let workspace = parse(file)
                 .get("lints")

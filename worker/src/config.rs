@@ -52,6 +52,8 @@ pub struct WorkerConfig {
     pub slots: u32,
     /// Whether a short job may run beside the slots while other jobs have all of them.
     pub spare_slot: bool,
+    /// False in a binary without SQL, Parquet and Delta.
+    pub has_tables: bool,
     /// Bytes of memory per slot. Three quarters are for the records of the running attempt, one
     /// quarter for segments fetched for reduces that are about to run.
     pub slot_memory_bytes: usize,
@@ -165,6 +167,7 @@ impl WorkerConfig {
             cluster,
             slots: 1,
             spare_slot: true,
+            has_tables: true,
             slot_memory_bytes: SLOT_MEMORY_BYTES_DEFAULT,
             segment_compression: SegmentCompression::default(),
             disk_bytes: None,

@@ -23,7 +23,7 @@ use crate::held::{Held, Pool};
 use crate::listen::{listen, serve};
 use crate::load::Load;
 use crate::metrics::{self, Facts};
-use crate::runner::{Runner, RunnerParts};
+use crate::runner::{Programs, Runner, RunnerParts};
 use crate::session::{Introduction, Session, ShutOut, leave};
 use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::{SegmentServer, Shuffle};
@@ -113,7 +113,7 @@ impl Worker {
             slot_memory_bytes: engine,
             segment_compression: config.segment_compression,
             cells,
-            catalogue: config.catalogue,
+            programs: Programs::new(config.catalogue, config.has_tables),
             networks: config.networks,
             fail_after: config.fail_after,
             load: Load::new(config.load_probability),
@@ -149,7 +149,13 @@ impl Worker {
             stop.clone(),
         ));
         let session = Session {
-            introduction: introduction(&dir, &address, config.slots, config.labels),
+            introduction: introduction(
+                &dir,
+                &address,
+                config.slots,
+                config.has_tables,
+                config.labels,
+            ),
             attempts: attempts.clone(),
             dir: dir.clone(),
             leader: leader.clone(),
@@ -278,9 +284,13 @@ fn introduction(
     dir: &WorkerDir,
     address: &str,
     slots: u32,
+    has_tables: bool,
     mut labels: std::collections::BTreeMap<String, String>,
 ) -> Introduction {
     features::announce(&mut labels);
+    if !has_tables {
+        features::withdraw_tables(&mut labels);
+    }
     let host_name = vivat_client::host::host_name();
     labels.insert(HOST_NAME_LABEL.to_owned(), host_name);
     Introduction {

@@ -1,7 +1,5 @@
 //! `vivat describe`: tells what is in files.
 
-mod delta;
-
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
@@ -70,7 +68,8 @@ pub async fn describe(app: &App, args: DescribeArgs) -> Result<(), Failure> {
     let _piped = inputs::take_piped(&mut places)?;
     let mut found = Vec::new();
     for place in places {
-        if let Some((files, version)) = delta::describe(&place).await? {
+        let pattern = place.clone().input(&host::identity());
+        if let Some((files, version)) = crate::tables::describe_delta(pattern).await? {
             let (name, delta_version) = (place.display, Some(version));
             found.push(DescribedInput {
                 name,

@@ -16,7 +16,6 @@ use vivat_shared::stage::part_suffix;
 use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::writes_files;
 use vivat_shared::view::JobView;
-use vivat_table::Statement;
 use vivat_view::failure::Failure;
 use vivat_view::hints::check_success;
 use vivat_view::quantity::ByteSize;
@@ -115,7 +114,7 @@ fn is_shown(view: &JobView, last: Option<&StepSpec>) -> Result<bool, Failure> {
 /// Returns true if the result of a step is the plan of a query.
 fn explains(step: &StepSpec) -> bool {
     let text = step.parameters.get(QUERY).map_or("", String::as_str);
-    vivat_table::statements(text).is_ok_and(|all| all.iter().any(Statement::explains))
+    crate::tables::explains(text)
 }
 
 /// Refuses parts that would not be one file if they were joined.

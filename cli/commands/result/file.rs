@@ -68,6 +68,9 @@ impl ResultFile {
             return Ok(None);
         }
         check_table(draft)?;
+        if of_parts != ResultFormat::Csv {
+            crate::tables::require()?;
+        }
         let file = draft.output.take();
         match &file {
             Some(place) if place.kind != LocationKind::Files => {

@@ -221,18 +221,15 @@ fn write_now(
             return Ok(Counters::new());
         }
     };
-    let mut corrected = Counters::new();
-    let written = match encoding.format {
-        // Files of Parquet, one after the other, would be no file of Parquet.
-        stored if stored == format && (format != Parquet || parts.len() == 1) => {
-            vivat_table::concatenate(parts, &encoding.compression, encoding.repeats_header, out)
-        }
-        Parquet => vivat_table::convert_parquet(parts, name, out),
-        Jsonl => vivat_table::convert_json(parts, name, out),
-        Csv | Spreadsheet => vivat_table::convert(parts, name, out).map(|sums| corrected = sums),
+    // Files of Parquet, one after the other, would be no file of Parquet.
+    let written = if encoding.format == format && (format != Parquet || parts.len() == 1) {
+        vivat_engine::concatenate(parts, &encoding.compression, encoding.repeats_header, out)
+            .map(|()| Counters::new())
+    } else {
+        crate::tables::convert(parts, encoding.format, name, out)
     };
     match written {
-        Ok(()) => Ok(corrected),
+        Ok(corrected) => Ok(corrected),
         Err(EngineError::Output { source }) => Err(failed(&source)),
         Err(other) => Err(Failure::from(&other.cause())),
     }

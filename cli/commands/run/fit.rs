@@ -3,7 +3,7 @@
 use vivat_client::LeaderClient;
 use vivat_master::Level;
 use vivat_shared::dataset::SCHEME;
-use vivat_shared::features::Features;
+use vivat_shared::features::{Features, LACKS_TABLES, needs_tables};
 use vivat_shared::ids::DatasetId;
 use vivat_shared::resources::Resources;
 use vivat_shared::task_settings::EARLIER;
@@ -17,13 +17,16 @@ use crate::draft::Draft;
 ///
 /// # Errors
 ///
-/// If there is no leader.
+/// If there is no leader, or the job needs tables that no worker has.
 pub async fn fit_to_cluster(app: &App, draft: &mut Draft) -> Result<(), Failure> {
+    if app.cluster.is_none() {
+        return crate::tables::require().or_else(|_| check_for_lite(draft));
+    }
     let has_needs = draft
         .steps
         .iter()
         .any(|it| !Resources::from_step(it).is_empty());
-    if app.cluster.is_none() || !(draft.has_typed_programs() || draft.reuses() || has_needs) {
+    if !(draft.has_typed_programs() || draft.reuses() || has_needs) {
         return Ok(());
     }
     let client = app.client()?;
@@ -50,12 +53,28 @@ pub async fn fit_to_cluster(app: &App, draft: &mut Draft) -> Result<(), Failure>
     let mut live = live
         .map(|node| Features::from_labels(&node.worker.labels))
         .peekable();
+    if live.peek().is_some() && !live.clone().any(Features::has_tables) {
+        return check_for_lite(draft);
+    }
     let knows = |worker: Features<'_>| draft.steps.iter().all(|step| worker.knows_settings(step));
     let are_older = live.peek().is_some() && !live.any(knows);
     if are_older || cluster.level < Level::V0_3.0 {
         draft.use_text_programs();
     }
     Ok(())
+}
+
+/// Refuses a job that workers without tables cannot run. Rows of text are no way out: the answer
+/// could differ from that of the whole binary.
+fn check_for_lite(draft: &Draft) -> Result<(), Failure> {
+    match draft.steps.iter().find(|step| needs_tables(step)) {
+        Some(step) => Err(Failure::usage(format!(
+            "{} needs the SQL engine for these inputs, and no worker has it",
+            step.program
+        ))
+        .hint(LACKS_TABLES)),
+        None => Ok(()),
+    }
 }
 
 /// Returns the dataset that has the name of the job's output.

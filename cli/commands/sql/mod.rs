@@ -16,16 +16,16 @@ use vivat_table::{Action, Catalog, CopyTarget, ENTRY, Query, SqlError};
 use vivat_view::failure::Failure;
 use vivat_view::hints::check_success;
 
-use super::result::aligned::{self, Style};
-use super::result::file::ResultFile;
-use super::result::{parts, table_file};
-use super::run::submit;
 use crate::app::App;
 use crate::args::FlagSources;
 use crate::args::job::ProgramArgs;
 use crate::args::settings::Param;
 use crate::args::sql::SqlArgs;
+use crate::commands::result::aligned::{self, Style};
+use crate::commands::result::file::ResultFile;
+use crate::commands::result::{parts, table_file};
 use crate::commands::run::run_draft;
+use crate::commands::run::submit;
 use crate::draft::piped::{self, Piped};
 use crate::draft::{Draft, local_output, paths};
 

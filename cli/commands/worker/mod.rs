@@ -206,7 +206,8 @@ async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
     config.slots = slots;
     config.spare_slot = args.spare_slot;
     config.slot_memory_bytes = usize::try_from(slot_bytes).unwrap_or(usize::MAX);
-    vivat_table::isolate_queries(slot_bytes * u64::from(slots))
+    config.has_tables = crate::tables::require().is_ok();
+    crate::tables::isolate_queries(slot_bytes * u64::from(slots))
         .map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?;
     config.segment_compression = args.segment_compression;
     config.disk_bytes = args.disk.map(|disk| disk.0);

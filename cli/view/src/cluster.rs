@@ -117,12 +117,18 @@ pub fn level(view: &ClusterView) -> String {
     let Some(newest) = newest else {
         return view.level.to_string();
     };
+    let reads_newest = |version: &str| {
+        view.masters
+            .iter()
+            .any(|other| other.version == version && other.reads_level == newest)
+    };
     let behind: Vec<String> = view
         .masters
         .iter()
         .filter(|master| master.reads_level < newest)
         .map(|master| match master.version.as_str() {
             "" => format!("seat {} does not answer", master.seat.0),
+            version if reads_newest(version) => format!("seat {} has --level-max", master.seat.0),
             version => format!("seat {} runs {version}", master.seat.0),
         })
         .collect();

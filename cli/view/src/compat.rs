@@ -14,6 +14,6 @@ pub fn known_spec<'a>(spec: Option<&'a JobSpec>, lack: &str) -> Result<&'a JobSp
 }
 
 /// Returns a worker's release. Workers of 0.1.0 do not report it.
-pub fn release(worker: &WorkerView) -> &str {
+pub(crate) fn release(worker: &WorkerView) -> &str {
     worker.labels.get(RELEASE_LABEL).map_or("0.1.0", |it| it)
 }

@@ -386,7 +386,7 @@ fn refusal(kind: &Kind, message: String) -> Failure {
             exit::CONFLICT,
             format!("{} cannot be retried: {}", JobId(not.job), not.problem),
         )
-        .hint("only jobs that failed or were cancelled are retried"),
+        .hint("only jobs that failed or were cancelled are retried, while their inputs exist"),
         Kind::TooLate(late) => Failure::new(
             "too-late",
             exit::CONFLICT,

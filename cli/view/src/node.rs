@@ -9,6 +9,7 @@ use vivat_shared::commands::{
     MISSING_SEPARATOR, PROGRAMS_LABEL, PROGRAMS_SEPARATOR, SANDBOX_LABEL, SANDBOX_MISSING_LABEL,
     refuses_commands,
 };
+use vivat_shared::features::Features;
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::ids::{Epoch, WorkerId};
 use vivat_shared::job::HostIdentity;
@@ -27,6 +28,7 @@ pub struct Node<'a> {
     view: &'a NodeView,
     host_name: &'a str,
     release: &'a str,
+    has_tables: bool,
     held_by: Option<&'static str>,
     settings: Settings<'a>,
     sandbox: Option<Sandbox<'a>>,
@@ -100,6 +102,7 @@ impl<'a> Node<'a> {
             view,
             host_name: format::host_name(view),
             release: compat::release(&view.worker),
+            has_tables: Features::from_labels(&view.worker.labels).has_tables(),
             held_by: view.held_by.map(WorkerLimit::word),
             settings: Settings {
                 programs: list(PROGRAMS_LABEL, PROGRAMS_SEPARATOR),
@@ -133,7 +136,7 @@ impl<'a> Node<'a> {
             ("pid", worker.pid.to_string()),
             ("hostname", self.host_name.to_owned()),
             ("host", node.host.0.clone()),
-            ("vivat", self.release.to_owned()),
+            ("vivat", release(worker)),
             ("busy", format!("{} of {} slots", worker.busy, worker.slots)),
             ("heard", heard.unwrap_or_else(|| "-".to_owned())),
             ("score", worker.score.to_string()),
@@ -159,6 +162,16 @@ impl<'a> Node<'a> {
         }
         lines
     }
+}
+
+/// Returns a worker's release, and says if it runs `vivat-lite`.
+pub fn release(worker: &WorkerView) -> String {
+    let has_tables = Features::from_labels(&worker.labels).has_tables();
+    format!(
+        "{}{}",
+        compat::release(worker),
+        if has_tables { "" } else { "-lite" }
+    )
 }
 
 impl Settings<'_> {

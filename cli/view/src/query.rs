@@ -5,6 +5,7 @@ use vivat_programs::Parameters;
 use vivat_programs::tables::question::Question;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::EACH_PROGRAM;
+pub use vivat_shared::commands::reads_batches;
 use vivat_shared::job::{InputFormat, StepInput, StepSpec};
 use vivat_shared::query::{KEY_ORDER, PARTS_FORMAT, PROGRAM, QUERY};
 use vivat_shared::reading::TABLE_OF_STEP;
@@ -19,11 +20,6 @@ pub fn is_query(step: &StepSpec) -> bool {
 /// Returns true if a step runs `each`. A binary's own program may have that name instead.
 pub fn is_each(step: &StepSpec) -> bool {
     step.program == EACH_PROGRAM && step.parameters.contains_key(COMMAND)
-}
-
-/// Returns true if a step gives typed tables to Python.
-pub fn reads_batches(step: &StepSpec) -> bool {
-    is_each(step) && vivat_exec::serves_batches(step)
 }
 
 /// Returns true if only queries read the job's input.

@@ -100,6 +100,6 @@ pub fn install(open: Open) {
 /// This binary has no table engine.
 pub fn open(folder: Arc<dyn TableFolder>) -> io::Result<Box<dyn DeltaLog>> {
     let open = OPEN.get();
-    let open = open.ok_or_else(|| io::Error::other("this binary cannot write Delta tables"))?;
+    let open = open.ok_or_else(|| io::Error::other(vivat_shared::features::LACKS_TABLES))?;
     Ok(open(folder))
 }

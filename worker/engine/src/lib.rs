@@ -13,6 +13,7 @@
 
 mod close;
 mod compression;
+mod concatenate;
 mod control;
 pub mod cpu;
 pub mod delta_log;
@@ -35,6 +36,7 @@ mod task;
 mod view;
 
 pub use compression::Compression;
+pub use concatenate::concatenate;
 pub use control::{CancelFlag, Progress};
 pub use error::{EngineError, InputProblem, StorageUse};
 pub use executable::Executable;

@@ -63,7 +63,7 @@ use settings::{COMBINE_FILES, Files, Role, Settings};
 pub use self::attach::attach_scripts;
 pub use each::{
     BatchReader, COMMAND, ENTRY as EACH_ENTRY, ReadBatches, STDOUT, add_file_versions,
-    check_leaves_results, is_served, serves_batches, uses_out,
+    check_leaves_results, is_served, uses_out,
 };
 pub use notice::Notice;
 pub use oracle::run_alone;

@@ -20,7 +20,7 @@ use crate::held::Grant;
 
 /// Returns true if a step is a query, or gives typed tables to Python.
 pub(super) fn reads_logs(step: &StepSpec) -> bool {
-    step.has_stages() && !is_map_only(step) || vivat_exec::serves_batches(step)
+    step.has_stages() && !is_map_only(step) || vivat_shared::commands::reads_batches(step)
 }
 
 /// Returns true if these files are the listing of a Delta table.

@@ -39,7 +39,6 @@ use tokio::runtime::Handle;
 use vivat_client::LeaderClient;
 use vivat_engine::SegmentCompression;
 use vivat_files::remote::Stores;
-use vivat_programs::ProgramEntry;
 use vivat_shared::attempt::{AttemptFailure, Outcome, PlanChunk, Work};
 use vivat_shared::cause::{FailureCause, InputRange};
 use vivat_shared::ids::{AttemptId, JobId, TaskKind};
@@ -56,6 +55,7 @@ use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::Shuffle;
 use commit::OutputParts;
 use log::{KeptLog, SlotContext};
+pub(crate) use programs::Programs;
 use rounds::{Broadcasts, RoundEnd};
 use side::SideFilesOfJobs;
 
@@ -109,7 +109,7 @@ pub(crate) struct Runner {
     pub(crate) segment_compression: SegmentCompression,
     cells: RunningCells,
     rules: Arc<vivat_files::rules::Rules>,
-    programs: programs::Programs,
+    programs: Programs,
     broadcasts: Broadcasts,
     block_lists: Arc<BlockLists>,
     side_files: SideFilesOfJobs,
@@ -137,7 +137,7 @@ pub(crate) struct RunnerParts {
     pub(crate) segment_compression: SegmentCompression,
     pub(crate) cells: RunningCells,
     pub(crate) rules: Arc<vivat_files::rules::Rules>,
-    pub(crate) catalogue: &'static [ProgramEntry],
+    pub(crate) programs: Programs,
     /// The networks that URLs of jobs may lead to.
     pub(crate) networks: vivat_shared::networks::Networks,
     pub(crate) fail_after: Option<u32>,
@@ -161,7 +161,7 @@ impl Runner {
             segment_compression: parts.segment_compression,
             cells: parts.cells,
             rules: parts.rules,
-            programs: programs::Programs::new(parts.catalogue),
+            programs: parts.programs,
             broadcasts: Broadcasts::default(),
             side_files: SideFilesOfJobs::default(),
             fail_after: parts.fail_after,

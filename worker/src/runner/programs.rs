@@ -10,6 +10,7 @@ use vivat_engine::Executable;
 use vivat_programs::ProgramEntry;
 use vivat_shared::attempt::{InputOrigin, Work};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::features::{LACKS_TABLES, needs_tables};
 use vivat_shared::ids::{JobId, RoundId};
 use vivat_shared::job::{JobSpec, StepInput, StepSpec};
 use vivat_shared::reading::Reading;
@@ -42,15 +43,17 @@ impl fmt::Debug for BuiltProgram {
 
 /// The cache, shared by all slots: a program is built once for each step of a job.
 #[derive(Debug)]
-pub(super) struct Programs {
+pub(crate) struct Programs {
+    has_tables: bool,
     catalogue: &'static [ProgramEntry],
     built: Mutex<HashMap<Key, Arc<BuiltProgram>>>,
 }
 
 impl Programs {
     /// Creates an empty cache.
-    pub(super) fn new(catalogue: &'static [ProgramEntry]) -> Self {
+    pub(crate) fn new(catalogue: &'static [ProgramEntry], has_tables: bool) -> Self {
         Self {
+            has_tables,
             catalogue,
             built: Mutex::default(),
         }
@@ -67,6 +70,15 @@ impl Programs {
         let key = (round.job, grant.retries, round.step);
         if let Some(built) = self.built.lock().get(&key) {
             return Ok(built.clone());
+        }
+        if !self.has_tables
+            && spec
+                .steps
+                .get(usize::from(round.step))
+                .is_some_and(needs_tables)
+        {
+            let detail = LACKS_TABLES.to_owned();
+            return Err(FailureCause::Refused { detail });
         }
         // Built without holding the lock, because a regex may take long to compile. If two slots
         // build the same program, the first one is kept.

@@ -31,7 +31,7 @@ mod task;
 mod tests;
 mod types;
 
-pub use sink::convert::{concatenate, convert, convert_parquet};
+pub use sink::convert::{convert, convert_parquet};
 pub use sql::rewrite::function_names;
 pub use sql::{Action, Catalog, CopyTarget, Query, SqlError, Statement, is_complete, statements};
 pub use task::local::{ColumnName, column_names, convert_json};

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::OnceLock;
 
+use vivat_shared::features::LACKS_TABLES;
 use vivat_shared::reading::{Reading, TableFormat};
 
 use super::layer::{Below, Layer, PeekedReader, Rewrite, unexpected};
@@ -61,7 +62,7 @@ impl Preview {
     ///
     /// The file cannot be read, or is not Parquet.
     pub fn from_parquet(path: &Path, rows_max: usize) -> io::Result<Self> {
-        let lacking = || io::Error::other("this binary has no decoder for Parquet");
+        let lacking = || io::Error::other(LACKS_TABLES);
         (DECODER.get().ok_or_else(lacking)?.preview)(File::open(path)?, rows_max)
     }
 }
@@ -165,7 +166,7 @@ impl Opened {
             ));
             return Err(foreign(what, advice));
         };
-        let lacking = || foreign("a binary table", "this binary has no decoder for it");
+        let lacking = || foreign("a binary table", LACKS_TABLES);
         let open = DECODER.get().ok_or_else(lacking)?.open;
         let below = Below::new(Box::new(reader));
         let file = open(

@@ -136,14 +136,6 @@ pub fn is_served(step: &StepSpec) -> bool {
         .is_some_and(|form| !form.is_empty())
 }
 
-/// Returns true if a step gives typed tables to the Python module.
-#[must_use]
-pub fn serves_batches(step: &StepSpec) -> bool {
-    step.parameters
-        .get("serves")
-        .is_some_and(|form| form == "batches")
-}
-
 fn build(parameters: &Parameters) -> Built {
     if parameters.text(COMMAND).trim().is_empty() {
         return Err(parameters.error(COMMAND, "it is empty".to_owned()));

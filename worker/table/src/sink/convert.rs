@@ -3,13 +3,12 @@
 
 use std::fmt::Display;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::DataFusionError;
-use flate2::read::MultiGzDecoder;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use vivat_engine::{
     EngineError, FileSplit, LocalFiles, WholeFile, csv_header, csv_header_line,
@@ -19,7 +18,7 @@ use vivat_shared::attempt::Counters;
 use vivat_shared::reading::Reading;
 
 use crate::errors::failed;
-use crate::sink::{Layout, PIECE_BYTES, Sink};
+use crate::sink::{Layout, Sink};
 use crate::source::{OwnTable, no_table};
 
 /// Converts the parts of a table to `jsonl` or `parquet`. The first part has the header. Returns
@@ -72,54 +71,6 @@ pub fn convert_parquet(
         }
     }
     sink.finish().map(drop).map_err(|error| unwritten(&error))
-}
-
-/// Copies parts one after the other, and decompresses them if `compression` is `gz` or `zst`. With
-/// `repeats_header`, only the first part keeps its first record of CSV.
-///
-/// # Errors
-///
-/// The parts cannot be read, or the output cannot be written.
-pub fn concatenate(
-    parts: &[PathBuf],
-    compression: &str,
-    repeats_header: bool,
-    mut out: impl Write,
-) -> Result<(), EngineError> {
-    for (number, part) in parts.iter().enumerate() {
-        let unread = |error: io::Error| unread(part, &error);
-        let file = File::open(part).map_err(unread)?;
-        let bytes: Box<dyn Read> = match compression {
-            "gz" => Box::new(MultiGzDecoder::new(file)),
-            "zst" => Box::new(zstd::Decoder::new(file).map_err(unread)?),
-            _ => Box::new(file),
-        };
-        let mut bytes = BufReader::with_capacity(PIECE_BYTES, bytes);
-        if repeats_header && number > 0 {
-            skip_record(&mut bytes).map_err(unread)?;
-        }
-        // `io::copy` would not tell which side has failed.
-        while let piece @ [_, ..] = bytes.fill_buf().map_err(unread)? {
-            out.write_all(piece)
-                .map_err(|source| EngineError::Output { source })?;
-            let length = piece.len();
-            bytes.consume(length);
-        }
-    }
-    out.flush().map_err(|source| EngineError::Output { source })
-}
-
-/// Reads up to the first line end that is not in quotes.
-fn skip_record(csv: impl BufRead) -> io::Result<()> {
-    let mut is_quoted = false;
-    for byte in csv.bytes() {
-        match byte? {
-            b'"' => is_quoted = !is_quoted,
-            b'\n' if !is_quoted => break,
-            _ => {}
-        }
-    }
-    Ok(())
 }
 
 /// Begins a file whose values are written as a query writes them.

@@ -1,7 +1,6 @@
 //! Describes a Delta table: its first rows are copied to a Parquet file, which is described like
 //! any other, and its log gives the totals.
 
-use vivat_client::host;
 use vivat_files::remote::off_runtime;
 use vivat_files::source::delta::client_log;
 use vivat_files::source::{DescribedFiles, describe_files, waiting};
@@ -9,14 +8,14 @@ use vivat_shared::job::InputPattern;
 use vivat_shared::reading::Reading;
 use vivat_view::failure::Failure;
 
-use crate::draft::paths::Location;
 use crate::process::temporary::TemporaryDir;
 
 /// Returns the description of the table at a place and its version, or `None` if it is no Delta
 /// table.
-pub(super) async fn describe(place: &Location) -> Result<Option<(DescribedFiles, u64)>, Failure> {
-    let (pattern, waiting) = (place.clone().input(&host::identity()), waiting());
-    let listed = pattern.clone();
+pub async fn describe_delta(
+    pattern: InputPattern,
+) -> Result<Option<(DescribedFiles, u64)>, Failure> {
+    let (listed, waiting) = (pattern.clone(), waiting());
     let Some(log) = off_runtime(move || client_log(&listed, waiting)).await? else {
         return Ok(None);
     };
