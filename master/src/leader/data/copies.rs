@@ -24,6 +24,11 @@ use super::holder;
 const COPIES_MAX: usize = 8;
 /// Maximum number of concurrent copies to one worker.
 const COPIES_TO_ONE_MAX: usize = 2;
+/// Blocks up to this size cost round trips rather than bandwidth.
+const SMALL_BYTES: u64 = 1 << 20;
+/// The limits are this many times as high while all copies are small. Otherwise a worker that
+/// leaves could not hand over the results of a thousand small jobs in time.
+const SMALL_FACTOR: usize = 8;
 /// Deadline for copying one block: 64 MiB at about 1 MiB a second.
 const COPY_DEADLINE: Duration = Duration::from_secs(60);
 /// Pause after a failed copy, before the blocks are checked again.
@@ -36,8 +41,13 @@ impl Leader {
         if !std::mem::take(&mut seen.dirty) {
             return;
         }
-        let room = COPIES_MAX.saturating_sub(seen.copying.len());
-        if room == 0 {
+        let is_small = |order: &CopyOrder| order.block.bytes <= SMALL_BYTES;
+        let factor = if seen.copying.values().all(is_small) {
+            SMALL_FACTOR
+        } else {
+            1
+        };
+        if seen.copying.len() >= COPIES_MAX * factor {
             // When a copy ends, it wakes the loop again.
             seen.dirty = true;
             return;
@@ -46,13 +56,18 @@ impl Leader {
         let copying = seen.copying.iter();
         let under_way: BTreeMap<BlockId, WorkerId> =
             copying.map(|(block, order)| (*block, order.to)).collect();
-        let bounds = placement::CopyBounds {
-            orders_max: room,
-            to_one_max: COPIES_TO_ONE_MAX,
+        let choose = |factor: usize| {
+            let bounds = placement::CopyBounds {
+                orders_max: (COPIES_MAX * factor).saturating_sub(under_way.len()),
+                to_one_max: COPIES_TO_ONE_MAX * factor,
+            };
+            self.raft
+                .read(|state| placement::replication(state, &view, &under_way, bounds))
         };
-        let orders = self
-            .raft
-            .read(|state| placement::replication(state, &view, &under_way, bounds));
+        let mut orders = choose(factor);
+        if factor > 1 && !orders.iter().all(is_small) {
+            orders = choose(1);
+        }
         // What only draining workers have goes first: their segments, and blocks like these.
         let is_due = |order: &CopyOrder| order.is_urgent || seen.handing_over.is_empty();
         let orders: Vec<CopyOrder> = orders.into_iter().filter(is_due).collect();
