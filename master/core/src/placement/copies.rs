@@ -27,13 +27,23 @@ pub struct CopyOrder {
     pub is_urgent: bool,
 }
 
-/// How many copies may run at once.
+/// How much may be copied at once, with the copies that are running. A copy weighs one for each MiB
+/// that it has begun, and [`LARGE_COPY_WEIGHT`] at most. The last copy may exceed a bound, so that
+/// small ones cannot keep a large one waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CopyBounds {
-    /// Maximum number of orders that one call returns.
-    pub orders_max: usize,
-    /// Copies to one worker, including those that are running.
-    pub to_one_max: usize,
+    /// The weight of all copies.
+    pub weight_max: usize,
+    /// The weight of the copies to one worker.
+    pub weight_to_one_max: usize,
+}
+
+/// The weight of a copy that is limited by bandwidth, and not by round trips.
+pub const LARGE_COPY_WEIGHT: usize = 8;
+
+fn weight(block: BlockSummary) -> usize {
+    let mebibytes = usize::try_from(block.bytes.div_ceil(1 << 20)).unwrap_or(usize::MAX);
+    mebibytes.clamp(1, LARGE_COPY_WEIGHT)
 }
 
 /// A worker that can send or receive blocks.
@@ -68,21 +78,28 @@ struct Candidate<'a> {
 pub fn replication(
     state: &State,
     view: &DiskView,
-    under_way: &BTreeMap<BlockId, WorkerId>,
+    under_way: &BTreeMap<BlockId, CopyOrder>,
     bounds: CopyBounds,
 ) -> Vec<CopyOrder> {
+    let mut total: usize = under_way.values().map(|order| weight(order.block)).sum();
+    if total >= bounds.weight_max {
+        return Vec::new();
+    }
     let mut ends = Ends::new(state, view);
-    for (block, to) in under_way {
-        ends.expect(state, *block, *to);
+    for order in under_way.values() {
+        ends.expect(order.block, order.to);
     }
     ends.room.sort_unstable();
-    let candidates = candidates(state, &ends, under_way, bounds);
+
     let mut orders = Vec::new();
-    for candidate in candidates {
-        if orders.len() >= bounds.orders_max {
+    for candidate in candidates(state, &ends, under_way, bounds) {
+        if total >= bounds.weight_max {
             break;
         }
-        orders.extend(ends.order(&candidate, bounds.to_one_max));
+        if let Some(order) = ends.order(&candidate, bounds.weight_to_one_max) {
+            total += weight(order.block);
+            orders.push(order);
+        }
     }
     orders
 }
@@ -91,10 +108,10 @@ pub fn replication(
 fn candidates<'a>(
     state: &'a State,
     ends: &Ends<'_>,
-    under_way: &BTreeMap<BlockId, WorkerId>,
+    under_way: &BTreeMap<BlockId, CopyOrder>,
     bounds: CopyBounds,
 ) -> impl Iterator<Item = Candidate<'a>> + use<'a> {
-    let kept_max = bounds.orders_max.saturating_mul(CANDIDATES_PER_ORDER);
+    let kept_max = bounds.weight_max.saturating_mul(CANDIDATES_PER_ORDER);
     let is_open = |candidate: &Candidate<'_>| {
         ends.may_copy(candidate) && !under_way.contains_key(&candidate.block.id)
     };
@@ -175,15 +192,11 @@ impl<'a> Ends<'a> {
         self.by_number.get_mut(worker.0 as usize)?.as_mut()
     }
 
-    /// Accounts for a copy that is already in flight to a worker.
-    fn expect(&mut self, state: &State, block: BlockId, to: WorkerId) {
-        let bytes = state.directory().get(block.dataset).and_then(|dataset| {
-            let position = dataset.blocks.position(block.index)?;
-            Some(dataset.blocks.summary(dataset.id, position)?.bytes)
-        });
+    /// Accounts for a copy to a worker.
+    fn expect(&mut self, block: BlockSummary, to: WorkerId) {
         if let Some(end) = self.of_mut(to) {
-            end.incoming += 1;
-            end.free = end.free.saturating_sub(bytes.unwrap_or(0));
+            end.incoming += weight(block);
+            end.free = end.free.saturating_sub(block.bytes);
         }
     }
 
@@ -206,7 +219,7 @@ impl<'a> Ends<'a> {
         roomy > taken.count() && holders().next().is_some()
     }
 
-    fn order(&mut self, candidate: &Candidate<'_>, to_one_max: usize) -> Option<CopyOrder> {
+    fn order(&mut self, candidate: &Candidate<'_>, weight_to_one_max: usize) -> Option<CopyOrder> {
         let block = candidate.block;
         let holders = || {
             candidate
@@ -222,7 +235,7 @@ impl<'a> Ends<'a> {
             .by_number
             .iter()
             .flatten()
-            .filter(|end| end.lasts && end.free >= block.bytes && end.incoming < to_one_max)
+            .filter(|end| end.lasts && end.free >= block.bytes && end.incoming < weight_to_one_max)
             .filter(|end| !candidate.holders.contains(&end.worker.id))
             .min_by_key(|end| {
                 let same_host = hosts.contains(end.worker.info.host.0.as_str());
@@ -231,10 +244,7 @@ impl<'a> Ends<'a> {
             .worker
             .id;
         let from = holders().min_by_key(|end| end.outgoing)?.worker.id;
-        if let Some(end) = self.of_mut(to) {
-            end.incoming += 1;
-            end.free -= block.bytes;
-        }
+        self.expect(block, to);
         if let Some(end) = self.of_mut(from) {
             end.outgoing += 1;
         }
@@ -254,8 +264,8 @@ mod tests {
     use super::*;
 
     const BOUNDS: CopyBounds = CopyBounds {
-        orders_max: 10,
-        to_one_max: 10,
+        weight_max: 10,
+        weight_to_one_max: 10,
     };
 
     fn orders(state: &State, free: &[u64]) -> Vec<(u64, u32, u32)> {
@@ -265,7 +275,7 @@ mod tests {
     fn under_bounds(
         state: &State,
         free: &[u64],
-        under_way: &BTreeMap<BlockId, WorkerId>,
+        under_way: &BTreeMap<BlockId, CopyOrder>,
         bounds: CopyBounds,
     ) -> Vec<(u64, u32, u32)> {
         replication(state, &view(free), under_way, bounds)
@@ -312,14 +322,42 @@ mod tests {
         assert_eq!(orders(&state, &[100, 9]), []);
     }
 
+    fn copy_to_2(block: BlockSummary) -> BTreeMap<BlockId, CopyOrder> {
+        let order = CopyOrder {
+            block,
+            from: WorkerId(1),
+            to: WorkerId(2),
+            is_urgent: false,
+        };
+        BTreeMap::from([(block.id, order)])
+    }
+
+    #[test]
+    fn small_copies_fill_the_room_that_a_large_one_leaves() {
+        let mut state = world(&["a", "b"]);
+        let x = dataset(&mut state, "x", 2, &[&[1][..]; 40]);
+        let bounds = CopyBounds {
+            weight_max: 64,
+            weight_to_one_max: 16,
+        };
+        let beside = [10, 3 << 20, 64 << 20].map(|bytes| {
+            let under_way = copy_to_2(BlockSummary {
+                bytes,
+                ..block(x, 0)
+            });
+            under_bounds(&state, &[u64::MAX; 2], &under_way, bounds).len()
+        });
+        assert_eq!(beside, [15, 13, 8]);
+    }
+
     #[test]
     fn copies_under_way_are_not_ordered_again_and_count_towards_the_bounds() {
         let mut state = world(&["a", "b", "c"]);
         let x = dataset(&mut state, "x", 2, &[&[1], &[1], &[1], &[1], &[1]]);
-        let under_way = BTreeMap::from([(block(x, 0).id, WorkerId(2))]);
+        let under_way = copy_to_2(block(x, 0));
         let bounds = CopyBounds {
-            orders_max: 3,
-            to_one_max: 2,
+            weight_max: 4,
+            weight_to_one_max: 2,
         };
         assert_eq!(
             under_bounds(&state, &[100; 3], &under_way, bounds),

@@ -18,7 +18,7 @@ use vivat_shared::ids::WorkerId;
 
 use crate::state::{State, Worker};
 
-pub use copies::{CopyBounds, CopyOrder, replication};
+pub use copies::{CopyBounds, CopyOrder, LARGE_COPY_WEIGHT, replication};
 pub use handover::{Handover, handovers};
 pub use report::{Report, compare_report, is_listed};
 pub use shortages::{Shortages, shortages};

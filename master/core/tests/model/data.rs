@@ -304,11 +304,11 @@ impl World {
             assert!(hops.len() <= request.replicas && !hops.iter().any(|hop| avoid.contains(hop)));
         }
         let bounds = placement::CopyBounds {
-            orders_max: 5,
-            to_one_max: 2,
+            weight_max: 5,
+            weight_to_one_max: 2,
         };
         let orders = placement::replication(self.state(), &view, &BTreeMap::new(), bounds);
-        assert!(orders.len() <= bounds.orders_max);
+        assert!(orders.len() <= bounds.weight_max);
         for order in orders {
             let worker = |id| self.state().worker(id).unwrap();
             assert!(worker(order.to).accepts_work() && worker(order.from).is_registered());

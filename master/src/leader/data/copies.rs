@@ -4,31 +4,27 @@
 //! records the copy in the directory. If anything fails, the block still lacks a copy, and the next
 //! check finds it again.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use vivat_core::command::DataCommand;
-use vivat_core::placement::{self, CopyOrder};
+use vivat_core::placement::{self, CopyBounds, CopyOrder, LARGE_COPY_WEIGHT};
 use vivat_identity::{BlockRight, IdentityError, Ticket};
 use vivat_proto::v1;
 use vivat_shared::caller::{Principal, Sort};
-use vivat_shared::ids::{BlockId, DatasetId, WorkerId};
+use vivat_shared::ids::{DatasetId, WorkerId};
 
 use super::super::Leader;
 use super::super::worker_calls::{self, CallError};
 use super::holder;
 
-/// Maximum number of concurrent copies. They share the workers' disks and network with jobs.
-const COPIES_MAX: usize = 8;
-/// Maximum number of concurrent copies to one worker.
-const COPIES_TO_ONE_MAX: usize = 2;
-/// Blocks up to this size cost round trips rather than bandwidth.
-const SMALL_BYTES: u64 = 1 << 20;
-/// The limits are this many times as high while all copies are small. Otherwise a worker that
-/// leaves could not hand over the results of a thousand small jobs in time.
-const SMALL_FACTOR: usize = 8;
+/// Copies share the workers' disks and network with jobs. Small ones go side by side, so that a
+/// worker that leaves can hand over the results of a thousand small jobs in time.
+const BOUNDS: CopyBounds = CopyBounds {
+    weight_max: 8 * LARGE_COPY_WEIGHT,
+    weight_to_one_max: 2 * LARGE_COPY_WEIGHT,
+};
 /// Deadline for copying one block: 64 MiB at about 1 MiB a second.
 const COPY_DEADLINE: Duration = Duration::from_secs(60);
 /// Pause after a failed copy, before the blocks are checked again.
@@ -41,33 +37,10 @@ impl Leader {
         if !std::mem::take(&mut seen.dirty) {
             return;
         }
-        let is_small = |order: &CopyOrder| order.block.bytes <= SMALL_BYTES;
-        let factor = if seen.copying.values().all(is_small) {
-            SMALL_FACTOR
-        } else {
-            1
-        };
-        if seen.copying.len() >= COPIES_MAX * factor {
-            // When a copy ends, it wakes the loop again.
-            seen.dirty = true;
-            return;
-        }
         let view = seen.view();
-        let copying = seen.copying.iter();
-        let under_way: BTreeMap<BlockId, WorkerId> =
-            copying.map(|(block, order)| (*block, order.to)).collect();
-        let choose = |factor: usize| {
-            let bounds = placement::CopyBounds {
-                orders_max: (COPIES_MAX * factor).saturating_sub(under_way.len()),
-                to_one_max: COPIES_TO_ONE_MAX * factor,
-            };
-            self.raft
-                .read(|state| placement::replication(state, &view, &under_way, bounds))
-        };
-        let mut orders = choose(factor);
-        if factor > 1 && !orders.iter().all(is_small) {
-            orders = choose(1);
-        }
+        let orders = self
+            .raft
+            .read(|state| placement::replication(state, &view, &seen.copying, BOUNDS));
         // What only draining workers have goes first: their segments, and blocks like these.
         let is_due = |order: &CopyOrder| order.is_urgent || seen.handing_over.is_empty();
         let orders: Vec<CopyOrder> = orders.into_iter().filter(is_due).collect();

@@ -6,7 +6,7 @@ use vivat_core::State;
 use vivat_core::command::{Command, DataCommand};
 use vivat_core::placement::{self, CopyBounds, CopyOrder, DiskView, PlacementRequest, Report};
 use vivat_shared::dataset::BlockSummary;
-use vivat_shared::ids::{BlockId, DatasetId, WorkerEpoch, WorkerId};
+use vivat_shared::ids::{BlockId, DatasetId, WorkerEpoch};
 
 use super::{Purpose, Question};
 use crate::event::{LeaderTimer, MasterAt, OpenCall, Request, Response};
@@ -17,8 +17,8 @@ use crate::world::World;
 /// A dataset is abandoned if nobody writes to it for this long.
 const OPEN_IDLE_MS: u64 = 8_000;
 const BOUNDS: CopyBounds = CopyBounds {
-    orders_max: 4,
-    to_one_max: 2,
+    weight_max: 4,
+    weight_to_one_max: 2,
 };
 /// Free space on every disk.
 const DISK_FREE: u64 = 1_000_000;
@@ -27,7 +27,7 @@ const DISK_FREE: u64 = 1_000_000;
 #[derive(Debug, Default)]
 pub(super) struct DatasetTracker {
     touched: BTreeMap<DatasetId, u64>,
-    pub(super) copying: BTreeMap<BlockId, WorkerId>,
+    pub(super) copying: BTreeMap<BlockId, CopyOrder>,
     turn: u64,
 }
 
@@ -79,14 +79,9 @@ impl World {
             }
         }
         let copying = &mut leader.data.copying;
-        let room = BOUNDS.orders_max.saturating_sub(copying.len());
-        let bounds = CopyBounds {
-            orders_max: room,
-            ..BOUNDS
-        };
-        let orders = placement::replication(&master.state, &view(&master.state), copying, bounds);
+        let orders = placement::replication(&master.state, &view(&master.state), copying, BOUNDS);
         for order in &orders {
-            copying.insert(order.block.id, order.to);
+            copying.insert(order.block.id, *order);
         }
         let epochs: Vec<_> = orders
             .iter()
