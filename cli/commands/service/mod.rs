@@ -135,7 +135,10 @@ fn without_token(words: &[OsString]) -> (Vec<OsString>, Option<String>) {
             token = words
                 .next()
                 .map(|value| value.to_string_lossy().into_owned());
-        } else if let Some(value) = text.strip_prefix(FLAG).and_then(|it| it.strip_prefix('=')) {
+        } else if let Some(value) = text
+            .strip_prefix(FLAG)
+            .and_then(|rest| rest.strip_prefix('='))
+        {
             token = Some(value.to_owned());
         } else {
             rest.push(word.clone());

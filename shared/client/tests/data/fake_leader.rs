@@ -117,7 +117,9 @@ impl DataService for DirectoryPart {
             .filter(|hop| !request.avoid.contains(&hop.worker))
             .cloned()
             .collect();
-        let is_full = directory.room.is_some_and(|it| request.block_bytes > it);
+        let is_full = directory
+            .room
+            .is_some_and(|room| request.block_bytes > room);
         if there.is_empty() || is_full {
             let problem = "no worker".to_owned();
             let kind = Kind::NoRoom(NoRoom { problem });

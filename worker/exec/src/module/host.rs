@@ -71,7 +71,7 @@ pub(crate) fn run(start: Start<'_>) -> io::Result<i32> {
     }
     if let Some(seconds) = guest.cpu_seconds {
         store.set_epoch_deadline(1);
-        end_after(&engine, Duration::from_secs(seconds));
+        end_after(&engine, Duration::from_secs(seconds))?;
     }
 
     let no_program = |error| refused("it is not a program for WASI preview 1", &error);
@@ -124,7 +124,7 @@ fn explain(error: &wasmtime::Error, guest: Guest, world: &mut World) -> io::Resu
 }
 
 /// Interrupts the code in an engine when this process has used this much more CPU time.
-fn end_after(engine: &Engine, limit: Duration) {
+fn end_after(engine: &Engine, limit: Duration) -> io::Result<()> {
     let engine = engine.weak();
     let end = cpu_time() + limit;
     let started = threads::named("cpu-limit").spawn(move || {
@@ -138,7 +138,7 @@ fn end_after(engine: &Engine, limit: Duration) {
             engine.increment_epoch();
         }
     });
-    started.expect("a module must not run without its limit");
+    started.map(drop)
 }
 
 fn cpu_time() -> Duration {
