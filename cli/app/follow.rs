@@ -7,11 +7,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use vivat_client::{ClientError, JobChange, LeaderClient};
 use vivat_shared::ids::JobId;
-use vivat_shared::view::{JobState, JobView};
+use vivat_shared::view::JobView;
 use vivat_view::failure::Failure;
 use vivat_view::progress::Change;
 use vivat_view::quantity::TimeSpan;
-use vivat_view::remarks;
 
 use super::progress::Progress;
 use crate::app::App;
@@ -71,7 +70,7 @@ pub async fn follow(
                 progress.change(&change);
                 if change.job.state.is_final() {
                     drop(progress);
-                    note_remarks(app, &change.job);
+                    app.note_remarks(&change.job);
                     return Ok(Ended::Final(Box::new(change.job)));
                 }
             }
@@ -129,22 +128,5 @@ impl Changes {
 impl Drop for Changes {
     fn drop(&mut self) {
         self.task.abort();
-    }
-}
-
-/// Prints which records a successful job passed over. A failed job has its own message, but how it
-/// read its tables may explain that.
-fn note_remarks(app: &App, job: &JobView) {
-    if app.quiet || app.print.is_json() {
-        return;
-    }
-    if job.state == JobState::Failed {
-        for remark in remarks::table_remarks(job) {
-            app.note(&remark.to_string());
-        }
-    } else if job.state == JobState::Succeeded {
-        for remark in remarks::remarks(job) {
-            app.note(&remark.text());
-        }
     }
 }

@@ -10,15 +10,18 @@ pub mod transfer;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::Serialize;
 use vivat_client::LeaderClient;
 use vivat_ground::relay;
 use vivat_shared::view::JobView;
+use vivat_view::details::Remark;
 use vivat_view::failure::Failure;
-use vivat_view::format;
 use vivat_view::job::Job;
 use vivat_view::worker_names::{self, WorkerNames};
+use vivat_view::{format, remarks};
 
 use crate::access::identity;
 use crate::args::{ColorChoice, FlagSources, GlobalArgs, Print, PrintForm, ProgressChoice};
@@ -50,6 +53,8 @@ pub struct App {
     /// The file of the identity for this cluster. Without one, connections are unencrypted.
     pub identity: Option<PathBuf>,
     pub config: ConfigFile,
+    /// The remarks that were printed before the current job was submitted.
+    pub early_remarks: Arc<Mutex<Vec<Remark>>>,
 }
 
 impl App {
@@ -77,6 +82,7 @@ impl App {
             cluster,
             identity,
             config,
+            early_remarks: Arc::default(),
         })
     }
 
@@ -106,6 +112,26 @@ impl App {
     pub fn note(&self, text: &str) {
         if !self.quiet && !self.print.is_json() {
             note(text);
+        }
+    }
+
+    /// Prints a remark before its job is submitted, and not again at the job's end.
+    pub fn note_early(&self, remark: Remark) {
+        self.note(&remark.text);
+        self.early_remarks.lock().push(remark);
+    }
+
+    /// Prints the remarks on a job that has ended.
+    fn note_remarks(&self, job: &JobView) {
+        let printed = std::mem::take(&mut *self.early_remarks.lock());
+        // Remarks take time, because they count the lines of inputs.
+        if self.quiet || self.print.is_json() {
+            return;
+        }
+        for remark in remarks::all(job, &remarks::passed_over(job)) {
+            if !printed.contains(&remark) {
+                note(&remark.text);
+            }
         }
     }
 

@@ -15,6 +15,7 @@ use vivat_shared::shown::shown;
 use vivat_shared::view::JobView;
 use vivat_view::progress::{Change, Position, WHOLE, pace, share};
 use vivat_view::quantity::counted;
+use vivat_view::reasons::replans;
 use vivat_view::{format, stages};
 
 use crate::app::App;
@@ -37,8 +38,6 @@ pub const BAR_LENGTH: u64 = WHOLE;
 /// How many counters are shown below a bar, and at the end of a line.
 const COUNTER_LINES_MAX: usize = 12;
 const OWN_COUNTERS_ON_A_LINE: usize = 4;
-/// Prefixes of the counters that every job has.
-const BUILT_IN: [&str; 4] = ["map.", "shuffle.", "reduce.", "task.inputs."];
 /// The built-in counters that are shown, once they exist.
 const ALWAYS_SHOWN: [&str; 6] = [
     counters::MAP_INPUT_RECORDS,
@@ -112,7 +111,11 @@ impl Progress {
 
     /// Shows a change of the job.
     pub fn change(&mut self, change: &JobChange) {
-        self.latest = Some(change.clone());
+        let known = self.latest.replace(change.clone());
+        let known = known.map_or(0, |known| replans(&known.job).len());
+        for plan in replans(&change.job).iter().skip(known) {
+            self.print_line(&format!("{}: replanned {}", change.job.job_id, plan.text));
+        }
         self.gap_over();
         self.draw();
     }
@@ -151,10 +154,14 @@ impl Progress {
             change.term,
             since.elapsed().as_secs_f64()
         );
+        self.print_line(&line);
+    }
+
+    /// Prints what is over too soon to be read in the bar.
+    fn print_line(&self, line: &str) {
         match &self.form {
-            // An election is too short to be read in the bar.
-            Form::Bar(bar, _) => bar.suspend(|| note(&line)),
-            Form::Lines => note(&line),
+            Form::Bar(bar, _) => bar.suspend(|| note(line)),
+            Form::Lines => note(line),
             Form::Json | Form::Nothing => {}
         }
     }
@@ -237,7 +244,7 @@ fn stand_over(bar: &ProgressBar, below: &Below, painted: bool) {
 /// Returns the counters of the job's own programs.
 fn own_counters(job: &JobView) -> impl Iterator<Item = (&String, &u64)> {
     let counters = job.counters.iter();
-    counters.filter(|(name, _)| !BUILT_IN.iter().any(|phase| name.starts_with(phase)))
+    counters.filter(|(name, _)| counters::is_users(name))
 }
 
 /// Returns a line for each counter that shows how far the job is, and for each counter of its

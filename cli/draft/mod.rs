@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 
 use vivat_files::source::Sharing;
 use vivat_programs::{Executable, Format, ParameterError, Parameters, ProgramEntry};
+use vivat_shared::details::Details;
 use vivat_shared::job::{
     HostIdentity, InputFormat, JobSpec, OutputLocation, SideFile, StepInput, StepSpec,
 };
@@ -55,6 +56,8 @@ pub struct Draft {
     pub side_files: SideFiles,
     /// The job as it was typed, and by whom.
     pub typed: Submission,
+    /// What this process has noticed about the inputs.
+    pub details: Details,
     /// Whether the output is a temporary directory that this process reads and removes.
     pub is_interim: bool,
     /// The file that this process makes of such an output.
@@ -160,6 +163,7 @@ impl Draft {
             side_files,
             typed: submission,
             is_interim: false,
+            details: Details::default(),
             final_file: None,
             over_text,
             _piped: piped,

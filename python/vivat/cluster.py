@@ -14,7 +14,7 @@ from typing import Any, Union
 from vivat.command import Changes, Command, cleaning_up, words_of, words_of_parameters
 from vivat.errors import Conflict, NotFound, UsageError, VivatError, usage
 from vivat.flow import Flow
-from vivat.job import INPUTS_FAILED, Job
+from vivat.job import Job, has_failed_inputs
 from vivat.plan import Plan
 from vivat.progress import Progress
 from vivat.queries import names_table
@@ -99,7 +99,7 @@ class Cluster:
             result = Result(handle._parts, is_table, job)
         else:
             result = KINDS.get(wanted, Result)(written_to(Path(place)), is_table, job, keep)
-        if job["counters"].get(INPUTS_FAILED):
+        if has_failed_inputs(job):
             result.failures = self._failures(handle, place)
         return result
 

@@ -19,7 +19,7 @@ from pathlib import Path
 from threading import Thread, current_thread, main_thread
 from typing import IO, Any, Callable
 
-from vivat.errors import InputsFailed, NotFound, UsageError, VivatError, error_of, usage
+from vivat.errors import InputsFailed, NotFound, Remark, UsageError, VivatError, error_of, usage
 
 # How long a command may clean up after an interrupt.
 _CLEANING_SECONDS = 10
@@ -95,6 +95,10 @@ class Command:
                 elif changes is not None:
                     changes(json.loads(line))
             reader.join()
+        # Only the commands that wait for a job have updates.
+        job = _job(b"".join(printed)) if changes is not None else None
+        for remark in (job or {}).get("remarks", ()):
+            warnings.warn(Remark(remark["text"], remark["kind"]), stacklevel=user_depth())
         if process.returncode:
             error = _error(process.returncode, said, b"".join(printed))
             if process.returncode != _INPUTS_FAILED or error.code == "all-inputs-failed":

@@ -73,6 +73,14 @@ class InputsFailed(UserWarning):
     """A job with `keep_going` has left out inputs. `Result.failures` lists them."""
 
 
+class Remark(UserWarning):
+    """A job has guessed, skipped or dropped something. `kind` is a word like `hidden-names`."""
+
+    def __init__(self, text: str, kind: str = ""):
+        super().__init__(text)
+        self.kind = kind
+
+
 def usage(message: str, hint: str = "") -> UsageError:
     """Returns the error for a wrong argument."""
     return UsageError(message, code="usage", hint=hint, exit=2)

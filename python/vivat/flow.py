@@ -218,7 +218,7 @@ class Flow(Generic[T]):
             flow = replace(self, _options=options)
             rows = self._cluster._saved(flow, f"{folder}/rows", stack, columns)
             table = {**table, "tables": {"saved": rows}, "progress": options.get("progress", True)}
-            if has_schema(rows.job["counters"]) or self._has_rows(rows):
+            if has_schema(rows.job) or self._has_rows(rows):
                 result = self._cluster.write_sql("select * from saved", output, format, **table)
             elif table["append"]:
                 result = Table(self._cluster, os.fspath(output), rows.job)
@@ -228,7 +228,7 @@ class Flow(Generic[T]):
         return result
 
     def _has_rows(self, saved: Result) -> bool:
-        """Asks the files, because a job with too many counters may lack those of their schemas."""
+        """Asks the files, because older masters may have dropped the sums of their schemas."""
         try:
             return bool(self._cluster.sql("select 1 from saved limit 1", saved=saved).records())
         except NotFound as error:
@@ -304,7 +304,7 @@ class Flow(Generic[T]):
             with job.written() as file, watching as watch:
                 flags = {"output": output, **job.flags()} if output else job.flags()
                 result = self._cluster._run(file, [], [], flags, job.variables(), watch)
-            counted = result.job["counters"]
+            counted = result.job.get("generators", {})
         if result.failures and self._plan.source == "items":
             slices = self._slices(job.options)
             for failure in result.failures:

@@ -14,8 +14,11 @@ from vivat.result import Result, format_in, writes_table
 # The parameter that holds the job's fingerprint, for comparison with later submissions. Workers of
 # every release accept it, because it only sets an environment variable.
 FINGERPRINT = "env.VIVAT_FINGERPRINT"
-# The counter of the inputs that were left out.
-INPUTS_FAILED = "task.inputs.failed"
+
+
+def has_failed_inputs(job: Mapping[str, Any]) -> bool:
+    """Returns true if a job has left out inputs."""
+    return bool((job.get("input_counts") or {}).get("failed"))
 
 
 class Job:
@@ -57,7 +60,7 @@ class Job:
         """Waits for the job and returns its output."""
         job = self.wait(timeout).describe()
         result = Result(self._parts, writes_table(job, self._format), job)
-        if job["counters"].get(INPUTS_FAILED):
+        if has_failed_inputs(job):
             result.failures = self.failures()
         return result
 

@@ -33,9 +33,9 @@ _CLASSES = {
     "numpy.random": ("Generator", "RandomState", "BitGenerator", "SeedSequence"),
     "torch": ("Generator",),
 }
-# The group of the counters that tell the script which generators were used.
-_USED = "random"
-_OTHERS = "generators"
+# The fields of the detail that tells the script which generators were used.
+_FIELDS = {"random": "random", "numpy.random": "numpy", "torch": "torch"}
+_OTHERS = "others"
 _CACHED: type = type(lru_cache(len))
 
 
@@ -184,8 +184,8 @@ class Capture:
 
     def settle(self, counted: Mapping[str, int]) -> None:
         """Moves the generators on that the job has used. Call it when the job has ended."""
-        used = [it for module, it in _globals().items() if f"{_USED}.{module}" in counted]
-        used += self._generators.values() if f"{_USED}.{_OTHERS}" in counted else ()
+        used = [it for module, it in _globals().items() if counted.get(_FIELDS[module])]
+        used += self._generators.values() if counted.get(_OTHERS) else ()
         for generator in used:
             _draw(generator)
         _numbers.discard(self._number)
@@ -195,7 +195,7 @@ class Capture:
 class _Tracked:
     generator: Any
     captured: bytes
-    counter: str
+    field: str
     # Its state when the current input began.
     seeded: bytes = b""
 
@@ -213,7 +213,7 @@ def start(job: str, states: Mapping[str, bytes]) -> None:
     _job = job
 
     def track_global(module: str) -> None:
-        _track(_Tracked(global_generator(module), states[module], module))
+        _track(_Tracked(global_generator(module), states[module], _FIELDS[module]))
 
     for module in states:
         imports.after(module, partial(track_global, module))
@@ -264,5 +264,5 @@ def report() -> None:
     """Counts the generators that the current input has used."""
     for tracked in _tracked:
         if tracked.seeded and tracked.seeded != _state(tracked.generator):
-            counters.count(tracked.counter, group=_USED)
+            counters.add_detail("generators", tracked.field)
         tracked.seeded = b""

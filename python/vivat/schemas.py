@@ -1,7 +1,7 @@
-"""Tells from a job's counters whether the files of its result have one schema.
+"""Tells from a job's details whether the files of its result have one schema.
 
 Each file adds a number that stands for its schema, and the square of that number. The two sums show
-whether all numbers are equal. A counter for each schema would crowd out those of the user.
+whether all numbers are equal. Workers add them again when they reuse a file.
 """
 
 from __future__ import annotations
@@ -11,11 +11,10 @@ from hashlib import blake2b
 from itertools import islice
 from typing import Any
 
-from vivat.counters import count
+from vivat.counters import add_detail
 
-# Workers keep the counters of this group with an input's record, and add them when they reuse it.
-_GROUP = "schema"
-# The squares of a million such numbers fit into a counter. More only cause a needless check.
+_KIND = "schemas"
+# The squares of a million such numbers fit into 64 bits. More only cause a needless check.
 _BITS = 22
 
 
@@ -28,11 +27,11 @@ def number_of(schema: Any) -> int:
 def note_schema(schema: Any) -> None:
     """Counts the result of one input. It has no schema if it is empty."""
     if schema is None:
-        count("empty", group=_GROUP)
+        add_detail(_KIND, "empty")
         return
     number = number_of(schema)
     for name, amount in (("files", 1), ("sum", number), ("squares", number**2)):
-        count(name, amount, _GROUP)
+        add_detail(_KIND, name, amount)
 
 
 def noted_header(lines: Iterator[bytes]) -> Iterator[bytes]:
@@ -43,17 +42,18 @@ def noted_header(lines: Iterator[bytes]) -> Iterator[bytes]:
     note_schema(header[0] if header else None)
 
 
-def has_schema(counters: Mapping[str, int]) -> bool:
-    """Returns true if the counters prove that some file has columns."""
-    return counters.get(f"{_GROUP}.files", 0) > 0
+def has_schema(job: Mapping[str, Any]) -> bool:
+    """Returns true if the job's details prove that some file has columns."""
+    return bool(job.get(_KIND, {}).get("files"))
 
 
-def is_uniform(counters: Mapping[str, int]) -> bool:
-    """Returns true if the counters prove that all files have one schema."""
+def is_uniform(job: Mapping[str, Any]) -> bool:
+    """Returns true if the job's details prove that all files have one schema."""
+    sums: Mapping[str, int] = job.get(_KIND, {})
     files, empty, total, squares = (
-        counters.get(f"{_GROUP}.{name}", 0) for name in ("files", "empty", "sum", "squares")
+        sums.get(name, 0) for name in ("files", "empty", "sum", "squares")
     )
-    # Older workers keep no counters for the files that they reuse.
-    reused = counters.get("task.inputs.reused", 0)
-    inputs = reused and reused + counters.get("task.inputs.succeeded", 0)
+    # Older workers keep no sums for the files that they reuse.
+    counts: Mapping[str, int] = job.get("input_counts") or {}
+    inputs = counts["reused"] + counts["succeeded"] if counts.get("reused") else 0
     return files + empty >= max(inputs, 1) and files * squares == total**2

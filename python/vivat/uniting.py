@@ -33,7 +33,7 @@ def unite(
     cluster: Cluster, place: str, suffix: str, job: Mapping[str, Any], options: Mapping[str, Any]
 ) -> None:
     """Converts the files that a job has saved, unless they have one schema."""
-    if not suffix.startswith((".parquet", ".csv")) or is_uniform(job["counters"]):
+    if not suffix.startswith((".parquet", ".csv")) or is_uniform(job):
         return
     options = {name: options[name] for name in _KEPT_OPTIONS if name in options}
     found = _schemas(cluster, place, suffix, options)
@@ -46,7 +46,7 @@ def unite(
         sink = _Converting(suffix, found)
         amend = f"task.amend={number_of(sink.schema())}"
         second = cluster.blobs(place, reuse=True, param=amend, **options)._run(sink, {}, place)
-        if not is_uniform(second.job["counters"]) and _schemas(cluster, place, suffix, options)[1:]:
+        if not is_uniform(second.job) and _schemas(cluster, place, suffix, options)[1:]:
             raise ValueError("some of them have names that jobs skip")
     except (ValueError, FunctionFailed) as error:
         reason = error.traceback.splitlines()[-1] if isinstance(error, FunctionFailed) else error

@@ -270,6 +270,7 @@ mod tests {
             began_ms,
             ended_ms,
             end: ended_ms.map(|_| AttemptEnd::Accepted),
+            kill_reason: None,
         }
     }
 

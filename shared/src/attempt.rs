@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cause::{FailureCause, InputRange};
 use crate::dataset::{LocatedBlock, ReplicatedBlock};
+use crate::details::Details;
 use crate::ids::{AttemptId, DatasetId, SegmentId, WorkerEpoch};
 use crate::logs::AttemptLog;
 use crate::notify::{JobEvent, Notify};
@@ -115,6 +116,8 @@ pub struct Assignment {
     pub attempt: AttemptId,
     /// What to do.
     pub work: Work,
+    /// The job's details, if this is a plan or a commit.
+    pub details: Details,
 }
 
 /// Data that every task of a round reads in addition to its input. The close of the previous round
@@ -346,8 +349,7 @@ pub struct PlanFindings {
     pub fingerprint: Option<u64>,
     /// True if the staging directory of the output did not exist, so no part is in it.
     pub staging_is_new: bool,
-    /// The [objects that were left out](counters::INPUTS_HIDDEN). A plan with stages has counters
-    /// instead.
+    /// The old spelling of [`HiddenObjects`](crate::details::HiddenObjects).
     #[serde(skip)]
     pub hidden_inputs: u64,
 }
@@ -437,12 +439,28 @@ pub enum Outcome {
     Staged(Box<StagedPlan>),
     /// A task of a stage cannot go on with this plan. The step is planned again.
     Outdated {
-        /// What the next plan must know; at most [`crate::limits::STATUS_BYTES_MAX`].
+        /// The old spelling of a [`DiscardedPlan`](crate::details::DiscardedPlan).
         reason: String,
     },
 }
 
 impl Outcome {
+    /// Returns its counters, if it is of a kind that has any.
+    pub fn counters_mut(&mut self) -> Option<&mut Counters> {
+        match self {
+            Self::Mapped { counters, .. } | Self::Reduced { counters, .. } => Some(counters),
+            Self::Staged(plan) => Some(&mut plan.counters),
+            Self::Planned { .. }
+            | Self::Closed { .. }
+            | Self::Committed
+            | Self::Notified
+            | Self::Failed(_)
+            | Self::Killed
+            | Self::HandedBack
+            | Self::Outdated { .. } => None,
+        }
+    }
+
     /// Returns true if the attempt did its task's work.
     #[must_use]
     pub fn is_result(&self) -> bool {

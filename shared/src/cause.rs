@@ -7,6 +7,8 @@
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
+use crate::compat;
+use crate::details::{Detail, Rule, Scope};
 use crate::ids::{AttemptId, JobId, WorkerId};
 use crate::shown::shown;
 
@@ -71,7 +73,8 @@ pub enum FailureCause {
         /// What it accepts.
         detail: String,
     },
-    /// There is something at the output's path already.
+    /// There is something at the output's path already. On the wire and in the log, this also
+    /// stands for any [`Self::OutputConflict`], which travels beside it as a detail.
     #[error("output exists: {}", shown(.path))]
     OutputExists {
         /// As the user wrote it.
@@ -160,38 +163,104 @@ pub enum FailureCause {
         /// What is forbidden.
         detail: String,
     },
+    /// What is at the output's path stays.
+    #[error("output exists: {}", shown(&compat::conflict_text(.0)))]
+    OutputConflict(OutputConflict),
 }
 
-/// Stands between the output and the reason in [`FailureCause::OutputExists`]. Released clients and
-/// masters know no field for a reason, but they pass the text on.
-const REASON_SEPARATOR: &str = "; ";
-const ALL_FAILED: &str = "all inputs failed, so the earlier result stays";
-const NOT_COMMITTED: &str = "while this job ran, so the job committed nothing";
+/// Why a job does not replace what is at its output.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+pub enum ConflictKind {
+    /// `--overwrite` does not replace it either.
+    Obstacle = 0,
+    /// It is a result, and the job lacks `--overwrite`.
+    Exists = 1,
+    /// Another writer has changed the table first.
+    TableChanged = 2,
+    /// The new result would be empty.
+    AllInputsFailed = 3,
+}
+
+/// An output that a job does not replace.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, prost::Message)]
+pub struct OutputConflict {
+    /// As the user wrote it.
+    #[prost(string, tag = "1")]
+    pub output: String,
+    /// Why not.
+    #[prost(enumeration = "ConflictKind", tag = "2")]
+    kind: i32,
+    /// What is in the way, or how the table has changed. It may be empty.
+    #[prost(string, tag = "3")]
+    pub reason: String,
+}
+
+impl Detail for OutputConflict {
+    const KIND: &'static str = "conflicts-of-outputs";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Failure);
+}
+
+impl OutputConflict {
+    pub(crate) fn new(output: &str, kind: ConflictKind, reason: &str) -> Self {
+        Self {
+            output: output.to_owned(),
+            kind: kind.into(),
+            reason: reason.to_owned(),
+        }
+    }
+
+    fn hint(&self) -> &'static str {
+        match self.kind() {
+            ConflictKind::Exists => "choose another --output, or add --overwrite",
+            ConflictKind::Obstacle => "move away what is in the way, or write to another place",
+            ConflictKind::TableChanged => {
+                "run the command again: it then starts from the table as it is now"
+            }
+            ConflictKind::AllInputsFailed => "check the command, and run it again",
+        }
+    }
+}
 
 impl FailureCause {
+    /// Returns the cause for an output that only `--overwrite` replaces.
+    #[must_use]
+    pub fn output_exists(output: &str) -> Self {
+        Self::OutputConflict(OutputConflict::new(output, ConflictKind::Exists, ""))
+    }
+
     /// Returns the cause for an output that `--overwrite` does not replace either.
     #[must_use]
     pub fn output_conflict(output: &str, reason: &str) -> Self {
-        let path = format!("{output}{REASON_SEPARATOR}{reason}");
-        Self::OutputExists { path }
+        Self::OutputConflict(OutputConflict::new(output, ConflictKind::Obstacle, reason))
     }
 
     /// Returns the cause for a table that another writer has changed first. `change` says how.
     #[must_use]
     pub fn table_changed(output: &str, change: &str) -> Self {
-        Self::output_conflict(output, &format!("{change} {NOT_COMMITTED}"))
+        Self::OutputConflict(OutputConflict::new(
+            output,
+            ConflictKind::TableChanged,
+            change,
+        ))
     }
 
     /// Returns the cause for a result that is kept, because the new one would be empty.
     #[must_use]
     pub fn all_inputs_failed(output: &str) -> Self {
-        Self::output_conflict(output, ALL_FAILED)
+        Self::OutputConflict(OutputConflict::new(
+            output,
+            ConflictKind::AllInputsFailed,
+            "",
+        ))
     }
 
     /// Returns true for the cause of [`Self::all_inputs_failed`].
     #[must_use]
     pub fn is_all_inputs_failed(&self) -> bool {
-        matches!(self, Self::OutputExists { path } if path.ends_with(ALL_FAILED))
+        if let Self::OutputExists { path } = self {
+            return compat::conflict_from_text(path).kind() == ConflictKind::AllInputsFailed;
+        }
+        matches!(self, Self::OutputConflict(conflict) if conflict.kind() == ConflictKind::AllInputsFailed)
     }
 
     /// Returns true if another attempt would fail the same way on any worker.
@@ -207,6 +276,7 @@ impl FailureCause {
             | Self::ProgramNotFound { .. }
             | Self::InvalidParameter { .. }
             | Self::OutputExists { .. }
+            | Self::OutputConflict(_)
             | Self::LostTooOften { .. }
             | Self::JobTimeout { .. }
             | Self::CommandNotFound { .. }
@@ -237,16 +307,8 @@ impl FailureCause {
             Self::PlanTooLarge { .. } => "use larger splits (--split-size) or fewer files",
             Self::ProgramNotFound { .. } => "`vivat program list` shows all programs",
             Self::InvalidParameter { .. } => "`vivat program show NAME` lists the parameters",
-            Self::OutputExists { .. } if self.is_all_inputs_failed() => {
-                "check the command, and run it again"
-            }
-            Self::OutputExists { path } if path.ends_with(NOT_COMMITTED) => {
-                "run the command again: it then starts from the table as it is now"
-            }
-            Self::OutputExists { path } if path.contains(REASON_SEPARATOR) => {
-                "move away what is in the way, or write to another place"
-            }
-            Self::OutputExists { .. } => "choose another --output, or add --overwrite",
+            Self::OutputExists { path } => compat::conflict_from_text(path).hint(),
+            Self::OutputConflict(conflict) => conflict.hint(),
             Self::OutputUnwritable { .. } => "check the path, its permissions and free space",
             Self::Program { .. } | Self::Panicked { .. } => {
                 "run the failing input alone with the program's parameters to see more"

@@ -3,16 +3,13 @@
 //! The listing of a Delta table has the files of its log, after an entry for the log's folder.
 //! Only the plan of a query reads that log, and finds the data files in it.
 
-use crate::attempt::{Counters, InputFile, InputOrigin};
+use crate::attempt::{InputFile, InputOrigin};
 
 /// What the path of a log's folder adds to that of its table. No file has a slash at its end.
 pub const LOG: &str = "/_delta_log/";
 /// The version of an object that a log names. Nobody has looked at it, but it never changes. It may
 /// be longer than its [`InputFile::bytes`].
 pub const IMMUTABLE: &str = "vivat:immutable";
-/// What the counters begin with that say which version of a table a job reads. Masters keep them
-/// when they discard a plan, and pass them to the next.
-pub const VERSION_PREFIX: &str = "delta.version.";
 
 /// Returns the first entry of the listing of the table in a folder.
 #[must_use]
@@ -33,12 +30,4 @@ pub fn table_name(file: &InputFile) -> Option<&str> {
     file.display
         .strip_suffix(LOG)
         .filter(|_| file.path.ends_with(LOG))
-}
-
-/// Returns the counters with the [`VERSION_PREFIX`].
-pub fn versions(counters: &Counters) -> impl Iterator<Item = (String, u64)> {
-    counters
-        .iter()
-        .filter(|(name, _)| name.starts_with(VERSION_PREFIX))
-        .map(|(name, version)| (name.clone(), *version))
 }

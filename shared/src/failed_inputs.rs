@@ -1,19 +1,15 @@
 //! The inputs that `--keep-going` has left out.
 //!
-//! A task lists them in the last line of its log, and masters keep every such log. So they can be
+//! A task lists them in a block beside its log, and masters keep every such block. So they can be
 //! read wherever the result is, and also if the job has none.
 
 use serde::{Deserialize, Serialize};
 
-use crate::attempt::Counters;
-use crate::attempt::counters::INPUTS_FAILED;
+use crate::details::{Details, Inputs};
 use crate::view::JobState;
 
 /// A job fails if this many of its first inputs all fail.
 pub const FIRST_INPUTS: u64 = 100;
-
-/// What that line begins with. [`FailedInputs`] follows, as JSON.
-pub const LOG_PREFIX: &str = "vivat: failed inputs: ";
 
 /// The failed inputs of one task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +33,6 @@ pub struct FailedInput {
 
 /// Returns true if a job has succeeded, but without some of its inputs.
 #[must_use]
-pub fn lacks_inputs(state: JobState, counters: &Counters) -> bool {
-    state == JobState::Succeeded && counters.get(INPUTS_FAILED).is_some_and(|count| *count > 0)
+pub fn lacks_inputs(state: JobState, details: &Details) -> bool {
+    state == JobState::Succeeded && details.sums::<Inputs>().failed > 0
 }

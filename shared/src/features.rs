@@ -120,8 +120,9 @@ pub fn needs_tables(step: &StepSpec) -> bool {
     let layout = format
         .and_then(|name| TableFormat::named(name))
         .map(TableFormat::layout);
-    let is_query = step.has_stages() && !task_settings::is_map_only(step);
-    is_query || matches!(layout, Some(Layout::Typed(_))) || reads_batches(step)
+    task_settings::runs_as_query(step)
+        || matches!(layout, Some(Layout::Typed(_)))
+        || reads_batches(step)
 }
 
 /// The features of one worker.
@@ -158,9 +159,7 @@ impl<'l> Features<'l> {
         settings.all(|setting| self.has_word(setting))
             && Feature::ALL.into_iter().all(suffices)
             && !task_settings::NAMES.iter().any(lacks)
-            && (!step.has_stages()
-                || task_settings::is_map_only(step)
-                || self.has_word(&step.program))
+            && (!task_settings::runs_as_query(step) || self.has_word(&step.program))
     }
 
     fn has_word(self, word: &str) -> bool {

@@ -12,6 +12,7 @@ pub mod commands;
 pub mod compat;
 pub mod dataset;
 pub mod delta;
+pub mod details;
 pub mod failed_inputs;
 pub mod features;
 pub mod files;

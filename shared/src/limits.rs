@@ -25,7 +25,7 @@ pub const PATH_BYTES_MAX: usize = 4_096;
 pub const JOB_KEY_BYTES_MAX: usize = 128;
 /// Input patterns of one job.
 pub const INPUTS_MAX: usize = 4_096;
-/// Distinct counters in one attempt, and in one job's sums.
+/// The user's distinct counters in one attempt, and in one job's sums.
 pub const COUNTERS_MAX: usize = 128;
 /// Times that a task may be lost with its worker before its job fails.
 pub const LOSSES_MAX: u8 = 20;

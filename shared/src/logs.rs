@@ -60,6 +60,13 @@ pub fn log_block(attempt: AttemptId, number: u16) -> BlockId {
     }
 }
 
+/// Returns the block that lists the [inputs](crate::failed_inputs) that an attempt has left out.
+/// It follows the block with the text.
+#[must_use]
+pub fn failed_inputs_block(attempt: AttemptId) -> BlockId {
+    log_block(attempt, 1)
+}
+
 /// The block number under which a worker serves a running attempt's log. Workers store a log in one
 /// block, with the number 0.
 const RUNNING: u16 = 7;
@@ -88,6 +95,14 @@ pub struct AttemptLog {
     /// The text in order, in blocks with the ids of [`log_block`]; at most
     /// [`crate::limits::LOG_BLOCKS_MAX`] blocks with [`crate::limits::LOG_BYTES_MAX`] in total.
     pub blocks: Vec<ReplicatedBlock>,
+}
+
+impl AttemptLog {
+    /// Returns true if it has a [`failed_inputs_block`].
+    #[must_use]
+    pub fn lists_failed_inputs(&self) -> bool {
+        self.blocks.len() > 1
+    }
 }
 
 /// An attempt that has a log or failed.

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::details::Details;
+use crate::timeline::KillReason;
+
 /// Bits of a stored duration that are digits. The other four say how far they are shifted.
 const DIGIT_BITS: u32 = 12;
 /// Each unit of the exponent shifts by this many bits, so that 32 bits of milliseconds fit.
@@ -70,13 +73,23 @@ fn decode(code: u16) -> u32 {
     u32::try_from(digits << (exponent * SHIFT_BITS)).unwrap_or(u32::MAX)
 }
 
-/// What a worker reports of an attempt for the timeline.
+/// What a worker reports of an attempt, whatever its outcome. The log has the fields that are
+/// skipped here in its list of added fields, from level 4 on.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RunReport {
     /// How long it waited and ran.
     pub time: RunTime,
     /// What it read, for people. Empty if masters know that from the plan.
     pub input: String,
+    /// What it has to tell.
+    #[serde(skip)]
+    pub details: Details,
+    /// Why the worker has stopped it, if it has.
+    #[serde(skip)]
+    pub kill_reason: Option<KillReason>,
+    /// How many of the job's [first inputs](crate::failed_inputs::FIRST_INPUTS) have failed in it.
+    #[serde(skip)]
+    pub first_inputs_failed: u64,
 }
 
 #[cfg(test)]

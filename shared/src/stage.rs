@@ -13,6 +13,7 @@ use crate::attempt::{Broadcast, ClosedBroadcast, Counters, OutputIdentity, PlanF
 use crate::ids::DatasetId;
 use crate::job::JobSpec;
 use crate::limits::{REDUCERS_MAX, STAGES_MAX};
+use crate::timeline::KillReason;
 
 /// The programs whose steps may have stages. Only the first one always has.
 pub const PROGRAMS: [&str; 4] = [crate::query::PROGRAM, "group-by", "join", "sort"];
@@ -20,51 +21,40 @@ pub const PROGRAMS: [&str; 4] = [crate::query::PROGRAM, "group-by", "join", "sor
 /// The parameter of a job's last step that makes each part a file of its own, with this suffix.
 pub const PART_SUFFIX: &str = "part-suffix";
 
-/// The reason for a new plan that masters give themselves, as the log has it.
-pub const LOST: &str = "lost: every copy of an earlier stage's output is gone";
-
-/// Why a plan was discarded. The log and the wire have its text, which must keep its first word.
-#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+/// Why a plan was discarded.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplanReason {
     /// A task has run out of memory.
-    #[display("memory: a task needed more than a slot has")]
     OutOfMemory,
     /// The types came from a sample, and a task has failed with this error.
-    #[display("types: {_0}")]
     WrongTypes(String),
     /// A worker would make another plan than the stored one.
-    #[display("version: two workers plan the query differently")]
     OtherVersion,
     /// No worker has an earlier stage's output.
-    #[display("{LOST}")]
     LostStage,
-    /// It is no reason, but travels with them: an earlier plan has chosen a table's version.
-    #[display("read: {version} {counter}")]
-    ReadVersion {
-        /// It names the table. See [`crate::delta::VERSION_PREFIX`].
-        counter: String,
-        /// The version that the job reads.
-        version: u64,
-    },
+    /// Only a later release knows the reason. This is its text.
+    Unknown(String),
 }
 
 impl ReplanReason {
-    /// Decodes the text of a reason. Returns `None` for one that only a later release knows.
+    /// Returns why the attempts of the plan are killed.
     #[must_use]
-    pub fn from_stored(text: &str) -> Option<Self> {
-        match text.split_once(": ")? {
-            ("memory", _) => Some(Self::OutOfMemory),
-            ("types", error) => Some(Self::WrongTypes(error.to_owned())),
-            ("version", _) => Some(Self::OtherVersion),
-            ("lost", _) => Some(Self::LostStage),
-            ("read", rest) => {
-                let (version, counter) = rest.split_once(' ')?;
-                Some(Self::ReadVersion {
-                    counter: counter.to_owned(),
-                    version: version.parse().ok()?,
-                })
-            }
-            _ => None,
+    pub fn kill_reason(&self) -> KillReason {
+        match self {
+            Self::OutOfMemory => KillReason::OutOfMemory,
+            Self::WrongTypes(_) => KillReason::WrongTypes,
+            Self::OtherVersion => KillReason::OtherVersion,
+            Self::LostStage => KillReason::LostStage,
+            Self::Unknown(_) => KillReason::Unknown,
+        }
+    }
+
+    /// Returns what a task has said. It may be empty.
+    #[must_use]
+    pub fn error(&self) -> &str {
+        match self {
+            Self::WrongTypes(error) | Self::Unknown(error) => error,
+            Self::OutOfMemory | Self::OtherVersion | Self::LostStage => "",
         }
     }
 }
@@ -201,8 +191,7 @@ pub struct PlanWork {
     pub slots: u32,
     /// Where a plan is stored that is too large to be inline, as the partition 0.
     pub output: DatasetId,
-    /// Why earlier plans of this step were discarded, in order. The versions of Delta tables that
-    /// the job has chosen follow them.
+    /// The old spelling of the step's discarded plans, and of the versions of the job's tables.
     pub reasons: Vec<String>,
     /// Whether CSV of any dialect may be divided: all workers can read such splits.
     pub may_split_dialects: bool,

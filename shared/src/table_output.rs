@@ -11,34 +11,6 @@ use crate::shown::{shown, thousands};
 /// The most partitions that one job writes.
 pub const PARTITIONS_MAX: usize = 10_000;
 
-/// Counters that tell what a load has found. Masters of every release keep them.
-pub mod counters {
-    /// The files of `--only-new` that no earlier load has read.
-    pub const FILES_NEW: &str = "task.files.new";
-    /// Those that one has read.
-    pub const FILES_LOADED: &str = "task.files.loaded";
-    /// The files that the tasks have written.
-    pub const FILES_WRITTEN: &str = "task.files.written";
-    /// The columns of a table that the job creates, if it has guessed some of their types.
-    pub const COLUMNS_CREATED: &str = "task.table.columns";
-    /// The first of them follow this, as `NUMBER.NAME TYPE`.
-    pub const CREATED_PREFIX: &str = "task.table.column.";
-    /// The name of a table's column follows this, if the query lacks it.
-    pub const ABSENT_PREFIX: &str = "task.table.absent.";
-    /// The name of an input's column follows this, if only the table makes it a text.
-    pub const TEXT_PREFIX: &str = "task.table.text.";
-    /// It is there if this is the first load into a table that was written in another way.
-    pub const FIRST_LOAD: &str = "task.table.first-load";
-
-    /// Returns a name as it follows one of the prefixes.
-    #[must_use]
-    pub fn short(name: &str) -> String {
-        const BYTES_MAX: usize = 64;
-        let name = crate::shown::shown(name);
-        name[..name.floor_char_boundary(BYTES_MAX)].to_owned()
-    }
-}
-
 /// What a query says of its table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TableOutput {

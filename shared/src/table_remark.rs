@@ -1,49 +1,54 @@
 //! Remarks on how a table or one of its columns was read.
 //!
-//! A remark travels as the name of a counter, because masters of every release keep those. The
-//! name holds only the facts, and the client makes a sentence of them.
+//! A remark holds only the facts, and the client makes a sentence of them. SQL in that sentence can
+//! be typed as it stands: a name or value that was cut becomes `COLUMN` or `VALUE` there.
 
 use std::fmt;
 
-use crate::shown::shown;
+use prost::Message;
+use serde::{Deserialize, Serialize};
 
-const PREFIX: &str = "map.remark.";
-const SEPARATOR: char = '|';
-/// With these, a counter's name fits [`crate::limits::NAME_BYTES_MAX`].
-const COLUMN_BYTES_MAX: usize = 40;
-const VALUE_BYTES_MAX: usize = 30;
+use crate::details::{Detail, Rule};
+use crate::shown::{shorten, shown};
+
+/// The longest name or value that a remark offers to type.
+const TYPED_BYTES_MAX: usize = 1_000;
+/// The longest value that is only an example.
+const EXAMPLE_BYTES_MAX: usize = 60;
 
 /// What a remark is about.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 pub enum Topic {
+    /// Only a later release knows it.
+    Unknown = 0,
     /// Lines above the header were skipped.
-    Title,
+    Title = 1,
     /// One of the last rows may hold the totals of the others.
-    TotalRow,
+    TotalRow = 2,
     /// Texts were read as numbers, dates or times.
-    ReadAs,
+    ReadAs = 3,
     /// Numbers have two readings.
-    UnclearNumber,
+    UnclearNumber = 4,
     /// Numbers like `1.200` were read with a decimal point, beside a column with decimal commas.
-    UnclearPoint,
+    UnclearPoint = 5,
     /// Dates have two readings.
-    UnclearDate,
+    UnclearDate = 6,
     /// Values differ in their unit or notation.
-    MixedForms,
+    MixedForms = 7,
     /// A text stands among numbers or dates.
-    StrayText,
+    StrayText = 8,
     /// A column of numbers or dates was compared with a text.
-    ComparedAsText,
+    ComparedAsText = 9,
     /// A word like `n/a` counted as a value.
-    MissingWord,
+    MissingWord = 10,
     /// Texts have blanks around them.
-    Blanks,
+    Blanks = 11,
     /// Some files of a table lack a column that others have.
-    MissingColumn,
+    MissingColumn = 12,
 }
 
 impl Topic {
-    const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::Title,
         Self::TotalRow,
         Self::ReadAs,
@@ -62,6 +67,7 @@ impl Topic {
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
+            Self::Unknown => "unknown",
             Self::Title => "title",
             Self::TotalRow => "total-row",
             Self::ReadAs => "read-as",
@@ -79,64 +85,64 @@ impl Topic {
 }
 
 /// One remark.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Message)]
 pub struct TableRemark {
-    /// What it is about.
-    pub topic: Topic,
+    #[prost(enumeration = "Topic", tag = "1")]
+    pub(crate) topic: i32,
     /// The name of the column. A title has none.
+    #[prost(string, tag = "2")]
     pub column: String,
     /// A value as it is written, or the number of a title's lines.
-    value: String,
+    #[prost(string, tag = "3")]
+    pub(crate) value: String,
     /// What the value was read as, a pattern for it, or a value that does not fit it.
-    detail: String,
+    #[prost(string, tag = "4")]
+    pub(crate) detail: String,
+    #[prost(bool, tag = "5")]
+    pub(crate) is_column_cut: bool,
+    #[prost(bool, tag = "6")]
+    pub(crate) is_value_cut: bool,
+}
+
+impl Detail for TableRemark {
+    const KIND: &'static str = "remarks-on-tables";
+    const RULE: Rule = Rule::list(32);
+
+    fn key(&self) -> String {
+        // Doubts come first, so that they stay if there are too many remarks.
+        let rank = u8::from(self.topic() == Topic::ReadAs);
+        let column = &self.column[..self.column.floor_char_boundary(EXAMPLE_BYTES_MAX)];
+        let checksum = crc32c::crc32c(&self.encode_to_vec());
+        format!("{rank}{column} {checksum:08x}")
+    }
 }
 
 impl TableRemark {
-    /// Returns a remark. Long texts are shortened.
+    /// Returns a remark. Long examples are shortened.
     #[must_use]
     pub fn new(topic: Topic, column: &str, [value, detail]: [&str; 2]) -> Self {
+        let bytes_max = if matches!(
+            topic,
+            Topic::TotalRow | Topic::MissingWord | Topic::UnclearDate
+        ) {
+            TYPED_BYTES_MAX
+        } else {
+            EXAMPLE_BYTES_MAX
+        };
         Self {
-            topic,
-            column: shortened(column, COLUMN_BYTES_MAX),
-            value: shortened(value, VALUE_BYTES_MAX),
-            detail: shortened(detail, VALUE_BYTES_MAX),
+            topic: topic.into(),
+            column: shortened(column, TYPED_BYTES_MAX),
+            value: shortened(value, bytes_max),
+            detail: shortened(detail, bytes_max),
+            is_column_cut: column.len() > TYPED_BYTES_MAX,
+            is_value_cut: value.len() > bytes_max,
         }
-    }
-
-    /// Returns the name of the counter that carries it.
-    #[must_use]
-    pub fn counter(&self) -> String {
-        let Self {
-            topic,
-            column,
-            value,
-            detail,
-        } = self;
-        let word = topic.word();
-        format!("{PREFIX}{word}{SEPARATOR}{column}{SEPARATOR}{value}{SEPARATOR}{detail}")
-    }
-
-    /// Returns the remark that a counter carries, if it carries one.
-    #[must_use]
-    pub fn from_counter(name: &str) -> Option<Self> {
-        let mut parts = name.strip_prefix(PREFIX)?.split(SEPARATOR);
-        let word = parts.next()?;
-        let topic = Topic::ALL.into_iter().find(|topic| topic.word() == word)?;
-        Some(Self::new(
-            topic,
-            parts.next()?,
-            [parts.next()?, parts.next()?],
-        ))
     }
 }
 
 fn shortened(text: &str, bytes_max: usize) -> String {
-    const ELLIPSIS: &str = "...";
-    let mut text = text.replace(|sign: char| sign == SEPARATOR || sign.is_control(), " ");
-    if text.len() > bytes_max {
-        text.truncate(text.floor_char_boundary(bytes_max - ELLIPSIS.len()));
-        text.push_str(ELLIPSIS);
-    }
+    let mut text = text.to_owned();
+    shorten(&mut text, bytes_max);
     text
 }
 
@@ -156,8 +162,20 @@ impl fmt::Display for TableRemark {
     #[expect(clippy::too_many_lines, reason = "it is a table of texts")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [column, value, detail] = [&*self.column, &self.value, &self.detail].map(shown);
-        let typed = identifier(&column);
-        match self.topic {
+        // Control characters are shown as escapes, which SQL does not read.
+        let typed = if self.is_column_cut || column != self.column {
+            "COLUMN".to_owned()
+        } else {
+            identifier(&column)
+        };
+        let literal = if self.is_value_cut || value != self.value {
+            "VALUE".to_owned()
+        } else {
+            format!("'{}'", value.replace('\'', "''"))
+        };
+
+        match self.topic() {
+            Topic::Unknown => write!(f, "column `{column}` has a remark that a later vivat shows"),
             Topic::Title => write!(
                 f,
                 "a title above the header was skipped, as with --skip-lines {value}; if the first \
@@ -166,7 +184,7 @@ impl fmt::Display for TableRemark {
             Topic::TotalRow => write!(
                 f,
                 "the row `{value}` at the end of the table was read as data; if it holds totals, \
-                 leave it out: where {typed} <> '{value}'"
+                 leave it out: where {typed} <> {literal}"
             ),
             // The column of a union has no example.
             Topic::ReadAs if value.is_empty() => write!(f, "column `{column}` was read by value"),
@@ -218,7 +236,7 @@ impl fmt::Display for TableRemark {
             Topic::MissingWord => write!(
                 f,
                 "column `{column}` has the text `{value}`, which did not count as null; if it \
-                 should, write nullif({typed}, '{value}')"
+                 should, write nullif({typed}, {literal})"
             ),
             Topic::Blanks => write!(
                 f,
@@ -238,13 +256,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_remark_fits_the_name_of_a_counter_and_comes_back() {
-        for long in ["x".repeat(200), "ä|\n".repeat(50)] {
-            for topic in Topic::ALL {
-                let remark = TableRemark::new(topic, &long, [&long, &long]);
-                assert!(remark.counter().len() <= crate::limits::NAME_BYTES_MAX);
-                assert_eq!(TableRemark::from_counter(&remark.counter()), Some(remark));
-            }
-        }
+    fn sql_in_a_remark_has_the_whole_name_and_value_or_placeholders() {
+        let advice = |column: &str, value: &str| {
+            let text = TableRemark::new(Topic::TotalRow, column, [value, ""]).to_string();
+            text.split_once("leave it out: ").unwrap().1.to_owned()
+        };
+        let long = "a|b ".repeat(50);
+        assert_eq!(
+            advice(&long, &format!("{long}'s")),
+            format!("where \"{long}\" <> '{long}''s'")
+        );
+        assert_eq!(advice(&long.repeat(9), "a\nb"), "where COLUMN <> VALUE");
     }
 }

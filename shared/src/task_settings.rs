@@ -55,3 +55,9 @@ pub fn writes_files(spec: &JobSpec) -> bool {
 pub fn names_results(step: &StepSpec) -> bool {
     step.has_stages() && step.parameters.get(RESULTS).is_some_and(|it| it == FILES)
 }
+
+/// Returns true if the plan of a query decides on the stages of a step.
+#[must_use]
+pub fn runs_as_query(step: &StepSpec) -> bool {
+    step.has_stages() && !is_map_only(step)
+}

@@ -16,7 +16,7 @@ pub enum AttemptEnd {
     Accepted,
     /// It returned an error.
     Failed,
-    /// It was stopped: another attempt of its task was faster, or its job ended.
+    /// It was stopped, for a [`KillReason`].
     Killed,
     /// Its worker vanished.
     Lost,
@@ -31,6 +31,81 @@ impl AttemptEnd {
             Self::Failed => "failed",
             Self::Killed => "killed",
             Self::Lost => "lost",
+        }
+    }
+}
+
+/// Why an attempt was killed. The log has these, so a new one needs a new level.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, prost::Enumeration)]
+#[expect(missing_docs, reason = "`word_and_text` describes each")]
+pub enum KillReason {
+    Unknown = 0,
+    Overtaken = 1,
+    NotNeeded = 2,
+    JobCancelled = 3,
+    JobFailed = 4,
+    Drained = 5,
+    MapChanged = 6,
+    PartLost = 7,
+    Unreachable = 8,
+    SpareTime = 9,
+    SpareMemory = 10,
+    WorkerStopped = 11,
+    OutOfMemory = 12,
+    WrongTypes = 13,
+    OtherVersion = 14,
+    LostStage = 15,
+}
+
+impl KillReason {
+    /// Returns the reason with this word.
+    #[must_use]
+    pub fn from_word(word: &str) -> Self {
+        (0..)
+            .map_while(|number| Self::try_from(number).ok())
+            .find(|reason| reason.word() == word)
+            .unwrap_or_default()
+    }
+
+    /// Returns the word for scripts.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        self.word_and_text().0
+    }
+
+    /// Returns the reason for people.
+    #[must_use]
+    pub fn text(self) -> &'static str {
+        self.word_and_text().1
+    }
+
+    fn word_and_text(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Unknown => ("unknown", "the reason was not recorded"),
+            Self::Overtaken => ("overtaken", "another attempt of the task finished first"),
+            Self::NotNeeded => ("not-needed", "the output was no longer needed"),
+            Self::JobCancelled => ("job-cancelled", "the job was cancelled"),
+            Self::JobFailed => ("job-failed", "the job failed"),
+            Self::Drained => ("drained", "the worker was drained"),
+            Self::MapChanged => ("map-changed", "a repeated map wrote other records"),
+            Self::PartLost => ("part-lost", "a part of the round's output was lost"),
+            Self::Unreachable => ("unreachable", "the worker could not fetch a map's output"),
+            Self::SpareTime => ("spare-time", "the task took too long for the spare slot"),
+            Self::SpareMemory => (
+                "spare-memory",
+                "the task needed more memory than the spare slot has",
+            ),
+            Self::WorkerStopped => ("worker-stopped", "the worker stopped it"),
+            Self::OutOfMemory => ("memory", "a task needed more memory than a slot has"),
+            Self::WrongTypes => (
+                "types",
+                "a task failed with the types that were guessed from a sample",
+            ),
+            Self::OtherVersion => ("version", "two workers plan the query differently"),
+            Self::LostStage => (
+                "lost-stage",
+                "every copy of an earlier stage's output is gone",
+            ),
         }
     }
 }
@@ -98,4 +173,7 @@ pub struct AttemptSpan {
     /// What its worker measured.
     #[serde(default)]
     pub time: RunTime,
+    /// Why it was killed, if it was and that is known.
+    #[serde(default)]
+    pub kill_reason: Option<KillReason>,
 }

@@ -4,7 +4,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::attempt::{Counters, Metrics, SkippedRecord};
-use crate::cause::JobFailure;
+use crate::cause::{FailureCause, JobFailure};
+use crate::compat;
+use crate::details::Details;
 use crate::identity::Name;
 use crate::ids::{AttemptId, Epoch, JobId, WorkerId};
 use crate::notify::NotifyState;
@@ -320,9 +322,22 @@ pub struct JobView {
     /// What the running tasks of that stage have done, as far as this leader knows.
     #[serde(default)]
     pub running_counts: RunningCounts,
+    /// What its attempts and its client have told. Some of it is also among the counters.
+    #[serde(default)]
+    pub details: Details,
 }
 
 impl JobView {
+    /// Returns the cause of its failure, with what the details add to it.
+    #[must_use]
+    pub fn cause_of(&self, failure: &JobFailure) -> FailureCause {
+        let FailureCause::OutputExists { path } = &failure.cause else {
+            return failure.cause.clone();
+        };
+        let conflict = self.details.get();
+        FailureCause::OutputConflict(conflict.unwrap_or_else(|| compat::conflict_from_text(path)))
+    }
+
     /// Removes what only the owner should see: who the job is shared with, and the state of the
     /// notification, whose errors may contain a URL with a secret.
     #[must_use]

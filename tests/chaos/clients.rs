@@ -180,6 +180,7 @@ impl Client {
             key: key.to_owned(),
             spec: Some(spec(key).into()),
             submission: None,
+            details: Vec::new(),
         };
         let op = JobOp::Submit {
             key: key.to_owned(),

@@ -18,6 +18,7 @@ mod dataset_jobs;
 mod datasets;
 mod delta_loads;
 mod delta_reading;
+mod details;
 mod disk_load;
 mod disk_mounts;
 mod each;

@@ -258,6 +258,7 @@ async fn submit_once(leader: &Channel, number: u32, spec: &v1::JobSpec) -> bool 
         key: format!("flood-{number}"),
         spec: Some(spec.clone()),
         submission: None,
+        details: Vec::new(),
     };
     let mut jobs = vivat_client::job_service(leader.clone());
     jobs.submit_job(request).await.is_ok()

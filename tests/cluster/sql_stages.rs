@@ -152,6 +152,10 @@ fn query_whose_stage_is_lost_is_planned_again_before_a_task_misses_it() {
         shown.contains(" 1 discarded\n") && shown.contains(" 1 succeeded: "),
         "{shown}"
     );
+    assert!(
+        shown.contains("replanned in stage 2: every copy") && shown.contains(" 1 done again"),
+        "{shown}"
+    );
     let attempts = printed(&cluster, &["job", "timeline", &id]);
     assert_eq!(attempts.matches("discarded").count(), 1, "{attempts}");
     assert_eq!(

@@ -251,3 +251,47 @@ fn leadership_is_handed_over_between_releases_in_both_directions() {
         }
     }
 }
+
+#[test]
+fn failed_inputs_are_told_whichever_release_the_master_the_worker_and_the_client_have() {
+    // Earlier releases have no `each`.
+    let Some(old) = released().filter(|binary| level_of(binary) >= 2) else {
+        return;
+    };
+    let own = PathBuf::from(env!("CARGO_BIN_EXE_vivat"));
+    for (master, worker) in [(&old, &own), (&own, &old), (&own, &own), (&old, &old)] {
+        let extras = Extras {
+            binary: Some(master.clone()),
+            ..Extras::default()
+        };
+        let mut cluster = Cluster::start_with(crate::true_figures::ONE_SLOT, &extras);
+        cluster.kill_worker(0);
+        cluster.run_with(Some(worker.clone()));
+        cluster.restart_worker(0);
+
+        // Older masters and workers together lose the count among this many counters.
+        let counters = if [master, worker] == [&old, &old] {
+            1
+        } else {
+            90
+        };
+        for name in ["a", "b"] {
+            let script = format!("seq -f reporter:counter:{name},%g,1 {counters} >&2");
+            crate::each::write(cluster.dir(), &format!("in/{name}"), script);
+        }
+        crate::each::write(cluster.dir(), "in/z", "exit 3");
+        for client in [&old, &own] {
+            let told = command_of(client, cluster.dir())
+                .args(["--cluster", &cluster.addresses()])
+                .args("each in --keep-going --max-attempts=1 -- sh {}".split(' '))
+                .output()
+                .expect("it is a program");
+            let text = format!("{:?}: {}", [master, worker, client], describe(&told));
+            assert_eq!(told.status.code(), Some(8), "{text}");
+            assert!(
+                text.contains("1 of 3 inputs failed") && text.contains("in/z: "),
+                "{text}"
+            );
+        }
+    }
+}

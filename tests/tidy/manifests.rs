@@ -35,7 +35,7 @@ const MUST_NOT_USE: [(&str, &[&str], &str); 10] = [
     ("worker/exec", NETWORK, "commands are run without a runtime"),
     (
         "shared",
-        &["vivat-*", "tokio*", "tonic*", "prost*", "openraft", "sled"],
+        &["vivat-*", "tokio*", "tonic*", "openraft", "sled"],
         "this crate holds only data",
     ),
     (

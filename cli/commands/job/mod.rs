@@ -32,7 +32,7 @@ use crate::args::{FlagSources, Print};
 use crate::commands::share;
 
 pub use curve::table as rounds_table;
-pub use show::{dropped_results, find, summary};
+pub use show::{find, summary};
 pub use wait::{end_of, wait_for};
 
 /// Runs the command.
@@ -126,6 +126,9 @@ async fn cancel(app: &App, client: &LeaderClient, job: JobId) -> Result<(), Fail
 async fn counters(app: &App, client: &LeaderClient, job: JobId) -> Result<(), Failure> {
     let view = client.get_job(job).await?;
     let sums = settled(&view.counters);
+    if let Some(text) = vivat_view::details::dropped_counters(&view) {
+        app.note(text);
+    }
     match app.print {
         Print::Json | Print::Ndjson => return app.json(&sums),
         Print::Name => return app.lines(sums.keys()),

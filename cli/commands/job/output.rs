@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use vivat_client::LeaderClient;
-use vivat_shared::attempt::counters::REDUCE_OUTPUT_BYTES;
+use vivat_shared::compat::Figures;
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::job::{JobSpec, StepSpec, is_url};
 use vivat_shared::query::QUERY;
@@ -93,7 +93,7 @@ fn is_shown(view: &JobView, last: Option<&StepSpec>) -> Result<bool, Failure> {
     if !io::stdout().is_terminal() || (format.is_none() && !last.is_some_and(is_query)) {
         return Ok(false);
     }
-    let bytes = view.counters.get(REDUCE_OUTPUT_BYTES).copied().unwrap_or(0);
+    let bytes = Figures(&view.counters).output_bytes();
     let is_remote = view.output.starts_with(SCHEME) || is_url(&view.output);
     if !is_remote || bytes <= SHOWN_BYTES_MAX {
         return Ok(true);

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use comfy_table::{Cell, Color};
 use vivat_client::{JobPage, LeaderClient};
 use vivat_shared::attempt::counters;
+use vivat_shared::details::{Inputs, LoadFiles, WrittenFiles};
 use vivat_shared::failed_inputs::lacks_inputs;
 use vivat_shared::ids::JobId;
 use vivat_shared::job_query::JobQuery;
 use vivat_shared::shown::{shown_lines, thousands};
-use vivat_shared::table_output::counters::FILES_WRITTEN;
 use vivat_shared::view::JobView;
 use vivat_view::cluster::not_stored;
 use vivat_view::failed_inputs::{self, InputCounts};
@@ -17,8 +17,7 @@ use vivat_view::failure::Failure;
 use vivat_view::job::Job;
 use vivat_view::progress::{in_list, maps_and_reduces};
 use vivat_view::quantity::{ByteSize, TimeSpan, counted};
-use vivat_view::table_output;
-use vivat_view::{compat, format, job_text, stages};
+use vivat_view::{compat, details, format, job_text, stages};
 
 use crate::app::App;
 use crate::app::table::{Column, facts, number, or_dash, state, text};
@@ -46,7 +45,7 @@ const STATEMENT_BYTES: usize = 48;
 
 fn state_cell(job: &JobView) -> Cell {
     let cell = state(job.state.word());
-    if lacks_inputs(job.state, &job.counters) {
+    if lacks_inputs(job.state, &job.details) {
         cell.fg(Color::Yellow)
     } else {
         cell
@@ -129,21 +128,21 @@ pub async fn show(app: &App, client: &LeaderClient, id: JobId) -> Result<(), Fai
     app.show(&job, id, &shown_lines(&text))
 }
 
-/// Summarises a job that succeeded, in one line. Further lines say what it has left out.
+/// Summarises a job that succeeded, in one line. A load has a second one, about its files.
 pub fn summary(job: &JobView) -> String {
     let took = TimeSpan(format::took(job).unwrap_or_default());
     let input = ByteSize(job.input_bytes);
     // The counts of tasks are those of the last step, which may not have read the input.
     let sum = |name| job.counters.get(name).copied().unwrap_or_default();
     let work = match job.step {
-        0 if job.counters.contains_key(counters::INPUTS_REUSED) => {
+        0 if let Some(inputs) = job.details.get::<Inputs>() => {
             let InputCounts {
                 succeeded,
                 reused,
                 failed,
                 ..
             } = InputCounts::new(job);
-            let without = sum(counters::INPUTS_WITHOUT_RESULT);
+            let without = inputs.without_result;
             let more = [
                 (reused, "reused"),
                 (failed, "failed"),
@@ -159,13 +158,15 @@ pub fn summary(job: &JobView) -> String {
                 more.collect::<String>()
             )
         }
-        0 if table_output::has_no_new_files(job) => "nothing to load".to_owned(),
+        0 if matches!(job.details.get(), Some(LoadFiles { new: 0, .. })) => {
+            "nothing to load".to_owned()
+        }
         // A query has no maps, and reads its input itself.
         0 if stages::is_staged(job) => {
             let rows = counted(sum(counters::REDUCE_OUTPUT_RECORDS), "row");
-            let files = job.counters.get(FILES_WRITTEN);
+            let files = job.details.get::<WrittenFiles>();
             let files = files.map_or_else(String::new, |files| {
-                format!(" in {}", counted(*files, "file"))
+                format!(" in {}", counted(files.count, "file"))
             });
             format!(
                 "{rows}{files} from {}",
@@ -180,42 +181,6 @@ pub fn summary(job: &JobView) -> String {
         last => format!("{} steps over {input}", u32::from(last) + 1),
     };
     let mut lines = vec![format!("{} succeeded in {took}: {work}", job.job_id)];
-    lines.extend(table_output::notes(job));
-    lines.extend(warnings(job));
+    lines.extend(details::load_files(job));
     lines.join("\n")
-}
-
-/// Returns what users may not expect of a job that has succeeded.
-fn warnings(job: &JobView) -> Vec<String> {
-    let sum = |name| job.counters.get(name).copied().filter(|sum| *sum > 0);
-    let mut lines = Vec::new();
-    lines.extend(format::short_blocks(job));
-    lines.extend(sum(counters::RESULTS_DROPPED).map(dropped_results));
-    let without = sum(counters::INPUTS_WITHOUT_RESULT);
-    if without.is_some() && without == sum(counters::INPUTS_SUCCEEDED) {
-        lines.push(
-            "the command left no result; {} is a copy, and changes to it are lost".to_owned(),
-        );
-    }
-    if let Some(hidden) = sum(counters::INPUTS_HIDDEN) {
-        let hidden = counted(hidden, "object");
-        lines.push(format!(
-            "skipped {hidden} for a `_` at the start of a name, or for `//` or `/./` in it"
-        ));
-    }
-    if sum(counters::OUTPUT_UNGUARDED).is_some() {
-        let risk = "two jobs that commit there at once may mix their results";
-        lines.push(format!(
-            "the output's store has no conditional puts: {risk}"
-        ));
-    }
-    lines
-}
-
-/// Says how many files of the earlier result are gone.
-pub fn dropped_results(count: u64) -> String {
-    format!(
-        "dropped {} that no input of this run gave",
-        counted(count, "earlier result")
-    )
 }

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use vivat_client::LeaderClient;
 use vivat_shared::activity::AttemptRun;
 use vivat_shared::ids::JobId;
-use vivat_view::chart;
 use vivat_view::failure::Failure;
 use vivat_view::timeline::{Attempt, Attempts, all_runs, describe_change, seconds};
 use vivat_view::worker_names::{self, WorkerNames};
+use vivat_view::{chart, reasons};
 
 use crate::app::App;
 use crate::app::table::{Column, number, text};
@@ -26,6 +26,7 @@ const COLUMNS: &[Column<Attempt>] = &[
     }),
     Column::Usual("RESULT", |it| text(it.word())),
     Column::Usual("INPUT", |it| text(it.input.as_deref().unwrap_or_default())),
+    Column::Usual("REASON", |row| text(row.why.unwrap_or_default())),
 ];
 
 /// Prints the timeline, or draws it into a file. With `slowest`, prints only that many attempts.
@@ -53,6 +54,9 @@ pub async fn timeline(
     if !app.print.is_json() {
         for change in shown.leaders {
             app.note(&describe_change(&change));
+        }
+        for plan in reasons::replans(&client.get_job(job).await?) {
+            app.note(&format!("replanned {}", plan.text));
         }
     }
     Ok(())

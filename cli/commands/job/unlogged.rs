@@ -106,6 +106,7 @@ mod tests {
             began_ms: 1,
             ended_ms: end.map(|_| 9),
             end,
+            kill_reason: None,
         };
         AttemptRun {
             span,

@@ -90,8 +90,7 @@ impl ResultFile {
                 return Err(Failure::usage(message).hint("leave out --output, and use > instead"));
             }
             Some(place) if Path::new(&place.path).exists() && !draft.overwrites() => {
-                let path = place.display.clone();
-                return Err(Failure::from(&FailureCause::OutputExists { path }));
+                return Err(FailureCause::output_exists(&place.display).into());
             }
             None => table_file::check_terminal(format, "add --output FILE, or > FILE")?,
             Some(_) => {}

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use vivat_engine::EngineError;
 use vivat_shared::attempt::Counters;
+use vivat_shared::compat::Figures;
 use vivat_shared::job::{JobSpec, StepSpec};
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::stage::PART_SUFFIX;
@@ -181,7 +182,8 @@ async fn write(
         written = writing => {
             let failed = |_| Err(Failure::failed("writing the result failed"));
             let why = PassedOver::NoUtf8;
-            if let Some(count) = written.unwrap_or_else(failed)?.get(why.counter()) {
+            let count = Figures(&written.unwrap_or_else(failed)?).passed_over(why);
+            if count > 0 {
                 let remedy = why.remedy().unwrap_or_default();
                 let what = "had bytes that are not UTF-8, which became U+FFFD";
                 app.note(&format!("{count} of the values {what}: {remedy}"));

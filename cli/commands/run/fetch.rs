@@ -15,13 +15,13 @@ use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind};
 use vivat_shared::table_output::TableOutput;
 use vivat_shared::view::JobView;
+use vivat_view::details::dropped_results;
 use vivat_view::failed_inputs::{self, InputCounts};
 use vivat_view::failure::Failure;
 
 use super::directory::{directory_output, first_attempt};
 use crate::app::App;
 use crate::commands::data::{Download, download, uploads};
-use crate::commands::job::dropped_results;
 use crate::draft::Draft;
 use crate::draft::paths::Location;
 
@@ -139,7 +139,7 @@ impl Fetch {
             return Err(failure);
         }
         if dropped > 0 {
-            app.note(&dropped_results(dropped as u64));
+            app.note(&dropped_results(dropped as u64).text);
         }
         remove_fetched(app, client, name).await;
         Ok(())

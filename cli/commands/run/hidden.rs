@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use vivat_files::source::hidden_names;
-use vivat_shared::shown::shown;
+use vivat_shared::details::HiddenNames;
 
 use crate::app::App;
 use crate::draft::Draft;
@@ -13,11 +13,8 @@ use crate::draft::paths::LocationKind;
 /// A note is not worth a long search through a slow or huge tree.
 const SEARCH_MAX: Duration = Duration::from_secs(2);
 
-/// Prints a note for each local input folder that has such names.
-pub fn note_hidden(app: &App, draft: &Draft) {
-    if app.quiet || app.print.is_json() {
-        return;
-    }
+/// Prints a remark on each local input folder that has such names, and adds it to the job.
+pub fn note_hidden(app: &App, draft: &mut Draft) {
     let deadline = Instant::now() + SEARCH_MAX;
     for input in draft
         .inputs
@@ -28,18 +25,12 @@ pub fn note_hidden(app: &App, draft: &Draft) {
         let Some((first, others)) = names.split_first() else {
             continue;
         };
-        let (folder, first) = (
-            shown(input.display.trim_end_matches('/')),
-            first.to_string_lossy(),
-        );
-        let more = match others.len() {
-            0 => String::new(),
-            count => format!(" and {count} more"),
+        let names = HiddenNames {
+            folder: input.display.trim_end_matches('/').to_owned(),
+            first: first.to_string_lossy().into_owned(),
+            more: others.len() as u64,
         };
-        app.note(&format!(
-            "skipped {folder}/{}{more}: a folder leaves out names that begin with `_`; \
-             '{folder}/**' reads them",
-            shown(&first)
-        ));
+        app.note_early(vivat_view::details::hidden_names(&names));
+        draft.details.add(&names);
     }
 }

@@ -48,7 +48,7 @@ pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<()
     let mut draft = Draft::new(args.what, &args.job, given, &paths::current_dir()?)?;
     if args.sequential {
         draft.use_text_programs();
-        hidden::note_hidden(app, &draft);
+        hidden::note_hidden(app, &mut draft);
         return sequential::run(app, &draft);
     }
     fit_to_cluster(app, &mut draft).await?;
@@ -101,7 +101,7 @@ async fn run_watched(
             );
         }
     }
-    hidden::note_hidden(app, &draft);
+    hidden::note_hidden(app, &mut draft);
     // From here on this process handles the signals, to clean up what it starts.
     let mut interrupt = Interrupt::new()?;
     if app.cluster.is_some() {

@@ -43,7 +43,7 @@ pub async fn submit_as(
     timeout: Option<TimeSpan>,
 ) -> Result<(), Failure> {
     let client = app.client()?;
-    note_hidden(app, &draft);
+    note_hidden(app, &mut draft);
     let is_file = |path: &&Path| !piped::is_piped(path);
     let files: Vec<&Path> = draft.files_of_this_host().filter(is_file).collect();
     let needs_upload = needs_upload(&client, &files).await?;
@@ -166,7 +166,7 @@ async fn send(
         spec
     };
     let mut submitted = client
-        .submit_typed_job(&key, spec, Some(draft.typed.clone()))
+        .submit_job_with_details(&key, spec, Some(draft.typed.clone()), &draft.details)
         .await?;
     // Only a try whose reply was lost can have used a new key before.
     submitted.created |= draft.key.is_none();

@@ -165,6 +165,7 @@ async fn without_log(site: &Site, attempt: AttemptId) -> Result<Option<Page>, Fa
             p {
                 (state(row.word())) " on " (text(&row.worker_label)) ". It waited "
                 (seconds(row.waited_ms)) " and ran " (row.ran()) "."
+                @if let Some(why) = row.why { " It was killed: " (why) "." }
                 @if let Some(input) = &row.input { " It read " (text(input)) "." }
             }
             p { a href={ "/jobs/" (job) } { (job) } }

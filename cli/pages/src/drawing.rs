@@ -119,6 +119,7 @@ mod tests {
                 began_ms,
                 ended_ms: Some(began_ms + 100),
                 end: Some(AttemptEnd::Accepted),
+                kill_reason: None,
             }
         };
         (0..1_000_000).map(span).collect()

@@ -91,7 +91,7 @@ pub fn state(word: &str) -> Markup {
 
 /// Returns the state of a job. A success without some inputs must not look like any other.
 pub fn job_state(job: &JobView) -> Markup {
-    let failed = failed_inputs::summary(job).filter(|_| lacks_inputs(job.state, &job.counters));
+    let failed = failed_inputs::summary(job).filter(|_| lacks_inputs(job.state, &job.details));
     match failed {
         Some(failed) => html! { span.state.partial { "succeeded, but " (failed) } },
         None => state(job.state.word()),

@@ -306,6 +306,7 @@ mod tests {
                 began_ms: 0,
                 ended_ms: Some(index / 10_000 * 10 + 10),
                 end: Some(end),
+                kill_reason: None,
             });
         }
         attempts

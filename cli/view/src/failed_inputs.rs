@@ -7,11 +7,10 @@ use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use vivat_client::LeaderClient;
 use vivat_client::data::Workers;
-use vivat_shared::attempt::counters::{
-    INPUTS_FAILED, INPUTS_REUSED, INPUTS_SUCCEEDED, INPUTS_TOTAL,
-};
-use vivat_shared::failed_inputs::{FailedInput, FailedInputs, LOG_PREFIX};
-use vivat_shared::logs::LogEntry;
+use vivat_shared::compat;
+use vivat_shared::details::Inputs;
+use vivat_shared::failed_inputs::{FailedInput, FailedInputs};
+use vivat_shared::logs::{LogEntry, failed_inputs_block};
 use vivat_shared::shown::shown;
 use vivat_shared::timeline::AttemptEnd;
 use vivat_shared::view::{JobState, JobView, RunningCounts};
@@ -41,7 +40,7 @@ pub struct InputCounts {
 impl InputCounts {
     /// Counts them, also in tasks that still run. All counts are 0 for any other job.
     pub fn new(job: &JobView) -> Self {
-        let sum = |name| job.counters.get(name).copied().unwrap_or(0);
+        let sums: Inputs = job.details.sums();
         // The inputs of later steps are not the user's.
         let running = if job.step == 0 {
             job.running_counts
@@ -49,10 +48,10 @@ impl InputCounts {
             RunningCounts::default()
         };
         let counts = Self {
-            total: sum(INPUTS_TOTAL),
-            succeeded: sum(INPUTS_SUCCEEDED).saturating_add(running.inputs_succeeded),
-            reused: sum(INPUTS_REUSED),
-            failed: sum(INPUTS_FAILED).saturating_add(running.inputs_failed),
+            total: sums.total(),
+            succeeded: sums.succeeded.saturating_add(running.inputs_succeeded),
+            reused: sums.reused(),
+            failed: sums.failed.saturating_add(running.inputs_failed),
         };
         // Workers of release 0.3.0 report no total.
         Self {
@@ -72,7 +71,8 @@ impl InputCounts {
 /// Says how many inputs have failed, if any have.
 pub fn summary(job: &JobView) -> Option<String> {
     let InputCounts { total, failed, .. } = InputCounts::new(job);
-    let has_total = job.state == JobState::Succeeded || job.counters.contains_key(INPUTS_TOTAL);
+    let has_total =
+        job.state == JobState::Succeeded || job.details.sums::<Inputs>().total.is_some();
     let all = if has_total {
         total.to_string()
     } else {
@@ -87,7 +87,8 @@ pub fn summary(job: &JobView) -> Option<String> {
 ///
 /// There is no leader, or the caller may not read the job's logs.
 pub async fn list(client: &LeaderClient, job: &JobView) -> Result<Vec<FailedInput>, Failure> {
-    if !job.counters.contains_key(INPUTS_FAILED) {
+    let failed = job.details.sums::<Inputs>().failed;
+    if failed == 0 {
         return Ok(Vec::new());
     }
     let (mut entries, workers) = (
@@ -100,21 +101,42 @@ pub async fn list(client: &LeaderClient, job: &JobView) -> Result<Vec<FailedInpu
         .into_iter()
         .map(|it| (it.attempt.task.index, it))
         .collect();
+
+    let latest = Vec::from_iter(latest.into_values());
+    let with_lists = latest.iter().filter(|entry| has_list(entry)).cloned();
+    let inputs = read_lists(client, workers, with_lists.collect()).await;
+    if inputs.len() as u64 >= failed || latest.iter().all(has_list) {
+        return Ok(inputs);
+    }
+    // Older workers have their lists in the text of their logs.
+    Ok(read_lists(client, workers, latest).await)
+}
+
+fn has_list(entry: &LogEntry) -> bool {
+    let list = failed_inputs_block(entry.attempt);
+    entry.blocks.iter().any(|block| block.summary.id == list)
+}
+
+/// Returns the failed inputs of the job's last run that these logs end with.
+async fn read_lists(
+    client: &LeaderClient,
+    workers: &Workers,
+    entries: Vec<LogEntry>,
+) -> Vec<FailedInput> {
     let read = |entry: LogEntry| async move {
-        let (text, _) = logs::text(client, workers, &entry, false).await;
-        let list = text.lines().next_back()?.strip_prefix(LOG_PREFIX)?;
-        serde_json::from_str::<FailedInputs>(list).ok()
+        let last = entry.blocks.last()?.summary.id;
+        let bytes = logs::stored(client, workers, &entry, |block| block.summary.id == last).await;
+        let text = String::from_utf8_lossy(bytes.as_ref().ok()?);
+        serde_json::from_str::<FailedInputs>(compat::failed_inputs_json(&text)?).ok()
     };
-    let lists = stream::iter(latest.into_values())
-        .map(read)
-        .buffered(LOGS_AT_ONCE);
+    let lists = stream::iter(entries).map(read).buffered(LOGS_AT_ONCE);
     let lists: Vec<_> = lists.collect().await;
     let last_run = lists.iter().flatten().map(|it| it.retries).max();
     let lists = lists
         .into_iter()
         .flatten()
         .filter(|it| Some(it.retries) == last_run);
-    Ok(lists.flat_map(|it| it.inputs).collect())
+    lists.flat_map(|list| list.inputs).collect()
 }
 
 /// Like [`list`], for a view that is useful without them: it is empty unless workers answer soon.

@@ -160,7 +160,8 @@ impl Failure {
         if let Some(mistake) = crate::query::mistake(&failure.cause) {
             return Self::query(mistake);
         }
-        let (code, exit) = cause_code(&failure.cause);
+        let cause = job.cause_of(failure);
+        let (code, exit) = cause_code(&cause);
         let mut message = describe(job, failure);
         let tail = failure.output_tail.trim_end();
         if !tail.is_empty() {
@@ -168,7 +169,7 @@ impl Failure {
         }
         Self {
             worker: failure.worker,
-            ..Self::new(code, exit, message).hint(hint_of(&failure.cause))
+            ..Self::new(code, exit, message).hint(hint_of(&cause))
         }
     }
 
@@ -230,10 +231,12 @@ pub fn cause_code(cause: &FailureCause) -> (&'static str, u8) {
         FailureCause::CommandNotFound { .. } => ("command-not-found", exit::NOT_FOUND),
         FailureCause::Refused { .. } => ("refused", exit::NOT_ALLOWED),
         FailureCause::InvalidParameter { .. } => ("invalid-parameter", exit::USAGE),
-        FailureCause::OutputExists { .. } if cause.is_all_inputs_failed() => {
+        FailureCause::OutputConflict(_) if cause.is_all_inputs_failed() => {
             ("all-inputs-failed", exit::INPUTS_FAILED)
         }
-        FailureCause::OutputExists { .. } => ("output-exists", exit::CONFLICT),
+        FailureCause::OutputExists { .. } | FailureCause::OutputConflict(_) => {
+            ("output-exists", exit::CONFLICT)
+        }
         FailureCause::OutputUnwritable { .. } => ("output-unwritable", exit::FAILED),
         FailureCause::Program { .. } => ("program-failed", exit::FAILED),
         FailureCause::Panicked { .. } => ("program-panicked", exit::FAILED),

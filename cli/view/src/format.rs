@@ -116,17 +116,6 @@ pub async fn names_in(client: &LeaderClient, views: &[JobView]) -> WorkerNames {
     }
 }
 
-/// Says so if blocks of a job's result lack copies.
-pub fn short_blocks(job: &JobView) -> Option<String> {
-    (job.short_blocks > 0).then(|| {
-        let blocks = crate::quantity::counted(job.short_blocks.into(), "block");
-        format!(
-            "the result has {blocks} with too few copies; the cluster makes more when another \
-             worker can take them"
-        )
-    })
-}
-
 /// Why a job has resets.
 pub const WHY_RESET: &str = "all reduces began again, because a repeated map wrote other records";
 

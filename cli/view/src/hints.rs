@@ -54,7 +54,7 @@ pub fn hint(job: &JobView, failure: &JobFailure) -> String {
                 .to_owned();
         }
         (FailureCause::InvalidInput { path, .. }, None) => path,
-        (cause, _) => return hint_of(cause),
+        (_, _) => return hint_of(&job.cause_of(failure)),
     };
     if let Some(seems) = front(path).as_deref().and_then(seems) {
         return seems.to_owned();

@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 use serde::Serialize;
 use vivat_client::json::{self, timestamp};
 use vivat_shared::cause::{FailureCause, InputRange};
+use vivat_shared::details::{Generators, Schemas};
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::AttemptId;
@@ -17,15 +18,17 @@ use vivat_shared::shown::shown;
 use vivat_shared::submission::Submission;
 use vivat_shared::view::{AttemptCounts, JobState, JobView, RoundView};
 
+use crate::details::{self, Remark};
 use crate::failed_inputs::{self, InputCounts};
 use crate::failure::cause_code;
 use crate::format::{self, quoted};
+use crate::hints;
 use crate::progress::{Position, Progress, Round, Tasks};
 use crate::quantity::{ByteSize, TimeSpan};
-use crate::remarks::{self, Remark};
+use crate::reasons::{self, Kills, Replan};
+use crate::remarks::{self, InputRemark};
 use crate::stages::{self, Stage};
 use crate::worker_names::{NamedWorker, WorkerNames, in_failure};
-use crate::{hints, table_output};
 
 /// A job with the names of its workers, its remarks and the hint for its failure.
 #[derive(Serialize)]
@@ -37,7 +40,19 @@ pub struct Job<'a> {
     /// Why it failed.
     pub failure: Option<JobError<'a>>,
     /// The records that it skipped or repaired, by reason.
-    pub passed_over: Vec<Remark>,
+    passed_over: Vec<InputRemark>,
+    /// All that the user should know.
+    pub remarks: Vec<Remark>,
+    /// Its discarded plans.
+    pub replans: Vec<Replan>,
+    /// Its killed attempts, by reason.
+    pub kills: Vec<Kills>,
+    counters_dropped: bool,
+    /// The Python module reads these two.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schemas: Option<Schemas>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    generators: Option<Generators>,
     /// What running attempts last reported.
     pub statuses: Vec<Status<'a>>,
     rounds: Vec<Round>,
@@ -137,7 +152,7 @@ impl<'a> Job<'a> {
     /// Prepares a job for printing. It reads local inputs for the line numbers in remarks.
     pub fn new(view: &'a JobView, names: &'a WorkerNames) -> Self {
         let failure = view.failure.as_ref().map(|failure| {
-            let (code, exit) = cause_code(&failure.cause);
+            let (code, exit) = cause_code(&view.cause_of(failure));
             let message = crate::failure::describe(view, failure);
             JobError {
                 code,
@@ -177,11 +192,18 @@ impl<'a> Job<'a> {
                 problem,
             }
         });
+        let passed_over = remarks::passed_over(view);
         Self {
             view,
             progress: Progress::new(view),
             failure,
-            passed_over: remarks::remarks(view),
+            remarks: remarks::all(view, &passed_over),
+            passed_over,
+            replans: reasons::replans(view),
+            kills: reasons::kills(view),
+            counters_dropped: details::dropped_counters(view).is_some(),
+            schemas: view.details.get(),
+            generators: view.details.get(),
             statuses: statuses.collect(),
             rounds: view.rounds.iter().map(Round::new).collect(),
             stages: stages::of_queries(view),
@@ -215,7 +237,11 @@ impl<'a> Job<'a> {
         lines.push(("input", ByteSize(job.input_bytes).to_string()));
         lines.extend(self.work());
         lines.push(("attempts", attempts(&job.attempts)));
-        lines.extend(format::short_blocks(job).map(|lack| ("copies", lack)));
+        lines.extend(
+            self.kills
+                .iter()
+                .map(|kills| ("killed", kills.text.clone())),
+        );
         if job.reduce_resets > 0 {
             let resets = format!("{}: {}", job.reduce_resets, format::WHY_RESET);
             lines.push(("resets", resets));
@@ -235,7 +261,12 @@ impl<'a> Job<'a> {
             let status = format!("{} on {}: {}", it.attempt, it.worker, it.status);
             lines.push(("status", status));
         }
-        lines.extend(self.passed_over.iter().map(|it| ("remark", it.text())));
+        lines.extend(
+            self.remarks
+                .iter()
+                .map(|remark| ("remark", remark.text.clone())),
+        );
+        lines.extend(details::dropped_counters(job).map(|text| ("counters", text.to_owned())));
         for it in &self.skipped {
             let (place, bytes) = (it.offset, it.bytes.trim_end());
             let record = format!("{} at byte {place}: {}: {bytes}", it.input, it.problem);
@@ -282,10 +313,11 @@ impl<'a> Job<'a> {
             lines.push(("", figures.join(", ")));
         }
         lines.extend(
-            table_output::notes(job)
-                .into_iter()
-                .map(|note| ("table", note)),
+            self.replans
+                .iter()
+                .map(|plan| ("replanned", plan.text.clone())),
         );
+        lines.extend(details::load_files(job).map(|files| ("table", files)));
         lines.extend(format::cpu_time(job).map(|time| ("processor", time.to_string())));
         lines
     }

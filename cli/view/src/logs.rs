@@ -9,9 +9,10 @@ use vivat_client::data::{BlockFetch, BlockView, DataError, Workers};
 use vivat_client::json::timestamp;
 use vivat_client::{LeaderClient, NodeView};
 use vivat_shared::dataset::Holder;
+use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::ids::{AttemptId, JobId, WorkerId};
 use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
-use vivat_shared::logs::LogEntry;
+use vivat_shared::logs::{LogEntry, failed_inputs_block};
 use vivat_shared::timeline::AttemptSpan;
 
 use crate::worker_names::{NamedWorker, WorkerNames};
@@ -27,7 +28,8 @@ pub async fn text(
     if (tail && has_end) || entry.blocks.is_empty() {
         return (entry.tail.clone(), None);
     }
-    match stored(client, workers, entry).await {
+    let list = failed_inputs_block(entry.attempt);
+    match stored(client, workers, entry, |block| block.summary.id != list).await {
         Ok(bytes) => {
             let from = match tail {
                 true => bytes.len().saturating_sub(OUTPUT_TAIL_BYTES_MAX),
@@ -87,14 +89,19 @@ async fn ticket(client: &LeaderClient, entry: &LogEntry) -> Result<Bytes, DataEr
     Ok(first.map(|block| block.ticket).unwrap_or_default())
 }
 
-async fn stored(
+/// Reads the wanted blocks of a log.
+pub(crate) async fn stored(
     client: &LeaderClient,
     workers: &Workers,
     entry: &LogEntry,
+    is_wanted: impl Fn(&LocatedBlock) -> bool,
 ) -> Result<Vec<u8>, DataError> {
     let mut all = Vec::new();
     let ticket = ticket(client, entry).await?;
     for (position, block) in (0_u32..).zip(&entry.blocks) {
+        if !is_wanted(block) {
+            continue;
+        }
         let block = BlockView {
             summary: block.summary,
             holders: block.holders.clone(),

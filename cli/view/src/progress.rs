@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 use vivat_client::JobChange;
-use vivat_shared::attempt::counters::{INPUTS_TOTAL, MAP_INPUT_BYTES, settled};
+use vivat_shared::attempt::counters::{MAP_INPUT_BYTES, settled};
 use vivat_shared::commands::EACH_PROGRAM;
+use vivat_shared::details::Inputs;
 use vivat_shared::shown::thousands;
 use vivat_shared::view::{JobState, JobView, RoundView, TaskCounts};
 
@@ -42,7 +43,7 @@ impl Position {
                 done: (stage.number.saturating_sub(1) * WHOLE + tasks) / stage.stages.max(1),
             });
         }
-        if job.step > 0 || !job.counters.contains_key(INPUTS_TOTAL) {
+        if job.step > 0 || job.details.sums::<Inputs>().total.is_none() {
             return None;
         }
 

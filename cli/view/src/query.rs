@@ -10,7 +10,7 @@ use vivat_shared::job::{InputFormat, StepInput, StepSpec};
 use vivat_shared::query::{KEY_ORDER, PARTS_FORMAT, PROGRAM, QUERY};
 use vivat_shared::reading::TABLE_OF_STEP;
 use vivat_shared::shown::shown;
-use vivat_shared::task_settings::is_map_only;
+pub use vivat_shared::task_settings::runs_as_query;
 
 /// Returns true if a step is a query. A binary's own program may have that name instead.
 pub fn is_query(step: &StepSpec) -> bool {
@@ -32,11 +32,6 @@ pub fn reads_input(steps: &[StepSpec]) -> bool {
 pub fn has_no_maps(steps: &[StepSpec]) -> bool {
     let mut readers = steps.iter().filter(|step| step.input == StepInput::Job);
     readers.all(|step| runs_as_query(step) || is_each(step))
-}
-
-/// Returns true if the plan of a query decides on the stages of a step.
-pub fn runs_as_query(step: &StepSpec) -> bool {
-    step.has_stages() && !is_map_only(step)
 }
 
 /// Returns the step that runs a program over typed tables as a query, if it can.

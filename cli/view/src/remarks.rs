@@ -1,5 +1,5 @@
-//! Reports the records that a job skipped, ignored or repaired: how many, why, and where the first
-//! one is.
+//! Collects the remarks on a job, for all that show them. Of the records that the job skipped,
+//! ignored or repaired, they say how many, why, and where the first one is.
 //!
 //! The masters know a record by its byte offset. People look for lines, so lines are counted here,
 //! if the file is on this machine.
@@ -10,13 +10,16 @@ use std::io::Read as _;
 use std::time::{Duration, Instant};
 
 use serde::{Serialize, Serializer};
-use vivat_shared::attempt::{SkippedRecord, counters};
+use vivat_shared::attempt::SkippedRecord;
+use vivat_shared::compat::Figures;
 use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::limits::SKIPPED_RECORDS_MAX;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::shown::{shown, thousands};
 use vivat_shared::table_remark::TableRemark;
 use vivat_shared::view::JobView;
+
+use crate::details::{self, Remark};
 
 /// Time limit for counting the lines of one job's inputs.
 const COUNTING_MAX: Duration = Duration::from_secs(2);
@@ -33,7 +36,7 @@ enum Kind {
 
 /// Something that the user should know about how a job read its input.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Remark {
+pub enum InputRemark {
     /// Records were passed over.
     Records(PassedRecords),
     /// How a table or a column was read.
@@ -60,9 +63,18 @@ struct RecordPosition {
     line: Option<u64>,
 }
 
+/// Returns all remarks on a job. `passed_over` is what [`passed_over`] has returned.
+pub fn all(job: &JobView, passed_over: &[InputRemark]) -> Vec<Remark> {
+    passed_over
+        .iter()
+        .map(|remark| Remark::new(remark.word(), remark.text()))
+        .chain(details::remarks(job))
+        .collect()
+}
+
 /// Returns what the job passed over, by reason. Reads the files of this machine to count lines, but
 /// only for a limited time. Jobs from `job list` come without the places of records.
-pub fn remarks(job: &JobView) -> Vec<Remark> {
+pub fn passed_over(job: &JobView) -> Vec<InputRemark> {
     let until = Instant::now() + COUNTING_MAX;
     let reasons = PassedOver::ALL.map(Kind::Reason);
     let kinds = std::iter::once(Kind::Skipped).chain(reasons);
@@ -75,15 +87,10 @@ pub fn remarks(job: &JobView) -> Vec<Remark> {
             place: first(job, kind, until),
         })
     });
-    let of_tables = table_remarks(job).map(Remark::Table);
-    remarks.map(Remark::Records).chain(of_tables).collect()
-}
-
-/// Returns how the job read its tables and their columns.
-pub fn table_remarks(job: &JobView) -> impl Iterator<Item = TableRemark> {
-    job.counters
-        .keys()
-        .filter_map(|name| TableRemark::from_counter(name))
+    let mut of_tables: Vec<TableRemark> = job.details.all().collect();
+    of_tables.sort_by_key(|remark| remark.topic().word());
+    let of_tables = of_tables.into_iter().map(InputRemark::Table);
+    remarks.map(InputRemark::Records).chain(of_tables).collect()
 }
 
 /// Returns the bad records that the masters kept. Records that were passed over for another reason
@@ -99,11 +106,10 @@ fn is_of(record: &SkippedRecord, kind: Kind) -> bool {
 }
 
 fn count(job: &JobView, kind: Kind) -> u64 {
-    let name = match kind {
-        Kind::Skipped => counters::MAP_RECORDS_SKIPPED,
-        Kind::Reason(reason) => reason.counter(),
+    let count = match kind {
+        Kind::Skipped => Figures(&job.counters).records_skipped(),
+        Kind::Reason(reason) => Figures(&job.counters).passed_over(reason),
     };
-    let count = job.counters.get(name).copied().unwrap_or(0);
     // The counter counts a bad record again each time that it is read.
     if kind == Kind::Skipped && job.skipped.len() < SKIPPED_RECORDS_MAX && count > 0 {
         let known = skipped(job).count() as u64;
@@ -120,9 +126,9 @@ fn records(job: &JobView, kind: Kind) -> Option<u64> {
     {
         return None;
     }
-    let sum = |name: &str| job.counters.get(name).copied().unwrap_or(0);
+    let figures = Figures(&job.counters);
     // Maps do not count the records that they skip.
-    let read = sum(counters::MAP_INPUT_RECORDS) + sum(counters::MAP_RECORDS_SKIPPED);
+    let read = figures.records_read() + figures.records_skipped();
     (read > 0).then_some(read)
 }
 
@@ -182,7 +188,14 @@ fn line_of(path: &str, offset: u64, until: Instant) -> Option<u64> {
     ends_line.then_some(line)
 }
 
-impl Remark {
+impl InputRemark {
+    fn word(&self) -> &'static str {
+        match self {
+            Self::Records(records) => records.fields().reason,
+            Self::Table(remark) => remark.topic().word(),
+        }
+    }
+
     /// Returns the remark as one line for people.
     pub fn text(&self) -> String {
         match self {
@@ -272,7 +285,7 @@ impl std::fmt::Display for RecordPosition {
 
 #[derive(Serialize)]
 struct Fields<'a> {
-    reason: &'a str,
+    reason: &'static str,
     count: u64,
     of: Option<u64>,
     input: Option<&'a String>,
@@ -281,12 +294,12 @@ struct Fields<'a> {
     problem: &'a str,
 }
 
-impl Serialize for Remark {
+impl Serialize for InputRemark {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Records(records) => records.fields().serialize(out),
             Self::Table(remark) => Fields {
-                reason: remark.topic.word(),
+                reason: self.word(),
                 count: 1,
                 of: None,
                 input: None,

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use vivat_proto::v1;
-use vivat_shared::attempt::Counters;
+use vivat_shared::attempt::{Counters, counters};
 
 use super::*;
 
@@ -45,7 +45,7 @@ fn of(reason: PassedOver, display: &str, offset: u64) -> SkippedRecord {
 }
 
 fn texts(job: &JobView) -> Vec<String> {
-    remarks(job).iter().map(Remark::text).collect()
+    passed_over(job).iter().map(InputRemark::text).collect()
 }
 
 fn long_from_now() -> Instant {
@@ -168,7 +168,7 @@ fn scripts_find_only_bad_records_among_the_skipped() {
     );
     let offsets: Vec<u64> = skipped(&job).map(|record| record.offset).collect();
     assert_eq!(offsets, [9]);
-    let told: Vec<Value> = remarks(&job)
+    let told: Vec<Value> = passed_over(&job)
         .iter()
         .map(|it| serde_json::json!(it))
         .collect();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use vivat_shared::attempt::counters::INPUTS_REUSED;
+use vivat_shared::details::Inputs;
 use vivat_shared::shown::thousands;
 use vivat_shared::stage::{PROGRAMS, metrics};
 use vivat_shared::view::{JobState, JobView, RoundView, TaskCounts};
@@ -153,8 +153,7 @@ fn count(round: &RoundView, name: &str) -> Option<u64> {
 
 /// Returns true if a step of the job may have stages.
 pub fn has_stages(job: &JobView, step: u16) -> bool {
-    // The plan of every step without a shuffle sets this counter.
-    is_query(job, step) || job.counters.contains_key(INPUTS_REUSED)
+    is_query(job, step) || job.details.get::<Inputs>().is_some()
 }
 
 /// Returns true if the job's current or last step runs as stages. Their tasks are reduces only to

@@ -6,7 +6,7 @@ use serde::Serialize;
 use vivat_client::{LeaderClient, NodeView, json};
 use vivat_shared::activity::{AttemptRun, JobSummary, runs};
 use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind, WorkerId};
-use vivat_shared::timeline::{AttemptEnd, AttemptSpan, LeaderChange, Timeline};
+use vivat_shared::timeline::{AttemptEnd, AttemptSpan, KillReason, LeaderChange, Timeline};
 
 use crate::failure::Failure;
 use crate::worker_names::{WorkerNames, label};
@@ -59,6 +59,8 @@ impl Attempts {
             input: self.inputs.get(&task).cloned(),
             slot: run.slot,
             result: result(run),
+            reason: span.kill_reason.map(KillReason::word),
+            why: span.kill_reason.map(KillReason::text),
             discarded: self.discarded.contains(&span.attempt),
         }
     }
@@ -226,6 +228,10 @@ pub struct Attempt {
     /// How it ended, or what it does.
     pub result: &'static str,
     discarded: bool,
+    reason: Option<&'static str>,
+    /// Why it was killed, for people.
+    #[serde(skip)]
+    pub why: Option<&'static str>,
 }
 
 impl Attempt {

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{FetchFailure, Outcome, PlanChunk};
+use vivat_shared::details::Details;
 use vivat_shared::identity::Identity;
 use vivat_shared::ids::{
     AttemptId, ClusterId, DatasetId, Epoch, JobId, NodeId, Seat, TaskId, WorkerEpoch, WorkerId,
@@ -247,6 +248,9 @@ pub enum Command {
         key: String,
         /// What the user typed.
         submission: Submission,
+        /// What the client has noticed. The log has it in its list of added fields.
+        #[serde(skip)]
+        details: Details,
     },
     /// Raises the cluster's level. Proposed after every master said that it can read that level.
     RaiseLevel {

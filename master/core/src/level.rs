@@ -37,6 +37,8 @@
 //! | 3 | 0.4.0 | a job keeps the outline of its stages, and more of their figures |
 //! | 3 | 0.4.0 | credit counts only time in a slot |
 //! | 4 | 0.5.0 | uploads and fetched results are temporary, and a failed job keeps its uploads |
+//! | 4 | 0.5.0 | reports and submissions have details; the user's counters have their own bound |
+//! | 4 | 0.5.0 | a job keeps why its attempts were killed and its plans discarded |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use vivat_shared::attempt::{
     Assignment, Broadcast, CombinedFiles, CommittedPart, SegmentLocation, Work,
 };
+use vivat_shared::compat;
 use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock};
+use vivat_shared::details::Details;
 use vivat_shared::features::Feature;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{
@@ -18,7 +20,7 @@ use vivat_shared::job::JobSpec;
 use vivat_shared::logs::{LogEntry, log_block, log_dataset};
 use vivat_shared::notify::{EventId, JobEvent};
 use vivat_shared::size_code::SizeCode;
-use vivat_shared::stage::{PlanWork, ReplanReason, StageWork};
+use vivat_shared::stage::{PlanWork, StageWork};
 use vivat_shared::view::JobState;
 
 use crate::level::Level;
@@ -57,6 +59,11 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
     }
     let round = active.round();
     let has_stages = job.has_stages(round.id);
+    let details = if matches!(kind, TaskKind::Plan | TaskKind::Commit) {
+        job.details()
+    } else {
+        Details::default()
+    };
     let work = match kind {
         TaskKind::Plan if has_stages => Work::PlanStages(PlanWork {
             datasets: job.datasets.clone(),
@@ -68,7 +75,7 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
                 .reasons
                 .iter()
                 .cloned()
-                .chain(read_versions(job))
+                .chain(compat::version_texts(&details))
                 .collect(),
             may_split_dialects: may_split_dialects(state, job),
         }),
@@ -94,7 +101,11 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
         TaskKind::Commit => commit_work(state, active)?,
         TaskKind::Notify => return None,
     };
-    Some(Assignment { attempt, work })
+    Some(Assignment {
+        attempt,
+        work,
+        details,
+    })
 }
 
 /// Returns the number of slots that can run a job's maps.
@@ -138,7 +149,11 @@ fn notify_work(state: &State, job: &Job, attempt: AttemptId) -> Option<Assignmen
     };
     let notify = job.spec.notify.clone()?;
     let work = Work::Notify { notify, event };
-    (live == attempt).then_some(Assignment { attempt, work })
+    (live == attempt).then_some(Assignment {
+        attempt,
+        work,
+        details: Details::default(),
+    })
 }
 
 /// Returns up to `limit` attempts of a job that failed or left a log, starting at `from`, with the
@@ -168,12 +183,6 @@ pub fn logs(state: &State, job: JobId, from: usize, limit: usize) -> Option<(Vec
     };
     let page = rows.iter().skip(from).take(limit).map(entry).collect();
     Some((page, rows.len() > from.saturating_add(limit)))
-}
-
-/// Returns the versions of Delta tables that earlier plans of a job have chosen.
-fn read_versions(job: &Job) -> impl Iterator<Item = String> {
-    vivat_shared::delta::versions(&job.counters)
-        .map(|(counter, version)| ReplanReason::ReadVersion { counter, version }.to_string())
 }
 
 fn stage_work(state: &State, job: &Job, active: &Active) -> Option<Work> {

@@ -12,6 +12,7 @@ use vivat_core::apply::not_yours;
 use vivat_core::command::{Command, Rejection, Reply, ShareCommand};
 use vivat_core::view::JobMark;
 use vivat_core::{LivenessView, State, view};
+use vivat_proto::convert::details::details_from_wire;
 use vivat_proto::convert::timeline::inputs_to_wire;
 use vivat_proto::convert::view::shared_from_wire;
 use vivat_proto::error::required;
@@ -54,13 +55,17 @@ impl JobService for Services {
         let (caller, request) = opened(request)?;
         let spec: JobSpec = required(request.spec, "spec")?.try_into()?;
         let typed = request.submission.map(Into::into);
+        let details = details_from_wire(&request.details);
         let leader = self.leader()?;
         let most = self.enrolment.client_priority_max;
         if (most + 1..=100).contains(&spec.priority) && !caller.is_admin() {
             let problem = format!("only admins may use a --priority above {most} here");
             return Err(self.status(Rejection::NotAllowed { problem }.into()));
         }
-        match leader.submit(&caller, request.key, spec, typed).await {
+        match leader
+            .submit(&caller, request.key, spec, typed, details)
+            .await
+        {
             Ok(Reply::Job { job, created }) => {
                 if created {
                     let owner = caller.owner().map(tracing::field::display);

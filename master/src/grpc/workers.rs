@@ -11,8 +11,7 @@ use tonic::{Request, Response, Status};
 use vivat_core::command::{Command, HeldSegments, Reply, WorkerInfo};
 use vivat_core::{JobFiles, ShortJob, SpareSlot};
 use vivat_proto::convert::attempt::{assignments_to_wire, chunk_from_wire};
-use vivat_proto::convert::outcome::{report_from_wire, sizes_from_wire};
-use vivat_proto::convert::timeline::time_from_wire;
+use vivat_proto::convert::outcome::{report_from_wire, run_from_wire, sizes_from_wire};
 use vivat_proto::error::{WireError, required};
 
 use vivat_proto::v1::{self, worker_service_server::WorkerService};
@@ -21,7 +20,6 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::features::Features;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, WorkerEpoch};
 use vivat_shared::job::HostIdentity;
-use vivat_shared::run_time::RunReport;
 use vivat_shared::view::{RunningCounts, WorkerLimit};
 
 use super::jobs::unexpected;
@@ -261,11 +259,8 @@ impl WorkerService for Services {
         let worker = self.calling_worker(&caller, request.worker)?;
         let mut reports = Vec::with_capacity(request.reports.len());
         let mut verdicts = Vec::with_capacity(request.reports.len());
-        for mut report in request.reports {
-            let run = RunReport {
-                time: time_from_wire(report.waited_ms, report.ran_ms),
-                input: std::mem::take(&mut report.input),
-            };
+        for report in request.reports {
+            let run = run_from_wire(&report);
             match read_report(worker, report) {
                 Ok((attempt, outcome)) => reports.push((attempt, outcome, run)),
                 Err(refused) => verdicts.push(refused),
@@ -290,6 +285,7 @@ impl WorkerService for Services {
         let (caller, request) = opened(request)?;
         let worker = self.calling_worker(&caller, request.worker)?;
         let attempt = required(request.attempt, "attempt")?.try_into()?;
+        let run = request.seal.as_ref().map(run_from_wire);
         let seal = request.seal.map(report_from_wire).transpose()?;
         let seal = seal.filter(|(of, _)| *of == attempt);
         let command = Command::AppendPlan {
@@ -298,7 +294,7 @@ impl WorkerService for Services {
             chunk: request.chunk,
             content: chunk_from_wire(request.files, request.splits)?,
         };
-        let seal = seal.map(|(_, outcome)| outcome);
+        let seal = seal.map(|(_, outcome)| outcome).zip(run);
         leader
             .append_plan(attempt, worker, command, seal)
             .await

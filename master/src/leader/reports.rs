@@ -8,6 +8,7 @@ use vivat_core::command::{Command, Rejection, Reply};
 use vivat_core::{Level, has_the_outcome};
 use vivat_shared::attempt::{AttemptFailure, ClosedBroadcast, Outcome};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::compat;
 use vivat_shared::dataset::ReplicatedBlock;
 use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
 use vivat_shared::run_time::RunReport;
@@ -48,12 +49,7 @@ impl Leader {
                 continue;
             }
             attempts.push(attempt);
-            commands.push(within_an_entry(
-                attempt,
-                worker,
-                self.readable(outcome),
-                run,
-            ));
+            commands.push(self.finish_command(attempt, worker, outcome, run));
         }
         for command in &commands {
             if let Command::FinishAttempt { outcome, .. } = command {
@@ -103,33 +99,43 @@ impl Leader {
         attempt: AttemptId,
         worker: WorkerEpoch,
         piece: Command,
-        seal: Option<Outcome>,
+        seal: Option<(Outcome, RunReport)>,
     ) -> Result<(), LeaderError> {
         self.hear(worker)?;
         if self.is_sealed(worker, attempt) {
             return Ok(());
         }
-        let seal = seal.map(|outcome| {
-            within_an_entry(
-                attempt,
-                worker,
-                self.readable(outcome),
-                RunReport::default(),
-            )
-        });
+        let seal = seal.map(|(outcome, run)| self.finish_command(attempt, worker, outcome, run));
         let commands = std::iter::once(piece).chain(seal).collect();
         let mut replies = self.propose(commands).await?;
         replies.truncate(1);
         super::only(replies).map(drop)
     }
 
-    /// Replaces an outcome that some masters cannot decode yet. No honest worker reports one.
-    fn readable(&self, outcome: Outcome) -> Outcome {
-        let is_of_stages = matches!(outcome, Outcome::Staged(_) | Outcome::Outdated { .. });
-        if is_of_stages && self.raft.level() < Level::V0_3 {
-            return broken("its step has no stages".to_owned());
+    /// Returns the command for a report, in the form that all masters can decode.
+    fn finish_command(
+        &self,
+        attempt: AttemptId,
+        worker: WorkerEpoch,
+        mut outcome: Outcome,
+        mut run: RunReport,
+    ) -> Command {
+        let level = self.raft.level();
+        // No honest worker reports these before there are stages.
+        if level < Level::V0_3 && matches!(outcome, Outcome::Staged(_) | Outcome::Outdated { .. }) {
+            outcome = broken("its step has no stages".to_owned());
         }
-        outcome
+        // The level may rise before the entry is applied, so the entry has only one spelling.
+        if level < Level::V0_5 {
+            run = RunReport {
+                time: run.time,
+                input: run.input,
+                ..RunReport::default()
+            };
+        } else if !run.details.is_empty() {
+            compat::remove_old_spellings(&mut outcome);
+        }
+        within_an_entry(attempt, worker, outcome, run)
     }
 
     /// Returns true if the attempt is a plan whose outcome was already accepted.

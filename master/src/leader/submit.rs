@@ -3,6 +3,7 @@
 use vivat_core::Level;
 use vivat_core::command::{Command, Rejection, Reply};
 use vivat_shared::caller::Caller;
+use vivat_shared::details::Details;
 use vivat_shared::job::{JobSpec, SpecError, StepSpec};
 use vivat_shared::submission::Submission;
 
@@ -23,6 +24,7 @@ impl Leader {
         key: String,
         spec: JobSpec,
         typed: Option<Submission>,
+        mut details: Details,
     ) -> Result<Reply, LeaderError> {
         if spec.steps.iter().any(StepSpec::has_stages) && self.raft.level() < Level::V0_3 {
             let needs = Level::V0_3.needs();
@@ -36,9 +38,13 @@ impl Leader {
             return super::only(vec![Reply::Rejected(refusal)]);
         }
         let typed = typed.filter(|_| self.raft.level() >= Level::V0_2);
+        if self.raft.level() < Level::V0_5 {
+            details = Details::default();
+        }
         let describe = typed.map(|typed| Command::DescribeJob {
             key: key.clone(),
             submission: typed.shortened(),
+            details,
         });
         let ahead = Ahead::of_job(self, &spec);
         let mut commands = vec![Command::SubmitJob { key, spec }];

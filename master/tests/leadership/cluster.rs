@@ -136,6 +136,7 @@ impl Cluster {
             key: key.to_owned(),
             spec: Some(spec(reducers).into()),
             submission: None,
+            details: Vec::new(),
         };
         let response = self.jobs().await.submit_job(request).await.unwrap();
         JobId(response.into_inner().job)

@@ -109,6 +109,7 @@ async fn leader_without_a_quorum_refuses_with_a_type_and_in_time() {
         key: "key".to_owned(),
         spec: Some(spec(REDUCERS).into()),
         submission: None,
+        details: Vec::new(),
     };
     let mut jobs = JobServiceClient::new(channel);
     eventually(

@@ -17,6 +17,7 @@ async fn same_key_gives_the_same_job_and_another_specification_a_conflict() {
         key: "key".to_owned(),
         spec: Some(spec(2).into()),
         submission: None,
+        details: Vec::new(),
     };
     let first = jobs.submit_job(request.clone()).await.unwrap().into_inner();
     let again = jobs.submit_job(request.clone()).await.unwrap().into_inner();
@@ -25,6 +26,7 @@ async fn same_key_gives_the_same_job_and_another_specification_a_conflict() {
     let other = v1::SubmitJobRequest {
         spec: Some(spec(3).into()),
         submission: None,
+        details: Vec::new(),
         ..request
     };
     let refused = jobs.submit_job(other).await.unwrap_err();

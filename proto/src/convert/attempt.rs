@@ -15,6 +15,7 @@ use vivat_shared::ids::{
 };
 use vivat_shared::size_code::SizeCode;
 
+use super::details::{details_from_wire, details_to_wire};
 use crate::error::{WireError, collect, narrow, required};
 use crate::v1;
 
@@ -159,18 +160,25 @@ pub fn assignments_to_wire(
     let mut rounds = BTreeMap::new();
     let assignments = assignments
         .into_iter()
-        .map(|Assignment { attempt, work }| {
-            let (work, broadcast) = work_to_wire(work);
-            let id = attempt.task.round;
-            if broadcast != Broadcast::None {
-                rounds.entry(id).or_insert(broadcast);
-            }
-            v1::Assignment {
-                waited_ms: 0,
-                attempt: Some(attempt.into()),
-                work: Some(work),
-            }
-        })
+        .map(
+            |Assignment {
+                 attempt,
+                 work,
+                 details,
+             }| {
+                let (work, broadcast) = work_to_wire(work);
+                let id = attempt.task.round;
+                if broadcast != Broadcast::None {
+                    rounds.entry(id).or_insert(broadcast);
+                }
+                v1::Assignment {
+                    waited_ms: 0,
+                    details: details_to_wire(&details),
+                    attempt: Some(attempt.into()),
+                    work: Some(work),
+                }
+            },
+        )
         .collect();
     let rounds = rounds
         .into_iter()
@@ -220,6 +228,7 @@ pub fn assignment_from_wire(
     let broadcast = rounds.get(&id).cloned().unwrap_or_default();
     Ok(Assignment {
         attempt,
+        details: details_from_wire(&assignment.details),
         work: work_from_wire(required(assignment.work, "work")?, id.round, broadcast)?,
     })
 }

@@ -1,6 +1,7 @@
 //! Converts failure causes. Each has a kind of its own.
 
 use vivat_shared::cause::{FailureCause, InputRange, JobFailure};
+use vivat_shared::compat;
 use vivat_shared::ids::{AttemptId, WorkerId};
 
 use crate::error::{WireError, required};
@@ -36,6 +37,9 @@ impl From<FailureCause> for v1::FailureCause {
                 ..of(Kind::InvalidParameter, program, detail)
             },
             FailureCause::OutputExists { path } => of(Kind::OutputExists, path, none()),
+            FailureCause::OutputConflict(conflict) => {
+                of(Kind::OutputExists, compat::conflict_text(&conflict), none())
+            }
             FailureCause::OutputUnwritable { path, detail } => {
                 of(Kind::OutputUnwritable, path, detail)
             }

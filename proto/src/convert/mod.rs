@@ -9,6 +9,7 @@
 pub mod attempt;
 mod cause;
 pub mod dataset;
+pub mod details;
 mod ids;
 pub mod job;
 mod job_query;

@@ -7,11 +7,15 @@ use vivat_shared::attempt::{
     AttemptFailure, ClosedBroadcast, MapDigest, Metric, Metrics, Outcome, PlanFindings,
     SkippedRecord,
 };
+use vivat_shared::compat;
 use vivat_shared::ids::AttemptId;
 use vivat_shared::passed_over::PassedOver;
+use vivat_shared::run_time::RunReport;
 use vivat_shared::size_code::SizeCode;
 
+use super::details::{details_from_wire, details_to_wire};
 use super::logs::log_from_wire;
+use super::timeline::{kill_reason_from_wire, kill_reason_to_wire, time_from_wire};
 use crate::error::{WireError, collect, required};
 use crate::v1;
 use crate::v1::mapped_outcome::Digest;
@@ -53,7 +57,7 @@ impl From<SkippedRecord> for v1::SkippedRecord {
 impl From<v1::SkippedRecord> for SkippedRecord {
     fn from(record: v1::SkippedRecord) -> Self {
         let is_meant = |reason: &PassedOver| match record.passed_over.as_str() {
-            "" => vivat_shared::compat::wire_text(*reason) == record.problem,
+            "" => compat::wire_text(*reason) == record.problem,
             word => reason.word() == word,
         };
         Self {
@@ -128,7 +132,34 @@ fn digest_from_wire(digest: Option<Digest>) -> MapDigest {
     }
 }
 
-/// Converts a report to its message.
+/// Converts a whole report to a message that masters of every release understand.
+#[must_use]
+pub fn run_to_wire(attempt: AttemptId, mut outcome: Outcome, run: RunReport) -> v1::Report {
+    compat::add_old_spellings(&mut outcome, &run.details);
+    v1::Report {
+        waited_ms: run.time.waited_ms(),
+        ran_ms: run.time.ran_ms(),
+        input: run.input,
+        details: details_to_wire(&run.details),
+        kill_reason: kill_reason_to_wire(run.kill_reason),
+        first_inputs_failed: run.first_inputs_failed,
+        ..report_to_wire(attempt, outcome)
+    }
+}
+
+/// Reads what a report has beside its outcome.
+#[must_use]
+pub fn run_from_wire(report: &v1::Report) -> RunReport {
+    RunReport {
+        time: time_from_wire(report.waited_ms, report.ran_ms),
+        input: report.input.clone(),
+        details: details_from_wire(&report.details),
+        kill_reason: kill_reason_from_wire(&report.kill_reason),
+        first_inputs_failed: report.first_inputs_failed,
+    }
+}
+
+/// Converts an outcome to a report that has nothing else.
 #[must_use]
 pub fn report_to_wire(attempt: AttemptId, outcome: Outcome) -> v1::Report {
     use v1::report::Outcome as Wire;

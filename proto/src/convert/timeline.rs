@@ -7,7 +7,7 @@ use vivat_shared::activity::{
 };
 use vivat_shared::ids::{AttemptId, Seat, TaskId, WorkerId};
 use vivat_shared::run_time::RunTime;
-use vivat_shared::timeline::{AttemptEnd, AttemptSpan, Election, LeaderChange};
+use vivat_shared::timeline::{AttemptEnd, AttemptSpan, Election, KillReason, LeaderChange};
 
 use crate::error::{WireError, collect, required};
 use crate::v1;
@@ -34,6 +34,14 @@ pub(super) fn end_from_wire(end: i32) -> Option<AttemptEnd> {
     }
 }
 
+pub(super) fn kill_reason_to_wire(reason: Option<KillReason>) -> String {
+    reason.map_or("", KillReason::word).to_owned()
+}
+
+pub(super) fn kill_reason_from_wire(word: &str) -> Option<KillReason> {
+    (!word.is_empty()).then(|| KillReason::from_word(word))
+}
+
 impl From<Durations> for v1::Durations {
     fn from(it: Durations) -> Self {
         Self {
@@ -57,8 +65,7 @@ impl From<v1::Durations> for Durations {
 }
 
 /// Reads what a worker measured.
-#[must_use]
-pub fn time_from_wire(waited_ms: u32, ran_ms: Option<u32>) -> RunTime {
+pub(super) fn time_from_wire(waited_ms: u32, ran_ms: Option<u32>) -> RunTime {
     ran_ms.map_or_else(RunTime::default, |ran_ms| {
         RunTime::from_ms(waited_ms, ran_ms)
     })
@@ -116,6 +123,7 @@ impl From<AttemptSpan> for v1::AttemptSpan {
             end: end_to_wire(span.end).into(),
             waited_ms: span.time.waited_ms(),
             ran_ms: span.time.ran_ms(),
+            kill_reason: kill_reason_to_wire(span.kill_reason),
         }
     }
 }
@@ -132,6 +140,7 @@ impl TryFrom<v1::AttemptSpan> for AttemptSpan {
             ended_ms: span.ended_ms,
             end,
             time: time_from_wire(span.waited_ms, span.ran_ms),
+            kill_reason: kill_reason_from_wire(&span.kill_reason),
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use vivat_shared::compat;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{Epoch, JobId, WorkerId};
 use vivat_shared::sharing::SharedWith;
@@ -10,6 +11,7 @@ use vivat_shared::view::{
     WaitingOnWorkers, WorkerState, WorkerView,
 };
 
+use super::details::{details_from_wire, details_to_wire};
 use super::outcome::{metrics_from_wire, metrics_to_wire};
 use crate::error::{WireError, collect, narrow, required};
 use crate::v1;
@@ -171,6 +173,7 @@ impl From<JobView> for v1::Job {
             input_changed: view.input_changed,
             reduce_resets: view.reduce_resets,
             short_blocks: view.short_blocks,
+            details: details_to_wire(&view.details),
             notify: view.notify.map(Into::into),
             statuses: view.statuses.into_iter().map(Into::into).collect(),
             comment: view.comment,
@@ -190,6 +193,12 @@ impl TryFrom<v1::Job> for JobView {
     type Error = WireError;
 
     fn try_from(job: v1::Job) -> Result<Self, WireError> {
+        let counters = job.counters.into_iter().collect();
+        let details = if job.details.is_empty() {
+            compat::details_from_counters(&counters)
+        } else {
+            details_from_wire(&job.details)
+        };
         Ok(Self {
             job_id: JobId(job.job),
             owner: owner_from_wire(&job.owner)?,
@@ -213,7 +222,8 @@ impl TryFrom<v1::Job> for JobView {
                 reduces: job.reduces_waiting_on_workers,
             },
             attempts: required(job.attempts, "attempts")?.into(),
-            counters: job.counters.into_iter().collect(),
+            counters,
+            details,
             input_bytes: job.input_bytes,
             output: job.output,
             output_path: job.output_path,

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use vivat_proto::convert::details::details_to_wire;
 use vivat_proto::convert::timeline::inputs_from_wire;
 use vivat_proto::error::collect;
 use vivat_proto::v1;
 use vivat_shared::activity::{JobMoment, JobSummary};
+use vivat_shared::details::Details;
 use vivat_shared::failed_inputs::lacks_inputs;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
@@ -100,10 +102,27 @@ impl LeaderClient {
         spec: &JobSpec,
         typed: Option<Submission>,
     ) -> Result<Submitted, ClientError> {
+        self.submit_job_with_details(key, spec, typed, &Details::default())
+            .await
+    }
+
+    /// Like [`Self::submit_typed_job`], with what the client has noticed about the job.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`Self::submit_job`].
+    pub async fn submit_job_with_details(
+        &self,
+        key: &str,
+        spec: &JobSpec,
+        typed: Option<Submission>,
+        details: &Details,
+    ) -> Result<Submitted, ClientError> {
         let request = v1::SubmitJobRequest {
             key: key.to_owned(),
             spec: Some(spec.clone().into()),
             submission: typed.map(Into::into),
+            details: details_to_wire(details),
         };
         let answer = self.ask(Jobs::submit_job, request).await?;
         Ok(Submitted {
@@ -171,7 +190,7 @@ impl LeaderClient {
         };
         let mut jobs: Vec<JobView> = collect(self.ask(Jobs::list_jobs, message).await?.jobs)?;
         // Older leaders return the newest jobs instead.
-        jobs.retain(|job| lacks_inputs(job.state, &job.counters));
+        jobs.retain(|job| lacks_inputs(job.state, &job.details));
         Ok(jobs)
     }
 

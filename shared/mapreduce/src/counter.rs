@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use vivat_shared::attempt::Counters;
-use vivat_shared::limits;
+use vivat_shared::attempt::counters::{escaped, is_users};
+use vivat_shared::details::{DroppedCounters, Observations};
 use vivat_shared::passed_over::PassedOver;
+use vivat_shared::{compat, limits};
 
 /// Why a counter was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -86,10 +88,13 @@ impl Tally {
 pub struct CounterSet {
     sums: RefCell<BTreeMap<String, Rc<Cell<u64>>>>,
     passed_over: RefCell<BTreeMap<PassedOver, Tally>>,
+    /// A counter was refused, because there are too many.
+    is_overfull: Cell<bool>,
 }
 
 impl CounterSet {
-    /// Returns the counter of that name, and creates it if it is new.
+    /// Returns the counter of that name, and creates it if it is new. If Vivat uses the name itself,
+    /// the counter has a backslash before it.
     ///
     /// # Errors
     ///
@@ -104,10 +109,13 @@ impl CounterSet {
             });
         }
         let mut sums = self.sums.borrow_mut();
-        if let Some(sum) = sums.get(name) {
+        // Only a reserved name is missing here each time, so others are not checked again.
+        if let Some(sum) = sums.get(name).or_else(|| sums.get(&*escaped(name))) {
             return Ok(Counter { sum: sum.clone() });
         }
-        if sums.len() >= USER_COUNTERS_MAX {
+        let name = &*escaped(name);
+        if sums.len() >= USER_COUNTERS_MAX && is_users(name) {
+            self.is_overfull.set(true);
             return Err(CounterError::TooMany {
                 name: name.to_owned(),
                 counters_max: USER_COUNTERS_MAX,
@@ -136,6 +144,18 @@ impl CounterSet {
         let told = tallies.iter().filter(|(_, tally)| tally.count() > 0);
         told.map(|(reason, tally)| (*reason, tally.clone()))
             .collect()
+    }
+
+    /// Returns what the task reports: its sums, its tallies, and details.
+    #[must_use]
+    pub fn observations(&self) -> Observations {
+        let mut counters = self.sums();
+        let mut details = compat::take_details(&mut counters);
+        details.extend(self.is_overfull.get().then_some(DroppedCounters {}));
+        for (reason, tally) in self.passed_over() {
+            counters.insert(reason.counter().to_owned(), tally.count());
+        }
+        Observations { counters, details }
     }
 
     /// Returns the sums so far, including counters that are still zero.

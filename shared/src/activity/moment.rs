@@ -136,6 +136,7 @@ mod tests {
             began_ms,
             ended_ms: end.map(|(ended_ms, _)| ended_ms),
             end: end.map(|(_, end)| end),
+            kill_reason: None,
         }
     }
 

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::ids::{AttemptId, RoundId, TaskId, TaskKind, WorkerId};
 use crate::run_time::RunTime;
-use crate::timeline::{AttemptEnd, AttemptSpan};
+use crate::timeline::{AttemptEnd, AttemptSpan, KillReason};
 
 /// How many extra attempts `Slowest` collects before it drops the quickest.
 const SPARE: usize = 1_024;
@@ -27,6 +27,8 @@ pub struct AttemptTimes {
     places: BTreeMap<WorkerId, usize>,
     /// Cached index of the last attempt's worker. Workers get many attempts in a row.
     last: usize,
+    /// Few attempts are killed, so a row has no room for the reason.
+    kill_reasons: BTreeMap<AttemptId, KillReason>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +62,7 @@ impl Row {
             ended_ms: self.end.map(|_| self.ended_ms),
             end: self.end,
             time: self.time,
+            kill_reason: None,
         }
     }
 }
@@ -68,6 +71,8 @@ impl AttemptTimes {
     /// Adds an attempt.
     pub fn push(&mut self, span: &AttemptSpan) {
         let AttemptId { task, number } = span.attempt;
+        self.kill_reasons
+            .extend(span.kill_reason.map(|reason| (span.attempt, reason)));
         // Attempts come round by round. A round that is listed twice costs only a few bytes.
         if self.rounds.last() != Some(&task.round) {
             self.rounds.push(task.round);
@@ -149,6 +154,7 @@ impl AttemptTimes {
         let Self {
             rounds,
             workers: mut rows_of,
+            kill_reasons,
             ..
         } = self;
         rows_of.sort_unstable_by_key(|(worker, _)| *worker);
@@ -167,7 +173,8 @@ impl AttemptTimes {
             let mut free = free_slots(slots);
             let mut usage = Usage::new(end_ms, columns);
             for row in &rows {
-                let span = row.span(worker, &rounds);
+                let mut span = row.span(worker, &rounds);
+                span.kill_reason = kill_reasons.get(&span.attempt).copied();
                 let run = place(&span, ready_ms(&span, &maps_done), &mut free);
                 if let Some(moment) = &mut moment {
                     moment.add(&run);
@@ -355,6 +362,7 @@ mod tests {
                 began_ms,
                 ended_ms: end.map(|_| began_ms + number * 13 % 97),
                 end,
+                kill_reason: None,
             }
         };
         (0..5_000).map(span).collect()

@@ -4,9 +4,14 @@
 //! added to a second counter, named by [`taken_off`]. [`settled`] combines the two; show its result
 //! to people, not the raw sums.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::Counters;
+use crate::compat;
+use crate::details::DroppedCounters;
+use crate::limits::{COUNTERS_MAX, NAME_BYTES_MAX};
+use crate::passed_over::PassedOver;
 
 /// Bytes of input that maps read.
 pub const MAP_INPUT_BYTES: &str = "map.input.bytes";
@@ -61,37 +66,96 @@ pub const REDUCE_INPUT_RECORDS: &str = "reduce.input.records";
 pub const REDUCE_OUTPUT_RECORDS: &str = "reduce.output.records";
 /// Bytes that reduces wrote.
 pub const REDUCE_OUTPUT_BYTES: &str = "reduce.output.bytes";
-/// The job's inputs, if its first step has no shuffle. Each succeeds, fails or is reused.
-pub const INPUTS_TOTAL: &str = "task.inputs.total";
-/// Inputs over which a step without a shuffle has run its program with success.
-pub const INPUTS_SUCCEEDED: &str = "task.inputs.succeeded";
-/// Those of them that gave no file, or printed nothing if the job writes no files.
-pub const INPUTS_WITHOUT_RESULT: &str = "task.inputs.without-result";
-/// Inputs whose earlier results were kept.
-pub const INPUTS_REUSED: &str = "task.inputs.reused";
-/// What the counters begin with that describe the schema of an input's result. They stay with its
-/// record, and count again when it is reused.
-pub const SCHEMA_PREFIX: &str = "schema.";
-/// For one input, the number that stands for that schema.
-pub const SCHEMA_SUM: &str = "schema.sum";
-/// Objects below an input's prefix that were left out, for a leading `_` or an unreadable key.
-pub const INPUTS_HIDDEN: &str = "task.inputs.hidden";
-/// Files of the earlier result that the new one does not have.
-pub const RESULTS_DROPPED: &str = "task.results.dropped";
-/// It is 1 if the output's object store has no conditional puts.
-pub const OUTPUT_UNGUARDED: &str = "task.output.unguarded";
-/// Inputs that failed, and were left out.
-pub const INPUTS_FAILED: &str = "task.inputs.failed";
-/// Those of them among the [first](crate::failed_inputs::FIRST_INPUTS) that had not failed before.
-pub const FIRST_INPUTS_FAILED: &str = "task.inputs.failed.first";
 /// Bad records that maps and reduces skipped.
 pub const MAP_RECORDS_SKIPPED: &str = "map.records.skipped";
+
+/// `apply` depends on this list, so it does not grow. A new figure is a [detail](crate::details).
+const BUILT_IN: [&str; 27] = [
+    MAP_INPUT_BYTES,
+    MAP_INPUT_LOCAL_BYTES,
+    MAP_INPUT_REMOTE_BYTES,
+    MAP_INPUT_RECORDS,
+    MAP_OUTPUT_RECORDS,
+    MAP_OUTPUT_BYTES,
+    MAP_SPILLS,
+    MAP_SPILLED_RECORDS,
+    MAP_SPILLED_BYTES,
+    MAP_MERGE_PASSES,
+    MAP_ELAPSED_US,
+    MAP_CPU_US,
+    SHUFFLE_BYTES,
+    SHUFFLE_LOCAL_BYTES,
+    SHUFFLE_REMOTE_BYTES,
+    SHUFFLE_SPILLED_BYTES,
+    SHUFFLE_ELAPSED_US,
+    REDUCE_MERGE_PASSES,
+    REDUCE_SPILLED_RECORDS,
+    REDUCE_SPILLED_BYTES,
+    REDUCE_ELAPSED_US,
+    REDUCE_CPU_US,
+    REDUCE_INPUT_KEYS,
+    REDUCE_INPUT_RECORDS,
+    REDUCE_OUTPUT_RECORDS,
+    REDUCE_OUTPUT_BYTES,
+    MAP_RECORDS_SKIPPED,
+];
 
 /// The prefixes of the built-in names. User groups with these names are escaped.
 const OWN: [&str; 3] = ["map", "shuffle", "reduce"];
 
 /// Prefix of the counters that hold subtracted amounts. No name made by [`grouped`] begins with it.
 const TAKEN_OFF: &str = "\\-";
+
+/// Returns true unless Vivat itself uses this name.
+#[must_use]
+pub fn is_users(name: &str) -> bool {
+    !BUILT_IN.contains(&name) && !PassedOver::is_counter(name) && !compat::is_detail(name)
+}
+
+/// Returns the name under which a program's counter is kept. A name that Vivat uses itself gets a
+/// backslash before it.
+#[must_use]
+pub fn escaped(name: &str) -> Cow<'_, str> {
+    if is_users(name) || compat::is_python_detail(name) {
+        Cow::Borrowed(name)
+    } else {
+        Cow::Owned(format!("\\{name}"))
+    }
+}
+
+/// Adds counters to sums, and says if it has dropped any. The user's names and Vivat's own each
+/// have room for [`COUNTERS_MAX`].
+#[must_use]
+pub fn add_bounded(sums: &mut Counters, counters: &Counters) -> Option<DroppedCounters> {
+    let mut new = Vec::new();
+    for (name, count) in counters {
+        match sums.get_mut(name) {
+            Some(sum) => *sum = sum.saturating_add(*count),
+            None => new.push((name, *count)),
+        }
+    }
+    if new.is_empty() {
+        return None;
+    }
+
+    let mut of_user = sums.keys().filter(|name| is_users(name)).count();
+    let mut own = sums.len() - of_user;
+    let mut dropped = None;
+    for (name, count) in new {
+        let names = if is_users(name) {
+            &mut of_user
+        } else {
+            &mut own
+        };
+        if *names < COUNTERS_MAX && name.len() <= NAME_BYTES_MAX {
+            *names += 1;
+            sums.insert(name.clone(), count);
+        } else {
+            dropped = Some(DroppedCounters {});
+        }
+    }
+    dropped
+}
 
 /// Returns the name of the counter that sums what is subtracted from `counter`.
 #[must_use]
@@ -134,7 +198,7 @@ pub fn grouped(group: &str, name: &str) -> String {
     }
     grouped.push('.');
     grouped.push_str(name);
-    grouped
+    escaped(&grouped).into_owned()
 }
 
 /// Returns the group and name of a user's counter, or `None` for built-in and ungrouped counters.
@@ -163,6 +227,8 @@ mod tests {
             ("words", "all", "words.all"),
             ("org.example.Words", "a.b", "org\\.example\\.Words.a.b"),
             ("map", "input.bytes", "\\map.input.bytes"),
+            ("task", "inputs.failed", "\\task.inputs.failed"),
+            ("task", "mine", "task.mine"),
             ("a\\", "", "a\\\\."),
             ("", "x", ".x"),
         ] {

@@ -166,6 +166,7 @@ impl Client {
             key: key.to_owned(),
             spec: Some(jobs::spec(key).into()),
             submission: None,
+            details: Vec::new(),
         };
         let answer = self
             .call(

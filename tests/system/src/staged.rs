@@ -37,6 +37,7 @@ impl StagedProgram for Words {
             merging: None,
         };
         Ok(PlanReport {
+            details: Default::default(),
             stages: vec![stage],
             operators: Vec::new(),
             plan: paths.join("\n").into_bytes(),
@@ -63,7 +64,11 @@ impl StagedProgram for Words {
             ..PartOutput::default()
         };
         let counters = Counters::new();
-        Ok(StageEnd::Done(ReduceReport { output, counters }))
+        Ok(StageEnd::Done(ReduceReport {
+            output,
+            counters,
+            details: Default::default(),
+        }))
     }
 }
 

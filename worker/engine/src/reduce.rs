@@ -14,6 +14,7 @@ use vivat_mapreduce::{
     Attempt, CounterSet, Key, Output, Program, ReduceContext, Reducer, Value, Values,
 };
 use vivat_shared::attempt::{PartOutput, counters};
+use vivat_shared::details::Observations;
 
 use crate::error::{EngineError, StorageUse};
 use crate::map::storage;
@@ -106,7 +107,10 @@ pub(crate) fn run<P: Program>(
         ..sink.part
     };
     passes.shuffled += groups.stored_bytes(|run| origins[run].is_map());
-    let mut sums = counter_set.sums();
+    let Observations {
+        counters: mut sums,
+        details,
+    } = counter_set.observations();
     for (name, sum) in [
         (counters::SHUFFLE_BYTES, passes.shuffled),
         (counters::REDUCE_INPUT_KEYS, groups.keys()),
@@ -128,6 +132,7 @@ pub(crate) fn run<P: Program>(
     Ok(ReduceReport {
         output,
         counters: sums,
+        details,
     })
 }
 

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use vivat_shared::attempt::{Counters, InputFile};
+use vivat_shared::details::Details;
 use vivat_shared::job::InputFormat;
 use vivat_shared::stage::{ReplanReason, StageSpec};
 
@@ -65,6 +66,8 @@ pub struct PlanTask<'t> {
     pub threads: NonZeroUsize,
     /// Why earlier plans were discarded, in order.
     pub reasons: &'t [ReplanReason],
+    /// The job's details so far.
+    pub details: &'t Details,
     /// What the worker has found at the table into which a query writes.
     pub target: Target,
 }
@@ -98,6 +101,8 @@ pub struct PlanReport {
     pub plan: Vec<u8>,
     /// Sums of what the plan has read.
     pub counters: Counters,
+    /// What else it has to tell.
+    pub details: Details,
 }
 
 /// One task of a stage.

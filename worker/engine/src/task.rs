@@ -15,6 +15,7 @@ use vivat_mapreduce::{Closed, Host, SideFiles};
 use vivat_shared::attempt::{
     CombinedFiles, Counters, InputFile, MapDigest, PartOutput, SkippedRecord, SplitRange,
 };
+use vivat_shared::details::Details;
 use vivat_shared::job::InputFormat;
 
 use crate::control::{CancelFlag, Progress};
@@ -78,6 +79,8 @@ pub struct MapReport {
     pub skipped: Vec<SkippedRecord>,
     /// Built-in counters and the program's own.
     pub counters: Counters,
+    /// What else the task has to tell.
+    pub details: Details,
 }
 
 /// The stored bytes of one partition of one map task's segment.
@@ -208,6 +211,8 @@ pub struct ReduceReport {
     pub output: PartOutput,
     /// Built-in counters and the program's own.
     pub counters: Counters,
+    /// What else the task has to tell.
+    pub details: Details,
 }
 
 /// Opens one part. Called when the program reaches that part.

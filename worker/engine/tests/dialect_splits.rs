@@ -8,7 +8,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use vivat_engine::{CancelFlag, EngineError, FileSplit, LocalFiles, Rows, WholeFile};
 use vivat_mapreduce::{CsvFields, CsvHeader};
-use vivat_shared::attempt::Counters;
+use vivat_shared::details::Observations;
 use vivat_shared::reading::{Reading, TableFormat};
 
 use crate::common::Bench;
@@ -31,7 +31,7 @@ impl Rows for Collected {
     }
 }
 
-type Outcome = Result<(Vec<Vec<Vec<u8>>>, Counters), String>;
+type Outcome = Result<(Vec<Vec<Vec<u8>>>, Observations), String>;
 
 /// Returns the number of cuts, and the rows or the first error.
 fn read(text: &str, reading: &Reading, split_bytes: u64) -> (usize, Outcome) {
@@ -51,7 +51,7 @@ fn read(text: &str, reading: &Reading, split_bytes: u64) -> (usize, Outcome) {
     // This is what stops a worker of release 0.3.0.
     assert!(CsvHeader::parse(&whole.file.header, true).is_err());
 
-    let (mut collected, mut sums, mut start) = (Collected::default(), Counters::new(), 0);
+    let (mut collected, mut sums, mut start) = (Collected::default(), Observations::default(), 0);
     for end in cuts.iter().copied().chain([whole.file.bytes]) {
         let split = FileSplit {
             whole: whole.clone(),
@@ -59,11 +59,7 @@ fn read(text: &str, reading: &Reading, split_bytes: u64) -> (usize, Outcome) {
             reading: reading.clone(),
         };
         match split.rows(&mut collected) {
-            Ok(counters) => {
-                for (name, count) in counters {
-                    *sums.entry(name).or_default() += count;
-                }
-            }
+            Ok(observed) => sums.merge(&observed),
             Err(error) => {
                 // The byte counts the rewritten text of the split.
                 let mut message = error.cause().to_string();

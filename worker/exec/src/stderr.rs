@@ -80,7 +80,8 @@ impl<'t> StderrParser<'t> {
     fn line(&mut self, line: &[u8], end: &[u8]) {
         if let Some(counter) = line.strip_prefix(COUNTER) {
             if let Some(problem) = self.count(counter) {
-                self.text(line, end);
+                self.host.log(line);
+                self.host.log(end);
                 let note = format!("(this counter is not kept: {problem})\n");
                 self.host.log(note.as_bytes());
             }

@@ -11,10 +11,12 @@ use tokio_util::sync::CancellationToken;
 use vivat_engine::{CancelFlag, Progress};
 use vivat_shared::attempt::Work;
 use vivat_shared::commands::runs_commands;
+use vivat_shared::details::{Detail, Details};
 use vivat_shared::ids::{AttemptId, ClusterId, DatasetId, TaskKind, WorkerEpoch};
 use vivat_shared::job::JobSpec;
 use vivat_shared::limits::STATUS_BYTES_MAX;
 use vivat_shared::resources::Resources;
+use vivat_shared::run_time::RunReport;
 
 use super::stalls::Stalls;
 
@@ -29,6 +31,8 @@ pub(crate) type Tickets = BTreeMap<DatasetId, Bytes>;
 pub(crate) struct Grant {
     pub(crate) attempt: AttemptId,
     pub(crate) work: Work,
+    /// The job's details, if this is a plan or a commit.
+    pub(crate) details: Details,
     pub(crate) spec: Arc<JobSpec>,
     /// The datasets of the job's side files, in order; `None` for a side file that is not a
     /// dataset.
@@ -56,6 +60,8 @@ pub(crate) struct Grant {
     pub(crate) read_ahead: Mutex<std::sync::Weak<vivat_files::remote::ReadAhead>>,
     /// What the attempt reads, if masters cannot know that.
     pub(crate) input: StatusLine,
+    /// What else its report will have beside the outcome.
+    pub(crate) report: Mutex<RunReport>,
     /// Stops the thread that runs it.
     pub(crate) cancel: CancelFlag,
     /// Stops the tasks that fetch its segments.
@@ -63,6 +69,16 @@ pub(crate) struct Grant {
 }
 
 impl Grant {
+    /// Adds a detail to the attempt's report.
+    pub(crate) fn tell(&self, detail: &impl Detail) {
+        self.report.lock().details.add(detail);
+    }
+
+    /// Adds details to the attempt's report.
+    pub(crate) fn tell_all(&self, details: &Details) {
+        self.report.lock().details.merge(details);
+    }
+
     /// Returns what the attempt needs.
     pub(crate) fn needs(&self) -> Resources {
         Resources::for_task(&self.spec, self.attempt.task)

@@ -30,6 +30,7 @@ use vivat_shared::ids::{AttemptId, BlockId, JobId};
 use vivat_shared::logs::running_log_block;
 use vivat_shared::resources::Allocation;
 use vivat_shared::run_time::{RunReport, RunTime};
+use vivat_shared::timeline::KillReason;
 
 use crate::fetched::Fetched;
 pub(crate) use grant::{
@@ -77,8 +78,8 @@ pub(crate) struct Held {
     ready: VecDeque<AttemptId>,
     control_ready: VecDeque<AttemptId>,
     unreported: VecDeque<AttemptId>,
-    /// Grants that could not be accepted, with the outcomes to report for them.
-    refused: HashMap<AttemptId, Outcome>,
+    /// Grants that were refused or dropped, with what to report for them.
+    refused: HashMap<AttemptId, (Outcome, Option<KillReason>)>,
     /// The maps and reduces that occupy ordinary slots.
     in_slots: Vec<AttemptId>,
     /// How many commands each running attempt may run at once, if it runs any.
@@ -153,9 +154,14 @@ impl Held {
     /// Records the outcome of a grant that cannot be accepted because it cannot be decoded. The
     /// attempt counts as held until a leader has the report; otherwise the leader would grant it
     /// again at once.
-    pub(crate) fn refuse(&mut self, attempt: AttemptId, outcome: Outcome) {
+    pub(crate) fn refuse(
+        &mut self,
+        attempt: AttemptId,
+        outcome: Outcome,
+        kill_reason: Option<KillReason>,
+    ) {
         if !self.entries.contains_key(&attempt) && !self.refused.contains_key(&attempt) {
-            self.refused.insert(attempt, outcome);
+            self.refused.insert(attempt, (outcome, kill_reason));
             self.unreported.push_back(attempt);
         }
     }
@@ -342,21 +348,26 @@ impl Held {
             .collect()
     }
 
-    /// Returns what the timeline needs to know of a finished attempt.
+    /// Returns what the report of a finished attempt has beside its outcome.
     pub(crate) fn run_report(&self, attempt: AttemptId) -> RunReport {
-        self.entries
-            .get(&attempt)
-            .map_or_else(RunReport::default, |entry| RunReport {
-                time: entry.time,
-                input: entry.grant.input.get(),
-            })
+        let Some(entry) = self.entries.get(&attempt) else {
+            return RunReport {
+                kill_reason: self.refused.get(&attempt).and_then(|(_, reason)| *reason),
+                ..RunReport::default()
+            };
+        };
+        RunReport {
+            time: entry.time,
+            input: entry.grant.input.get(),
+            ..entry.grant.report.lock().clone()
+        }
     }
 
     fn outcome(&self, attempt: AttemptId) -> Option<&Outcome> {
         match self.entries.get(&attempt).map(|entry| &entry.phase) {
             Some(Phase::Finished(outcome)) => Some(outcome),
             Some(Phase::Fetching | Phase::Ready(_) | Phase::Running) => None,
-            None => self.refused.get(&attempt),
+            None => self.refused.get(&attempt).map(|(outcome, _)| outcome),
         }
     }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use vivat_shared::attempt::Outcome;
 use vivat_shared::ids::AttemptId;
+use vivat_shared::timeline::KillReason;
 
 use super::{Grant, Held, ShortWork};
 
@@ -103,7 +104,7 @@ impl Held {
         if entry.grant.short == Some(ShortWork::Repeatable) && self.idle_slots() == 0 {
             // The report does not wait for the code to stop.
             self.drop_entry(attempt);
-            self.refuse(attempt, Outcome::Killed);
+            self.refuse(attempt, Outcome::Killed, Some(KillReason::SpareTime));
             return false;
         }
         self.spare.occupant = None;

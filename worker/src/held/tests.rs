@@ -87,6 +87,8 @@ fn grant(text: &str) -> Arc<Grant> {
         log_end: Arc::default(),
         read_ahead: Default::default(),
         input: Default::default(),
+        details: Default::default(),
+        report: Default::default(),
         cancel: CancelFlag::default(),
         stopped: CancellationToken::new(),
     })
@@ -373,8 +375,8 @@ fn slot_whose_code_does_not_stop_is_replaced_once_and_not_counted_twice() {
 fn refused_grant_counts_as_held_until_its_report_is_answered() {
     let mut held = Held::new(1);
     let attempt = id("job-1.0.0.map-0.1");
-    held.refuse(attempt, Outcome::HandedBack);
-    held.refuse(attempt, Outcome::HandedBack);
+    held.refuse(attempt, Outcome::HandedBack, None);
+    held.refuse(attempt, Outcome::HandedBack, None);
     assert_eq!(held.ids(), [attempt]);
     assert_eq!(held.reports(9), [(attempt, Outcome::HandedBack)]);
     assert!(!held.is_empty());

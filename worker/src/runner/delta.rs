@@ -13,14 +13,14 @@ use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{InputPattern, OutputLocation, StepSpec, is_url};
 use vivat_shared::table_output::TableOutput;
-use vivat_shared::task_settings::is_map_only;
+use vivat_shared::task_settings::runs_as_query;
 
 use super::{Fault, Runner, output};
 use crate::held::Grant;
 
 /// Returns true if a step is a query, or gives typed tables to Python.
 pub(super) fn reads_logs(step: &StepSpec) -> bool {
-    step.has_stages() && !is_map_only(step) || vivat_shared::commands::reads_batches(step)
+    runs_as_query(step) || vivat_shared::commands::reads_batches(step)
 }
 
 /// Returns true if these files are the listing of a Delta table.

@@ -33,8 +33,7 @@ impl Runner {
             None => {
                 relisted = self
                     .inputs(grant, grant.spec.steps.first()?, datasets)
-                    .ok()?
-                    .0;
+                    .ok()?;
                 &relisted
             }
         };

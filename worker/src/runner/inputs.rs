@@ -10,14 +10,14 @@ use vivat_files::source::history::SeenLogs;
 use vivat_files::source::{
     FoundFile, IfNone, RemoteListing, above_glob, add_sample, for_each_file, leave_empty_tables,
 };
-use vivat_shared::attempt::counters::{INPUTS_FAILED, INPUTS_HIDDEN};
-use vivat_shared::attempt::{Counters, InputFile};
+use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::details::HiddenObjects;
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::DatasetId;
 use vivat_shared::job::{InputFormat, InputPattern, StepInput, StepSpec, is_url};
 use vivat_shared::limits::INPUT_FILES_MAX;
-use vivat_shared::task_settings::{self, EARLIER, KEEP_GOING, REUSE, is_map_only};
+use vivat_shared::task_settings::{self, EARLIER, KEEP_GOING, REUSE, runs_as_query};
 
 use super::work::step;
 use super::{Fault, Runner, delta, output};
@@ -54,15 +54,12 @@ impl LeftOut {
         }
     }
 
-    pub(super) fn counters(&self) -> Counters {
-        [
-            (INPUTS_FAILED, self.failed.len() as u64),
-            (INPUTS_HIDDEN, self.hidden),
-        ]
-        .into_iter()
-        .filter(|(_, count)| *count > 0)
-        .map(|(name, count)| (name.to_owned(), count))
-        .collect()
+    /// Reports the objects that were left out for their names.
+    pub(super) fn tell_hidden(&self, grant: &Grant) {
+        // Later steps may list the same objects again.
+        if self.hidden > 0 && grant.attempt.task.round.step == 0 {
+            grant.tell(&HiddenObjects { count: self.hidden });
+        }
     }
 }
 
@@ -85,17 +82,16 @@ pub(super) fn is_of_the_input(cause: &FailureCause) -> bool {
 
 impl Runner {
     /// Lists the files of all inputs, in the order of the inputs.
-    /// Also returns how many objects were left out for their names.
     pub(super) fn inputs(
         &self,
         grant: &Arc<Grant>,
         step: &StepSpec,
         datasets: &[DatasetId],
-    ) -> Result<(Vec<PlannedFile>, u64), Fault> {
+    ) -> Result<Vec<PlannedFile>, Fault> {
         let inputs = self.each_input(grant, step, datasets)?;
-        let hidden = LeftOut::sum(&inputs).hidden;
+        LeftOut::sum(&inputs).tell_hidden(grant);
         let files = inputs.into_iter().flat_map(|input| input.files);
-        Ok((all_files(grant, files), hidden))
+        Ok(all_files(grant, files))
     }
 
     /// Lists the files of each input.
@@ -111,8 +107,7 @@ impl Runner {
         let own = named
             .len()
             .saturating_sub(task_settings::has(step, EARLIER).into());
-        let reads_tables =
-            step.has_stages() && !is_map_only(step) || grant.spec.format == InputFormat::Csv;
+        let reads_tables = runs_as_query(step) || grant.spec.format == InputFormat::Csv;
         for (input, is_only_new) in named[..own].iter().zip(only_new_inputs(step, own)) {
             let mut left_out = LeftOut::default();
             // The ledger of a load tells whether an input without files is a mistake.

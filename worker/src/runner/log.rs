@@ -12,13 +12,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use serde_json::json;
 use vivat_files::rules::Rules;
 use vivat_mapreduce::Host;
 use vivat_shared::attempt::Outcome;
 use vivat_shared::commands::CommandRules;
-use vivat_shared::ids::AttemptId;
+use vivat_shared::compat;
+use vivat_shared::dataset::ReplicatedBlock;
+use vivat_shared::failed_inputs::FailedInputs;
+use vivat_shared::ids::{AttemptId, BlockId};
 use vivat_shared::limits::{LOG_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX, STREAM_CHUNK_BYTES};
-use vivat_shared::logs::{AttemptLog, log_block};
+use vivat_shared::logs::{AttemptLog, failed_inputs_block, log_block};
 use vivat_shared::resources::Allocation;
 
 use super::Runner;
@@ -31,6 +35,9 @@ const HEAD_BYTES_MAX: u64 = LOG_BYTES_MAX / 2;
 const TURN_BYTES_MAX: u64 = LOG_BYTES_MAX / 4 - GAP_BYTES_MAX;
 /// Limit of the line that says how much is left out.
 const GAP_BYTES_MAX: u64 = 128;
+
+/// Maximum size of the list of failed inputs. Masters count it as part of the log.
+const LIST_BYTES_MAX: u64 = LOG_BYTES_MAX / 2;
 
 /// The files of a log: the head, and the two tail files that are written in turn.
 const FILES: [&str; 3] = ["log-head", "log-even", "log-odd"];
@@ -68,6 +75,8 @@ struct State {
     open: Option<(usize, File)>,
     /// A write failed. From now on only the end is kept.
     broken: bool,
+    /// The block that lists failed inputs, or nothing.
+    failed_inputs: Vec<u8>,
 }
 
 impl KeptLog {
@@ -94,6 +103,28 @@ impl KeptLog {
     pub(super) fn tail(&self) -> String {
         let tail = self.end.get(OUTPUT_TAIL_BYTES_MAX);
         String::from_utf8_lossy(&tail).into_owned()
+    }
+
+    /// Keeps the list of failed inputs. A list that is too long loses its logs, and then its end.
+    pub(super) fn list_failed_inputs(&self, mut failed: FailedInputs) {
+        // The list follows the block of the text, so there must be some text.
+        let (count, job) = (failed.inputs.len(), self.attempt.job());
+        self.log(
+            format!("vivat: {count} of this task's inputs failed: `vivat job failures {job}`\n")
+                .as_bytes(),
+        );
+
+        let mut text = compat::failed_inputs_text(&json!(failed).to_string());
+        while text.len() as u64 > LIST_BYTES_MAX {
+            if failed.inputs.iter().all(|input| input.log.is_empty()) {
+                failed.inputs.truncate(failed.inputs.len() / 2);
+            }
+            for input in &mut failed.inputs {
+                input.log.clear();
+            }
+            text = compat::failed_inputs_text(&json!(failed).to_string());
+        }
+        self.state.lock().failed_inputs = text.into_bytes();
     }
 
     /// Returns the total number of bytes written.
@@ -253,9 +284,31 @@ impl Runner {
     }
 
     fn store_log(&self, grant: &Grant, log: &KeptLog) -> io::Result<AttemptLog> {
-        let stopped = || io::Error::other("the attempt was stopped");
-        let (text, truncated) = log.text()?;
-        let (replicator, id) = (self.replicator(grant), log_block(grant.attempt, 0));
+        let (mut text, mut truncated) = log.text()?;
+        let list = std::mem::take(&mut log.state.lock().failed_inputs);
+        if (text.len() + list.len()) as u64 > LOG_BYTES_MAX {
+            text.truncate(text.len() - list.len());
+            truncated = true;
+        }
+
+        let mut blocks = vec![self.store_log_block(grant, log_block(grant.attempt, 0), text)?];
+        if !list.is_empty() {
+            blocks.push(self.store_log_block(grant, failed_inputs_block(grant.attempt), list)?);
+        }
+        Ok(AttemptLog {
+            bytes: log.bytes(),
+            truncated,
+            blocks,
+        })
+    }
+
+    fn store_log_block(
+        &self,
+        grant: &Grant,
+        id: BlockId,
+        text: Vec<u8>,
+    ) -> io::Result<ReplicatedBlock> {
+        let replicator = self.replicator(grant);
         let mut text = Bytes::from(text);
         let writing = async {
             let mut block = replicator.begin(id, LOG_BYTES_MAX, LOG_BYTES_MAX).await?;
@@ -265,15 +318,9 @@ impl Runner {
             }
             replicator.finish(block).await
         };
-        let written = self
-            .blocks
+        self.blocks
             .wait(writing, &grant.stopped)
-            .ok_or_else(stopped)??;
-        Ok(AttemptLog {
-            bytes: log.bytes(),
-            truncated,
-            blocks: vec![written],
-        })
+            .ok_or_else(|| io::Error::other("the attempt was stopped"))?
     }
 }
 

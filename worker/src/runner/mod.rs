@@ -17,6 +17,7 @@ mod map_only;
 mod names;
 mod notify;
 mod opener;
+mod outcome;
 mod output;
 mod panics;
 mod plan;
@@ -39,13 +40,14 @@ use tokio::runtime::Handle;
 use vivat_client::LeaderClient;
 use vivat_engine::SegmentCompression;
 use vivat_files::remote::Stores;
-use vivat_shared::attempt::{AttemptFailure, Outcome, PlanChunk, Work};
-use vivat_shared::cause::{FailureCause, InputRange};
+use vivat_shared::attempt::{Outcome, PlanChunk, Work};
+use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind};
-use vivat_shared::limits::{OUTPUT_TAIL_BYTES_MAX, STATUS_BYTES_MAX};
 use vivat_shared::stage::ReplanReason;
 use vivat_shared::threads::{self, Thread};
+use vivat_shared::timeline::KillReason;
 
+use self::outcome::{DETAIL_BYTES_MAX, clip, failed, outdated};
 use crate::blocks::Blocks;
 use crate::datasets::BlockLists;
 use crate::dir::{CELL_CONTROL, RunningCells, WorkerDir};
@@ -58,10 +60,6 @@ use log::{KeptLog, SlotContext};
 pub(crate) use programs::Programs;
 use rounds::{Broadcasts, RoundEnd};
 use side::SideFilesOfJobs;
-
-/// Limit of a message in a failure cause. It keeps reports well below the size limit of a log
-/// entry.
-const DETAIL_BYTES_MAX: usize = 1024;
 
 /// The memory of the spare slot. It is part of what a worker needs beyond `--memory`.
 const SPARE_MEMORY_BYTES: usize = 32 * 1024 * 1024;
@@ -79,7 +77,7 @@ enum Fault {
     /// A segment of a reduce is damaged and must be fetched again.
     BadSegment { map: u32 },
     /// A task of a stage needs another plan, for this reason.
-    Outdated(String),
+    Outdated(ReplanReason),
 }
 
 impl From<FailureCause> for Fault {
@@ -233,9 +231,8 @@ impl Runner {
     }
 
     /// Returns true if a task asks for another plan only because it ran in the spare slot.
-    fn needs_ordinary_slot(&self, grant: &Grant, reason: &str) -> bool {
-        self.memory_bytes(grant) < self.slot_memory_bytes
-            && ReplanReason::from_stored(reason) == Some(ReplanReason::OutOfMemory)
+    fn needs_ordinary_slot(&self, grant: &Grant, reason: &ReplanReason) -> bool {
+        self.memory_bytes(grant) < self.slot_memory_bytes && *reason == ReplanReason::OutOfMemory
     }
 
     /// Clears the list of attempts that a crash interrupted. Call it once the leader has the list.
@@ -356,12 +353,10 @@ impl Runner {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(Fault::Stopped)) => Outcome::Killed,
             Ok(Err(Fault::Outdated(reason))) if self.needs_ordinary_slot(&grant, &reason) => {
+                grant.report.lock().kill_reason = Some(KillReason::SpareMemory);
                 Outcome::Killed
             }
-            Ok(Err(Fault::Outdated(mut reason))) => {
-                clip(&mut reason, STATUS_BYTES_MAX);
-                Outcome::Outdated { reason }
-            }
+            Ok(Err(Fault::Outdated(reason))) => outdated(&grant, &reason),
             Ok(Err(Fault::Cause(cause))) => failed(&grant, cause, String::new()),
             Ok(Err(Fault::BadSegment { map })) => return self.fetch_again(taken, map),
             Err(panic) => self.panicked(&grant, panic, slot.cell),
@@ -541,50 +536,4 @@ pub(crate) fn slots(count: u32) -> impl Iterator<Item = (SlotKind, usize)> {
     std::iter::once((SlotKind::Control, CELL_CONTROL))
         .chain(tasks)
         .chain([(SlotKind::Spare, count as usize + 1)])
-}
-
-fn failed(grant: &Grant, mut cause: FailureCause, mut output_tail: String) -> Outcome {
-    if let FailureCause::Program { detail }
-    | FailureCause::Panicked { message: detail }
-    | FailureCause::Internal { detail } = &mut cause
-    {
-        clip(detail, DETAIL_BYTES_MAX);
-    }
-    clip(&mut output_tail, OUTPUT_TAIL_BYTES_MAX);
-    let input = match &grant.work {
-        Work::Map {
-            file,
-            combined,
-            split,
-            ..
-        } => Some(InputRange {
-            path: match combined.more.len() {
-                0 => file.display.clone(),
-                1 => format!("{} and 1 other file", file.display),
-                more => format!("{} and {more} other files", file.display),
-            },
-            offset: split.offset,
-            bytes: split.bytes,
-        }),
-        Work::Plan { .. }
-        | Work::PlanStages(_)
-        | Work::Stage(_)
-        | Work::Reduce { .. }
-        | Work::Close { .. }
-        | Work::Commit { .. }
-        | Work::Notify { .. } => None,
-    };
-    Outcome::Failed(AttemptFailure {
-        log: None,
-        cause,
-        input,
-        output_tail,
-    })
-}
-
-fn clip(text: &mut String, bytes_max: usize) {
-    if text.len() > bytes_max {
-        let end = text.floor_char_boundary(bytes_max);
-        text.truncate(end);
-    }
 }

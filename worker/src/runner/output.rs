@@ -9,8 +9,8 @@ use vivat_files::output::objects::Objects;
 use vivat_files::output::{Directory, Durability, Layout, Output, Owner, Part, Prepared};
 use vivat_files::remote::Waiting;
 use vivat_ground::Threads;
-use vivat_shared::attempt::counters::OUTPUT_UNGUARDED;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::details::UnguardedOutput;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::{OutputLocation, is_url};
 use vivat_shared::table_output::TableOutput;
@@ -101,7 +101,7 @@ impl Runner {
             Err(EngineError::Output { source }) => Err(failed(source)),
             report => report.map_err(|error| fault_of(grant, error)),
         };
-        let mut report = if names_results(step(grant)?) {
+        let report = if names_results(step(grant)?) {
             // Its pending files and its journal are all that such a task writes.
             run(&mut io::sink())?
         } else {
@@ -112,11 +112,11 @@ impl Runner {
                 .map_err(failed)?;
             report
         };
-        // Plans of maps and commits report no counters, so the first task tells.
+        // Older masters hear no details of commits, or of plans of maps. So the first task tells.
         if grant.attempt.task.index == 0 && !output.detects_rivals() {
-            report.counters.insert(OUTPUT_UNGUARDED.to_owned(), 1);
+            grant.tell(&UnguardedOutput {});
         }
-        Ok((report.output, Vec::new(), report.counters))
+        Ok((report, Vec::new()))
     }
 
     /// Deletes an attempt's part. Blocks of a dataset go after the next report of all blocks.

@@ -11,7 +11,7 @@ use vivat_files::datasets::PlannedFile;
 use vivat_files::output::Prepared;
 use vivat_files::source::{Combining, CutOptions, Parts, PlanSums, PlanWriter, Sharing};
 use vivat_proto::convert::attempt::chunk_to_wire;
-use vivat_proto::convert::outcome::report_to_wire;
+use vivat_proto::convert::outcome::run_to_wire;
 use vivat_proto::v1;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_shared::attempt::{Outcome, PlanChunk, PlanFindings, Work};
@@ -54,9 +54,9 @@ impl Runner {
             }
             Some(_) | None => Sharing::Nothing,
         };
-        let (files, hidden) = match previous {
+        let files = match previous {
             None => self.inputs(grant, step(grant)?, datasets)?,
-            Some(written) => (self.earlier_output(grant, written)?.files, 0),
+            Some(written) => self.earlier_output(grant, written)?.files,
         };
         let listed = previous.is_none().then_some(files.as_slice());
         let fingerprint = self.fingerprint(grant, datasets, listed);
@@ -82,12 +82,7 @@ impl Runner {
             findings: PlanFindings {
                 fingerprint,
                 staging_is_new,
-                // Later steps may list the same objects again.
-                hidden_inputs: if grant.attempt.task.round.step == 0 {
-                    hidden
-                } else {
-                    0
-                },
+                ..PlanFindings::default()
             },
         };
         if let Some((number, chunk)) = last {
@@ -123,7 +118,9 @@ impl Runner {
             chunk,
             files,
             splits,
-            seal: seal.map(|outcome| report_to_wire(grant.attempt, outcome.clone())),
+            seal: seal.map(|outcome| {
+                run_to_wire(grant.attempt, outcome.clone(), grant.report.lock().clone())
+            }),
         };
         point("plan-send").map_err(self.storage("a plan"))?;
         let send = async {

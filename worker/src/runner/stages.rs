@@ -14,6 +14,8 @@ use vivat_failpoint::point;
 use vivat_shared::attempt::counters::{MAP_CPU_US, MAP_INPUT_BYTES};
 use vivat_shared::attempt::{Outcome, PlanFindings};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::compat;
+use vivat_shared::details::Details;
 use vivat_shared::stage::{PlanWork, ReplanReason, StageWork, StagedPlan};
 use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::is_map_only;
@@ -43,11 +45,11 @@ impl Runner {
             None => self.each_input(grant, step(grant)?, &work.datasets)?,
             Some(written) => vec![self.earlier_output(grant, written)?],
         };
-        let mut counters = LeftOut::sum(&listed).counters();
+        LeftOut::sum(&listed).tell_hidden(grant);
         let is_last = usize::from(grant.attempt.task.round.step) + 1 == grant.spec.steps.len();
         let mut target = Target::default();
         if let Some(load) = load.as_mut().filter(|_| is_last) {
-            counters.extend(self.keep_new_files(grant, load, &mut listed)?);
+            self.keep_new_files(grant, load, &mut listed)?;
             target = load.target();
         }
         let files = all_files(grant, listed.iter().flat_map(|it| it.files.iter().cloned()));
@@ -70,7 +72,8 @@ impl Runner {
             split_bytes: grant.spec.split_bytes,
             slots: work.slots,
             threads: self.threads_of_plan(),
-            reasons: &reasons(work),
+            reasons: &reasons(grant, work),
+            details: &details(grant, work),
             target,
         });
         let report = report.map_err(|error| self.stage_fault(grant, error))?;
@@ -78,7 +81,8 @@ impl Runner {
             prepared = self.begin_load(grant, load)?;
         }
         point("plan-done").map_err(self.storage("a plan"))?;
-        counters.extend(report.counters);
+        grant.tell_all(&report.details);
+        let mut counters = report.counters;
         times.count_cpu(&mut counters, MAP_CPU_US);
         // The listing of a Delta table has only its log.
         let listed_bytes: u64 = files.iter().map(|planned| planned.file.bytes).sum();
@@ -93,7 +97,7 @@ impl Runner {
             findings: PlanFindings {
                 fingerprint,
                 staging_is_new: prepared.staging_is_new,
-                hidden_inputs: 0,
+                ..PlanFindings::default()
             },
         })))
     }
@@ -137,7 +141,7 @@ impl Runner {
                 point("stage-done").map_err(self.storage("a stage"))?;
                 Ok(Ok(report))
             }
-            Ok(StageEnd::Outdated(reason)) => Err(Fault::Outdated(reason.to_string())),
+            Ok(StageEnd::Outdated(reason)) => Err(Fault::Outdated(reason)),
             Err(error @ EngineError::Output { .. }) => Ok(Err(error)),
             Err(error) => Err(self.stage_fault(grant, error)),
         }
@@ -165,11 +169,21 @@ impl Runner {
     }
 }
 
-fn reasons(work: &PlanWork) -> Vec<ReplanReason> {
-    work.reasons
-        .iter()
-        .filter_map(|text| ReplanReason::from_stored(text))
-        .collect()
+/// Returns why the earlier plans of the step were discarded.
+fn reasons(grant: &Grant, work: &PlanWork) -> Vec<ReplanReason> {
+    compat::replan_reasons(
+        &work.reasons,
+        &grant.details,
+        grant.retries,
+        grant.attempt.task.round.step,
+    )
+}
+
+/// Returns the job's details, also from an older leader.
+fn details(grant: &Grant, work: &PlanWork) -> Details {
+    let mut details = grant.details.clone();
+    details.extend(compat::versions_from_texts(&work.reasons));
+    details
 }
 
 fn staged(program: &BuiltProgram) -> Result<&dyn StagedProgram, FailureCause> {

@@ -11,12 +11,14 @@ use vivat_files::output::objects::Objects;
 use vivat_files::output::{AcceptedTask, Directory, Durability, Prepared};
 use vivat_files::source::above_glob;
 use vivat_shared::attempt::counters::REDUCE_OUTPUT_BYTES;
-use vivat_shared::attempt::{CommittedPart, Counters, OutputIdentity};
+use vivat_shared::attempt::{CommittedPart, OutputIdentity};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::compat;
+use vivat_shared::details::{FirstLoad, LoadFiles, WrittenFiles};
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind};
 use vivat_shared::job::{OutputLocation, is_url};
 use vivat_shared::query::{ONLY_NEW, PARTS_FORMAT, PROGRAM};
-use vivat_shared::table_output::{TableOutput, counters, explained_table};
+use vivat_shared::table_output::{TableOutput, explained_table};
 
 use super::inputs::Listed;
 use super::output::{owner, unless_stopped};
@@ -66,22 +68,24 @@ impl Runner {
     /// Notes what the commit will depend on. Only the plan of the first step passes that on.
     pub(super) fn begin_load(&self, grant: &Grant, load: Load) -> Result<Prepared, Fault> {
         let is_first = grant.attempt.task.round.step == 0;
-        let begun = if is_first { load.begin() } else { Ok(None) };
+        if is_first
+            && let Some(start) = load.begin().map_err(|cause| unless_stopped(grant, cause))?
+        {
+            grant.tell(&start);
+        }
         Ok(Prepared {
-            replaces: begun.map_err(|cause| unless_stopped(grant, cause))?,
             staging_is_new: true,
             ..Prepared::default()
         })
     }
 
     /// Takes the files that earlier loads have read out of the inputs that `--only-new` names.
-    /// Returns the counters that say so.
     pub(super) fn keep_new_files(
         &self,
         grant: &Arc<Grant>,
         load: &mut Load,
         inputs: &mut [Listed],
-    ) -> Result<Counters, Fault> {
+    ) -> Result<(), Fault> {
         let step = step(grant)?;
         let only_new = only_new_inputs(step, inputs.len());
         if grant.spec.steps.len() > 1 && only_new.contains(&true) {
@@ -115,17 +119,16 @@ impl Runner {
             }
         }
 
-        let files = load.target().files.into_iter();
-        let counts = files.flat_map(|files| {
-            [
-                (counters::FILES_NEW.to_owned(), files.new),
-                (counters::FILES_LOADED.to_owned(), files.loaded),
-            ]
-        });
-        let first = load
-            .is_first_of_old_table()
-            .then(|| (counters::FIRST_LOAD.to_owned(), 1));
-        Ok(counts.chain(first).collect())
+        if let Some(files) = load.target().files {
+            grant.tell(&LoadFiles {
+                new: files.new,
+                loaded: files.loaded,
+            });
+        }
+        if load.is_first_of_old_table() {
+            grant.tell(&FirstLoad {});
+        }
+        Ok(())
     }
 
     /// Runs a task of the last stage, and stages the files that it sends.
@@ -151,12 +154,12 @@ impl Runner {
                 .map_err(|cause| unless_stopped(grant, cause))?;
             point("part-done").map_err(self.storage("a part"))?;
             report.output.bytes = bytes;
-            report.counters.extend([
-                (counters::FILES_WRITTEN.to_owned(), count),
-                (REDUCE_OUTPUT_BYTES.to_owned(), bytes),
-            ]);
+            report
+                .counters
+                .insert(REDUCE_OUTPUT_BYTES.to_owned(), bytes);
+            grant.tell(&WrittenFiles { count });
         }
-        Ok((report.output, Vec::new(), report.counters))
+        Ok((report, Vec::new()))
     }
 
     /// Publishes the files of the accepted attempts.
@@ -169,7 +172,13 @@ impl Runner {
     ) -> Result<(), Fault> {
         let tasks = accepted_tasks(grant, parts);
         let committed = match self.delta_table(grant)? {
-            Some(table) => replaces.map_or(Ok(()), |planned| table.commit(planned, &tasks)),
+            Some(table) => {
+                let start = grant
+                    .details
+                    .get()
+                    .or_else(|| replaces.map(compat::load_start));
+                start.map_or(Ok(()), |start| table.commit(start, &tasks))
+            }
             None => {
                 self.required_output(grant)?
                     .commit_table(replaces, &tasks, &output.partition_by)

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use vivat_engine::{EngineError, InputOpener, MapTask, OVERSHOOT_BYTES, ReduceReport, ReduceTask};
 use vivat_failpoint::point;
 use vivat_shared::attempt::{
-    Broadcast, CombinedFiles, Counters, InputFile, InputOrigin, Outcome, PartOutput, SplitRange,
-    Work, counters,
+    Broadcast, CombinedFiles, Counters, InputFile, InputOrigin, Outcome, SplitRange, Work, counters,
 };
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{LocatedBlock, ReplicatedBlock};
@@ -42,8 +41,8 @@ pub(super) struct Slice<'t> {
     pub(super) given: &'t RoundInputs,
 }
 
-/// The result of a reduce: its part, the blocks of the part, and counters.
-pub(super) type Reduced = (PartOutput, Vec<ReplicatedBlock>, Counters);
+/// The result of a reduce: its report, and the blocks of its part.
+pub(super) type Reduced = (ReduceReport, Vec<ReplicatedBlock>);
 
 impl Runner {
     pub(super) fn map(
@@ -98,6 +97,7 @@ impl Runner {
         if let Some(opener) = &opener {
             count_read(&opener.served, &mut report.counters);
         }
+        grant.tell_all(&report.details);
         Ok(Outcome::Mapped {
             log: None,
             segments: report
@@ -136,10 +136,12 @@ impl Runner {
         slot: &SlotContext,
     ) -> Result<Outcome, Fault> {
         let times = Times::start(self.dir.threads());
-        let (output, blocks, mut sums) = match output {
+        let (report, blocks) = match output {
             Some(dataset) => self.reduce_to_dataset(grant, fetched, dataset, slot)?,
             None => self.reduce_to_output(grant, fetched, slot)?,
         };
+        grant.tell_all(&report.details);
+        let (output, mut sums) = (report.output, report.counters);
         let attempt = grant.attempt;
         if let Err(error) = self.dir.remove_scratch(attempt) {
             tracing::warn!(%attempt, error = %error, "cannot delete fetched segments");
@@ -173,7 +175,7 @@ impl Runner {
             report => report.map_err(|error| fault_of(grant, error))?,
         };
         let blocks = part.finish().map_err(|error| failed(&error))?;
-        Ok((report.output, blocks, report.counters))
+        Ok((report, blocks))
     }
 
     /// Runs the program. The caller decides what an error of the engine means.

@@ -137,6 +137,8 @@ impl PullContext {
         Ok(Grant {
             attempt: assignment.attempt,
             work: assignment.work,
+            details: assignment.details,
+            report: Default::default(),
             spec: job.spec.clone(),
             side_datasets: job.side_datasets.clone(),
             retries: job.retries,
@@ -202,6 +204,7 @@ mod tests {
         let attempt: AttemptId = attempt.parse().unwrap();
         v1::Assignment {
             waited_ms: 0,
+            details: Vec::new(),
             attempt: Some(attempt.into()),
             work: Some(v1::assignment::Work::Reduce(v1::ReduceWork::default())),
         }

@@ -96,7 +96,7 @@ impl Session {
             let to_fetch = held.take_in(grants);
             held.hand_back(&take_back);
             for (attempt, outcome) in refused {
-                held.refuse(attempt, outcome);
+                held.refuse(attempt, outcome, None);
             }
             to_fetch
         });

@@ -6,35 +6,34 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prost::Message;
 use vivat_client::services::Tasks;
 use vivat_failpoint::point;
-use vivat_proto::convert::outcome::report_to_wire;
+use vivat_proto::convert::outcome::run_to_wire;
 use vivat_proto::v1;
 use vivat_shared::ids::AttemptId;
+use vivat_shared::limits::MESSAGE_BYTES_MAX;
 
 use super::{CALL_TIMEOUT, PAUSE_AFTER_REFUSAL, Registration, Session, SessionEnd, after_error};
 use crate::held::{Grant, Held};
 
-/// With 4,096 partitions and 128 counters a report has about 8 KiB, so this many stay below the
-/// limit of a message.
 const REPORTS_PER_CALL_MAX: usize = 512;
+/// A call takes no further report once it has this size.
+const CALL_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
 /// The longest time that reports of short attempts are held back.
 const GATHER: Duration = Duration::from_millis(16);
 
 fn wire_reports(held: &Held) -> Vec<v1::Report> {
-    let to_wire = |(attempt, outcome)| {
-        let run = held.run_report(attempt);
-        v1::Report {
-            waited_ms: run.time.waited_ms(),
-            ran_ms: run.time.ran_ms(),
-            input: run.input,
-            ..report_to_wire(attempt, outcome)
+    let (mut reports, mut bytes) = (Vec::new(), 0);
+    for (attempt, outcome) in held.reports(REPORTS_PER_CALL_MAX) {
+        if bytes >= CALL_BYTES_MAX {
+            break;
         }
-    };
-    held.reports(REPORTS_PER_CALL_MAX)
-        .into_iter()
-        .map(to_wire)
-        .collect()
+        let report = run_to_wire(attempt, outcome, held.run_report(attempt));
+        bytes += report.encoded_len();
+        reports.push(report);
+    }
+    reports
 }
 
 impl Session {

@@ -60,6 +60,7 @@ pub fn map_of(attempt: &str, path: &Path) -> Assignment {
         bytes: file.bytes,
     };
     Assignment {
+        details: Default::default(),
         attempt: id(attempt),
         work: Work::Map {
             file,

@@ -20,6 +20,7 @@ async fn plan(leader: &FakeLeader, spec: &JobSpec) -> Vec<Assignment> {
     leader.grant(
         spec,
         [Assignment {
+            details: Default::default(),
             attempt: plan,
             work,
         }],
@@ -35,6 +36,7 @@ async fn plan(leader: &FakeLeader, spec: &JobSpec) -> Vec<Assignment> {
         let maps: Vec<_> = (0_u32..)
             .zip(ranges)
             .map(|(index, &split)| Assignment {
+                details: Default::default(),
                 attempt: id(&format!("job-1.0.0.map-{index}.1")),
                 work: Work::Map {
                     file: files[split.file as usize].clone(),
@@ -106,7 +108,11 @@ async fn reduce(leader: &FakeLeader, spec: &JobSpec, maps: u32) -> Vec<Committed
         leader.grant_to(
             1 + attempt.task.index % 2,
             spec,
-            [Assignment { attempt, work }],
+            [Assignment {
+                details: Default::default(),
+                attempt,
+                work,
+            }],
         );
     }
     let mut parts = Vec::new();
@@ -152,6 +158,7 @@ async fn output_of_a_job_over_two_workers_is_that_of_the_oracle() {
         2,
         &spec,
         [Assignment {
+            details: Default::default(),
             attempt: commit,
             work: Work::Commit {
                 parts,

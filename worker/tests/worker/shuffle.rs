@@ -78,8 +78,15 @@ impl Bench {
             output: None,
             broadcast: Broadcast::None,
         };
-        self.leader
-            .grant_to(2, &self.spec, [Assignment { attempt, work }]);
+        self.leader.grant_to(
+            2,
+            &self.spec,
+            [Assignment {
+                details: Default::default(),
+                attempt,
+                work,
+            }],
+        );
     }
 
     async fn assert_reduced(&self) {
@@ -120,6 +127,7 @@ async fn all_reduces_of_a_worker_fetch_from_another_one_over_one_stream() {
     bench.locate_at(&holder.address);
     let reduce = |partition| id(&format!("job-1.0.0.reduce-{partition}.1"));
     let assignments = (0..REDUCERS).map(|partition| Assignment {
+        details: Default::default(),
         attempt: reduce(partition),
         work: Work::Reduce {
             maps: MAPS,

@@ -25,7 +25,7 @@ use vivat_view::quantity::{ByteSize, TimeSpan, counted};
 use vivat_view::stages::{is_staged, other_rounds};
 use vivat_view::timeline::{Attempts, all_runs};
 use vivat_view::worker_names::{self, WorkerNames};
-use vivat_view::{curve, format, job_text, table_output};
+use vivat_view::{curve, details, format, job_text};
 
 use super::address::Address;
 use super::cluster::span;
@@ -241,13 +241,15 @@ fn progress(facts: &Facts, shown: &Job<'_>) -> Markup {
                     "; the last retry " (start)
                 }
             }
+            @for kills in &shown.kills { dt { "Killed" } dd { (kills.text) } }
+            @for plan in &shown.replans { dt { "Replanned" } dd { (plan.text) } }
             @if let Some(time) = format::cpu_time(job) { dt { "Processor time" } dd { (time) } }
-            @for note in table_output::notes(job) { dt { "Table" } dd { (note) } }
+            @if let Some(files) = details::load_files(job) { dt { "Table" } dd { (files) } }
             @for status in &shown.statuses {
                 dt { (tasks::link(facts, &shown.stages, status.attempt)) " on " (status.worker) }
                 dd { (text(status.status)) }
             }
-            @for remark in &shown.passed_over { dt { "Remark" } dd { (remark.text()) } }
+            @for remark in &shown.remarks { dt { "Remark" } dd { (remark.text) } }
         }
     }
 }
@@ -370,6 +372,7 @@ fn counters(job: &JobView) -> Markup {
     html! {
         @if !job.counters.is_empty() {
             h2 { "Counters" }
+            @if let Some(text) = details::dropped_counters(job) { p.warning { (text) } }
             (table("Counters", &heads(&["Counter", ">Sum"]), &rows))
         }
     }

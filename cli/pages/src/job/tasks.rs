@@ -109,7 +109,7 @@ fn row(facts: &Facts, stages: &[Stage], run: &Attempt) -> Markup {
         tr {
             th scope="row" { (link(facts, stages, run.id)) }
             td.number { (run.ran()) }
-            td { (state(run.word())) }
+            td { (state(run.word())) @if let Some(why) = run.why { " " (why) } }
             td { (text(run.input.as_deref().unwrap_or_default())) }
             td { a href=[page] { (text(&run.worker_label)) } }
             td.number { (seconds(run.start_ms)) }

@@ -193,11 +193,14 @@ fn bar(scale: &Scale, attempts: &Attempts, run: &AttemptRun, y: u32) -> String {
     } else {
         (look(span.end), span.end.map_or("running", AttemptEnd::word))
     };
+    let why = span
+        .kill_reason
+        .map_or_else(String::new, |reason| format!("; {}", reason.text()));
     let (attempt, waited_ms) = (span.attempt, run.waited_ms(attempts.end_ms));
     format!(
         "<rect {place} y='{y}' height='{height}' fill='{fill}' {look}>\
          <title>{attempt}: {end}, ran from {from_ms} to {ended_ms} ms, waited {waited_ms} ms\
-         </title></rect>"
+         {why}</title></rect>"
     )
 }
 
@@ -217,6 +220,7 @@ mod tests {
             began_ms,
             ended_ms,
             end: ended_ms.map(|_| AttemptEnd::Accepted),
+            kill_reason: None,
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use vivat_shared::details::{Details, Scope};
 use vivat_shared::limits::SUBMISSION_BYTES_MAX;
 use vivat_shared::submission::Submission;
 
@@ -13,6 +14,7 @@ pub(super) fn apply(
     context: &mut Context<'_>,
     key: &str,
     submission: &Submission,
+    details: &Details,
 ) -> Result<Reply, Rejection> {
     // Only describe a job in the entry that created it. A repeated submission or a reused key may
     // come with a different command line.
@@ -34,6 +36,11 @@ pub(super) fn apply(
     if let Some(job) = state.job_mut(id) {
         job.spec_bytes += bytes;
         state.spec_bytes += u64::from(bytes);
+    }
+    if let Some(reported) = state.reported_mut(id) {
+        reported
+            .lasting
+            .merge_if(details, |scope| scope == Scope::Job);
     }
     state.submissions.insert(id, Arc::new(submission.clone()));
     Ok(Reply::Done)

@@ -2,6 +2,7 @@
 //! attempts that it has not finished by its deadline run on other workers.
 
 use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch, WorkerId};
+use vivat_shared::timeline::KillReason;
 
 use super::Context;
 use super::effects::{NoticeOutcome, end_try, revoke};
@@ -65,7 +66,7 @@ pub(super) fn revoke_attempts(
             end_try(context, attempt, worker, stopped);
             continue;
         }
-        if revoke(context, attempt, worker) {
+        if revoke(context, attempt, worker, KillReason::Drained) {
             let task = attempt.task;
             context.events.push(Event::TaskIdle { task });
         }

@@ -1,14 +1,16 @@
 //! What masters do about the inputs that tasks leave out under `--keep-going`.
 
 use vivat_shared::attempt::Outcome;
-use vivat_shared::attempt::counters::{FIRST_INPUTS_FAILED, INPUTS_FAILED};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::compat::Figures;
 use vivat_shared::failed_inputs::FIRST_INPUTS;
 use vivat_shared::ids::AttemptId;
+use vivat_shared::logs::AttemptLog;
 use vivat_shared::task_settings::is_map_only;
 
 use super::Context;
 use super::effects::fail_job;
+use crate::level::Level;
 use crate::state::{Job, State};
 
 /// Returns the job if its step has no shuffle. Older masters have no such steps.
@@ -19,15 +21,18 @@ fn map_only_job(state: &State, attempt: AttemptId) -> Option<&Job> {
 
 /// Returns true if the attempt's log lists failed inputs.
 pub(super) fn lists_failed_inputs(state: &State, attempt: AttemptId, outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Reduced { counters, .. } if counters.contains_key(INPUTS_FAILED))
-        && map_only_job(state, attempt).is_some()
+    let Outcome::Reduced { counters, log, .. } = outcome else {
+        return false;
+    };
+    let has_list =
+        state.level >= Level::V0_5 && log.as_ref().is_some_and(AttemptLog::lists_failed_inputs);
+    (has_list || Figures(counters).lists_failed_inputs()) && map_only_job(state, attempt).is_some()
 }
 
 /// Fails a job whose first inputs have all failed: the fault is probably in its command.
 pub(super) fn check_first_inputs(context: &mut Context<'_>, attempt: AttemptId) {
     let job = map_only_job(context.state, attempt);
-    let failed = job.and_then(|job| job.counters.get(FIRST_INPUTS_FAILED));
-    if failed.is_some_and(|failed| *failed >= FIRST_INPUTS) {
+    if job.is_some_and(|job| job.first_inputs_failed() >= FIRST_INPUTS) {
         let detail = format!("its first {FIRST_INPUTS} inputs all failed");
         fail_job(context, attempt.job(), FailureCause::Program { detail });
     }

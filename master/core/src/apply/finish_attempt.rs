@@ -6,7 +6,9 @@ use vivat_shared::attempt::{
     AttemptFailure, Counters, MapDigest, Outcome, PartOutput, SkippedRecord,
 };
 use vivat_shared::cause::{FailureCause, JobFailure};
+use vivat_shared::compat;
 use vivat_shared::dataset::ReplicatedBlock;
+use vivat_shared::details::Scope;
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::limits::{
     LOSSES_MAX, OUTPUT_TAIL_BYTES_MAX, SKIPPED_BYTES_MAX, SKIPPED_RECORDS_MAX,
@@ -14,8 +16,8 @@ use vivat_shared::limits::{
 };
 use vivat_shared::run_time::RunReport;
 use vivat_shared::size_code::SizeCode;
-use vivat_shared::stage;
-use vivat_shared::timeline::AttemptEnd;
+use vivat_shared::stage::ReplanReason;
+use vivat_shared::timeline::{AttemptEnd, KillReason};
 
 use super::Context;
 use super::append_blocks::known_holders;
@@ -31,6 +33,7 @@ use super::full_disk::fills_disk_alone;
 use crate::command::{Event, Rejection, Reply};
 use crate::level::Level;
 use crate::scheduler::{InputAvailability, input_availability, missing_holders};
+use crate::state::timeline::SpanEnd;
 use crate::state::{Active, AttemptLoss, Job, JobEnd, State};
 
 pub(super) fn apply(
@@ -48,7 +51,7 @@ pub(super) fn apply(
     note_run(context.state, attempt, run);
     // An outcome that contradicts its task is a bug in the worker. It counts as a failure, because
     // nothing else would ever end the attempt.
-    if let Err(cause) = take(context, attempt, worker, outcome) {
+    if let Err(cause) = take(context, attempt, worker, outcome, run) {
         let failure = AttemptFailure {
             log: None,
             cause,
@@ -61,11 +64,13 @@ pub(super) fn apply(
     Ok(Reply::Done)
 }
 
+#[expect(clippy::too_many_lines, reason = "it has one arm for each outcome")]
 fn take(
     context: &mut Context<'_>,
     attempt: AttemptId,
     worker: WorkerEpoch,
     outcome: &Outcome,
+    run: &RunReport,
 ) -> Result<(), FailureCause> {
     match outcome {
         Outcome::Planned {
@@ -82,7 +87,15 @@ fn take(
                 splits: *splits,
                 crc32c: *crc32c,
             };
-            finish_plan(context, attempt, worker, seal, replaces.as_ref(), *findings)
+            finish_plan(
+                context,
+                attempt,
+                worker,
+                seal,
+                replaces.as_ref(),
+                *findings,
+                run,
+            )
         }
         Outcome::Mapped {
             segments,
@@ -90,7 +103,7 @@ fn take(
             counters,
             skipped,
             log: _,
-        } => finish_map(context, attempt, worker, segments, *digest, counters)
+        } => finish_map(context, attempt, worker, segments, *digest, counters, run)
             .map(|()| note_skipped(context, attempt, skipped)),
         Outcome::Reduced {
             output,
@@ -99,7 +112,7 @@ fn take(
             skipped,
             log: _,
         } => check_part(context.state, attempt, output, blocks).map(|()| {
-            finish_reduce(context, attempt, worker, *output, blocks, counters);
+            finish_reduce(context, attempt, worker, *output, blocks, counters, run);
             note_skipped(context, attempt, skipped);
             check_first_inputs(context, attempt);
             end_whole_work(context, attempt);
@@ -114,17 +127,17 @@ fn take(
                 metrics,
                 again: *again,
             };
-            finish_close(context, attempt, worker, verdict)
+            finish_close(context, attempt, worker, verdict, run)
         }
-        Outcome::Staged(staged) => finish_stages(context, attempt, worker, staged),
+        Outcome::Staged(staged) => finish_stages(context, attempt, worker, staged, run),
         Outcome::Outdated { reason } => {
             outdate(context, attempt, worker, AttemptEnd::Killed, reason)
         }
-        Outcome::Committed => finish_commit(context, attempt, worker),
+        Outcome::Committed => finish_commit(context, attempt, worker, run),
         Outcome::Notified => Err(contradiction("nobody was to be told")),
-        Outcome::Failed(failure) => take_failure(context, attempt, worker, failure),
+        Outcome::Failed(failure) => take_failure(context, attempt, worker, failure, run),
         Outcome::Killed => {
-            stop(context, attempt, worker);
+            stop(context, attempt, worker, run);
             Ok(())
         }
         Outcome::HandedBack => {
@@ -189,6 +202,7 @@ fn finish_map(
     segments: &[SizeCode],
     digest: MapDigest,
     counters: &Counters,
+    run: &RunReport,
 ) -> Result<(), FailureCause> {
     expect_kind(attempt, TaskKind::Map)?;
     let Some(active) = context.state.active_mut(attempt.job()) else {
@@ -201,7 +215,7 @@ fn finish_map(
     round.set_sizes(attempt.task.index, segments);
 
     let supersedes = supersedes(context.state, attempt.task, digest);
-    accept(context, attempt, worker, counters);
+    accept(context, attempt, worker, counters, run);
     context.events.push(Event::SegmentsLocated {
         map: attempt,
         holder: worker,
@@ -219,8 +233,9 @@ fn finish_reduce(
     part: PartOutput,
     blocks: &[ReplicatedBlock],
     counters: &Counters,
+    run: &RunReport,
 ) {
-    accept(context, attempt, worker, counters);
+    accept(context, attempt, worker, counters, run);
     let partition = attempt.task.index;
     let blocks: Vec<ReplicatedBlock> = blocks
         .iter()
@@ -330,9 +345,10 @@ fn finish_commit(
     context: &mut Context<'_>,
     attempt: AttemptId,
     worker: WorkerEpoch,
+    run: &RunReport,
 ) -> Result<(), FailureCause> {
     expect_kind(attempt, TaskKind::Commit)?;
-    accept(context, attempt, worker, &Counters::new());
+    accept(context, attempt, worker, &Counters::new(), run);
     end_job(context, attempt.job(), JobEnd::Succeeded);
     Ok(())
 }
@@ -346,7 +362,7 @@ fn fail(
     let may_be_read = may_be_read(context.state, attempt.task, &failure.cause);
     let is_final = failure.cause.is_final()
         || fills_disk_alone(context.state, attempt, worker.worker, &failure.cause);
-    let idle = release(context.state, attempt, worker, Some(AttemptEnd::Failed));
+    let idle = release(context.state, attempt, worker, Some(SpanEnd::Failed));
     context.events.push(Event::AttemptFinished {
         attempt,
         worker,
@@ -400,11 +416,17 @@ fn outdate(
     if active.and_then(Active::stage).is_none() {
         return Err(contradiction("only a stage can outdate its plan"));
     }
+    let end = if end == AttemptEnd::Failed {
+        SpanEnd::Failed
+    } else {
+        SpanEnd::killed(compat::replan_reason(reason).kill_reason())
+    };
     give_up(context, attempt, worker, Some(end));
     if let Some(job) = context.state.job_mut(attempt.job()) {
-        match end == AttemptEnd::Failed {
-            true => job.counts.failed += 1,
-            false => job.counts.killed += 1,
+        if end.is_killed() {
+            job.counts.killed += 1;
+        } else {
+            job.counts.failed += 1;
         }
     }
     plan_again(context, attempt.job(), reason);
@@ -417,14 +439,23 @@ fn take_failure(
     attempt: AttemptId,
     worker: WorkerEpoch,
     failure: &AttemptFailure,
+    run: &RunReport,
 ) -> Result<(), FailureCause> {
     let active = context.state.job(attempt.job()).and_then(Job::active);
     if matches!(failure.cause, FailureCause::InputUnreachable { .. })
         && active.is_some_and(|active| has_lost_input(context.state, active))
     {
-        return outdate(context, attempt, worker, AttemptEnd::Failed, stage::LOST);
+        let reason = compat::replan_text(&ReplanReason::LostStage);
+        return outdate(context, attempt, worker, AttemptEnd::Failed, &reason);
     }
     fail(context, attempt, worker, failure);
+    if !context.state.active.contains(&attempt.job())
+        && let Some(reported) = context.state.reported_mut(attempt.job())
+    {
+        reported
+            .failure
+            .merge_if(&run.details, |scope| scope == Scope::Failure);
+    }
     Ok(())
 }
 
@@ -475,7 +506,7 @@ fn give_up(
     context: &mut Context<'_>,
     attempt: AttemptId,
     worker: WorkerEpoch,
-    end: Option<AttemptEnd>,
+    end: Option<SpanEnd>,
 ) -> bool {
     let idle = release(context.state, attempt, worker, end);
     context.events.push(Event::AttemptFinished {
@@ -517,8 +548,9 @@ fn take_back(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch)
 
 /// Ends an attempt that was stopped while it ran. This costs no retry, but it counts as a loss, and
 /// losses are limited.
-fn stop(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch) {
-    let idle = give_up(context, attempt, worker, Some(AttemptEnd::Killed));
+fn stop(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch, run: &RunReport) {
+    let reason = run.kill_reason.unwrap_or(KillReason::WorkerStopped);
+    let idle = give_up(context, attempt, worker, Some(SpanEnd::killed(reason)));
     if let Some(job) = context.state.job_mut(attempt.job()) {
         job.counts.killed += 1;
     }

@@ -8,6 +8,7 @@ use vivat_shared::limits::{
     BROADCAST_BYTES_MAX, BROADCAST_INLINE_BYTES_MAX, METRICS_MAX, NAME_BYTES_MAX,
     OUTPUT_BLOCKS_MAX, REPLICAS_MAX,
 };
+use vivat_shared::run_time::RunReport;
 
 use super::Context;
 use super::append_blocks::known_holders;
@@ -29,13 +30,14 @@ pub(super) fn finish_close(
     attempt: AttemptId,
     worker: WorkerEpoch,
     verdict: CloseResult<'_>,
+    run: &RunReport,
 ) -> Result<(), FailureCause> {
     expect_kind(attempt, TaskKind::Close)?;
     check_metrics(verdict.metrics)?;
     let active = context.state.job(attempt.job()).and_then(Job::active);
     let partition = active.map_or(0, |active| active.round().reducers);
     let broadcast = checked_broadcast(context.state, attempt, partition, verdict.broadcast)?;
-    accept(context, attempt, worker, &Counters::new());
+    accept(context, attempt, worker, &Counters::new(), run);
     let CloseResult { metrics, again, .. } = verdict;
     close_round(context, attempt.job(), &broadcast, metrics, again);
     Ok(())

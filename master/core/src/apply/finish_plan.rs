@@ -3,9 +3,11 @@
 
 use std::sync::Arc;
 
-use vivat_shared::attempt::{Counters, OutputIdentity, PlanFindings, counters};
+use vivat_shared::attempt::{Counters, OutputIdentity, PlanFindings};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::compat;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind, WorkerEpoch};
+use vivat_shared::run_time::RunReport;
 use vivat_shared::stage::StagedPlan;
 
 use super::Context;
@@ -64,6 +66,7 @@ pub(super) fn finish_plan(
     seal: Seal,
     replaces: Option<&OutputIdentity>,
     findings: PlanFindings,
+    run: &RunReport,
 ) -> Result<(), FailureCause> {
     expect_plan(context.state, attempt, false)?;
     let age_ms = context.state.age_ms;
@@ -95,11 +98,12 @@ pub(super) fn finish_plan(
     active.phase = Phase::Work;
     active.local_age_ms = age_ms;
     note_first_plan(context.state, attempt, input_bytes, replaces);
-    let mut sums = Counters::new();
-    if findings.hidden_inputs > 0 && context.state.level >= Level::V0_4 {
-        sums.insert(counters::INPUTS_HIDDEN.to_owned(), findings.hidden_inputs);
-    }
-    accept(context, attempt, worker, &sums);
+    let sums = if context.state.level >= Level::V0_4 {
+        compat::plan_counters(findings)
+    } else {
+        Counters::new()
+    };
+    accept(context, attempt, worker, &sums, run);
     let job = attempt.job();
     context.events.push(Event::JobChanged { job });
     use_findings(context, attempt.task.round, findings);
@@ -111,6 +115,7 @@ pub(super) fn finish_stages(
     attempt: AttemptId,
     worker: WorkerEpoch,
     staged: &StagedPlan,
+    run: &RunReport,
 ) -> Result<(), FailureCause> {
     expect_plan(context.state, attempt, true)?;
     if !staged.is_sound() {
@@ -122,7 +127,7 @@ pub(super) fn finish_stages(
     let plan = checked_broadcast(context.state, attempt, 0, &staged.plan)?;
     let replaces = staged.replaces.as_ref();
     note_first_plan(context.state, attempt, staged.input_bytes, replaces);
-    accept(context, attempt, worker, &staged.counters);
+    accept(context, attempt, worker, &staged.counters, run);
     let plan = keep_broadcast(context, id, &plan);
     let planner = context.state.worker(worker.worker);
     let release = planner.map(PlanRelease::from_planner).unwrap_or_default();

@@ -11,6 +11,7 @@
 use std::collections::BTreeSet;
 
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
+use vivat_shared::timeline::KillReason;
 
 use super::Context;
 use super::effects::{Lost, charge_loss, lose_map, revoke};
@@ -115,7 +116,7 @@ fn move_reader(
     };
     round.preferred.insert(partition, holder);
     let attempt = AttemptId { task, number };
-    let idle = revoke(context, attempt, reader.worker);
+    let idle = revoke(context, attempt, reader.worker, KillReason::Unreachable);
     let lost = Lost {
         attempt,
         worker: reader.worker,

@@ -191,6 +191,7 @@ fn identify(context: &mut Context<'_>, caller: Option<&Identity>) -> Result<(), 
     Ok(())
 }
 
+#[expect(clippy::too_many_lines, reason = "it has one arm for each command")]
 fn dispatch(context: &mut Context<'_>, command: &Command) -> Result<Reply, Rejection> {
     match command {
         Command::OpenTerm {
@@ -246,7 +247,11 @@ fn dispatch(context: &mut Context<'_>, command: &Command) -> Result<Reply, Rejec
         Command::Data(command) => dispatch_data(context, command),
         Command::Admission(command) => admission::apply(context, command),
         Command::Seat(command) => seats::apply(context, command),
-        Command::DescribeJob { key, submission } => describe_job::apply(context, key, submission),
+        Command::DescribeJob {
+            key,
+            submission,
+            details,
+        } => describe_job::apply(context, key, submission, details),
         Command::RaiseLevel { term, to, needs: _ } => raise_level::apply(context, *term, *to),
         Command::RemoveWorker {
             worker,

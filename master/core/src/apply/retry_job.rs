@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use vivat_shared::caller::Caller;
+use vivat_shared::details::Details;
 use vivat_shared::identity::{Access, Identity, Role};
 use vivat_shared::ids::{DatasetId, JobId, RoundId};
 use vivat_shared::limits::JOB_KEY_BYTES_MAX;
@@ -166,7 +167,9 @@ fn begin(context: &mut Context<'_>, id: JobId, key: &str, resume: Resume, start:
         job.stopped_stage = None;
         job.counters.clone_from(&active.before.counters);
         job.skipped_records = active.before.skipped_records;
+        job.reported.begin_again(goes_on);
     }
+    job.reported.failure = Details::default();
     job.life = Life::Active(active);
     job.datasets = resume.datasets;
     job.side_datasets = resume.side_datasets;

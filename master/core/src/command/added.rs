@@ -6,9 +6,11 @@
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{MapDigest, Outcome, PlanFindings};
+use vivat_shared::details::Details;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::plan::{samples, set_samples};
 use vivat_shared::run_time::RunReport;
+use vivat_shared::timeline::KillReason;
 
 use super::Command;
 use crate::level::Level;
@@ -30,6 +32,10 @@ pub(super) enum Added {
     HiddenInputs(u64),
     /// Of the stages of a plan.
     Operators(Vec<String>),
+    /// Of a submission, or of a report. This and the next two follow [`Self::Run`].
+    Details(Details),
+    KillReason(KillReason),
+    FirstInputsFailed(u64),
 }
 
 impl Added {
@@ -40,6 +46,7 @@ impl Added {
                 Level::V0_3
             }
             Self::Samples(_) | Self::HiddenInputs(_) | Self::Operators(_) => Level::V0_4,
+            Self::Details(_) | Self::KillReason(_) | Self::FirstInputsFailed(_) => Level::V0_5,
         }
     }
 }
@@ -50,6 +57,9 @@ impl Command {
         let mut added = Vec::new();
         if let Self::AppendPlan { content, .. } = self {
             added.extend(samples(&content.files).map(Added::Samples));
+        }
+        if let Self::DescribeJob { details, .. } = self {
+            added.extend((!details.is_empty()).then(|| Added::Details(details.clone())));
         }
         let Self::FinishAttempt { outcome, run, .. } = self else {
             return added.into_iter();
@@ -75,6 +85,10 @@ impl Command {
             added.push(Added::Operators(staged.operators.clone()));
         }
         added.extend(run.time.is_measured().then(|| Added::Run(run.clone())));
+        added.extend((!run.details.is_empty()).then(|| Added::Details(run.details.clone())));
+        added.extend(run.kill_reason.map(Added::KillReason));
+        let failed = run.first_inputs_failed;
+        added.extend((failed > 0).then_some(Added::FirstInputsFailed(failed)));
         added.into_iter()
     }
 
@@ -83,11 +97,18 @@ impl Command {
         if let (Self::AppendPlan { content, .. }, Added::Samples(samples)) = (&mut *self, &added) {
             return set_samples(&mut content.files, samples);
         }
+        if let (Self::DescribeJob { details, .. }, Added::Details(value)) = (&mut *self, &added) {
+            details.clone_from(value);
+            return Some(());
+        }
         let Self::FinishAttempt { outcome, run, .. } = self else {
             return None;
         };
         match (added, outcome) {
             (Added::Run(value), _) => *run = value,
+            (Added::Details(value), _) => run.details = value,
+            (Added::KillReason(value), _) => run.kill_reason = Some(value),
+            (Added::FirstInputsFailed(value), _) => run.first_inputs_failed = value,
             (Added::Operators(value), Outcome::Staged(staged)) => staged.operators = value,
             (Added::MapDigest(value), Outcome::Mapped { digest, .. }) => *digest = value,
             (Added::PlanFindings(value), Outcome::Planned { findings, .. }) => *findings = value,

@@ -1,6 +1,7 @@
 //! L4: a task's failures, losses and crashes stay below the number that fails its job. L8: the size
 //! of the state stays within its limits.
 
+use vivat_shared::attempt::counters::is_users;
 use vivat_shared::limits::{COUNTERS_MAX, CRASHES_MAX, LOSSES_MAX};
 
 use super::{Violation, ensure};
@@ -52,7 +53,9 @@ fn check_job(job: &Job) -> Option<Violation> {
                 && table.crashes(index) < CRASHES_MAX
         })
     };
-    let holds = job.counters.len() <= COUNTERS_MAX && tables.into_iter().all(bounded);
+    let of_user = job.counters.keys().filter(|name| is_users(name)).count();
+    let holds = of_user.max(job.counters.len() - of_user) <= COUNTERS_MAX
+        && tables.into_iter().all(bounded);
     ensure(holds, "L4", || {
         format!("{} still runs after a limit that must fail it", job.id)
     })

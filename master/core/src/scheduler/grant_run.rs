@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use vivat_shared::attempt::counters;
+use vivat_shared::compat::Figures;
 use vivat_shared::ids::{JobId, TaskId, TaskKind};
 
 use super::LivenessView;
@@ -347,8 +347,8 @@ impl<'a> GrantRun<'a> {
         Progress {
             maps_share: share(&active.round().maps),
             reduces_share: share(&active.round().reduces),
-            maps_per_slot: per_slot(job, &active.round().maps, counters::MAP_ELAPSED_US),
-            reduces_per_slot: per_slot(job, &active.round().reduces, counters::REDUCE_ELAPSED_US),
+            maps_per_slot: per_slot(job, &active.round().maps, TaskKind::Map),
+            reduces_per_slot: per_slot(job, &active.round().reduces, TaskKind::Reduce),
             ..Progress::default()
         }
     }
@@ -410,12 +410,12 @@ fn want_map<'a>(job: &'a Job, active: &Active, index: u32, progress: &Progress) 
 /// Until a task of the round is done, their duration is unknown and only one is prefetched.
 ///
 /// Both estimates of the duration are too high, so the lower one is used. The table's times include
-/// queueing on the worker. The `elapsed` counter has only run time, but includes earlier rounds.
-fn per_slot(job: &Job, table: &TaskTable, elapsed: &str) -> u32 {
+/// queueing on the worker. The job's elapsed time has only run time, but includes earlier rounds.
+fn per_slot(job: &Job, table: &TaskTable, kind: TaskKind) -> u32 {
     let ahead = match table.median_ms() {
         None => 1,
         Some(held_ms) => {
-            let ran_us = job.counters.get(elapsed).copied().unwrap_or(u64::MAX);
+            let ran_us = Figures(&job.counters).elapsed_us(kind).unwrap_or(u64::MAX);
             let ran_ms = ran_us / 1_000 / u64::from(table.counts().completed.max(1));
             AHEAD_MS / held_ms.min(ran_ms).max(1)
         }

@@ -4,8 +4,8 @@
 //! short while it has little input and has used little time. That is a guess: a worker stops an
 //! attempt that takes too long. Its task then has a loss, so the round waits for ordinary slots.
 
-use vivat_shared::attempt::counters::{MAP_ELAPSED_US, REDUCE_ELAPSED_US};
 use vivat_shared::commands::runs_commands;
+use vivat_shared::compat::{self, Figures};
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::resources::Resources;
 use vivat_shared::stage::ReplanReason;
@@ -41,19 +41,23 @@ pub struct SpareSlot {
 #[must_use]
 pub fn short_job(job: &Job) -> Option<ShortJob> {
     let (active, step) = (job.active()?, job.current_step()?);
-    let elapsed_us = |name| job.counters.get(name).copied().unwrap_or(0);
+    let elapsed_us = |kind| Figures(&job.counters).elapsed_us(kind).unwrap_or(0);
     let is_short = |table: &TaskTable| {
         table.len() <= SHORT_TASKS_MAX && (0..table.len()).all(|index| table.losses(index) == 0)
     };
-    let lacked_memory =
-        |reason: &String| ReplanReason::from_stored(reason) == Some(ReplanReason::OutOfMemory);
+    let replans = compat::replan_reasons(
+        &active.stages.reasons,
+        &job.reported.lasting,
+        job.retries,
+        active.round().id.step,
+    );
 
     let qualifies = job.input_bytes <= SHORT_INPUT_BYTES_MAX
-        && elapsed_us(MAP_ELAPSED_US).saturating_add(elapsed_us(REDUCE_ELAPSED_US))
+        && elapsed_us(TaskKind::Map).saturating_add(elapsed_us(TaskKind::Reduce))
             <= SHORT_ELAPSED_US_MAX
         && is_short(&active.round().maps)
         && is_short(&active.round().reduces)
-        && !active.stages.reasons.iter().any(lacked_memory)
+        && !replans.contains(&ReplanReason::OutOfMemory)
         && Resources::from_step(step).is_empty();
     qualifies.then(|| ShortJob {
         may_repeat: job.spec.speculation || !runs_commands(step),

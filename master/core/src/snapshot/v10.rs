@@ -18,15 +18,16 @@ use vivat_shared::passed_over::PassedOver;
 use vivat_shared::plan::{samples, set_samples};
 use vivat_shared::run_time::RunTime;
 use vivat_shared::stage::StageOutline;
+use vivat_shared::timeline::KillReason;
 use vivat_shared::view::RoundView;
 
 use super::v9;
 use crate::state::clock::ClockMarks;
 use crate::state::credit::SlotEnds;
 use crate::state::outages::Outages;
-use crate::state::timeline::Span;
+use crate::state::timeline::{Span, SpanEnd};
 use crate::state::times::RunTimes;
-use crate::state::{Job, Lifetime, Repeats, Reuse, Round, Stages, State};
+use crate::state::{Job, Lifetime, Repeats, Reported, Reuse, Round, Stages, State};
 
 pub(super) const VERSION: u32 = 10;
 
@@ -59,6 +60,11 @@ enum Added<'s> {
     Lifetime(DatasetId, Lifetime),
     ResultLifetime(JobId, Lifetime),
     KeptUploads(JobId, Cow<'s, BTreeSet<DatasetId>>),
+    Reported(JobId, Cow<'s, Reported>),
+    /// Of the killed attempts of the job's current round.
+    MishapReasons(JobId, Vec<Option<KillReason>>),
+    /// Of the killed attempts of all finished rounds.
+    RowReasons(Vec<Option<KillReason>>),
 }
 
 /// Appends version and body to `bytes`.
@@ -67,6 +73,7 @@ pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
     let mut added: Vec<Added<'_>> = state.jobs().flat_map(of_job).collect();
     let timeline = &state.timeline;
     added.extend(times(timeline.all_rows()).map(Added::RowTimes));
+    added.extend(reasons(timeline.all_rows()).map(Added::RowReasons));
     if !timeline.inputs.is_empty() {
         added.push(Added::TaskInputs(Cow::Borrowed(&timeline.inputs)));
     }
@@ -100,6 +107,25 @@ fn times<'s>(rows: impl Iterator<Item = &'s Span>) -> Option<Vec<RunTime>> {
 fn set_times<'s>(mut rows: impl Iterator<Item = &'s mut Span>, times: Vec<RunTime>) -> Option<()> {
     for time in times {
         rows.next()?.time = time;
+    }
+    Some(())
+}
+
+/// Returns the reasons of the killed attempts among rows, unless none is known.
+fn reasons<'s>(rows: impl Iterator<Item = &'s Span>) -> Option<Vec<Option<KillReason>>> {
+    let reasons: Vec<_> = rows
+        .filter(|row| row.end.is_killed())
+        .map(|row| row.end.kill_reason())
+        .collect();
+    reasons.iter().any(Option::is_some).then_some(reasons)
+}
+
+fn set_reasons<'s>(
+    mut rows: impl Iterator<Item = &'s mut Span>,
+    reasons: Vec<Option<KillReason>>,
+) -> Option<()> {
+    for reason in reasons {
+        rows.find(|row| row.end.is_killed())?.end = SpanEnd::Killed { reason };
     }
     Some(())
 }
@@ -139,6 +165,10 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
             added.push(Added::RunTimes(id, Cow::Borrowed(&active.run_times)));
         }
         added.extend(times(active.mishaps.iter()).map(|times| Added::MishapTimes(id, times)));
+        added.extend(reasons(active.mishaps.iter()).map(|all| Added::MishapReasons(id, all)));
+    }
+    if job.reported != Reported::default() {
+        added.push(Added::Reported(id, Cow::Borrowed(&job.reported)));
     }
     if !job.outline.is_empty() {
         added.push(Added::Outline(id, job.outline.clone()));
@@ -187,6 +217,11 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
             set_times(job(state, id)?.active_mut()?.mishaps.iter_mut(), times)?;
         }
         Added::RowTimes(times) => set_times(state.timeline.all_rows_mut(), times)?,
+        Added::MishapReasons(id, reasons) => {
+            set_reasons(job(state, id)?.active_mut()?.mishaps.iter_mut(), reasons)?;
+        }
+        Added::RowReasons(reasons) => set_reasons(state.timeline.all_rows_mut(), reasons)?,
+        Added::Reported(id, reported) => job(state, id)?.reported = reported.into_owned(),
         Added::TaskInputs(inputs) => state.timeline.inputs = inputs.into_owned(),
         Added::Samples(id, samples) => {
             set_samples(

@@ -24,13 +24,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use vivat_shared::attempt::{Counters, OutputIdentity, SkippedRecord, counters};
+use vivat_shared::attempt::{Counters, OutputIdentity, SkippedRecord};
 use vivat_shared::cause::JobFailure;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, RoundId, TaskId, TaskKind, WorkerEpoch};
 use vivat_shared::job::{HostIdentity, JobSpec, OutputLocation, StepInput, StepSpec, Visibility};
-use vivat_shared::limits::COUNTERS_MAX;
-use vivat_shared::limits::NAME_BYTES_MAX;
 use vivat_shared::logs::log_dataset;
 use vivat_shared::stage::StageOutline;
 use vivat_shared::view::{AttemptCounts, JobState, RoundView, TaskCounts};
@@ -234,6 +232,9 @@ pub struct Job {
     /// The lifetime that its result gets, if that is a dataset.
     #[serde(skip)]
     pub result_lifetime: super::Lifetime,
+    /// Its details. Snapshots have them in their list of added fields.
+    #[serde(skip)]
+    pub reported: super::Reported,
 }
 
 impl Active {
@@ -533,22 +534,6 @@ impl Job {
     pub fn has_stages(&self, round: RoundId) -> bool {
         let step = self.spec.steps.get(usize::from(round.step));
         step.is_some_and(StepSpec::has_stages)
-    }
-
-    /// Adds the counters of an accepted attempt. New names are dropped if there are too many or if
-    /// they are too long. Skipped records are always counted, because they can fail the job.
-    pub(crate) fn add_counters(&mut self, counters: &Counters) {
-        let skipped = counters.get(counters::MAP_RECORDS_SKIPPED);
-        self.skipped_records = self
-            .skipped_records
-            .saturating_add(skipped.copied().unwrap_or(0));
-        for (name, count) in counters {
-            if let Some(sum) = self.counters.get_mut(name) {
-                *sum = sum.saturating_add(*count);
-            } else if self.counters.len() < COUNTERS_MAX && name.len() <= NAME_BYTES_MAX {
-                self.counters.insert(name.clone(), *count);
-            }
-        }
     }
 }
 

@@ -1,7 +1,8 @@
 //! What a round remembers for the case that a map runs again and writes other records (S16).
 
 use serde::{Deserialize, Serialize};
-use vivat_shared::attempt::{Counters, MapDigest, counters};
+use vivat_shared::attempt::{Counters, MapDigest};
+use vivat_shared::compat::Figures;
 
 use super::Job;
 
@@ -67,13 +68,14 @@ impl Job {
         };
         let round = active.round_mut();
         round.reduces.count_again();
-        for (name, count) in std::mem::take(&mut round.repeats.reduce_counters) {
-            if let Some(sum) = self.counters.get_mut(&name) {
-                *sum = sum.saturating_sub(count);
-            }
-            if name == counters::MAP_RECORDS_SKIPPED {
-                self.skipped_records = self.skipped_records.saturating_sub(count);
+        let counted = std::mem::take(&mut round.repeats.reduce_counters);
+        for (name, count) in &counted {
+            if let Some(sum) = self.counters.get_mut(name) {
+                *sum = sum.saturating_sub(*count);
             }
         }
+        let skipped = Figures(&counted).records_skipped();
+        self.skipped_records = self.skipped_records.saturating_sub(skipped);
+        self.reported.discard_reduces();
     }
 }

@@ -25,7 +25,7 @@ pub struct Stages {
     pub plan: StoredBroadcast,
     /// The outputs that the current stage or a later one reads, by stage.
     pub written: BTreeMap<u32, DatasetId>,
-    /// Why earlier plans of the step were discarded.
+    /// The earlier plans of the step, in the old spelling of why they were discarded.
     pub reasons: Vec<String>,
     #[serde(skip)]
     pub(crate) release: PlanRelease,

@@ -12,12 +12,57 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use vivat_shared::ids::{AttemptId, JobId, RoundId, Seat, TaskId, TaskKind, WorkerId};
 use vivat_shared::run_time::RunTime;
-use vivat_shared::timeline::{AttemptEnd, AttemptSpan, Election, LeaderChange};
+use vivat_shared::timeline::{AttemptEnd, AttemptSpan, Election, KillReason, LeaderChange};
 
 use super::clock::ClockMarks;
 use super::job::{Active, Job};
 use super::outages::Outages;
 use crate::limits::{LEADER_CHANGES_MAX, TASK_INPUT_BYTES_MAX, TASK_INPUTS_MAX, TIMELINE_ROWS_MAX};
+
+/// An [`AttemptEnd`] with the reason for a kill. It has the same size, and the same encoding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum SpanEnd {
+    Accepted,
+    Failed,
+    Killed {
+        /// `None` below `Level::V0_5`. Snapshots have it in their list of added fields.
+        #[serde(skip)]
+        reason: Option<KillReason>,
+    },
+    Lost,
+}
+
+const _: () = assert!(size_of::<SpanEnd>() == size_of::<AttemptEnd>());
+
+impl SpanEnd {
+    pub(crate) fn killed(reason: KillReason) -> Self {
+        Self::Killed {
+            reason: Some(reason),
+        }
+    }
+
+    pub(crate) fn is_killed(self) -> bool {
+        matches!(self, Self::Killed { .. })
+    }
+
+    pub(crate) fn kill_reason(self) -> Option<KillReason> {
+        match self {
+            Self::Killed { reason } => reason,
+            Self::Accepted | Self::Failed | Self::Lost => None,
+        }
+    }
+}
+
+impl From<SpanEnd> for AttemptEnd {
+    fn from(end: SpanEnd) -> Self {
+        match end {
+            SpanEnd::Accepted => Self::Accepted,
+            SpanEnd::Failed => Self::Failed,
+            SpanEnd::Killed { .. } => Self::Killed,
+            SpanEnd::Lost => Self::Lost,
+        }
+    }
+}
 
 /// One attempt that ended. Times are milliseconds since the job's submission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +73,7 @@ pub(crate) struct Span {
     pub worker: WorkerId,
     pub began_ms: u32,
     pub ended_ms: u32,
-    pub end: AttemptEnd,
+    pub end: SpanEnd,
     #[serde(skip)]
     pub time: RunTime,
 }
@@ -36,7 +81,7 @@ pub(crate) struct Span {
 impl Span {
     pub(crate) fn has_lost_output(self, active: &Active) -> bool {
         let table = active.table(self.in_round(active.round().id).attempt.task);
-        self.end == AttemptEnd::Accepted && table.and_then(|it| it.accepted(self.index)).is_none()
+        self.end == SpanEnd::Accepted && table.and_then(|it| it.accepted(self.index)).is_none()
     }
 
     fn in_round(self, round: RoundId) -> AttemptSpan {
@@ -53,7 +98,8 @@ impl Span {
             worker: self.worker,
             began_ms: self.began_ms,
             ended_ms: Some(self.ended_ms),
-            end: Some(self.end),
+            end: Some(self.end.into()),
+            kill_reason: self.end.kill_reason(),
             time: self.time,
         }
     }
@@ -304,7 +350,7 @@ pub(crate) fn accepted_spans(
             worker: ran_on.copied().unwrap_or(running.worker.worker),
             began_ms,
             ended_ms,
-            end: AttemptEnd::Accepted,
+            end: SpanEnd::Accepted,
             time: active.run_times.get(kind, index),
         })
     })
@@ -341,6 +387,7 @@ pub(crate) fn running_spans(active: &Active) -> impl Iterator<Item = AttemptSpan
             began_ms: began_ms.unwrap_or(0),
             ended_ms: None,
             end: None,
+            kill_reason: None,
             time: RunTime::default(),
         }
     })

@@ -118,7 +118,7 @@ pub fn with_failed_inputs(
         .iter()
         .rev()
         .filter_map(|id| state.job(*id))
-        .filter(|job| lacks_inputs(job.state(), &job.counters) && state.may_see(caller, job))
+        .filter(|job| lacks_inputs(job.state(), &job.details()) && state.may_see(caller, job))
         .take(limit)
         .map(|job| view_for(state, job, liveness, caller));
     JobsFound {

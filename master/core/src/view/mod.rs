@@ -11,6 +11,7 @@ mod waiting;
 mod worker_queues;
 
 use vivat_shared::cause::JobFailure;
+use vivat_shared::compat;
 use vivat_shared::ids::JobId;
 use vivat_shared::submission::Submission;
 use vivat_shared::view::{
@@ -52,13 +53,11 @@ fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
         Life::Active(active) => active_progress(active),
         Life::Ended(ended) => ended_progress(ended),
     };
-    let failure = match &job.life {
-        Life::Active(_) => None,
-        Life::Ended(ended) => match &ended.end {
-            JobEnd::Failed(failure) => Some(failure.as_ref().clone()),
-            JobEnd::Succeeded | JobEnd::Cancelled => None,
-        },
-    };
+    let failure = failure(job);
+    let mut counters = job.counters.clone();
+    compat::add_details(&mut counters, &job.reported.details());
+    let mut attempts = job.counts;
+    attempts.reruns_of_completed += job.reported.query_tasks_discarded;
     JobView {
         job_id: job.id,
         owner: job.owner.clone(),
@@ -84,8 +83,9 @@ fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
         reduce: progress.reduces,
         // Only the leader knows what runs in a slot. It fills this in.
         waiting_on_workers: WaitingOnWorkers::default(),
-        attempts: job.counts,
-        counters: job.counters.clone(),
+        attempts,
+        counters,
+        details: job.details(),
         input_bytes: job.input_bytes,
         output: job.spec.output.display(job.id),
         output_path: job.spec.output.path().unwrap_or_default().to_owned(),
@@ -113,6 +113,16 @@ fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
         submission: Submission {
             submitted_by: submitted_by(state, job.id).to_owned(),
             ..Submission::default()
+        },
+    }
+}
+
+fn failure(job: &Job) -> Option<JobFailure> {
+    match &job.life {
+        Life::Active(_) => None,
+        Life::Ended(ended) => match &ended.end {
+            JobEnd::Failed(failure) => Some(failure.as_ref().clone()),
+            JobEnd::Succeeded | JobEnd::Cancelled => None,
         },
     }
 }

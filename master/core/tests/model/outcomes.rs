@@ -33,7 +33,7 @@ impl World {
             attempt,
             worker,
             outcome,
-            run: Default::default(),
+            run: crate::script::details::report(u8::from(dice[3].is_multiple_of(3))),
         };
         // A repeated report is accepted once (S2), and a stale one never (S4).
         let replies = self.propose(vec![report.clone(), report]).replies;

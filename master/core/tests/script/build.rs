@@ -174,6 +174,7 @@ pub fn staged(stages: &str, plan: ClosedBroadcast, findings: PlanFindings) -> Ou
 pub fn with_description(command: Command, typed_by: Option<&&str>) -> Vec<Command> {
     let describe = match (&command, typed_by) {
         (Command::SubmitJob { key, .. }, Some(by)) => Some(Command::DescribeJob {
+            details: Default::default(),
             key: key.clone(),
             submission: Submission {
                 submitted_by: (**by).to_owned(),

@@ -10,6 +10,7 @@
 mod admission;
 pub mod build;
 mod data;
+pub mod details;
 mod maps;
 mod render;
 mod seats;
@@ -284,7 +285,7 @@ impl Runner {
             attempt,
             worker,
             outcome,
-            run: Default::default(),
+            run: details::report(words.option("tells", 0)),
         };
         match words.at(0) {
             "chunk" => Command::AppendPlan {
@@ -299,7 +300,7 @@ impl Runner {
                 finish(build::staged(words.at(3), plan, PlanFindings::default()))
             }
             "outdated" => finish(Outcome::Outdated {
-                reason: words.at(3).to_owned(),
+                reason: words.positional[3..].join(" "),
             }),
             "mapped" => finish(mapped(words)),
             "reduced" => finish(build::reduced(
@@ -393,6 +394,7 @@ impl Runner {
                 words.parse(1),
                 &self.liveness(words),
             )?),
+            "details" => details::render(state, words.parse(1))?,
             "why" => {
                 vivat_core::view::explain(state, words.parse(1), &self.liveness(words)).join("\n")
             }

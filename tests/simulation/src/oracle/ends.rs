@@ -301,6 +301,7 @@ impl Oracle {
             | FailureCause::CommandNotFound { .. }
             | FailureCause::Refused { .. }
             | FailureCause::OutputExists { .. }
+            | FailureCause::OutputConflict(_)
             | FailureCause::OutputUnwritable { .. }
             | FailureCause::Panicked { .. }
             | FailureCause::DiskFull { .. }

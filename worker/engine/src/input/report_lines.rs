@@ -54,8 +54,8 @@ impl ReportLines {
         self.total = lines.into_iter().find_map(total_label).or(earlier);
     }
 
-    /// Returns the remarks, as counters.
-    pub(crate) fn counters(&self, header: &CsvHeader) -> Vec<(String, u64)> {
+    /// Returns the remarks on these lines.
+    pub(crate) fn remarks(&self, header: &CsvHeader) -> Vec<TableRemark> {
         let title = (self.title > 0)
             .then(|| TableRemark::new(Topic::Title, "", [&self.title.to_string(), ""]));
         let total = self.total.as_ref().and_then(|(position, label)| {
@@ -65,11 +65,7 @@ impl ReportLines {
             };
             Some(TableRemark::new(Topic::TotalRow, &column, [label, ""]))
         });
-        title
-            .into_iter()
-            .chain(total)
-            .map(|remark| (remark.counter(), 1))
-            .collect()
+        title.into_iter().chain(total).collect()
     }
 }
 

@@ -5,7 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use vivat_mapreduce::{CsvFields, CsvHeader, CsvRow, ProgramError, Record};
-use vivat_shared::attempt::{Counters, InputFile, SplitRange};
+use vivat_shared::attempt::{InputFile, SplitRange};
+use vivat_shared::details::Observations;
 use vivat_shared::job::InputFormat;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::reading::{Reading, TableFormat};
@@ -230,18 +231,18 @@ impl FileSplit {
         input.check()
     }
 
-    /// Passes the rows of CSV or a log to `rows`. Returns the counters of what it passed over.
+    /// Passes the rows of CSV or a log to `rows`. Returns what it has passed over or noticed.
     ///
     /// # Errors
     ///
     /// The file cannot be read, a record is no row of the table, or `rows` returns an error.
-    pub fn rows(&self, rows: &mut dyn Rows) -> Result<Counters, EngineError> {
+    pub fn rows(&self, rows: &mut dyn Rows) -> Result<Observations, EngineError> {
         let (options, opener) = (super::csv::table(&self.reading), self.whole.opener.as_ref());
         let with_header = with_columns(&self.whole.file, opener, options, &|| false)?;
         let file = with_header.as_ref().unwrap_or(&self.whole.file);
         let opened = open_table(file, opener, &self.reading, self.range.clone())?;
         let Some((header, mut input)) = opened else {
-            return Ok(Counters::new());
+            return Ok(Observations::default());
         };
         rows.header(header.names())?;
         let mut blocks = input.blocks(self.split(), InputFormat::Csv, header.end)?;
@@ -279,8 +280,11 @@ impl FileSplit {
         let remarks = input
             .report_lines
             .iter()
-            .flat_map(|lines| lines.counters(&header));
-        Ok(counters.chain(remarks).collect())
+            .flat_map(|lines| lines.remarks(&header));
+        Ok(Observations {
+            counters: counters.collect(),
+            details: remarks.collect(),
+        })
     }
 
     /// Returns the error for the row at an offset. It reads the file again to find the line.

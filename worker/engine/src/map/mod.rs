@@ -386,7 +386,7 @@ fn pass<P: Program, G: Gather<P>, M: Mapper<P::Key, P::Value>>(
         task.progress.add(left_out, 0);
         mapped.bytes += left_out;
     } else if let Some((lines, header)) = input.report_lines.as_ref().zip(place.context.header) {
-        mapped.counters.extend(lines.counters(header));
+        mapped.observed.details.extend(lines.remarks(header));
     }
     let (bad, first_bad) = input.bad_records();
     mapped.skip(task, bad, first_bad);

@@ -1,7 +1,8 @@
 //! What a map task reports: counters, and the first record of each kind that was skipped.
 
 use vivat_mapreduce::CounterSet;
-use vivat_shared::attempt::{Counters, SkippedRecord, counters};
+use vivat_shared::attempt::{SkippedRecord, counters};
+use vivat_shared::details::Observations;
 use vivat_shared::limits::{SKIPPED_RECORDS_MAX, SKIPPED_TEXT_BYTES_MAX};
 
 use super::Gathered;
@@ -13,20 +14,15 @@ use crate::task::{MapReport, MapTask};
 pub(super) struct Mapped {
     pub bytes: u64,
     pub records: u64,
-    pub counters: Counters,
+    pub observed: Observations,
     skipped: Vec<SkippedRecord>,
 }
 
 impl Mapped {
     /// Adds what the program counted in a file.
     pub fn add(&mut self, task: &MapTask<'_>, user: &CounterSet) {
-        let passed_over = user.passed_over();
-        let tallies = passed_over.iter();
-        let tallies = tallies.map(|(reason, tally)| (reason.counter().to_owned(), tally.count()));
-        for (name, sum) in user.sums().into_iter().chain(tallies) {
-            *self.counters.entry(name).or_default() += sum;
-        }
-        for (reason, tally) in &passed_over {
+        self.observed.merge(&user.observations());
+        for (reason, tally) in &user.passed_over() {
             let passed_over = Some(*reason);
             if self.skipped.iter().all(|it| it.passed_over != passed_over) {
                 self.skipped.push(SkippedRecord {
@@ -50,7 +46,7 @@ impl Mapped {
             return;
         }
         let name = counters::MAP_RECORDS_SKIPPED.to_owned();
-        *self.counters.entry(name).or_default() += count;
+        *self.observed.counters.entry(name).or_default() += count;
         self.skipped
             .extend(first.into_iter().map(|record| SkippedRecord {
                 display: clipped(&task.file.display),
@@ -63,7 +59,7 @@ impl Mapped {
     /// Returns the report of the whole task.
     pub fn report(mut self, gathered: &Gathered) -> MapReport {
         self.skipped.truncate(SKIPPED_RECORDS_MAX);
-        let mut sums = self.counters;
+        let mut sums = self.observed.counters;
         let stored: u64 = gathered.segment.stored_bytes.iter().sum();
         for (name, sum) in [
             (counters::MAP_INPUT_BYTES, self.bytes),
@@ -89,6 +85,7 @@ impl Mapped {
             digest: gathered.segment.digest,
             skipped: self.skipped,
             counters: sums,
+            details: self.observed.details,
         }
     }
 }

@@ -158,9 +158,7 @@ impl Output {
         }
         match &contents.result {
             Some(result) if overwrite || result.is_of(self.owner) => Ok(()),
-            Some(_) => Err(FailureCause::OutputExists {
-                path: self.display.clone(),
-            }),
+            Some(_) => Err(FailureCause::output_exists(&self.display)),
             None => match contents.names().min() {
                 None => Ok(()),
                 Some(_) if contents.names().any(|name| name.starts_with("_delta_log")) => {

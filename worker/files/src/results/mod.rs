@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 use vivat_engine::table_files::{FileFacts, TableDefinition};
 use vivat_shared::attempt::Counters;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::compat;
+use vivat_shared::details::{Details, Schemas};
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::DatasetId;
 
@@ -46,7 +48,7 @@ pub struct Record {
     pub made_with: Recipe,
     /// Its results.
     pub files: Vec<ResultFile>,
-    /// The counters that describe their schema.
+    /// Their [`Schemas`], as manifests have always spelled them.
     #[serde(default, skip_serializing_if = "Counters::is_empty")]
     pub schema: Counters,
     /// Why it has none, if it failed.
@@ -55,6 +57,19 @@ pub struct Record {
 }
 
 impl Record {
+    /// Returns what Python has told of the schema of its results.
+    pub fn schemas(&self) -> Option<Schemas> {
+        if self.schema.is_empty() {
+            return None;
+        }
+        compat::details_from_counters(&self.schema).get()
+    }
+
+    /// Keeps that, so that it counts again when the results are reused.
+    pub fn set_schemas(&mut self, schemas: Option<Schemas>) {
+        self.schema = compat::counters_from_details(&Details::from_iter(schemas));
+    }
+
     /// Returns the record of an input of which only its failure is known.
     pub fn from_failure(number: u32, failure: FailedInput) -> Self {
         Self {

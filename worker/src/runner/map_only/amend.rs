@@ -6,20 +6,18 @@ use std::collections::HashMap;
 
 use vivat_files::results::Journal;
 use vivat_files::reuse::Earlier;
-use vivat_shared::attempt::Counters;
-use vivat_shared::attempt::counters::{INPUTS_REUSED, SCHEMA_SUM};
+use vivat_shared::details::{Details, Inputs};
 
 use super::Item;
-use super::task::add;
 
 /// Keeps the items that are files of the result with another schema than `wanted`. Returns all
-/// other records, and the plan's counters.
-pub(super) fn choose(items: &mut Vec<Item>, earlier: Earlier, wanted: &str) -> (Journal, Counters) {
+/// other records, and the plan's details.
+pub(super) fn choose(items: &mut Vec<Item>, earlier: Earlier, wanted: &str) -> (Journal, Details) {
     let listed = items.drain(..).map(|item| (item.input.name.clone(), item));
     let mut listed: HashMap<String, Item> = listed.collect();
-    let (mut kept, mut counters) = (Journal::default(), Counters::new());
+    let (mut kept, mut details) = (Journal::default(), Details::default());
     for mut record in earlier.into_result() {
-        let schema = record.schema.get(SCHEMA_SUM).map(u64::to_string);
+        let schema = record.schemas().map(|schemas| schemas.sum.to_string());
         let item = match &record.files[..] {
             [file] if schema.as_deref() != Some(wanted) => listed.remove(&file.name),
             _ => None,
@@ -30,10 +28,13 @@ pub(super) fn choose(items: &mut Vec<Item>, earlier: Earlier, wanted: &str) -> (
             items.push(item);
         } else {
             let reused = u64::from(record.failure.is_none());
-            add(&mut counters, [(INPUTS_REUSED.to_owned(), reused)]);
-            add(&mut counters, record.schema.clone());
+            details.add(&Inputs {
+                reused: Some(reused),
+                ..Inputs::default()
+            });
+            details.extend(record.schemas());
             kept.inputs.push(record);
         }
     }
-    (kept, counters)
+    (kept, details)
 }

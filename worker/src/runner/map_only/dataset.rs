@@ -13,6 +13,7 @@ use vivat_files::results::{Journal, Source};
 use vivat_shared::attempt::{Counters, InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::DatasetFile;
+use vivat_shared::details::Details;
 use vivat_shared::ids::DatasetId;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::stage::{StageInput, StageSpec};
@@ -72,6 +73,7 @@ impl Runner {
             Ok(()) => Ok(Ok(ReduceReport {
                 output: part.sums,
                 counters: Counters::new(),
+                details: Details::default(),
             })),
             Err(error @ EngineError::Output { .. }) => Ok(Err(error)),
             Err(error) => Err(self.stage_fault(grant, error)),

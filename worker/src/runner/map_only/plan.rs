@@ -9,10 +9,10 @@ use vivat_files::datasets::PlannedFile;
 use vivat_files::results::{Recipe, check_distinct};
 use vivat_files::reuse::{Input, named_inputs};
 use vivat_files::source::{Combining, OBJECT_TASKS_PER_SLOT, Sharing};
-use vivat_shared::attempt::counters::INPUTS_TOTAL;
 use vivat_shared::attempt::{InputOrigin, Outcome, PlanChunk, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::part_name;
+use vivat_shared::details::Inputs;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::limits::{BROADCAST_BYTES_MAX, REDUCERS_MAX};
 use vivat_shared::stage::{PlanWork, StageSpec, StagedPlan};
@@ -58,6 +58,7 @@ impl Runner {
         });
         let listed = listed?;
         let left_out = LeftOut::sum(&listed);
+        left_out.tell_hidden(grant);
         let (mut items, table) = match per_file {
             Some(_) => self.file_items(grant, work, listed, slot)?,
             None => (
@@ -76,15 +77,17 @@ impl Runner {
         let splits = last_split.map_or(0, |it| it.0 + 1);
         let prepared = prepared.unwrap_or_else(|| self.prepare_output(grant))?;
         let earlier = self.earlier(grant, work, prepared.contents)?;
-        let (reused, mut counters) = match amends {
+        let (reused, details) = match amends {
             Some(schema) => amend::choose(&mut items, earlier, schema),
             None => choose(&mut items, left_out, earlier, &recipe, per_file),
         };
+        grant.tell_all(&details);
         if grant.attempt.task.round.step == 0 {
-            counters.insert(
-                INPUTS_TOTAL.to_owned(),
-                (items.len() + reused.inputs.len()) as u64,
-            );
+            let total = Some((items.len() + reused.inputs.len()) as u64);
+            grant.tell(&Inputs {
+                total,
+                ..Inputs::default()
+            });
         }
         self.add_samples(&mut items, task_settings::has(step, KEEP_GOING))?;
         let wanted = per_file.map_or(REDUCERS_MAX, |program| {
@@ -109,12 +112,12 @@ impl Runner {
             operators: Vec::new(),
             plan: self.store_broadcast(grant, (work.output, 0), encode(&plan)?)?,
             input_bytes,
-            counters,
+            counters: Default::default(),
             replaces: prepared.replaces,
             findings: PlanFindings {
                 fingerprint,
                 staging_is_new: prepared.staging_is_new,
-                hidden_inputs: 0,
+                ..PlanFindings::default()
             },
         })))
     }
@@ -228,6 +231,7 @@ impl Runner {
             slots: 1,
             threads: self.threads_of_plan(),
             reasons: &[],
+            details: &grant.details,
             target: Default::default(),
         };
         let planned = program.plan_table(task, task_settings::has(step(grant)?, KEEP_GOING));

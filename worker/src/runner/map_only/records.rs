@@ -5,19 +5,19 @@ use std::io::Write;
 use vivat_engine::{
     EngineError, MapTask, Progress, ReduceTask, SegmentData, SegmentFile, SegmentSource,
 };
-use vivat_shared::attempt::Counters;
+use vivat_shared::details::Observations;
 
 use super::Item;
-use super::task::{Task, add};
+use super::task::Task;
 
 impl Task<'_> {
     pub(super) fn run_records(
         &self,
         item: &Item,
         output: &mut dyn Write,
-    ) -> Result<Counters, EngineError> {
+    ) -> Result<Observations, EngineError> {
         let (setting, program) = (self.setting, self.program.executable.as_ref());
-        let (path, mut sums) = (setting.scratch.join("segment"), Counters::new());
+        let (path, mut sums) = (setting.scratch.join("segment"), Observations::default());
         for &(split, range) in &item.splits {
             let mapped = program.map(&mut MapTask {
                 file: &item.input.file,
@@ -74,10 +74,10 @@ impl Task<'_> {
                 Err(EngineError::Segment { source, .. }) => return Err(damaged(source)),
                 reduced => reduced?,
             };
-            add(
-                &mut sums,
-                mapped.counters.into_iter().chain(reduced.counters),
-            );
+            sums.count(&mapped.counters);
+            sums.count(&reduced.counters);
+            sums.details.merge(&mapped.details);
+            sums.details.merge(&reduced.details);
         }
         Ok(sums)
     }

@@ -7,14 +7,12 @@ use vivat_engine::FileProgram;
 use vivat_files::output::{Contents, Prepared};
 use vivat_files::results::{Journal, Recipe, Record};
 use vivat_files::reuse::{Earlier, Input, Reason};
-use vivat_shared::attempt::Counters;
-use vivat_shared::attempt::counters::{INPUTS_REUSED, RESULTS_DROPPED};
+use vivat_shared::details::{Details, Inputs};
 use vivat_shared::failed_inputs::FIRST_INPUTS;
 use vivat_shared::stage::PlanWork;
 use vivat_shared::task_settings::{self, EARLIER, REUSE};
 use vivat_shared::threads;
 
-use super::task::add;
 use super::{Item, keeps_records};
 use crate::held::Grant;
 use crate::runner::inputs::LeftOut;
@@ -82,14 +80,14 @@ pub(super) fn result_name(program: &dyn FileProgram, input: &Input) -> Option<St
     Some(folder.to_owned() + &program.result_name(name)?)
 }
 
-/// Keeps the items that must run. Returns the records of all other inputs, and the plan's counters.
+/// Keeps the items that must run. Returns the records of all other inputs, and the plan's details.
 pub(super) fn choose(
     items: &mut Vec<Item>,
     left_out: LeftOut,
     mut earlier: Earlier,
     recipe: &Recipe,
     program: Option<&dyn FileProgram>,
-) -> (Journal, Counters) {
+) -> (Journal, Details) {
     let numbers_after = items.last().map_or(0, |last| last.number + 1)..;
     let (mut reused, mut first) = (Journal::default(), 0..FIRST_INPUTS);
     items.retain_mut(|item| match earlier.take(&item.input, recipe) {
@@ -110,16 +108,15 @@ pub(super) fn choose(
         item.earlier_results = earlier.claim(&item.input, expected);
     }
 
-    let mut counters = left_out.counters();
-    counters.insert(INPUTS_REUSED.to_owned(), reused.inputs.len() as u64);
-    for record in &reused.inputs {
-        add(&mut counters, record.schema.clone());
-    }
-    if earlier.dropped() > 0 {
-        counters.insert(RESULTS_DROPPED.to_owned(), earlier.dropped());
-    }
+    let mut details: Details = reused.inputs.iter().filter_map(Record::schemas).collect();
+    details.add(&Inputs {
+        reused: Some(reused.inputs.len() as u64),
+        failed: left_out.failed.len() as u64,
+        results_dropped: earlier.dropped(),
+        ..Inputs::default()
+    });
     for (number, failure) in numbers_after.zip(left_out.failed) {
         reused.inputs.push(Record::from_failure(number, failure));
     }
-    (reused, counters)
+    (reused, details)
 }

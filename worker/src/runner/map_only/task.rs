@@ -13,13 +13,10 @@ use vivat_failpoint::point;
 use vivat_files::output::{PartWriter, PendingFiles};
 use vivat_files::results::Journal;
 use vivat_mapreduce::{Attempt, CounterSet, Host, SideFiles};
-use vivat_shared::attempt::Counters;
-use vivat_shared::attempt::counters::{
-    FIRST_INPUTS_FAILED, INPUTS_FAILED, INPUTS_SUCCEEDED, INPUTS_WITHOUT_RESULT, MAP_INPUT_BYTES,
-    REDUCE_OUTPUT_RECORDS, RESULTS_DROPPED, SCHEMA_PREFIX,
-};
+use vivat_shared::attempt::counters::{MAP_INPUT_BYTES, REDUCE_OUTPUT_RECORDS};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::failed_inputs::{FailedInput, FailedInputs, LOG_PREFIX};
+use vivat_shared::details::{Inputs, Observations};
+use vivat_shared::failed_inputs::{FailedInput, FailedInputs};
 use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
 use vivat_shared::stage::StageWork;
 use vivat_shared::task_settings::{self, KEEP_GOING, names_results};
@@ -125,16 +122,7 @@ impl Task<'_> {
     }
 
     fn run(&self, items: &[Item], writer: &mut Writer<'_>) -> Result<ReduceReport, Stop> {
-        let mut counters = Counters::new();
-        if writer
-            .journal
-            .inputs
-            .iter()
-            .any(|record| record.failure.is_some())
-        {
-            // The plan has counted them. With this counter, masters keep the log that lists them.
-            counters.insert(INPUTS_FAILED.to_owned(), 0);
-        }
+        let mut sums = Observations::default();
         let mut reads = items.iter().filter_map(|item| {
             let file = &item.input.file;
             match item.splits[..] {
@@ -149,14 +137,16 @@ impl Task<'_> {
             if writer.is_journal_due() {
                 writer.write_journal().map_err(unwritten)?;
             }
-            self.run_item(item, writer, &mut counters)
+            self.run_item(item, writer, &mut sums)
         });
         if let Some(program) = self.program.executable.as_per_file() {
             program.end_attempt(self.attempt());
         }
         // On a full disk, this makes room for the journal.
         writer.discard_files();
-        writer.journal.has_no_success = !counters.contains_key(INPUTS_SUCCEEDED);
+        let counts: Inputs = sums.details.sums();
+        self.grant.report.lock().first_inputs_failed = counts.failed_first;
+        writer.journal.has_no_success = counts.succeeded == 0;
         // A later run can use the files of an attempt that did not end.
         let has_files = writer.has_names && !writer.journal.inputs.is_empty();
         let written = (ran.is_ok() || has_files).then(|| writer.write_journal());
@@ -164,7 +154,11 @@ impl Task<'_> {
         written.transpose().map_err(unwritten)?;
         writer.part.sums.records = match writer.has_names {
             true => writer.journal.inputs.len() as u64,
-            false => counters.get(REDUCE_OUTPUT_RECORDS).copied().unwrap_or(0),
+            false => sums
+                .counters
+                .get(REDUCE_OUTPUT_RECORDS)
+                .copied()
+                .unwrap_or(0),
         };
         if writer.has_names && writer.pending.is_none() {
             dataset::append_journal(&mut writer.part, &writer.journal).map_err(unwritten)?;
@@ -172,7 +166,8 @@ impl Task<'_> {
         self.list_failures(&writer.journal);
         Ok(ReduceReport {
             output: writer.part.sums,
-            counters,
+            counters: sums.counters,
+            details: sums.details,
         })
     }
 
@@ -180,20 +175,18 @@ impl Task<'_> {
         &self,
         item: &Item,
         writer: &mut Writer<'_>,
-        sums: &mut Counters,
+        sums: &mut Observations,
     ) -> Result<(), Stop> {
         let input = &item.input;
         let new = || input.record(item.number, &self.plan.recipe);
         let mut record = item.amended.clone().unwrap_or_else(new);
         let printed_before = writer.part.sums.bytes;
         self.log.status(&input.file.display);
-        let counted = match self.try_item(item, writer)? {
-            Ok(counters) => {
-                record.schema = counters.clone();
-                record
-                    .schema
-                    .retain(|name, _| name.starts_with(SCHEMA_PREFIX));
-                add(sums, counters);
+        let mut counts = Inputs::default();
+        match self.try_item(item, writer)? {
+            Ok(observed) => {
+                record.set_schemas(observed.details.get());
+                sums.merge(&observed);
                 record.files = writer.end_input().map_err(unwritten)?;
                 let has_none = if writer.has_names {
                     if item.amended.is_none() {
@@ -204,31 +197,18 @@ impl Task<'_> {
                     item.splits.is_empty() && writer.part.sums.bytes == printed_before
                 };
                 // The parts of an earlier step are not inputs to the user.
-                [
-                    (INPUTS_SUCCEEDED, self.grant.attempt.task.round.step == 0),
-                    (INPUTS_WITHOUT_RESULT, has_none),
-                ]
+                counts.succeeded = u64::from(self.grant.attempt.task.round.step == 0);
+                counts.without_result = u64::from(has_none);
             }
             Err(failure) => {
                 record.failure = Some(failure);
-                [
-                    (INPUTS_FAILED, true),
-                    (FIRST_INPUTS_FAILED, item.is_among_first),
-                ]
+                counts.failed = 1;
+                counts.failed_first = u64::from(item.is_among_first);
             }
-        };
-        add(
-            sums,
-            counted
-                .iter()
-                .filter(|it| it.1)
-                .map(|it| (it.0.to_owned(), 1)),
-        );
-        let dropped = Some(item.dropped(&record.files)).filter(|count| *count > 0);
-        add(
-            sums,
-            dropped.map(|count| (RESULTS_DROPPED.to_owned(), count)),
-        );
+        }
+        counts.results_dropped = item.dropped(&record.files);
+        sums.details.add(&counts);
+
         self.grant.progress.end_input(record.failure.is_some());
         if writer.has_names || record.failure.is_some() {
             writer.journal.inputs.push(record);
@@ -236,12 +216,12 @@ impl Task<'_> {
         Ok(())
     }
 
-    /// Returns the counters of the try that has succeeded, or the failure of the last one.
+    /// Returns the observations of the try that has succeeded, or the failure of the last one.
     fn try_item(
         &self,
         item: &Item,
         writer: &mut Writer<'_>,
-    ) -> Result<Result<Counters, FailedInput>, Stop> {
+    ) -> Result<Result<Observations, FailedInput>, Stop> {
         let mut tries = 0;
         loop {
             tries += 1;
@@ -250,7 +230,7 @@ impl Task<'_> {
                 .begin_input(item.input.folder_and_name().0)
                 .map_err(unwritten)?;
             let error = match self.run_program(item, writer) {
-                Ok(counters) => return Ok(Ok(counters)),
+                Ok(observed) => return Ok(Ok(observed)),
                 Err(error) => error,
             };
             let is_judged = self.judges_inputs() && !self.grant.cancel.is_cancelled();
@@ -294,7 +274,11 @@ impl Task<'_> {
         }
     }
 
-    fn run_program(&self, item: &Item, writer: &mut Writer<'_>) -> Result<Counters, EngineError> {
+    fn run_program(
+        &self,
+        item: &Item,
+        writer: &mut Writer<'_>,
+    ) -> Result<Observations, EngineError> {
         let Some(program) = self.program.executable.as_per_file() else {
             return self.run_records(item, writer);
         };
@@ -315,8 +299,9 @@ impl Task<'_> {
         };
         program.run(&task, writer)?;
         self.grant.progress.add(item.bytes(), 1);
-        let mut sums = task.counters.sums();
-        sums.insert(MAP_INPUT_BYTES.to_owned(), item.bytes());
+        let mut sums = task.counters.observations();
+        sums.counters
+            .insert(MAP_INPUT_BYTES.to_owned(), item.bytes());
         Ok(sums)
     }
 
@@ -327,8 +312,7 @@ impl Task<'_> {
             inputs: inputs.collect(),
         };
         if !failed.inputs.is_empty() {
-            self.log
-                .log(format!("\n{LOG_PREFIX}{}\n", serde_json::json!(failed)).as_bytes());
+            self.log.list_failed_inputs(failed);
         }
     }
 }
@@ -346,11 +330,4 @@ fn tells_of_a_full_disk(log: &[u8]) -> bool {
 
 fn unwritten(source: std::io::Error) -> Stop {
     Stop::Engine(EngineError::Output { source })
-}
-
-pub(super) fn add(sums: &mut Counters, counters: impl IntoIterator<Item = (String, u64)>) {
-    for (name, count) in counters {
-        let sum = sums.entry(name).or_default();
-        *sum = sum.saturating_add(count);
-    }
 }

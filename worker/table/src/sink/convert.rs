@@ -39,10 +39,10 @@ pub fn convert(
     let layout = Layout::new(names, trimmed);
     let mut sink = Sink::new(format, table.schema(), &layout, true, Box::new(out))
         .map_err(|error| unwritten(&error))?;
-    let counters =
+    let observed =
         table.read(&mut |batch| sink.write(&batch).map_err(|error| unwritten(&error)))?;
     sink.finish().map_err(|error| unwritten(&error))?;
-    Ok(counters)
+    Ok(observed.counters)
 }
 
 /// Converts the Parquet that a query has written to `csv`, `jsonl` or one file of `parquet`.

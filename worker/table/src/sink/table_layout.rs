@@ -8,9 +8,9 @@ use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema, Sc
 use datafusion::common::Result;
 use vivat_engine::folders;
 use vivat_engine::table_files::TableDefinition;
-use vivat_shared::attempt::Counters;
+use vivat_shared::details::{AbsentColumn, Detail, Details, NewColumn, NewTable};
 use vivat_shared::shown::shown;
-use vivat_shared::table_output::{TableOutput, counters};
+use vivat_shared::table_output::TableOutput;
 
 use super::exact::{cast_exact, unknown};
 use super::partitions::PartitionColumns;
@@ -21,9 +21,8 @@ use crate::types::{conform, counterpart, is_uuid, map_leaves, sql_name};
 
 /// The usual limit of file systems.
 const FOLDER_BYTES_MAX: usize = 255;
-/// Each column that a job names takes a counter, of which it has few.
-const CREATED_MAX: usize = 40;
-const ABSENT_MAX: usize = 8;
+/// A nested type is shortened, so that it leaves room for the other columns of a new table.
+const DEFINITION_BYTES_MAX: usize = 128;
 /// In the metadata of a Delta column: writers must put this in for a value that they lack.
 const DEFAULT: &str = "CURRENT_DEFAULT";
 
@@ -171,35 +170,33 @@ impl TableLayout {
         }
     }
 
-    /// Returns the counters that name the columns which the query lacks, and with `is_guessed` all
-    /// columns and their types.
-    pub(crate) fn counters(&self, is_guessed: bool) -> Counters {
+    /// Names the columns that the query lacks, and with `is_guessed` the first columns with their
+    /// types.
+    pub(crate) fn details(&self, is_guessed: bool) -> Details {
         let fields = self.schema.fields();
-        let absent = fields.iter().zip(&self.sources);
-        let mut named: Counters = absent
+        let mut details: Details = fields
+            .iter()
+            .zip(&self.sources)
             .filter(|(_, source)| source.is_none())
-            .take(ABSENT_MAX)
-            .map(|(field, _)| {
-                (
-                    format!(
-                        "{}{}",
-                        counters::ABSENT_PREFIX,
-                        counters::short(field.name())
-                    ),
-                    1,
-                )
+            .map(|(field, _)| AbsentColumn {
+                name: field.name().clone(),
             })
             .collect();
+
         if is_guessed && self.definition.is_some() {
-            named.insert(counters::COLUMNS_CREATED.to_owned(), fields.len() as u64);
-            for (number, field) in fields.iter().enumerate().take(CREATED_MAX) {
-                let (name, data_type) =
-                    (counters::short(field.name()), sql_name(field.data_type()));
-                let prefix = counters::CREATED_PREFIX;
-                named.insert(format!("{prefix}{number:02}.{name} {data_type}"), 1);
+            details.add(&NewTable {
+                columns: fields.len() as u64,
+            });
+            for (position, field) in (0..NewColumn::RULE.keys_max.into()).zip(fields) {
+                let mut definition = format!("{} {}", field.name(), sql_name(field.data_type()));
+                vivat_shared::shown::shorten(&mut definition, DEFINITION_BYTES_MAX);
+                details.add(&NewColumn {
+                    position,
+                    definition,
+                });
             }
         }
-        named
+        details
     }
 }
 

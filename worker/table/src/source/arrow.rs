@@ -19,7 +19,7 @@ use datafusion::datasource::physical_plan::FileSource;
 use datafusion::datasource::table_schema::TableSchema;
 use vivat_engine::typed::{StoredBytes, TypedFile};
 use vivat_engine::{EngineError, FileSplit, RowGroup, WholeFile};
-use vivat_shared::attempt::Counters;
+use vivat_shared::details::Observations;
 use vivat_shared::reading::TableFormat;
 
 use super::inspect::Inspection;
@@ -71,7 +71,7 @@ fn scan(
     split: &FileSplit,
     out: &mut Batches<'_>,
     united: &Schema,
-) -> Result<Counters, EngineError> {
+) -> Result<Observations, EngineError> {
     let whole = &split.whole;
     let file =
         ArrowFile::open(Source::Whole(whole.clone())).map_err(|error| unread(whole, error))?;
@@ -120,7 +120,7 @@ fn scan(
             number += 1;
         }
     }
-    Ok(Counters::new())
+    Ok(Observations::default())
 }
 
 /// A slice would count against the task's memory with the size of its whole message.

@@ -7,7 +7,7 @@ use datafusion::arrow::datatypes::Field;
 use vivat_engine::scalar::{Notation, TextColumn, Values};
 use vivat_engine::{EngineError, FileSplit, Rows};
 use vivat_mapreduce::CsvFields;
-use vivat_shared::attempt::Counters;
+use vivat_shared::details::Observations;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
@@ -18,9 +18,6 @@ use super::tags::tagged;
 use super::text::{Batches, NO_UTF_8};
 use super::values::arrow_type;
 use crate::source::names::distinct;
-
-/// Each column that a job names takes a counter, of which it has few.
-const MISSING_MAX: usize = 3;
 
 fn names_of(header: &[Vec<u8>]) -> Vec<String> {
     let names = header.iter().map(|name| name.trim_ascii());
@@ -57,7 +54,7 @@ impl Columns for Header {
         split: &FileSplit,
         options: &super::ColumnOptions,
         seen: &mut RecordCounter<'_>,
-    ) -> Result<Counters, EngineError> {
+    ) -> Result<Observations, EngineError> {
         let name = split.whole.file.display.rsplit('/').next();
         name.unwrap_or_default().clone_into(&mut self.file);
         options.rows(
@@ -99,7 +96,6 @@ impl Columns for Header {
     fn missing(&self) -> Vec<TableRemark> {
         self.missing
             .iter()
-            .take(MISSING_MAX)
             .map(|(position, file)| {
                 TableRemark::new(Topic::MissingColumn, &self.columns[*position].0, [file, ""])
             })
@@ -171,7 +167,10 @@ impl Rows for HeaderInspector<'_, '_> {
     }
 }
 
-pub(super) fn read(split: &FileSplit, batches: &mut Batches<'_>) -> Result<Counters, EngineError> {
+pub(super) fn read(
+    split: &FileSplit,
+    batches: &mut Batches<'_>,
+) -> Result<Observations, EngineError> {
     read_as(split, batches, false)
 }
 
@@ -180,7 +179,7 @@ pub(super) fn read_as(
     split: &FileSplit,
     batches: &mut Batches<'_>,
     is_lossy: bool,
-) -> Result<Counters, EngineError> {
+) -> Result<Observations, EngineError> {
     let fields = batches.schema.fields().iter();
     let columns = fields.map(|field| (AnyColumn::new(field), None));
     let mut reader = Reader {
@@ -191,7 +190,9 @@ pub(super) fn read_as(
     };
     let mut passed_over = reader.batches.options.clone().rows(split, &mut reader)?;
     let replaced = reader.replaced.filter(|count| *count > 0);
-    passed_over.extend(replaced.map(|count| (PassedOver::NoUtf8.counter().to_owned(), count)));
+    passed_over
+        .counters
+        .extend(replaced.map(|count| (PassedOver::NoUtf8.counter().to_owned(), count)));
     reader.send().map(|()| passed_over)
 }
 

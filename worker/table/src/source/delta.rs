@@ -13,9 +13,8 @@ use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::physical_optimizer::pruning::PruningPredicateBuilder;
 use vivat_engine::{EngineError, WholeFile};
-use vivat_shared::delta::VERSION_PREFIX;
-use vivat_shared::limits::NAME_BYTES_MAX;
-use vivat_shared::stage::ReplanReason;
+use vivat_shared::compat::TABLE_NAME_BYTES_MAX;
+use vivat_shared::details::{DeltaVersion, Details};
 use vivat_shared::threads;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -28,25 +27,22 @@ const FOOTER_FILE_BYTES_MIN: u64 = 1 << 20;
 /// Without its footer, a file is cut this often. A row group belongs to the split where it begins.
 const CUT_BYTES: usize = 16 << 20;
 
-/// The version of each table that a job reads if it names none, by the name of its counter.
+/// The version of each table that a job reads if it names none.
 #[derive(Debug, Default)]
 pub(crate) struct Versions {
-    /// Those that an earlier plan has chosen. The job's counters have them already.
-    earlier: BTreeMap<String, u64>,
-    pub(crate) chosen: BTreeMap<String, u64>,
+    known: BTreeMap<String, u64>,
+    /// Those of them that no earlier plan has chosen.
+    pub(crate) chosen: Vec<DeltaVersion>,
 }
 
 impl Versions {
-    pub(crate) fn from_reasons(reasons: &[ReplanReason]) -> Self {
-        let earlier = reasons.iter().filter_map(|reason| {
-            let ReplanReason::ReadVersion { counter, version } = reason else {
-                return None;
-            };
-            Some((counter.clone(), *version))
-        });
+    pub(crate) fn from_details(details: &Details) -> Self {
         Self {
-            earlier: earlier.collect(),
-            chosen: BTreeMap::new(),
+            known: details
+                .all()
+                .map(|DeltaVersion { table, version }| (table, version))
+                .collect(),
+            chosen: Vec::new(),
         }
     }
 
@@ -57,15 +53,20 @@ impl Versions {
         asked: Option<u64>,
         inspection: Inspection<'_>,
     ) -> Result<DeltaTable, EngineError> {
-        let mut counter = format!("{VERSION_PREFIX}{name}");
-        if counter.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
-            counter = format!("{VERSION_PREFIX}{:016x}", xxh3_64(name.as_bytes()));
-        }
-        let known = self.earlier.get(&counter).or(self.chosen.get(&counter));
-        let version = asked.or(known.copied());
+        let key = if name.len() > TABLE_NAME_BYTES_MAX || name.contains(char::is_control) {
+            format!("{:016x}", xxh3_64(name.as_bytes()))
+        } else {
+            name.to_owned()
+        };
+        let version = asked.or(self.known.get(&key).copied());
         let table = DeltaTable::open(listed, version, inspection.cancel)?;
         if version.is_none() {
-            self.chosen.insert(counter, table.facts.version);
+            let version = table.facts.version;
+            self.known.insert(key.clone(), version);
+            self.chosen.push(DeltaVersion {
+                table: key,
+                version,
+            });
         }
         Ok(table)
     }

@@ -10,9 +10,9 @@ use datafusion::common::Statistics;
 use datafusion::common::stats::Precision;
 use tokio::runtime::Runtime;
 use vivat_engine::{CancelFlag, EngineError, FileSplit, ResultKind, WholeFile, WholeInput};
-use vivat_shared::attempt::{Counters, counters};
+use vivat_shared::attempt::counters;
+use vivat_shared::details::{Observations, RetypedColumn};
 use vivat_shared::reading::TableFormat;
-use vivat_shared::table_output::counters::{TEXT_PREFIX, short};
 use vivat_shared::table_remark::TableRemark;
 use vivat_shared::threads;
 
@@ -20,16 +20,16 @@ use super::declared::{with_declared, with_declared_texts};
 use super::settings::Consumer;
 use super::tags::TextTag;
 use super::{
-    PlannedFile, PlannedTable, Settings, Sizes, TableKind, Versions, add_counters, count_records,
-    csv, json, lines, no_table,
+    PlannedFile, PlannedTable, Settings, Sizes, TableKind, Versions, count_records, csv, json,
+    lines, no_table,
 };
 
 /// How many records of each file a sample has.
 const SAMPLE_RECORDS: u64 = 1_000;
 /// How many splits each thread looks at before their columns are united.
 const SPLITS_AT_ONCE: usize = 64;
-/// Each column that a job names takes a counter, of which it has few.
-const RETYPED_MAX: usize = 4;
+/// How many of the columns that some files lack get a remark. Files may differ in hundreds.
+const MISSING_MAX: usize = 3;
 
 /// What a plan has for looking at its inputs.
 #[derive(Clone, Copy)]
@@ -45,7 +45,7 @@ pub(super) struct Inferred {
     pub(super) schema: SchemaRef,
     pub(super) statistics: Statistics,
     /// The rows, and what the readers passed over.
-    pub(super) counters: Counters,
+    pub(super) observed: Observations,
     pub(super) is_complete: bool,
     /// Some column has had no value that tells its type.
     pub(super) is_undecided: bool,
@@ -62,7 +62,7 @@ impl Inferred {
         Self {
             schema,
             statistics,
-            counters: Counters::new(),
+            observed: Observations::default(),
             is_complete: true,
             is_undecided: false,
         }
@@ -94,7 +94,7 @@ pub(super) trait Columns: Default + Send {
         split: &FileSplit,
         options: &super::ColumnOptions,
         seen: &mut RecordCounter<'_>,
-    ) -> Result<Counters, EngineError>;
+    ) -> Result<Observations, EngineError>;
     /// Adds the records that follow.
     fn merge(&mut self, later: Self);
     fn fields(&self) -> Vec<Field>;
@@ -155,8 +155,8 @@ pub(crate) struct InspectedInput {
     found: Inferred,
     /// The columns that have the types of the table into which they are written.
     declared: Vec<Field>,
-    /// The first of them that are texts, but look like numbers.
-    retyped: Vec<String>,
+    /// Those of them that are texts, but look like numbers.
+    retyped: Vec<RetypedColumn>,
     kind: TableKind,
 }
 
@@ -231,9 +231,9 @@ impl InspectedInput {
         let pairs = guessed.fields().iter().zip(self.found.schema.fields());
         let texts = pairs
             .filter(|(guess, now)| guess.data_type().is_numeric() && now.data_type().is_string());
-        let names = texts
-            .take(RETYPED_MAX)
-            .map(|(guess, _)| short(guess.name()));
+        let names = texts.map(|(guess, _)| RetypedColumn {
+            name: guess.name().clone(),
+        });
         self.retyped = names.collect();
     }
 
@@ -286,18 +286,17 @@ impl InspectedInput {
         self.is_complete() || self.format != Some(TableFormat::JsonLines)
     }
 
-    /// Returns its counters. Unless it is complete, a scan counts the rows.
-    pub(crate) fn counters(&self) -> Counters {
-        let read = self.found.counters.clone().into_iter();
-        let bytes = (counters::MAP_INPUT_BYTES.to_owned(), self.bytes());
-        read.filter(|(name, _)| self.is_complete() || TableRemark::from_counter(name).is_some())
-            .chain([bytes])
-            .chain(
-                self.retyped
-                    .iter()
-                    .map(|name| (format!("{TEXT_PREFIX}{name}"), 1)),
-            )
-            .collect()
+    /// Returns what the plan reports of it. Unless it is complete, a scan counts the rows.
+    pub(crate) fn observations(&self) -> Observations {
+        let mut observed = self.found.observed.clone();
+        if !self.is_complete() {
+            observed.counters.clear();
+        }
+        observed
+            .counters
+            .insert(counters::MAP_INPUT_BYTES.to_owned(), self.bytes());
+        observed.details.extend(self.retyped.iter().cloned());
+        observed
     }
 
     pub(crate) fn planned(&self) -> Result<PlannedTable, EngineError> {
@@ -369,7 +368,7 @@ impl InspectedInput {
                 read => Ok((columns, seen.records, Some(read?))),
             }
         };
-        let (mut all, mut rows, mut sums) = (C::default(), 0, Some(Counters::new()));
+        let (mut all, mut rows, mut sums) = (C::default(), 0, Some(Observations::default()));
         loop {
             let some: Vec<FileSplit> = splits
                 .by_ref()
@@ -382,7 +381,7 @@ impl InspectedInput {
                 all.merge(columns);
                 rows += records;
                 sums = sums.zip(passed_over).map(|(mut sums, more)| {
-                    add_counters(&mut sums, more);
+                    sums.merge(&more);
                     sums
                 });
             }
@@ -391,7 +390,7 @@ impl InspectedInput {
     }
 
     /// `sums` has what the readers passed over, if they have read all records.
-    fn inferred(&self, all: &impl Columns, rows: u64, sums: Option<Counters>) -> Inferred {
+    fn inferred(&self, all: &impl Columns, rows: u64, sums: Option<Observations>) -> Inferred {
         let fields = match self.settings.consumer {
             Consumer::Batches => all.fields(),
             Consumer::Program => all.fields().into_iter().map(without_times).collect(),
@@ -402,16 +401,18 @@ impl InspectedInput {
             .map(|field| self.settings.columns.field(field));
         let mut found = Inferred::new(fields.collect(), rows, &self.files);
         (found.is_complete, found.is_undecided) = (sums.is_some(), all.is_undecided());
-        found.counters = sums.unwrap_or_default();
-        count_records(&mut found.counters, rows);
+        found.observed = sums.unwrap_or_default();
+        count_records(&mut found.observed.counters, rows);
 
-        let mut remarks = Vec::from_iter(all.remark());
+        let details = &mut found.observed.details;
+        details.extend(all.remark());
         if self.settings.consumer == Consumer::Sql && self.format == Some(TableFormat::Csv) {
-            remarks.extend(all.missing());
+            let missing = all.missing();
+            if missing.len() > MISSING_MAX {
+                details.mark_overflow::<TableRemark>();
+            }
+            details.extend(missing.into_iter().take(MISSING_MAX));
         }
-        found
-            .counters
-            .extend(remarks.iter().map(|remark| (remark.counter(), 1)));
         found
     }
 }

@@ -13,6 +13,7 @@ use vivat_engine::json_object::{self, DEPTH_MAX, NoObject, elements, members, te
 use vivat_engine::scalar::Values;
 use vivat_engine::{EngineError, FileSplit};
 use vivat_shared::attempt::Counters;
+use vivat_shared::details::Observations;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::shown::shown;
 
@@ -64,7 +65,7 @@ impl Columns for Object {
         split: &FileSplit,
         _: &super::ColumnOptions,
         seen: &mut RecordCounter<'_>,
-    ) -> Result<Counters, EngineError> {
+    ) -> Result<Observations, EngineError> {
         each_object(split, |json, offset| {
             self.add(json, 0)?;
             if let Some((key, _)) = self.fields.get(FIELDS_MAX) {
@@ -169,7 +170,10 @@ impl Shape {
     }
 }
 
-pub(super) fn read(split: &FileSplit, batches: &mut Batches<'_>) -> Result<Counters, EngineError> {
+pub(super) fn read(
+    split: &FileSplit,
+    batches: &mut Batches<'_>,
+) -> Result<Observations, EngineError> {
     let mut objects = Objects::new(batches.schema.fields(), batches.known.fields());
     let passed_over = each_object(split, |json, offset| {
         objects.add(Some(json))?;
@@ -187,7 +191,7 @@ pub(super) fn read(split: &FileSplit, batches: &mut Batches<'_>) -> Result<Count
 fn each_object(
     split: &FileSplit,
     mut each: impl FnMut(&str, u64) -> Result<Result<(), EngineError>, NoObject>,
-) -> Result<Counters, EngineError> {
+) -> Result<Observations, EngineError> {
     let mut cut: Option<(u64, u64, u64, String)> = None;
     split.lines(&mut |record, number| {
         if let Some((offset, _, number, detail)) = cut.take() {
@@ -207,10 +211,10 @@ fn each_object(
     })?;
     let bytes = split.whole.file.bytes;
     match cut {
-        None => Ok(Counters::new()),
+        None => Ok(Observations::default()),
         // In a compressed file, offsets go beyond its size.
         Some((_, end, ..)) if end >= bytes => {
-            Ok([(PassedOver::CutOff.counter().to_owned(), 1)].into())
+            Ok(Counters::from([(PassedOver::CutOff.counter().to_owned(), 1)]).into())
         }
         Some((offset, _, number, detail)) => Err(split.bad_line(offset, number, detail)),
     }

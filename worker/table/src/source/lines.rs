@@ -2,7 +2,7 @@
 
 use datafusion::arrow::datatypes::{DataType, Field};
 use vivat_engine::{EngineError, FileSplit, WholeFile};
-use vivat_shared::attempt::Counters;
+use vivat_shared::details::Observations;
 
 use super::column::Column;
 use super::inspect::Inferred;
@@ -19,7 +19,10 @@ pub(super) fn found(files: &[WholeFile]) -> Inferred {
     Inferred::new(vec![Field::new("line", DataType::Utf8, true)], lines, files)
 }
 
-pub(super) fn read(split: &FileSplit, batches: &mut Batches<'_>) -> Result<Counters, EngineError> {
+pub(super) fn read(
+    split: &FileSplit,
+    batches: &mut Batches<'_>,
+) -> Result<Observations, EngineError> {
     let is_needed = !batches.schema.fields().is_empty();
     let mut column = is_needed.then(|| Column::new(DataType::Utf8));
     split.lines(&mut |record, number| {
@@ -34,5 +37,5 @@ pub(super) fn read(split: &FileSplit, batches: &mut Batches<'_>) -> Result<Count
         }
     })?;
     batches.send(column.iter_mut().map(Column::finish).collect())?;
-    Ok(Counters::new())
+    Ok(Observations::default())
 }

@@ -37,6 +37,7 @@ use serde::{Deserialize, Serialize};
 use vivat_engine::typed::{StoredBytes, TypedFile};
 use vivat_engine::{EngineError, InputOpener, ResultKind, WholeFile};
 use vivat_shared::attempt::{Counters, InputFile, counters};
+use vivat_shared::compat::Figures;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::reading::TableFormat;
 
@@ -172,19 +173,12 @@ fn announce(files: &[WholeFile], range: impl Fn(u64) -> Range<u64>) {
     }
 }
 
-/// Adds counters to sums.
-pub(crate) fn add_counters(sums: &mut Counters, counters: Counters) {
-    for (name, count) in counters {
-        *sums.entry(name).or_default() += count;
-    }
-}
-
 /// Adds the number of records to a reader's counters. As in maps, the lines that it has passed over
 /// count too.
 fn count_records(sums: &mut Counters, rows: u64) {
     let others: u64 = [PassedOver::NoLogLine, PassedOver::RepeatedHeader]
         .iter()
-        .filter_map(|reason| sums.get(reason.counter()))
+        .map(|reason| Figures(sums).passed_over(*reason))
         .sum();
     sums.insert(counters::MAP_INPUT_RECORDS.to_owned(), rows + others);
 }
@@ -197,7 +191,7 @@ fn stated(united: Schema, rows: u64, files: &[WholeFile]) -> inspect::Inferred {
     let columns = united.fields().iter().map(|field| Field::clone(field));
     let mut found = inspect::Inferred::new(columns.collect(), rows, files);
     found.schema = Arc::new(united);
-    found.counters = [(counters::MAP_INPUT_RECORDS.to_owned(), rows)].into();
+    found.observed.counters = [(counters::MAP_INPUT_RECORDS.to_owned(), rows)].into();
     found
 }
 

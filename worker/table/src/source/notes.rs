@@ -5,7 +5,7 @@ use datafusion::arrow::error::ArrowError;
 use datafusion::common::DataFusionError;
 use parking_lot::Mutex;
 use vivat_engine::EngineError;
-use vivat_shared::attempt::Counters;
+use vivat_shared::details::Observations;
 
 /// What the sources of one task have found.
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ struct Known {
     first: Option<EngineError>,
     /// The Parquet file that was read last. The decoder's errors do not name their file.
     decoded: String,
-    counters: Counters,
+    observed: Observations,
 }
 
 impl Notes {
@@ -27,14 +27,14 @@ impl Notes {
         text
     }
 
-    /// Adds to the task's counters.
-    pub(super) fn count(&self, counters: Counters) {
-        super::add_counters(&mut self.0.lock().counters, counters);
+    /// Adds what a reader has counted and noticed.
+    pub(super) fn add(&self, observed: &Observations) {
+        self.0.lock().observed.merge(observed);
     }
 
-    /// Returns the counters.
-    pub(crate) fn counters(&self) -> Counters {
-        self.0.lock().counters.clone()
+    /// Returns that of all readers.
+    pub(crate) fn observations(&self) -> Observations {
+        self.0.lock().observed.clone()
     }
 
     /// Notes that bytes of a Parquet file go to the decoder.

@@ -5,7 +5,7 @@ use datafusion::arrow::datatypes::{DataType, Field};
 use vivat_engine::scalar::{Moment, Numeral};
 use vivat_engine::{EngineError, FileSplit, Rows, written_row};
 use vivat_mapreduce::{CsvFields, CsvRow, Record};
-use vivat_shared::attempt::Counters;
+use vivat_shared::details::Observations;
 use vivat_shared::passed_over::PassedOver;
 
 use crate::functions::strptime;
@@ -47,7 +47,7 @@ impl ColumnOptions {
         &self,
         split: &FileSplit,
         rows: &mut dyn Rows,
-    ) -> Result<Counters, EngineError> {
+    ) -> Result<Observations, EngineError> {
         let patterns = [(&self.date_pattern, "%F"), (&self.time_pattern, "%FT%T%.f")];
         let patterns: Vec<_> = patterns
             .into_iter()
@@ -65,7 +65,7 @@ impl ColumnOptions {
             rows,
         })?;
         if !self.names.is_empty() {
-            passed_over.remove(PassedOver::NoHeader.counter());
+            passed_over.counters.remove(PassedOver::NoHeader.counter());
         }
         Ok(passed_over)
     }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use vivat_engine::{CancelFlag, EngineError, FileSplit};
-use vivat_shared::attempt::Counters;
+use vivat_shared::details::Observations;
 
+use super::csv;
 use super::inspect::{Columns, RecordCounter, without_times};
 use super::text::Batches;
-use super::{add_counters, csv};
 use crate::types::texts::NUMBERS;
 
 /// The parts of a result, and the types of their columns.
@@ -52,11 +52,11 @@ impl OwnTable {
     pub(crate) fn read(
         &self,
         take: &mut dyn FnMut(RecordBatch) -> Result<(), EngineError>,
-    ) -> Result<Counters, EngineError> {
-        let mut sums = Counters::new();
+    ) -> Result<Observations, EngineError> {
+        let mut sums = Observations::default();
         for split in &self.splits {
             let mut batches = Batches::new(self.schema.clone(), self.schema.clone(), split, take);
-            add_counters(&mut sums, csv::read_as(split, &mut batches, true)?);
+            sums.merge(&csv::read_as(split, &mut batches, true)?);
         }
         Ok(sums)
     }

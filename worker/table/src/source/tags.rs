@@ -32,12 +32,12 @@ pub(super) fn tagged(field: Field, texts: TextColumn) -> Field {
     let metadata = match texts {
         TextColumn::Ordinary => return field,
         TextColumn::Undecided => of_values.with(UNDECIDED, ""),
-        TextColumn::Doubtful(remark) if remark.topic == Topic::Blanks => {
-            Metadata::new().with(fact(REMARK, &remark.counter()), "")
+        TextColumn::Doubtful(remark) if remark.topic() == Topic::Blanks => {
+            Metadata::new().with(fact(REMARK, &json!(remark).to_string()), "")
         }
         TextColumn::Doubtful(remark) => of_values
             .with(fact(NOTATION, "unclear"), "")
-            .with(fact(REMARK, &remark.counter()), ""),
+            .with(fact(REMARK, &json!(remark).to_string()), ""),
         TextColumn::Readable {
             notation,
             column_type,
@@ -63,10 +63,10 @@ pub(super) fn tagged(field: Field, texts: TextColumn) -> Field {
                     "",
                 )
                 .with(fact(TYPE, &json!(column_type).to_string()), "")
-                .with(fact(REMARK, &remark.counter()), "");
+                .with(fact(REMARK, &json!(remark).to_string()), "");
             if let Some(word) = missing_word {
                 let remark = TableRemark::new(Topic::MissingWord, field.name(), [&word, ""]);
-                metadata.insert(fact(MISSING, &remark.counter()), "");
+                metadata.insert(fact(MISSING, &json!(remark).to_string()), "");
             }
             metadata
         }
@@ -145,7 +145,7 @@ impl TextTag {
     pub(crate) fn remark(&self) -> Option<TableRemark> {
         let topic = match (self.get(REMARK), self.conversion()) {
             _ if self.all(NOTATION).count() > 1 => Topic::MixedForms,
-            (Some(counter), _) => return TableRemark::from_counter(counter),
+            (Some(json), _) => return serde_json::from_str(json).ok(),
             (None, _) if self.is_undecided() => return None,
             (None, Some(_)) => Topic::ReadAs,
             (None, None) => Topic::MixedForms,
@@ -155,7 +155,7 @@ impl TextTag {
 
     /// Returns the remark about the column's word for a missing value, if it has one.
     pub(crate) fn missing_word(&self) -> Option<TableRemark> {
-        TableRemark::from_counter(self.all(MISSING).min()?)
+        serde_json::from_str(self.all(MISSING).min()?).ok()
     }
 
     /// Returns the tag of a choice between the texts of both, as in `coalesce`. That is how

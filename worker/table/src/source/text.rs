@@ -20,7 +20,7 @@ use datafusion::physical_plan::{PhysicalExpr, apply_expression_roots};
 use futures_util::{FutureExt, StreamExt};
 use object_store::ObjectStore;
 use vivat_engine::{EngineError, FileSplit};
-use vivat_shared::attempt::Counters;
+use vivat_shared::details::Observations;
 use vivat_shared::reading::TableFormat;
 
 use super::scan::Opened;
@@ -32,10 +32,10 @@ const BATCH_BYTES: usize = 4 << 20;
 /// The advice for bytes that are not UTF-8.
 pub(super) const NO_UTF_8: &str = "is not UTF-8: name the encoding, like --encoding windows-1252";
 
-/// Reads a split of one format, and sends the columns that `Batches` asks for. Returns the counters
+/// Reads a split of one format, and sends the columns that `Batches` asks for. Returns the counts
 /// of what it passed over.
 pub(super) type Read =
-    Arc<dyn Fn(&FileSplit, &mut Batches<'_>) -> Result<Counters, EngineError> + Send + Sync>;
+    Arc<dyn Fn(&FileSplit, &mut Batches<'_>) -> Result<Observations, EngineError> + Send + Sync>;
 
 /// Takes the batches of one split.
 pub(super) struct Batches<'b> {
@@ -172,8 +172,8 @@ impl FileOpener for TextSource {
                 batches.options = opened.options.clone();
                 match (source.read)(split, &mut batches) {
                     Ok(mut sums) if opened.is_counted => {
-                        count_records(&mut sums, batches.sent);
-                        notes.count(sums);
+                        count_records(&mut sums.counters, batches.sent);
+                        notes.add(&sums);
                         Ok(())
                     }
                     // Whatever is wrong with the rest of the file, the query does not need it.

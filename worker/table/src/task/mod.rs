@@ -19,7 +19,7 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use futures_util::TryStreamExt;
 use vivat_engine::{EngineError, InputProblem, StageTask};
-use vivat_shared::attempt::Counters;
+use vivat_shared::details::Observations;
 use vivat_shared::stage::ReplanReason;
 
 use self::monitor::{Activity, Consumer, Monitor};
@@ -27,7 +27,7 @@ use crate::plan::question::take_remarks;
 use crate::plan::session;
 use crate::plan::tuning::MemoryStrategy;
 use crate::sink::{Layout, Pieces, Sink, TableLayout, TableSink, Unwritable};
-use crate::source::{Access, Refusal, add_counters};
+use crate::source::{Access, Refusal};
 use crate::stages::exchange::Writer;
 use crate::stages::{Answer, Local, ONE_TASK, Stages};
 use crate::task::runtime::TaskRuntime;
@@ -41,7 +41,7 @@ const MERGE_PART: usize = 16;
 pub(crate) enum Ended {
     Done {
         rows: u64,
-        counters: Counters,
+        observed: Observations,
         /// It belongs to the last stage.
         is_result: bool,
     },
@@ -65,12 +65,12 @@ impl Task<'_> {
         let monitor = Monitor::new(self.given, self.stages.tuning.strategy);
         let error = match runtime.wait(self.write(access.clone(), &monitor))? {
             Ok(rows) => {
-                let mut counters = access.notes.counters();
-                add_counters(&mut counters, take_remarks());
-                add_counters(&mut counters, monitor.counters());
+                let mut observed = access.notes.observations();
+                observed.merge(&take_remarks());
+                observed.count(&monitor.counters());
                 return Ok(Ended::Done {
                     rows,
-                    counters,
+                    observed,
                     is_result: self
                         .stages
                         .get(self.given.stage)

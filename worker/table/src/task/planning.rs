@@ -9,7 +9,7 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use serde::{Deserialize, Serialize};
 use vivat_engine::{EngineError, PlanReport, PlanTask, Target, WholeInput};
-use vivat_shared::attempt::Counters;
+use vivat_shared::details::Observations;
 use vivat_shared::stage::ReplanReason;
 use vivat_shared::table_remark::Topic;
 
@@ -20,16 +20,13 @@ use crate::plan::script::{PlanInputs, Script};
 use crate::plan::text_values::TextUses;
 use crate::plan::tuning::{PlanContext, Tuning};
 use crate::sink::Unwritable;
-use crate::source::{InspectedInput, Inspection, Scan, Versions, add_counters};
+use crate::source::{InspectedInput, Inspection, Scan, Versions};
 use crate::sql::SqlError;
 use crate::stages::{Parts, Stages};
 use crate::task::runtime::TaskRuntime;
 
 /// A stored plan begins with this. Other versions may plan otherwise, or encode batches otherwise.
 const PLANNER: [&str; 2] = [env!("CARGO_PKG_VERSION"), datafusion::DATAFUSION_VERSION];
-
-/// Remarks on columns take counters, of which a job has few.
-const REMARKS_MAX: usize = 24;
 
 /// What every task gets.
 #[derive(Debug, Serialize, Deserialize)]
@@ -88,7 +85,7 @@ pub(crate) fn plan(
         threads: task.threads,
         cancel: task.setting.cancel,
     };
-    let mut versions = Versions::from_reasons(task.reasons);
+    let mut versions = Versions::from_details(task.details);
     let sample = |table: (String, WholeInput)| {
         let settings = script
             .settings(&table.0)
@@ -146,7 +143,7 @@ pub(crate) fn plan(
         match planned {
             Ok(stages) if is_certain || !is_guess && !stops_early(stages.whole(), false) => {
                 let mut report = report(&tables, plan_inputs, &stages, &uses)?;
-                report.counters.extend(versions.chosen);
+                report.details.extend(versions.chosen);
                 return Ok((report, stages));
             }
             Err(error) if Unwritable::behind(&error).is_some() => return Err(runtime.error(&error)),
@@ -193,7 +190,7 @@ fn declare_types(
 fn explained(mut error: EngineError, uses: &TextUses) -> EngineError {
     let doubt = uses.remarks.iter().find(|remark| {
         !matches!(
-            remark.topic,
+            remark.topic(),
             Topic::ReadAs | Topic::Blanks | Topic::MissingWord
         )
     });
@@ -226,23 +223,18 @@ fn report(
     stages: &Stages,
     uses: &TextUses,
 ) -> Result<PlanReport, EngineError> {
-    let mut counters = Counters::new();
+    let mut observed = Observations::default();
     for table in tables {
-        add_counters(&mut counters, table.counters());
+        observed.merge(&table.observations());
     }
-    let (doubts, readings): (Vec<_>, Vec<_>) = uses
-        .remarks
-        .iter()
-        .partition(|remark| remark.topic != Topic::ReadAs);
-    let remarks = doubts.into_iter().chain(readings).take(REMARKS_MAX);
-    counters.extend(remarks.map(|remark| (remark.counter(), 1)));
+    observed.details.extend(uses.remarks.iter().cloned());
 
     if let Some(table) = &stages.table {
         let is_guessed = plan_inputs.target.definition.is_none()
             && tables
                 .iter()
                 .any(|table| table.is_text() && table.bytes() > 0);
-        counters.extend(table.counters(is_guessed));
+        observed.details.merge(&table.details(is_guessed));
     }
 
     let digest = stages.digest();
@@ -254,7 +246,8 @@ fn report(
             digest,
         }
         .encode()?,
-        counters,
+        counters: observed.counters,
+        details: observed.details,
     })
 }
 

@@ -386,15 +386,16 @@ impl StagedProgram for Sql {
             written.map_err(|source| EngineError::Output { source })?;
             ended
         })?;
-        let (rows, mut sums, is_result) = match ended {
+        let (rows, observed, is_result) = match ended {
             Ended::Outdated(reason) => return Ok(StageEnd::Outdated(reason)),
             Ended::Done {
                 rows,
-                counters,
+                observed,
                 is_result,
-            } => (rows, counters, is_result),
+            } => (rows, observed, is_result),
         };
         part.records = rows;
+        let mut sums = observed.counters;
         if is_result {
             sums.insert(counters::REDUCE_OUTPUT_RECORDS.to_owned(), part.records);
             sums.insert(counters::REDUCE_OUTPUT_BYTES.to_owned(), part.bytes);
@@ -404,6 +405,7 @@ impl StagedProgram for Sql {
         Ok(StageEnd::Done(ReduceReport {
             output: part,
             counters: sums,
+            details: observed.details,
         }))
     }
 }

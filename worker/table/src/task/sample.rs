@@ -12,7 +12,7 @@ use datafusion::error::Result;
 use futures_util::TryStreamExt;
 use parquet::arrow::ArrowWriter;
 use vivat_engine::{CancelFlag, EngineError, StageSetting, WholeFile};
-use vivat_shared::attempt::counters::MAP_INPUT_RECORDS;
+use vivat_shared::compat::Figures;
 use vivat_shared::job::InputFormat;
 
 use super::batches;
@@ -63,11 +63,7 @@ pub fn sample_delta(listed: Vec<WholeFile>, path: &Path) -> Result<DeltaTotals, 
             version: planned.delta().map_or(0, |facts| facts.version),
             files: planned.files().count() as u64,
             bytes: planned.bytes(),
-            rows: inspected
-                .counters()
-                .get(MAP_INPUT_RECORDS)
-                .copied()
-                .unwrap_or(0),
+            rows: Figures(&inspected.observations().counters).records_read(),
         };
         let written = async {
             let table = Table::new(planned, Settings::default(), Extra::None, Arc::new(|_| 1))?;

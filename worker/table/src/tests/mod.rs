@@ -23,13 +23,14 @@ use vivat_engine::{
     StageEnd, StageSetting, StageTask, StagedProgram, WholeFile, WholeInput,
 };
 use vivat_programs::validate_parameters;
+use vivat_shared::attempt::counters::add_bounded;
 use vivat_shared::attempt::{Counters, InputFile};
+use vivat_shared::details::Details;
 use vivat_shared::job::InputFormat;
 use vivat_shared::query::{PARTS, PARTS_FORMAT, QUERY, TABLES};
 use vivat_shared::stage::{PART_SUFFIX, ReplanReason};
 
 use crate::ENTRY;
-use crate::source::add_counters;
 use crate::sql::{Action, Catalog, Query, statements};
 
 /// Every table is small beside such a split, so one task runs the query.
@@ -65,6 +66,7 @@ struct Ran {
     /// The rows of each part of the result.
     result_rows: Vec<u64>,
     counters: Counters,
+    details: Details,
 }
 
 fn query_of(text: &str) -> Result<Query, EngineError> {
@@ -169,6 +171,7 @@ impl Files {
                 threads: NonZeroUsize::new(2).unwrap(),
                 reasons: &self.ran.borrow().reasons,
                 target: Default::default(),
+                details: &Details::default(),
             })?;
             match self.run_stages(runner.as_staged().unwrap(), &plan, setting)? {
                 Ok(result) => return Ok(result),
@@ -192,6 +195,7 @@ impl Files {
     ) -> Result<Result<Vec<u8>, ReplanReason>, EngineError> {
         let (mut ran, mut last) = (self.ran.borrow_mut(), Vec::new());
         (ran.tasks, ran.counters) = (Vec::new(), plan.counters.clone());
+        ran.details = plan.details.clone();
         let mut written: BTreeMap<u32, Vec<InputFile>> = BTreeMap::new();
         for (stage, spec) in (0..).zip(&plan.stages) {
             let divided = spec.inputs.iter().filter(|it| !it.is_whole);
@@ -222,7 +226,8 @@ impl Files {
                 match program.run(given, &mut part)? {
                     StageEnd::Done(report) => {
                         ran.result_rows.push(report.output.records);
-                        add_counters(&mut ran.counters, report.counters);
+                        assert_eq!(add_bounded(&mut ran.counters, &report.counters), None);
+                        ran.details.merge(&report.details);
                     }
                     StageEnd::Outdated(reason) => return Ok(Err(reason)),
                 }

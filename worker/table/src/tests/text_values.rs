@@ -68,10 +68,7 @@ fn files() -> Files {
 
 fn remarks(files: &Files) -> String {
     let ran = files.ran.borrow();
-    let remarks = ran
-        .counters
-        .keys()
-        .filter_map(|name| TableRemark::from_counter(name));
+    let remarks = ran.details.all::<TableRemark>();
     remarks.map(|remark| remark.to_string()).collect()
 }
 

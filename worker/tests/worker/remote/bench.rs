@@ -67,7 +67,14 @@ impl Bench {
     }
 
     pub async fn run(&self, spec: &JobSpec, attempt: AttemptId, work: Work) -> Outcome {
-        self.leader.grant(spec, [Assignment { attempt, work }]);
+        self.leader.grant(
+            spec,
+            [Assignment {
+                details: Default::default(),
+                attempt,
+                work,
+            }],
+        );
         self.leader.outcome(attempt).await
     }
 

@@ -348,7 +348,14 @@ fn attempt_that_is_killed_in_the_middle_leaves_nothing_and_the_next_one_counts()
                 broadcast: Broadcast::None,
             };
             let attempt = killed;
-            bench.leader.grant(&spec, [Assignment { attempt, work }]);
+            bench.leader.grant(
+                &spec,
+                [Assignment {
+                    details: Default::default(),
+                    attempt,
+                    work,
+                }],
+            );
             let struck = || store.faults.stalls.load(Ordering::Relaxed) == 0;
             eventually("the put stalls", struck).await;
             bench.leader.change(|state| state.kill.insert(killed));

@@ -4,7 +4,8 @@ use vivat_shared::attempt::Counters;
 use vivat_shared::cause::{FailureCause, InputRange, JobFailure};
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch};
 use vivat_shared::limits::LOSSES_MAX;
-use vivat_shared::timeline::AttemptEnd;
+use vivat_shared::run_time::RunReport;
+use vivat_shared::timeline::{AttemptEnd, KillReason};
 
 use super::credit::give_credit;
 use super::end_job;
@@ -13,6 +14,7 @@ use super::reading::replace_earlier;
 use super::repeats::note_counters;
 use crate::apply::Context;
 use crate::command::Event;
+use crate::state::timeline::SpanEnd;
 use crate::state::{Active, AttemptLoss, Job, JobEnd, Running, State};
 
 /// Takes a granted attempt from its task and its worker. Returns true if the task is idle now. The
@@ -22,7 +24,7 @@ pub(in crate::apply) fn release(
     state: &mut State,
     attempt: AttemptId,
     worker: WorkerEpoch,
-    end: Option<AttemptEnd>,
+    end: Option<SpanEnd>,
 ) -> bool {
     if let Some(end) = end {
         note_mishap(state, attempt, worker, end);
@@ -47,6 +49,7 @@ pub(in crate::apply) fn accept(
     attempt: AttemptId,
     worker: WorkerEpoch,
     counters: &Counters,
+    run: &RunReport,
 ) {
     note_pace(context.state, attempt, worker);
     note_accepted(context.state, attempt);
@@ -59,7 +62,7 @@ pub(in crate::apply) fn accept(
     );
     stop_other(context, attempt);
     context.state.unlink(attempt, worker);
-    let age_ms = context.state.age_ms;
+    let (age_ms, level) = (context.state.age_ms, context.state.level);
     let Some(job) = context.state.job_mut(attempt.job()) else {
         return;
     };
@@ -82,7 +85,7 @@ pub(in crate::apply) fn accept(
     if first == Some(true) {
         replace_earlier(context.state, attempt.job(), counters);
         if let Some(job) = context.state.job_mut(attempt.job()) {
-            job.add_counters(counters);
+            job.add_report(level, attempt.task.kind, counters, run);
         }
         note_counters(context.state, attempt.task, counters);
     }
@@ -100,7 +103,7 @@ fn stop_other(context: &mut Context<'_>, winner: AttemptId) {
             task,
             number: other.number,
         };
-        revoke(context, attempt, other.worker);
+        revoke(context, attempt, other.worker, KillReason::Overtaken);
     }
 }
 
@@ -110,8 +113,14 @@ pub(in crate::apply) fn revoke(
     context: &mut Context<'_>,
     attempt: AttemptId,
     worker: WorkerEpoch,
+    reason: KillReason,
 ) -> bool {
-    let idle = release(context.state, attempt, worker, Some(AttemptEnd::Killed));
+    let idle = release(
+        context.state,
+        attempt,
+        worker,
+        Some(SpanEnd::killed(reason)),
+    );
     if let Some(job) = context.state.job_mut(attempt.job()) {
         job.counts.killed += 1;
     }

@@ -6,7 +6,8 @@
 
 use vivat_shared::attempt::{Counters, counters as names};
 use vivat_shared::caller::{Principal, Sort};
-use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
+use vivat_shared::compat::Figures;
+use vivat_shared::ids::{AttemptId, WorkerEpoch};
 use vivat_shared::timeline::AttemptEnd;
 
 use crate::level::Level;
@@ -105,11 +106,7 @@ fn held_ms(state: &State, attempt: AttemptId) -> Option<u32> {
 /// granted. Before level 3 this is its credit.
 fn ran_ms_at_most(state: &State, attempt: AttemptId, counters: &Counters) -> Option<u64> {
     let held_ms = u64::from(held_ms(state, attempt)?);
-    let reported = match attempt.task.kind {
-        TaskKind::Map => counters.get(names::MAP_ELAPSED_US),
-        TaskKind::Reduce => counters.get(names::REDUCE_ELAPSED_US),
-        TaskKind::Plan | TaskKind::Close | TaskKind::Commit | TaskKind::Notify => None,
-    };
+    let reported = Figures(counters).elapsed_us(attempt.task.kind);
     Some(match reported {
         Some(elapsed_us) => elapsed_us.div_ceil(1_000).min(held_ms),
         None if state.only_fetches(attempt) => 0,

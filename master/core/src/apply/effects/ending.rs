@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, TaskId, TaskKind};
-use vivat_shared::timeline::AttemptEnd;
+use vivat_shared::timeline::KillReason;
 use vivat_shared::view::TaskCounts;
 
 use super::history::{keep_rows, note_mishap};
@@ -15,13 +15,14 @@ use crate::apply::Context;
 use crate::apply::retry_job::bound_kept;
 use crate::command::Event;
 use crate::level::Level;
+use crate::state::timeline::SpanEnd;
 use crate::state::{Active, Ended, Job, JobEnd, Life, Resume, State};
 
 /// Ends an active job: revokes its attempts and drops its tables. Does nothing if the job has
 /// already ended, because its end is final (S3).
 pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEnd) {
     let now_ms = context.state.now_ms;
-    stop_all(context.state, id);
+    stop_all(context.state, id, &end);
     keep_stage(context.state, id);
     keep_rows(context.state, id);
     let uploads = context.state.uploads(id);
@@ -82,10 +83,15 @@ pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEn
 }
 
 /// Records in the timeline that the running attempts are stopped.
-fn stop_all(state: &mut State, id: JobId) {
+fn stop_all(state: &mut State, id: JobId, end: &JobEnd) {
+    let reason = match end {
+        JobEnd::Succeeded => KillReason::NotNeeded,
+        JobEnd::Failed(_) => KillReason::JobFailed,
+        JobEnd::Cancelled => KillReason::JobCancelled,
+    };
     let live = state.job(id).and_then(Job::active).map(Active::live);
     for (attempt, worker) in live.into_iter().flatten() {
-        note_mishap(state, attempt, worker, AttemptEnd::Killed);
+        note_mishap(state, attempt, worker, SpanEnd::killed(reason));
     }
 }
 

@@ -1,14 +1,14 @@
 //! Records the history of ended attempts: timeline rows and the throughput of their workers.
 
 use vivat_shared::attempt::Counters;
+use vivat_shared::details::{KilledAttempts, Scope};
 use vivat_shared::ids::{AttemptId, JobId, TaskKind, WorkerEpoch};
 use vivat_shared::run_time::RunReport;
-use vivat_shared::timeline::AttemptEnd;
 
 use super::credit::give_credit;
 use crate::level::Level;
 use crate::limits::{MISHAPS_MAX, MISHAPS_OF_TASK_MAX, TIMELINE_ROWS_MAX};
-use crate::state::timeline::{Span, accepted_spans, ended_spans, planned_input};
+use crate::state::timeline::{Span, SpanEnd, accepted_spans, ended_spans, planned_input};
 use crate::state::{Active, Job, State};
 
 /// Maximum number of rows of one round.
@@ -16,6 +16,11 @@ const ROWS_MAX: usize = TIMELINE_ROWS_MAX as usize;
 
 /// Takes what the worker says about the attempt that the current command ends.
 pub(in crate::apply) fn note_run(state: &mut State, attempt: AttemptId, run: &RunReport) {
+    if let Some(reported) = state.reported_mut(attempt.job()) {
+        reported
+            .lasting
+            .merge_if(&run.details, |scope| scope == Scope::Job);
+    }
     if state.level < Level::V0_3 || !run.time.is_measured() {
         return;
     }
@@ -62,9 +67,20 @@ pub(in crate::apply) fn note_mishap(
     state: &mut State,
     attempt: AttemptId,
     worker: WorkerEpoch,
-    end: AttemptEnd,
+    mut end: SpanEnd,
 ) {
-    give_credit(state, attempt, worker, end, &Counters::new());
+    give_credit(state, attempt, worker, end.into(), &Counters::new());
+    if let Some(reason) = end.kill_reason() {
+        match state.reported_mut(attempt.job()) {
+            Some(reported) => reported.lasting.add(&KilledAttempts {
+                reason: reason.word().to_owned(),
+                count: 1,
+            }),
+            // Older masters keep no reason.
+            None => end = SpanEnd::Killed { reason: None },
+        }
+    }
+
     let (time, level) = (state.timeline.reported_time(attempt), state.level);
     let age_ms = state.age_ms;
     let Some(job) = state.job_mut(attempt.job()) else {

@@ -1,7 +1,8 @@
 //! Checks what a job recognises in its input.
 
-use vivat_shared::attempt::{Counters, SkippedRecord, counters};
+use vivat_shared::attempt::{Counters, SkippedRecord};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::compat::Figures;
 use vivat_shared::ids::JobId;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::shown::thousands;
@@ -19,7 +20,7 @@ pub(super) fn replace_earlier(state: &mut State, id: JobId, told: &Counters) {
     let Some(job) = state.job_mut(id).filter(|job| reads_again(job)) else {
         return;
     };
-    for name in told.keys().filter(|name| PassedOver::is_counter(name)) {
+    for name in Figures(told).passed_over_counters() {
         let active = job.active_mut();
         let Some(before) = active.and_then(|active| active.before.counters.remove(name)) else {
             continue;
@@ -65,16 +66,15 @@ pub(super) fn nothing_recognised(state: &State, id: JobId) -> Option<FailureCaus
     }
     let job = state.job(id)?;
     let active = job.active()?;
-    let of_round = |name: &str| {
-        let of = |sums: &Counters| sums.get(name).copied().unwrap_or(0);
-        of(&job.counters).saturating_sub(of(&active.before.counters))
-    };
-    let lines = of_round(counters::MAP_INPUT_RECORDS);
-    let others = of_round(PassedOver::NoLogLine.counter());
+    let (now, before) = (Figures(&job.counters), Figures(&active.before.counters));
+    let lines = now.records_read().saturating_sub(before.records_read());
+    let others = now
+        .passed_over(PassedOver::NoLogLine)
+        .saturating_sub(before.passed_over(PassedOver::NoLogLine));
     // Blank lines are in neither count. A file is not a log if at least half of its lines are not
     // log lines. Even a log in which a program finds nothing consists mostly of log lines.
     let is_log = others == 0 || others < lines.div_ceil(2);
-    if is_log || of_round(counters::MAP_OUTPUT_RECORDS) > 0 {
+    if is_log || now.records_emitted() > before.records_emitted() {
         return None;
     }
     let plan = active.round().plan.as_ref()?;

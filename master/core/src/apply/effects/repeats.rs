@@ -8,6 +8,7 @@
 use vivat_shared::attempt::{Counters, MapDigest};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind};
+use vivat_shared::timeline::KillReason;
 
 use super::output::drop_part;
 use super::{fail_job, revoke};
@@ -87,7 +88,12 @@ fn reset_reduce(context: &mut Context<'_>, task: TaskId) {
     let live = active.map_or_else(Vec::new, |it| it.round().reduces.live(task.index).to_vec());
     for running in &live {
         let number = running.number;
-        revoke(context, AttemptId { task, number }, running.worker);
+        revoke(
+            context,
+            AttemptId { task, number },
+            running.worker,
+            KillReason::MapChanged,
+        );
     }
     let dropped = drop_part(context.state, task.round.job, task.index);
     if dropped.is_some() || !live.is_empty() {

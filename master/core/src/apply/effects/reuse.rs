@@ -36,6 +36,7 @@ pub(super) fn keep_tasks(context: &mut Context<'_>, id: JobId, active: Active, e
     let trusts_parts = active.phase != Phase::Commit || is_taken;
     let kept = KeptTasks::new(active, job.sums(), trusts_parts);
     job.reuse.kept = Some(Box::new(kept));
+    job.reported.keep_round();
     bound_kept_tasks(context);
 }
 
@@ -154,6 +155,7 @@ fn begin_anew(context: &mut Context<'_>, id: JobId) {
     job.life = Life::Active(Box::new(first));
     job.history.forget_from(first_round(id));
     job.counters.clear();
+    job.reported.begin_again(false);
     job.skipped_records = 0;
     job.reuse = Reuse {
         input_changed: true,
@@ -178,6 +180,7 @@ fn reuse_tasks(context: &mut Context<'_>, id: JobId, staging_is_new: bool) {
         return;
     };
     job.counters = kept.sums.counters;
+    job.reported.reuse_kept_round();
     job.skipped_records = kept.sums.skipped_records;
     let Some(active) = job.active_mut() else {
         return;

@@ -13,6 +13,7 @@ use vivat_shared::dataset::REPLICAS_DEFAULT;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, RoundId, TaskId, TaskKind, WorkerEpoch};
 use vivat_shared::job::{JobSpec, OutputLocation, StepInput, StepSpec};
 use vivat_shared::limits::CLOSE_BLOCKS_MAX;
+use vivat_shared::timeline::KillReason;
 
 use super::history::keep_rows;
 use super::output::{own_output, owned, release_dataset};
@@ -47,14 +48,14 @@ pub(in crate::apply) fn end_work(context: &mut Context<'_>, id: JobId) {
     end_step(context, id);
 }
 
-/// Revokes reruns of maps. They are no longer needed, because all reduces are done.
-pub(super) fn stop_work(context: &mut Context<'_>, id: JobId) {
+/// Revokes the attempts of a round that is over or discarded, such as reruns of maps.
+pub(super) fn stop_work(context: &mut Context<'_>, id: JobId, reason: KillReason) {
     let Some(active) = context.state.active_mut(id) else {
         return;
     };
     active.round_mut().suspicions.clear();
     for (attempt, worker) in active.live() {
-        revoke(context, attempt, worker);
+        revoke(context, attempt, worker, reason);
     }
 }
 
@@ -69,7 +70,7 @@ fn begin_close(context: &mut Context<'_>, id: JobId) {
         .flat_map(|output| output.parts.values());
     let blocks: usize = parts.map(Vec::len).sum();
     let has_place = active.close_output.is_some();
-    stop_work(context, id);
+    stop_work(context, id, KillReason::NotNeeded);
     if blocks > CLOSE_BLOCKS_MAX {
         let detail = format!(
             "the round wrote {blocks} blocks, of {CLOSE_BLOCKS_MAX} that one close can read"
@@ -190,7 +191,7 @@ fn repeat_round(context: &mut Context<'_>, id: JobId) {
     let active = context.state.job(id).and_then(Job::active);
     let skipped_before = active.map_or(0, |active| active.before.skipped_records);
     read_again(context, id, skipped_before);
-    let before = sums(context, id);
+    let before = finish_sums(context, id);
     let Some(active) = context.state.active_mut(id) else {
         return;
     };
@@ -203,9 +204,14 @@ fn repeat_round(context: &mut Context<'_>, id: JobId) {
     context.events.push(Event::JobChanged { job: id });
 }
 
-fn sums(context: &Context<'_>, id: JobId) -> SumsBefore {
-    let job = context.state.job(id);
-    job.map(Job::sums).unwrap_or_default()
+/// Returns the sums with which the next round begins. A retry of that round keeps them, and the
+/// details so far.
+fn finish_sums(context: &mut Context<'_>, id: JobId) -> SumsBefore {
+    let Some(job) = context.state.job_mut(id) else {
+        return SumsBefore::default();
+    };
+    job.reported.finish_round();
+    job.sums()
 }
 
 /// Drops the output of the current round, which is no longer needed.
@@ -268,7 +274,7 @@ pub(super) fn end_step(context: &mut Context<'_>, id: JobId) {
 /// reads it.
 fn begin_step(context: &mut Context<'_>, id: JobId, spec: &JobSpec) {
     let age_ms = context.state.age_ms;
-    stop_work(context, id);
+    stop_work(context, id, KillReason::NotNeeded);
     let Some(over) = context.state.job(id).map(|job| job.round_id().step) else {
         return;
     };
@@ -284,7 +290,7 @@ fn begin_step(context: &mut Context<'_>, id: JobId, spec: &JobSpec) {
     if step.is_some_and(|step| step.input == StepInput::Job) {
         read_again(context, id, 0);
     }
-    let sums = sums(context, id);
+    let sums = finish_sums(context, id);
     let Some(active) = context.state.active_mut(id) else {
         return;
     };
@@ -324,7 +330,7 @@ fn read_again(context: &mut Context<'_>, id: JobId, skipped_before: u64) {
 
 /// Starts the commit, which copies the output if the rounds wrote it into a dataset.
 fn begin_commit(context: &mut Context<'_>, id: JobId) {
-    stop_work(context, id);
+    stop_work(context, id, KillReason::NotNeeded);
     let written = own_output(context, id);
     let Some(active) = context.state.active_mut(id) else {
         return;
@@ -345,7 +351,7 @@ pub(in crate::apply) fn resume_work(context: &mut Context<'_>, id: JobId) {
     }
     active.phase = Phase::Work;
     for (attempt, worker) in active.live() {
-        revoke(context, attempt, worker);
+        revoke(context, attempt, worker, KillReason::PartLost);
     }
     for (map, holder) in stranded_maps(context, id) {
         lose_map(context, map, holder, true);

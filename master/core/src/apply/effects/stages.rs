@@ -7,10 +7,12 @@ use std::sync::Arc;
 
 use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::runs_commands;
-use vivat_shared::delta;
+use vivat_shared::compat;
+use vivat_shared::details::DiscardedPlan;
 use vivat_shared::ids::{DatasetId, JobId, RoundId};
 use vivat_shared::limits::{PLANS_DISCARDED_MAX, STATUS_BYTES_MAX};
-use vivat_shared::stage::{LOST, StageSpec};
+use vivat_shared::stage::{ReplanReason, StageSpec};
+use vivat_shared::timeline::KillReason;
 
 use super::history::keep_rows;
 use super::output::own_output;
@@ -66,7 +68,7 @@ pub(super) fn end_stage(context: &mut Context<'_>, id: JobId) {
         end_step(context, id);
         return;
     }
-    stop_work(context, id);
+    stop_work(context, id, KillReason::NotNeeded);
     let wrote = own_output(context, id);
     keep_rows(context.state, id);
     let age_ms = context.state.age_ms;
@@ -124,7 +126,20 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason:
         fail_job(context, id, FailureCause::Program { detail });
         return;
     }
-    stop_work(context, id);
+
+    // A worker of this release has told of the plan already, and its detail stays.
+    let stage = active.stage().map_or(0, |(number, _)| number);
+    let plan = DiscardedPlan::new(
+        job.retries,
+        job.round_id(),
+        stage,
+        &compat::replan_reason(reason),
+    );
+    if let Some(reported) = context.state.reported_mut(id) {
+        reported.lasting.add(&plan);
+        reported.discard_plan();
+    }
+    stop_work(context, id, plan.reason());
     give_up_output(context, id);
     keep_rows(context.state, id);
     let mut reasons = discard(context, id);
@@ -148,7 +163,7 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason:
     let discarded = std::mem::replace(&mut job.counters, before.counters);
     job.skipped_records = before.skipped_records;
     if keeps_versions {
-        job.counters.extend(delta::versions(&discarded));
+        job.counters.extend(compat::version_counters(discarded));
     }
     open_output(context, id);
     context.events.push(Event::JobChanged { job: id });
@@ -175,7 +190,7 @@ fn replan_if_lost(context: &mut Context<'_>, id: JobId) {
         && !job.current_step().is_some_and(runs_commands)
         && state.workers().any(Worker::is_registered)
     {
-        plan_again(context, id, LOST);
+        plan_again(context, id, &compat::replan_text(&ReplanReason::LostStage));
     }
 }
 

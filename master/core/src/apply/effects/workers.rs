@@ -6,7 +6,6 @@ use vivat_shared::caller::{Principal, Sort};
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::limits::CRASHES_MAX;
-use vivat_shared::timeline::AttemptEnd;
 
 use super::{
     Lost, NoticeOutcome, charge_loss, crash_failure, end_job, end_try, lose_map, lose_outputs,
@@ -17,6 +16,7 @@ use crate::command::Event;
 use crate::drain::may_go;
 use crate::level::Level;
 use crate::limits::{REASON_BYTES_MAX, WORKERS_LOST_MAX};
+use crate::state::timeline::SpanEnd;
 use crate::state::{AttemptLoss, Job, JobEnd, Presence, State};
 
 /// Ends a current epoch. Attempts in `crashed` were running when the process died.
@@ -169,7 +169,7 @@ fn lose_attempt(
         // The job has ended because of another attempt on the same worker.
         return;
     }
-    let idle = release(context.state, attempt, worker, Some(AttemptEnd::Lost));
+    let idle = release(context.state, attempt, worker, Some(SpanEnd::Lost));
     if let Some(job) = context.state.job_mut(attempt.job()) {
         job.counts.lost += 1;
     }

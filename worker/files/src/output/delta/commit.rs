@@ -16,12 +16,11 @@ use std::{io, thread};
 
 use vivat_engine::delta_log::{self, AddedFile, Commit, DeltaLog};
 use vivat_engine::table_files::TableDefinition;
-use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::details::LoadStart;
 use vivat_shared::shown::shown;
 
 use super::ledger::{self, Ledger};
-use super::load::Begun;
 use super::{DeltaTable, FirstPlan, IfExists, PENDING_FOLDER};
 use crate::output::AcceptedTask;
 use crate::output::faults::point;
@@ -55,14 +54,10 @@ enum StagedLedger {
 impl DeltaTable {
     /// Commits the files of these attempts, or finds that this has happened. `planned` is what
     /// [`Load::begin`](super::Load::begin) has returned.
-    pub fn commit(
-        &self,
-        planned: &OutputIdentity,
-        tasks: &[AcceptedTask],
-    ) -> Result<(), FailureCause> {
+    pub fn commit(&self, planned: LoadStart, tasks: &[AcceptedTask]) -> Result<(), FailureCause> {
         let failed = |error: io::Error| self.cause(&error);
         point("commit-begin").map_err(failed)?;
-        let Begun { commits, ledger_id } = Begun::from_identity(planned);
+        let LoadStart { commits, ledger_id } = planned;
         // This comes first, because an attempt that commits meanwhile deletes the journals.
         let staged = self.staged(tasks, ledger_id);
 

@@ -9,8 +9,9 @@ use std::path::{Path, PathBuf};
 
 use vivat_engine::delta_log::{self, DeltaLog, TableFolder};
 use vivat_engine::{NewFiles, Target};
-use vivat_shared::attempt::{InputFile, InputOrigin, OutputIdentity};
+use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::details::LoadStart;
 use vivat_shared::job::is_url;
 use vivat_shared::shown::shown;
 
@@ -44,30 +45,6 @@ pub struct Load {
     checksum_bytes: u64,
     /// The last folder of an input, and the same without links.
     folder: (PathBuf, PathBuf),
-}
-
-/// What a plan tells its commit. It travels in the place of the result that a job replaces.
-pub(super) struct Begun {
-    /// See [`FirstPlan::commits`].
-    pub commits: i64,
-    /// It is 0 if the plan has written no ledger.
-    pub ledger_id: i64,
-}
-
-impl Begun {
-    pub(super) fn from_identity(identity: &OutputIdentity) -> Self {
-        Self {
-            commits: identity.device.cast_signed(),
-            ledger_id: identity.inode.cast_signed(),
-        }
-    }
-
-    fn identity(&self) -> OutputIdentity {
-        OutputIdentity {
-            device: self.commits.cast_unsigned(),
-            inode: self.ledger_id.cast_unsigned(),
-        }
-    }
 }
 
 /// What reading the ledgers has found.
@@ -332,7 +309,7 @@ impl Load {
 
     /// Writes down what the commit depends on. The commit gets the result, and with `None` it has
     /// nothing to do.
-    pub fn begin(self) -> Result<Option<OutputIdentity>, FailureCause> {
+    pub fn begin(self) -> Result<Option<LoadStart>, FailureCause> {
         if self.target().files.is_some_and(|files| files.new == 0) {
             return Ok(None);
         }
@@ -356,7 +333,7 @@ impl Load {
         let ledger = ledger.transpose().map_err(failed)?;
         point("ledger-written").map_err(failed)?;
         let ledger_id = ledger.unwrap_or(0);
-        Ok(Some(Begun { commits, ledger_id }.identity()))
+        Ok(Some(LoadStart { commits, ledger_id }))
     }
 
     /// Returns `None` if the commit leaves the list of loaded files as it is.

@@ -33,7 +33,7 @@ fn staged(place: &Place) -> Job {
 fn assert_conflict(ended: Result<(), FailureCause>, words: &str) {
     let cause = ended.unwrap_err();
     assert!(
-        matches!(&cause, FailureCause::OutputExists { path } if path.contains(words)),
+        matches!(&cause, FailureCause::OutputConflict(_) if cause.to_string().contains(words)),
         "{cause}"
     );
     assert!(!cause.hint().contains("--overwrite"));

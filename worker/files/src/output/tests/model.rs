@@ -414,7 +414,7 @@ impl World {
         let is_right = job.flag == Flag::None && self.place.manifest().is_some()
             || job.program == Program::Typo && cause.is_all_inputs_failed()
             || job.expected(&self.place).keys().any(names_a_collision);
-        let is_conflict = matches!(cause, FailureCause::OutputExists { .. });
+        let is_conflict = matches!(cause, FailureCause::OutputConflict(_));
         assert!(is_conflict && is_right, "refused without a reason: {cause}");
     }
 }

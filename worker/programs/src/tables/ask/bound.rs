@@ -199,8 +199,6 @@ impl OrderKeys {
     pub fn remarks(&self) -> Counters {
         let counters = CounterSet::default();
         self.kinds.report(&counters, false);
-        let all = counters.passed_over().into_iter();
-        all.map(|(reason, tally)| (reason.counter().to_owned(), tally.count()))
-            .collect()
+        counters.observations().counters
     }
 }

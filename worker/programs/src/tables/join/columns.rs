@@ -332,6 +332,7 @@ impl Reducer<CsvKey, (Vec<u8>, Vec<u8>)> for PairRecords<'_> {
         if self.header {
             self.begin(out);
         }
-        self.held.report(self.context)
+        self.held.report(self.context);
+        Ok(())
     }
 }

@@ -452,14 +452,11 @@ impl Held {
     }
 
     /// Tells the user how many lines found no partner.
-    fn report(&self, context: &ReduceContext<'_>) -> Result<(), ProgramError> {
+    fn report(&self, context: &ReduceContext<'_>) {
         let reasons = [PassedOver::UnmatchedRight, PassedOver::UnmatchedLeft];
         for (reason, count) in reasons.into_iter().zip(self.unmatched) {
-            if count > 0 {
-                context.counter(reason.counter())?.add(count);
-            }
+            context.counters.tally(reason).add_all(count, 0);
         }
-        Ok(())
     }
 
     fn hold(&mut self, line: &[u8]) -> Result<(), ProgramError> {
@@ -526,6 +523,7 @@ impl Reducer<SideKey, Vec<u8>> for Pair<'_> {
     }
 
     fn finish(self, _: &mut Output<'_>) -> Result<(), ProgramError> {
-        self.held.report(self.context)
+        self.held.report(self.context);
+        Ok(())
     }
 }

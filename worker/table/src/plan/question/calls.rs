@@ -18,25 +18,26 @@ use datafusion::logical_expr::{
 use vivat_engine::json_object;
 use vivat_programs::tables::question::{Bound, Cell, OrderKeys};
 use vivat_shared::attempt::Counters;
+use vivat_shared::details::Observations;
 use vivat_shared::passed_over::PassedOver;
 
 use super::expression::Typed;
 use crate::source::Refusal;
-use crate::source::{Table, add_counters};
+use crate::source::Table;
 use crate::types::texts::{texts, write_row};
 
 thread_local! {
     /// The tasks of a worker share one plan, but each runs on a thread of its own.
-    static REMARKS: RefCell<Counters> = RefCell::default();
+    static REMARKS: RefCell<Observations> = RefCell::default();
 }
 
 /// Returns what the functions have counted on this thread.
-pub(crate) fn take_remarks() -> Counters {
+pub(crate) fn take_remarks() -> Observations {
     REMARKS.take()
 }
 
-fn remark(counters: Counters) {
-    REMARKS.with_borrow_mut(|sums| add_counters(sums, counters));
+fn remark(counters: &Counters) {
+    REMARKS.with_borrow_mut(|sums| sums.count(counters));
 }
 
 /// Makes the calls of one table.
@@ -98,7 +99,7 @@ impl Calls {
                 |text| Cell::Field(text),
                 |cells| keys.key(cells).map(|key| results.append_value(key)),
             )?;
-            remark(keys.remarks());
+            remark(&keys.remarks());
             Ok(Arc::new(results.finish()))
         })
     }
@@ -265,7 +266,7 @@ pub(super) fn counting(reason: PassedOver, condition: Expr, value: Typed) -> Exp
             .as_boolean_opt()
             .map_or(0, BooleanArray::true_count);
         if count > 0 {
-            remark([(reason.counter().to_owned(), count as u64)].into());
+            remark(&[(reason.counter().to_owned(), count as u64)].into());
         }
         Ok(arrays[1].clone())
     };

@@ -12,7 +12,6 @@ use vivat_engine::{
     CancelFlag, EngineError, PlanTask, Progress, StageEnd, StageSetting, StageTask, StagedProgram,
     WholeFile, WholeInput, cpu,
 };
-use vivat_shared::stage::ReplanReason;
 use vivat_shared::threads;
 
 use super::inputs::Client;
@@ -155,15 +154,12 @@ fn attempt(
             slots,
             threads,
             reasons,
+            details,
             target,
         } => {
             let inputs = inputs
                 .into_iter()
                 .map(|input| whole_input(input, &client))
-                .collect();
-            let reasons: Vec<_> = reasons
-                .iter()
-                .filter_map(|reason| ReplanReason::from_stored(reason))
                 .collect();
             query
                 .plan(PlanTask {
@@ -173,6 +169,7 @@ fn attempt(
                     slots,
                     threads,
                     reasons: &reasons,
+                    details: &details,
                     target,
                 })
                 .map(Ending::Planned)
@@ -220,8 +217,9 @@ fn ending(end: StageEnd) -> Ending {
         StageEnd::Done(report) => Ending::Done {
             output: report.output,
             counters: report.counters,
+            details: report.details,
         },
-        StageEnd::Outdated(reason) => Ending::Outdated(reason.to_string()),
+        StageEnd::Outdated(reason) => Ending::Outdated(reason),
     }
 }
 

@@ -11,7 +11,6 @@ use vivat_engine::{
     EngineError, InputError, PlanReport, PlanTask, Progress, ReduceReport, StageEnd, StageSetting,
     StageTask, StagedProgram, cpu, of_input,
 };
-use vivat_shared::stage::ReplanReason;
 use vivat_shared::threads;
 
 use super::inputs::Server;
@@ -153,7 +152,7 @@ impl Attempt<'_> {
             Death::AmidKernelKill(status) if !self.activity.can_replan => (status, true),
             Death::OutOfMemory | Death::AmidKernelKill(_) => {
                 let reason = self.activity.out_of_memory()?;
-                return Ok(Ending::Outdated(reason.to_string()));
+                return Ok(Ending::Outdated(reason));
             }
             // An allocation that fails aborts, but so do other faults.
             Death::Other(status) => (status, status.signal() == Some(Signal::ABORT.as_raw())),
@@ -186,7 +185,8 @@ impl StagedProgram for Isolated {
             split_bytes: task.split_bytes,
             slots: task.slots,
             threads: task.threads,
-            reasons: task.reasons.iter().map(ToString::to_string).collect(),
+            reasons: task.reasons.to_vec(),
+            details: task.details.clone(),
             target: task.target,
         };
         let server = Server {
@@ -238,6 +238,7 @@ impl StagedProgram for Isolated {
             Ending::Done {
                 output: part,
                 counters,
+                details,
             } => {
                 output
                     .flush()
@@ -245,11 +246,10 @@ impl StagedProgram for Isolated {
                 Ok(StageEnd::Done(ReduceReport {
                     output: part,
                     counters,
+                    details,
                 }))
             }
-            Ending::Outdated(reason) => ReplanReason::from_stored(&reason)
-                .map(StageEnd::Outdated)
-                .ok_or_else(unexpected),
+            Ending::Outdated(reason) => Ok(StageEnd::Outdated(reason)),
             Ending::Planned(_) => Err(unexpected()),
         }
     }

@@ -19,7 +19,9 @@ use serde::{Deserialize, Serialize};
 use vivat_engine::{PlanReport, ResultKind, SegmentCompression, Target};
 use vivat_shared::attempt::{Counters, InputFile, PartOutput};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::details::Details;
 use vivat_shared::job::InputFormat;
+use vivat_shared::stage::ReplanReason;
 
 use crate::task::monitor::Activity;
 use crate::task::program::Definition;
@@ -65,7 +67,8 @@ pub(super) enum Work {
         split_bytes: u64,
         slots: u32,
         threads: NonZeroUsize,
-        reasons: Vec<String>,
+        reasons: Vec<ReplanReason>,
+        details: Details,
         target: Target,
     },
     Stage {
@@ -99,8 +102,9 @@ pub(super) enum Ending {
     Done {
         output: PartOutput,
         counters: Counters,
+        details: Details,
     },
-    Outdated(String),
+    Outdated(ReplanReason),
 }
 
 #[derive(Debug, Serialize, Deserialize)]

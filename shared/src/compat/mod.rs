@@ -1,5 +1,21 @@
-//! What members of earlier releases have without saying so, and the texts that they expect.
+//! What members of earlier releases have without saying so, and how they spell
+//! [details](crate::details). No other module reads meaning from a counter's name or a cause's text.
 
+mod counters;
+mod figures;
+mod reports;
+mod texts;
+
+pub use self::counters::{
+    TABLE_NAME_BYTES_MAX, add_details, counters_from_details, details_from_counters, is_detail,
+    is_python_detail, take_details, version_counters,
+};
+pub use self::figures::Figures;
+pub use self::reports::{add_old_spellings, load_start, plan_counters, remove_old_spellings};
+pub use self::texts::{
+    conflict_from_text, conflict_text, failed_inputs_json, failed_inputs_text, replan_reason,
+    replan_reasons, replan_text, version_texts, versions_from_texts,
+};
 use crate::passed_over::PassedOver;
 
 /// What every worker since release 0.2.0 has. Workers of 0.1.0 have none of it, and name no

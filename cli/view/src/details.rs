@@ -1,0 +1,184 @@
+//! Makes sentences of a job's details: what it has guessed, dropped or left out.
+//!
+//! [`crate::remarks`] passes them to the command line, `job show`, JSON, the page and Python.
+
+use serde::Serialize;
+use vivat_shared::details::{
+    AbsentColumn, DroppedCounters, FirstLoad, HiddenNames, HiddenObjects, Inputs, LoadFiles,
+    NewColumn, NewTable, RetypedColumn, UnguardedOutput, WrittenFiles,
+};
+use vivat_shared::shown::shown;
+use vivat_shared::table_output::new_files;
+use vivat_shared::view::{JobState, JobView};
+
+use crate::quantity::counted;
+
+/// Something that the user should know about a job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Remark {
+    /// A word for scripts.
+    pub kind: &'static str,
+    /// One line for people.
+    pub text: String,
+}
+
+impl Remark {
+    pub(crate) fn new(kind: &'static str, text: impl Into<String>) -> Self {
+        Self {
+            kind,
+            text: shown(&text.into()).into_owned(),
+        }
+    }
+}
+
+/// Returns the remarks that are not about records and columns of the input.
+pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
+    let mut remarks = of_inputs(job);
+    remarks.extend(of_columns(job));
+    if job.state == JobState::Succeeded {
+        remarks.extend(of_load(job));
+        remarks.extend(of_result(job));
+    }
+    for (kind, _) in job
+        .details
+        .groups()
+        .filter(|(_, group)| group.has_overflowed)
+    {
+        let text = format!("there are more {} than are shown", kind.replace('-', " "));
+        remarks.push(Remark::new("overflow", text));
+    }
+    remarks
+}
+
+fn of_inputs(job: &JobView) -> Vec<Remark> {
+    let mut remarks = Vec::from_iter(job.details.all().map(|names| hidden_names(&names)));
+    if let Some(HiddenObjects { count }) = job.details.get() {
+        let objects = counted(count, "object");
+        let text = format!(
+            "skipped {objects} for a `_` at the start of a name, or for `//` or `/./` in it"
+        );
+        remarks.push(Remark::new("hidden-objects", text));
+    }
+    remarks
+}
+
+fn of_columns(job: &JobView) -> Vec<Remark> {
+    let mut remarks = Vec::new();
+    for RetypedColumn { name } in job.details.all() {
+        let text = format!(
+            "`{name}` is text, as in the table: to compare or sort it as a number, cast it"
+        );
+        remarks.push(Remark::new("retyped-column", text));
+    }
+    for AbsentColumn { name } in job.details.all() {
+        let text = format!("the query has no `{name}`, so the new rows have nulls there");
+        remarks.push(Remark::new("absent-column", text));
+    }
+    remarks
+}
+
+fn of_load(job: &JobView) -> Vec<Remark> {
+    let details = &job.details;
+    if details.get::<FirstLoad>().is_some() {
+        let text = "no earlier load has written this table; if it had the rows of these files, \
+                    they are there twice: load once with --overwrite in the place of --append";
+        return vec![Remark::new("first-load", text)];
+    }
+    let Some(table) = details.get::<NewTable>() else {
+        return Vec::new();
+    };
+    if details.get::<LoadFiles>().is_some() && details.sums::<WrittenFiles>().count == 0 {
+        let text = "there are no rows yet, so a later load will create the table";
+        return vec![Remark::new("no-table-yet", text)];
+    }
+
+    let mut columns: Vec<String> = details
+        .all::<NewColumn>()
+        .map(|column| column.definition)
+        .collect();
+    let more = table.columns.saturating_sub(columns.len() as u64);
+    columns.extend((more > 0).then(|| format!("and {more} more")));
+    let advice = "types of text files are guesses, and later loads must fit them; for another \
+        type, create the table with: select * replace (cast(COLUMN as double) as COLUMN)";
+    vec![
+        Remark::new(
+            "new-table",
+            format!("the new table has: {}", columns.join(", ")),
+        ),
+        Remark::new("guessed-types", advice),
+    ]
+}
+
+fn of_result(job: &JobView) -> Vec<Remark> {
+    let (inputs, mut remarks) = (job.details.sums::<Inputs>(), Vec::new());
+    if job.short_blocks > 0 {
+        let blocks = counted(job.short_blocks.into(), "block");
+        let text = format!(
+            "the result has {blocks} with too few copies; the cluster makes more when another \
+             worker can take them"
+        );
+        remarks.push(Remark::new("short-blocks", text));
+    }
+    if inputs.results_dropped > 0 {
+        remarks.push(dropped_results(inputs.results_dropped));
+    }
+    // Python's functions may well return nothing.
+    let is_served = job
+        .submission
+        .steps
+        .iter()
+        .any(|step| step.parameters.contains_key("serves"));
+    if inputs.without_result > 0 && inputs.without_result == inputs.succeeded && !is_served {
+        let text = "the command left no result; {} is a copy, and changes to it are lost";
+        remarks.push(Remark::new("no-result", text));
+    }
+    if job.details.get::<UnguardedOutput>().is_some() {
+        let text = "the output's store has no conditional puts: two jobs that commit there at \
+                    once may mix their results";
+        remarks.push(Remark::new("unguarded-output", text));
+    }
+    remarks
+}
+
+/// Says which names a folder leaves out.
+pub fn hidden_names(
+    HiddenNames {
+        folder,
+        first,
+        more,
+    }: &HiddenNames,
+) -> Remark {
+    let more = match more {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    let text = format!(
+        "skipped {folder}/{first}{more}: a folder leaves out names that begin with `_`; \
+         '{folder}/**' reads them"
+    );
+    Remark::new("hidden-names", text)
+}
+
+/// Says how many files of the earlier result are gone.
+pub fn dropped_results(count: u64) -> Remark {
+    let results = counted(count, "earlier result");
+    Remark::new(
+        "dropped-results",
+        format!("dropped {results} that no input of this run gave"),
+    )
+}
+
+/// Says what `--only-new` has found. Every load has this line, so it is no remark.
+pub fn load_files(job: &JobView) -> Option<String> {
+    job.details
+        .get()
+        .map(|LoadFiles { new, loaded }| new_files(new, loaded))
+}
+
+/// Says so if the job lacks some of the user's counters. It is shown with the counters, because
+/// they change nothing else.
+pub fn dropped_counters(job: &JobView) -> Option<&'static str> {
+    job.details.get().map(|DroppedCounters {}| {
+        "the job has too many counters: some are missing, and others may be too low"
+    })
+}

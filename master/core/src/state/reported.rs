@@ -1,0 +1,167 @@
+//! What a job keeps of its attempts' reports: counters and details.
+//!
+//! Details are kept apart by the event that discards them, so none has to be subtracted. Nothing
+//! here knows what a kind means.
+
+use serde::{Deserialize, Serialize};
+use vivat_shared::attempt::{Counters, counters};
+use vivat_shared::compat::{self, Figures};
+use vivat_shared::details::{Details, Scope};
+use vivat_shared::ids::{JobId, TaskKind};
+use vivat_shared::limits::{COUNTERS_MAX, NAME_BYTES_MAX};
+use vivat_shared::run_time::RunReport;
+use vivat_shared::task_settings::runs_as_query;
+
+use super::{Job, State};
+use crate::level::Level;
+
+/// What a job keeps beside its counters. It stays empty below `Level::V0_5`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Reported {
+    /// The details with [`Scope::Job`].
+    pub(crate) lasting: Details,
+    /// The details with [`Scope::Failure`].
+    pub(crate) failure: Details,
+    /// The details of finished steps and rounds.
+    earlier: Details,
+    current: RoundReports,
+    /// The reports of the tasks that the job keeps for a retry.
+    kept: RoundReports,
+    /// Finished tasks of queries that a new plan or a retry has discarded.
+    pub(crate) query_tasks_discarded: u64,
+}
+
+/// What the tasks of one round have reported, or all stages of one plan.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+struct RoundReports {
+    /// The details of its reduces, which may all begin again (S16).
+    reduces: Details,
+    others: Details,
+    first_inputs_failed: u64,
+    query_tasks: u64,
+}
+
+impl Reported {
+    /// Ends a round or a step, so that a new plan or a retry keeps its details.
+    pub(crate) fn finish_round(&mut self) {
+        let finished = std::mem::take(&mut self.current);
+        self.earlier.merge(&finished.others);
+        self.earlier.merge(&finished.reduces);
+    }
+
+    pub(crate) fn discard_reduces(&mut self) {
+        self.current.reduces = Details::default();
+    }
+
+    /// Discards what a plan and its stages have reported, except for details with [`Scope::Step`].
+    pub(crate) fn discard_plan(&mut self) {
+        let mut staying = std::mem::take(&mut self.current.others);
+        staying.merge(&self.current.reduces);
+        staying.retain(Scope::Step);
+        self.discard_round();
+        self.current.others = staying;
+    }
+
+    fn discard_round(&mut self) {
+        self.query_tasks_discarded += std::mem::take(&mut self.current).query_tasks;
+    }
+
+    /// Discards the current round for a retry, and the finished ones unless it keeps them.
+    pub(crate) fn begin_again(&mut self, keeps_finished: bool) {
+        self.discard_round();
+        if !keeps_finished {
+            self.earlier = Details::default();
+        }
+    }
+
+    pub(crate) fn keep_round(&mut self) {
+        self.kept = self.current.clone();
+    }
+
+    pub(crate) fn reuse_kept_round(&mut self) {
+        self.current = std::mem::take(&mut self.kept);
+    }
+
+    /// Returns all details that have arrived as such.
+    pub(crate) fn details(&self) -> Details {
+        let mut all = self.earlier.clone();
+        for more in [
+            &self.current.others,
+            &self.current.reduces,
+            &self.failure,
+            &self.lasting,
+        ] {
+            all.merge(more);
+        }
+        all
+    }
+}
+
+impl Job {
+    /// Returns all of its details, also those that have arrived in their old spelling.
+    #[must_use]
+    pub fn details(&self) -> Details {
+        let mut all = self.reported.details();
+        all.merge(&compat::details_from_counters(&self.counters));
+        all
+    }
+
+    /// Returns how many of its first inputs have failed.
+    pub(crate) fn first_inputs_failed(&self) -> u64 {
+        let old = Figures(&self.counters).first_inputs_failed();
+        old.saturating_add(self.reported.current.first_inputs_failed)
+    }
+
+    /// Adds the report of a task's first accepted attempt.
+    pub(crate) fn add_report(
+        &mut self,
+        level: Level,
+        kind: TaskKind,
+        counters: &Counters,
+        run: &RunReport,
+    ) {
+        let skipped = Figures(counters).records_skipped();
+        self.skipped_records = self.skipped_records.saturating_add(skipped);
+        if level < Level::V0_5 {
+            self.add_counters_with_one_bound(counters);
+            return;
+        }
+
+        let is_query = self.current_step().is_some_and(runs_as_query);
+        let round = &mut self.reported.current;
+        round.first_inputs_failed = round
+            .first_inputs_failed
+            .saturating_add(run.first_inputs_failed);
+        let details = if kind == TaskKind::Reduce {
+            round.query_tasks += u64::from(is_query);
+            &mut round.reduces
+        } else {
+            &mut round.others
+        };
+        details.merge_if(&run.details, |scope| {
+            matches!(scope, Scope::Work | Scope::Step)
+        });
+        details.extend(counters::add_bounded(&mut self.counters, counters));
+    }
+
+    /// Adds counters as older masters do: the user's names and Vivat's own share their room.
+    fn add_counters_with_one_bound(&mut self, counters: &Counters) {
+        for (name, count) in counters {
+            if let Some(sum) = self.counters.get_mut(name) {
+                *sum = sum.saturating_add(*count);
+            } else if self.counters.len() < COUNTERS_MAX && name.len() <= NAME_BYTES_MAX {
+                self.counters.insert(name.clone(), *count);
+            }
+        }
+    }
+}
+
+impl State {
+    /// Returns what a job keeps beside its counters, if the cluster's level has that.
+    pub(crate) fn reported_mut(&mut self, job: JobId) -> Option<&mut Reported> {
+        if self.level < Level::V0_5 {
+            return None;
+        }
+        self.job_mut(job).map(|job| &mut job.reported)
+    }
+}

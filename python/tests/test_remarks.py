@@ -1,0 +1,49 @@
+"""A job's remarks are warnings, and the user's counters change nothing else."""
+
+from __future__ import annotations
+
+import random
+import warnings
+from pathlib import Path
+
+import pytest
+
+import vivat
+
+
+def test_skipped_file_is_a_warning_at_the_users_line(tmp_path: Path) -> None:
+    (tmp_path / "shots").mkdir()
+    for name in ("a.jpg", "_DSC1.jpg"):
+        (tmp_path / "shots" / name).write_text("x")
+    with pytest.warns(vivat.Remark, match="_DSC1") as warned:
+        assert vivat.blobs(tmp_path / "shots").count() == 1
+    assert [(one.message.kind, one.filename) for one in warned] == [("hidden-names", __file__)]
+
+
+def test_warnings_of_a_query_are_the_remarks_of_its_job(
+    tmp_path: Path, cluster: vivat.Cluster
+) -> None:
+    (tmp_path / "a.csv").write_text("price\n$5\n$7\n")
+    with pytest.warns(vivat.Remark, match="was read by value") as warned:
+        result = cluster.sql("select sum(price) from t", t=tmp_path / "a.csv")
+    shown = cluster.job(result.job["job_id"]).describe()["remarks"]
+    assert [str(one.message) for one in warned] == [remark["text"] for remark in shown]
+
+
+def test_flow_without_results_has_no_remark(tmp_path: Path) -> None:
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", vivat.Remark)
+        vivat.items([1, 2]).filter(lambda _: False).save(tmp_path / "out", "jsonl")
+
+
+def test_counters_neither_hide_nor_feign_the_use_of_a_generator() -> None:
+    def crowd(draws: bool) -> float:
+        vivat.count("random", group="random")
+        for number in range(200):
+            vivat.count(f"shop {number}")
+        return random.random() if draws else 0
+
+    for draws in (False, True):
+        before = random.getstate()
+        vivat.items([draws]).map(crowd).count()
+        assert (random.getstate() != before) == draws

@@ -1,0 +1,371 @@
+//! The kinds of details. A [`TableRemark`](crate::table_remark::TableRemark) and an
+//! [`OutputConflict`](crate::cause::OutputConflict) are details too, and stand beside their texts.
+//!
+//! Other releases read these messages: add fields, but never change a tag, a kind's name or its key.
+
+use prost::Message;
+use serde::Serialize;
+
+use super::{Detail, Rule, Scope};
+use crate::ids::RoundId;
+use crate::stage::ReplanReason;
+use crate::timeline::KillReason;
+
+/// What has become of the inputs of steps without a shuffle.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Inputs {
+    /// The job's inputs, if its first step is such a step. Each succeeds, fails or is reused.
+    #[prost(uint64, optional, tag = "1")]
+    pub total: Option<u64>,
+    /// Inputs whose earlier results were kept. The plan of every such step sets it.
+    #[prost(uint64, optional, tag = "2")]
+    pub reused: Option<u64>,
+    /// Inputs over which the program has run with success.
+    #[prost(uint64, tag = "3")]
+    pub succeeded: u64,
+    /// Those of them that gave no file, or printed nothing if the job writes no files.
+    #[prost(uint64, tag = "4")]
+    pub without_result: u64,
+    /// Inputs that failed, and were left out.
+    #[prost(uint64, tag = "5")]
+    pub failed: u64,
+    /// Those of them among the [first](crate::failed_inputs::FIRST_INPUTS).
+    #[prost(uint64, tag = "6")]
+    pub failed_first: u64,
+    /// Files of the earlier result that the new one does not have.
+    #[prost(uint64, tag = "7")]
+    pub results_dropped: u64,
+}
+
+impl Detail for Inputs {
+    const KIND: &'static str = "inputs";
+    const RULE: Rule = Rule::SUM;
+}
+
+/// Objects below an input's prefix that were left out, for a leading `_` or an unreadable key.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct HiddenObjects {
+    /// How many.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+}
+
+impl Detail for HiddenObjects {
+    const KIND: &'static str = "hidden-objects";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// Names that a folder of the client's machine leaves out, for a leading `_`.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct HiddenNames {
+    /// As the user wrote it.
+    #[prost(string, tag = "1")]
+    pub folder: String,
+    /// The first such path below it.
+    #[prost(string, tag = "2")]
+    pub first: String,
+    /// How many others there are.
+    #[prost(uint64, tag = "3")]
+    pub more: u64,
+}
+
+impl Detail for HiddenNames {
+    const KIND: &'static str = "folders-with-skipped-names";
+    const RULE: Rule = Rule::list(16).with_scope(Scope::Job);
+
+    fn key(&self) -> String {
+        self.folder.clone()
+    }
+}
+
+/// The output's object store has no conditional puts.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct UnguardedOutput {}
+
+impl Detail for UnguardedOutput {
+    const KIND: &'static str = "unguarded-outputs";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// Some of the user's counters were dropped, because there are too many.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct DroppedCounters {}
+
+impl Detail for DroppedCounters {
+    const KIND: &'static str = "dropped-counters";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// What `--only-new` has found.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct LoadFiles {
+    /// Files that no earlier load has read.
+    #[prost(uint64, tag = "1")]
+    pub new: u64,
+    /// Files that one has read.
+    #[prost(uint64, tag = "2")]
+    pub loaded: u64,
+}
+
+impl Detail for LoadFiles {
+    const KIND: &'static str = "files-of-loads";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// This is the first load into a table that was written in another way.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct FirstLoad {}
+
+impl Detail for FirstLoad {
+    const KIND: &'static str = "first-loads";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// What the plan of a load tells its commit.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct LoadStart {
+    /// How many commits the table had at the job's first plan.
+    #[prost(int64, tag = "1")]
+    pub commits: i64,
+    /// The ledger that the plan has written, or 0.
+    #[prost(int64, tag = "2")]
+    pub ledger_id: i64,
+}
+
+impl Detail for LoadStart {
+    const KIND: &'static str = "starts-of-loads";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// The files that a query has written into partitions or a Delta table.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct WrittenFiles {
+    /// How many.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+}
+
+impl Detail for WrittenFiles {
+    const KIND: &'static str = "written-files";
+    const RULE: Rule = Rule::SUM;
+}
+
+/// The job creates a table, and has guessed some of its types.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct NewTable {
+    /// How many columns it has.
+    #[prost(uint64, tag = "1")]
+    pub columns: u64,
+}
+
+impl Detail for NewTable {
+    const KIND: &'static str = "new-tables";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// One of the first columns of a [`NewTable`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct NewColumn {
+    /// From 0.
+    #[prost(uint32, tag = "1")]
+    pub position: u32,
+    /// Its name and its type.
+    #[prost(string, tag = "2")]
+    pub definition: String,
+}
+
+impl Detail for NewColumn {
+    const KIND: &'static str = "columns-of-the-new-table";
+    const RULE: Rule = Rule::list(40);
+
+    fn key(&self) -> String {
+        format!("{:02}", self.position)
+    }
+}
+
+/// A column of the written table that the query lacks.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AbsentColumn {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+}
+
+impl Detail for AbsentColumn {
+    const KIND: &'static str = "columns-that-the-query-lacks";
+    const RULE: Rule = Rule::list(8);
+
+    fn key(&self) -> String {
+        self.name.clone()
+    }
+}
+
+/// An input's column that looks like numbers, but is text in the written table.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct RetypedColumn {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+}
+
+impl Detail for RetypedColumn {
+    const KIND: &'static str = "columns-that-stay-text";
+    const RULE: Rule = Rule::list(8);
+
+    fn key(&self) -> String {
+        self.name.clone()
+    }
+}
+
+/// The version of a Delta table that all plans of a job read.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct DeltaVersion {
+    /// The table's name, or the hash of a long one.
+    #[prost(string, tag = "1")]
+    pub table: String,
+    /// The version.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+}
+
+impl Detail for DeltaVersion {
+    const KIND: &'static str = "versions-of-tables";
+    const RULE: Rule = Rule::list(u8::MAX).with_scope(Scope::Step);
+
+    fn key(&self) -> String {
+        self.table.clone()
+    }
+}
+
+/// The schemas of the files that Python has written. Each has a number. The sum of the numbers and
+/// that of their squares show whether all are equal.
+#[derive(Clone, Copy, PartialEq, Eq, Message, Serialize)]
+pub struct Schemas {
+    /// Results that have a schema.
+    #[prost(uint64, tag = "1")]
+    pub files: u64,
+    /// Results that have none.
+    #[prost(uint64, tag = "2")]
+    pub empty: u64,
+    /// The sum of the numbers.
+    #[prost(uint64, tag = "3")]
+    pub sum: u64,
+    /// The sum of their squares.
+    #[prost(uint64, tag = "4")]
+    pub squares: u64,
+}
+
+impl Detail for Schemas {
+    const KIND: &'static str = "schemas";
+    const RULE: Rule = Rule::SUM;
+}
+
+/// How many inputs have used each of Python's random generators.
+#[derive(Clone, Copy, PartialEq, Eq, Message, Serialize)]
+pub struct Generators {
+    /// That of the module `random`.
+    #[prost(uint64, tag = "1")]
+    pub random: u64,
+    /// NumPy's global one.
+    #[prost(uint64, tag = "2")]
+    pub numpy: u64,
+    /// PyTorch's global one.
+    #[prost(uint64, tag = "3")]
+    pub torch: u64,
+    /// The user's own.
+    #[prost(uint64, tag = "4")]
+    pub others: u64,
+}
+
+impl Detail for Generators {
+    const KIND: &'static str = "random-generators";
+    const RULE: Rule = Rule::SUM;
+}
+
+/// The attempts that were killed for one reason.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct KilledAttempts {
+    /// Its [word](KillReason::word).
+    #[prost(string, tag = "1")]
+    pub reason: String,
+    /// How many.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+}
+
+impl Detail for KilledAttempts {
+    const KIND: &'static str = "reasons-for-killed-attempts";
+    const RULE: Rule = Rule {
+        scope: Scope::Job,
+        keys_max: 64,
+        ..Rule::SUM
+    };
+
+    fn key(&self) -> String {
+        self.reason.clone()
+    }
+}
+
+/// A plan that was discarded.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct DiscardedPlan {
+    /// How often the job had been retried.
+    #[prost(uint32, tag = "1")]
+    pub retries: u32,
+    /// Its step, from 0.
+    #[prost(uint32, tag = "2")]
+    pub step: u32,
+    /// The round in which it ended.
+    #[prost(uint32, tag = "3")]
+    pub round: u32,
+    /// The stage of that round, from 0.
+    #[prost(uint32, tag = "4")]
+    pub stage: u32,
+    /// Why.
+    #[prost(enumeration = "KillReason", tag = "5")]
+    pub reason: i32,
+    /// The error of a task, if that was the reason.
+    #[prost(string, tag = "6")]
+    pub error: String,
+}
+
+impl Detail for DiscardedPlan {
+    const KIND: &'static str = "discarded-plans";
+    const RULE: Rule = Rule::list(24).with_scope(Scope::Job);
+
+    fn key(&self) -> String {
+        // The newest come first, because the next plan needs them.
+        format!("{:08x}{:08x}{:08x}", !self.retries, !self.step, !self.round)
+    }
+}
+
+impl DiscardedPlan {
+    /// Describes the plan that ends in a round.
+    #[must_use]
+    pub fn new(retries: u32, round: RoundId, stage: u32, reason: &ReplanReason) -> Self {
+        let mut error = reason.error().to_owned();
+        crate::shown::shorten(&mut error, crate::limits::STATUS_BYTES_MAX);
+        Self {
+            retries,
+            step: round.step.into(),
+            round: round.round,
+            stage,
+            reason: reason.kill_reason().into(),
+            error,
+        }
+    }
+
+    /// Returns what the next plan must know of it.
+    #[must_use]
+    pub fn replan_reason(&self) -> ReplanReason {
+        [
+            ReplanReason::OutOfMemory,
+            ReplanReason::WrongTypes(self.error.clone()),
+            ReplanReason::OtherVersion,
+            ReplanReason::LostStage,
+        ]
+        .into_iter()
+        .find(|reason| reason.kill_reason() == self.reason())
+        .unwrap_or_else(|| ReplanReason::Unknown(self.error.clone()))
+    }
+}
