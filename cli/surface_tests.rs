@@ -223,6 +223,11 @@ fn released_variables_and_counters_have_their_names() {
             "shared/src/attempt",
             r#"pub const [A-Z_]+: &str = "([a-z.]+)";"#,
         ),
+        (
+            "shared/src/compat",
+            r#""((?:task|schema|random|delta|map)\.[a-z.-]+)""#,
+        ),
+        ("shared/src/compat", r#""(schema\.)"#),
     ];
     // A release does not read these variables, so nobody can rely on them.
     let of_tests = Regex::new(r"const \w+_SET_BY_TESTS: [^;]+;").unwrap();
@@ -247,6 +252,10 @@ fn released_causes_of_failures_have_their_fields() {
     let (_, causes) = unknown.split_once("expected one of ").unwrap();
     let mut now = Lines::new();
     for cause in causes.split(", ").map(|name| name.trim_matches('`')) {
+        // A job's JSON has `OutputExists` in its place.
+        if cause == "OutputConflict" {
+            continue;
+        }
         now.insert(cause.to_owned());
         let mut fields = serde_json::Map::new();
         let mut last = String::new();

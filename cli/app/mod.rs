@@ -117,17 +117,19 @@ impl App {
 
     /// Prints a remark before its job is submitted, and not again at the job's end.
     pub fn note_early(&self, remark: Remark) {
-        self.note(&remark.text);
-        self.early_remarks.lock().push(remark);
+        if !self.quiet && !self.print.is_json() {
+            note(&remark.text);
+            self.early_remarks.lock().push(remark);
+        }
     }
 
     /// Prints the remarks on a job that has ended.
-    fn note_remarks(&self, job: &JobView) {
-        let printed = std::mem::take(&mut *self.early_remarks.lock());
+    pub fn note_remarks(&self, job: &JobView) {
         // Remarks take time, because they count the lines of inputs.
         if self.quiet || self.print.is_json() {
             return;
         }
+        let printed = std::mem::take(&mut *self.early_remarks.lock());
         for remark in remarks::all(job, &remarks::passed_over(job)) {
             if !printed.contains(&remark) {
                 note(&remark.text);

@@ -112,9 +112,11 @@ impl Progress {
     /// Shows a change of the job.
     pub fn change(&mut self, change: &JobChange) {
         let known = self.latest.replace(change.clone());
-        let known = known.map_or(0, |known| replans(&known.job).len());
-        for plan in replans(&change.job).iter().skip(known) {
-            self.print_line(&format!("{}: replanned {}", change.job.job_id, plan.text));
+        let known = known.map(|known| replans(&known.job)).unwrap_or_default();
+        for plan in replans(&change.job) {
+            if plan.retries == change.job.retries && !known.contains(&plan) {
+                self.print_line(&format!("{}: replanned {}", change.job.job_id, plan.text));
+            }
         }
         self.gap_over();
         self.draw();

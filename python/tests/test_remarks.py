@@ -47,3 +47,16 @@ def test_counters_neither_hide_nor_feign_the_use_of_a_generator() -> None:
         before = random.getstate()
         vivat.items([draws]).map(crowd).count()
         assert (random.getstate() != before) == draws
+
+
+def test_results_that_a_fetch_drops_are_a_warning(
+    tmp_path: Path, far_cluster: vivat.Cluster
+) -> None:
+    (tmp_path / "in").mkdir()
+    for name in ("a.txt", "b.txt"):
+        (tmp_path / "in" / name).write_text("x")
+    flow = far_cluster.files(tmp_path / "in").map(lambda line: {"line": line})
+    flow.save(tmp_path / "out", "jsonl")
+    (tmp_path / "in/b.txt").unlink()
+    with pytest.warns(vivat.Remark, match="dropped 1 earlier result"):
+        flow.save(tmp_path / "out", "jsonl", overwrite=True)

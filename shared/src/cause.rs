@@ -260,7 +260,10 @@ impl FailureCause {
         if let Self::OutputExists { path } = self {
             return compat::conflict_from_text(path).kind() == ConflictKind::AllInputsFailed;
         }
-        matches!(self, Self::OutputConflict(conflict) if conflict.kind() == ConflictKind::AllInputsFailed)
+        let Self::OutputConflict(conflict) = self else {
+            return false;
+        };
+        conflict.kind() == ConflictKind::AllInputsFailed
     }
 
     /// Returns true if another attempt would fail the same way on any worker.

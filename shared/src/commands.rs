@@ -75,6 +75,8 @@ pub fn refuses_environment(labels: &BTreeMap<String, String>, step: &StepSpec) -
 
 /// The program that runs a command for each file.
 pub const EACH_PROGRAM: &str = "each";
+/// The parameter of `each` that says in which form one process gets all inputs.
+pub const SERVES: &str = "serves";
 
 /// Returns true if a step runs the commands of users.
 #[must_use]
@@ -88,7 +90,7 @@ pub fn reads_batches(step: &StepSpec) -> bool {
     step.program == EACH_PROGRAM
         && step
             .parameters
-            .get("serves")
+            .get(SERVES)
             .is_some_and(|form| form == "batches")
 }
 

@@ -27,6 +27,12 @@ pub const JOB_KEY_BYTES_MAX: usize = 128;
 pub const INPUTS_MAX: usize = 4_096;
 /// The user's distinct counters in one attempt, and in one job's sums.
 pub const COUNTERS_MAX: usize = 128;
+/// Kinds of details in one report, and in one job.
+pub const DETAIL_KINDS_MAX: usize = 32;
+/// Bytes of one detail with its key.
+pub const DETAIL_BYTES_MAX: usize = 4 * 1024;
+/// Bytes of all details of one kind. A report must fit an entry of the log.
+pub const DETAIL_KIND_BYTES_MAX: usize = 8 * 1024;
 /// Times that a task may be lost with its worker before its job fails.
 pub const LOSSES_MAX: u8 = 20;
 /// Workers that may die while running one task before the task is blamed.

@@ -55,11 +55,12 @@ impl Printing {
                 // The result needs a place until the job has ended.
                 draft.output = Some(local_output(scratch.join("result"))?);
                 let told = |job: &JobView| {
+                    app.note_remarks(job);
                     told(job)?;
                     app.note(&summary(job));
                     Ok(())
                 };
-                // Suppress remarks, which would name this temporary directory.
+                // Suppress notes, which would name this temporary directory.
                 let silent = App {
                     quiet: true,
                     ..app.clone()

@@ -12,9 +12,11 @@ use vivat_files::output::{
 use vivat_files::results::{Journal, Record};
 use vivat_shared::attempt::{CommittedPart, OutputIdentity};
 use vivat_shared::dataset::SCHEME;
+use vivat_shared::details::Inputs;
 use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind};
+use vivat_shared::job::JobSpec;
 use vivat_shared::table_output::TableOutput;
-use vivat_shared::view::JobView;
+use vivat_shared::view::{JobState, JobView};
 use vivat_view::details::dropped_results;
 use vivat_view::failed_inputs::{self, InputCounts};
 use vivat_view::failure::Failure;
@@ -75,6 +77,31 @@ impl Fetch {
         })
     }
 
+    /// Tells a job how many earlier results its fetch will drop, because its JSON is printed first.
+    /// The fetch itself reports any error.
+    pub async fn add_details(&self, app: &App, client: &LeaderClient, job: &mut JobView) {
+        let may_drop = job.state == JobState::Succeeded && !self.earlier_results.is_empty();
+        if app.print.is_json()
+            && may_drop
+            && let Ok((_, layout)) = spec_and_layout(client, job).await
+            && let Ok(journal) = records(client, job, &layout).await
+        {
+            job.details.add(&Inputs {
+                results_dropped: self.dropped(&journal),
+                ..Inputs::default()
+            });
+        }
+    }
+
+    /// Counts the earlier results that a new result lacks.
+    fn dropped(&self, new: &Journal) -> u64 {
+        let kept: HashSet<&String> = new.files().map(|file| &file.name).collect();
+        self.earlier_results
+            .iter()
+            .filter(|name| !kept.contains(name))
+            .count() as u64
+    }
+
     /// Fetches the result of a job that has succeeded, and removes it from the cluster.
     ///
     /// # Errors
@@ -87,17 +114,9 @@ impl Fetch {
         job: &JobView,
     ) -> Result<(), Failure> {
         let name = job.output.trim_start_matches(SCHEME);
-        let (_, spec) = client.get_submitted_job(job.job_id).await?;
-        let layout = spec
-            .as_ref()
-            .map_or(Layout::Parts(String::new()), Layout::from_spec);
+        let (spec, layout) = spec_and_layout(client, job).await?;
         let mut journal = records(client, job, &layout).await?;
-        let kept: HashSet<&String> = journal.files().map(|file| &file.name).collect();
-        let dropped = self
-            .earlier_results
-            .iter()
-            .filter(|name| !kept.contains(name))
-            .count();
+        let dropped = self.dropped(&journal);
         let owner = vivat_view::result::owner(client, job.job_id).await?;
         let output = directory_output(&self.place, owner, layout.clone())?;
         let inputs = InputCounts::new(job);
@@ -139,7 +158,7 @@ impl Fetch {
             return Err(failure);
         }
         if dropped > 0 {
-            app.note(&dropped_results(dropped as u64).text);
+            app.note(&dropped_results(dropped).text);
         }
         remove_fetched(app, client, name).await;
         Ok(())
@@ -184,6 +203,17 @@ pub async fn remove_fetched(app: &App, client: &LeaderClient, name: &str) {
             failure.message
         ));
     }
+}
+
+async fn spec_and_layout(
+    client: &LeaderClient,
+    job: &JobView,
+) -> Result<(Option<JobSpec>, Layout), Failure> {
+    let (_, spec) = client.get_submitted_job(job.job_id).await?;
+    let layout = spec
+        .as_ref()
+        .map_or(Layout::Parts(String::new()), Layout::from_spec);
+    Ok((spec, layout))
 }
 
 /// Returns what the manifest will say of the job's inputs.

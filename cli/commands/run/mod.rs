@@ -233,11 +233,14 @@ impl Run<'_> {
         let (submitted, fetched) =
             upload_and_submit(self.app, self.client, draft, true, true).await?;
         let following = self.follow(submitted.job, interrupt);
-        let job = if fetched.is_some() || draft.output.is_none() {
+        let mut job = if fetched.is_some() || draft.output.is_none() {
             fetch::until_fetched(self.app, self.client, submitted.job, following).await?
         } else {
             following.await?
         };
+        if let Some(fetch) = &fetched {
+            fetch.add_details(self.app, self.client, &mut job).await;
+        }
         self.print_json(draft, &job).await?;
         self.check_end(draft, &job).await?;
         self.app.note(&summary(&job));

@@ -62,11 +62,14 @@ pub async fn submit_as(
         app.data(&format!("{}\n", submitted.job))?;
     }
     let waiting = wait_for(app, &client, submitted.job, timeout, Progress::new(app));
-    let job = if fetched.is_some() {
+    let mut job = if fetched.is_some() {
         until_fetched(app, &client, submitted.job, waiting).await?
     } else {
         waiting.await?
     };
+    if let Some(fetch) = &fetched {
+        fetch.add_details(app, &client, &mut job).await;
+    }
     app.job_json(&client, &job).await?;
     let ended = vivat_view::failed_inputs::check(&client, &job).await;
     if job.state != JobState::Succeeded {

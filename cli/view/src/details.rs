@@ -3,6 +3,7 @@
 //! [`crate::remarks`] passes them to the command line, `job show`, JSON, the page and Python.
 
 use serde::Serialize;
+use vivat_shared::commands::SERVES;
 use vivat_shared::details::{
     AbsentColumn, DroppedCounters, FirstLoad, HiddenNames, HiddenObjects, Inputs, LoadFiles,
     NewColumn, NewTable, RetypedColumn, UnguardedOutput, WrittenFiles,
@@ -33,11 +34,11 @@ impl Remark {
 
 /// Returns the remarks that are not about records and columns of the input.
 pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
-    let mut remarks = of_inputs(job);
-    remarks.extend(of_columns(job));
+    let mut remarks = input_remarks(job);
+    remarks.extend(load_remarks(job));
     if job.state == JobState::Succeeded {
-        remarks.extend(of_load(job));
-        remarks.extend(of_result(job));
+        remarks.extend(new_table_remarks(job));
+        remarks.extend(result_remarks(job));
     }
     for (kind, _) in job
         .details
@@ -50,7 +51,7 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     remarks
 }
 
-fn of_inputs(job: &JobView) -> Vec<Remark> {
+fn input_remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = Vec::from_iter(job.details.all().map(|names| hidden_names(&names)));
     if let Some(HiddenObjects { count }) = job.details.get() {
         let objects = counted(count, "object");
@@ -62,8 +63,13 @@ fn of_inputs(job: &JobView) -> Vec<Remark> {
     remarks
 }
 
-fn of_columns(job: &JobView) -> Vec<Remark> {
+fn load_remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = Vec::new();
+    if job.details.get::<FirstLoad>().is_some() {
+        let text = "no earlier load has written this table; if it had the rows of these files, \
+                    they are there twice: load once with --overwrite in the place of --append";
+        remarks.push(Remark::new("first-load", text));
+    }
     for RetypedColumn { name } in job.details.all() {
         let text = format!(
             "`{name}` is text, as in the table: to compare or sort it as a number, cast it"
@@ -77,13 +83,8 @@ fn of_columns(job: &JobView) -> Vec<Remark> {
     remarks
 }
 
-fn of_load(job: &JobView) -> Vec<Remark> {
+fn new_table_remarks(job: &JobView) -> Vec<Remark> {
     let details = &job.details;
-    if details.get::<FirstLoad>().is_some() {
-        let text = "no earlier load has written this table; if it had the rows of these files, \
-                    they are there twice: load once with --overwrite in the place of --append";
-        return vec![Remark::new("first-load", text)];
-    }
     let Some(table) = details.get::<NewTable>() else {
         return Vec::new();
     };
@@ -109,7 +110,7 @@ fn of_load(job: &JobView) -> Vec<Remark> {
     ]
 }
 
-fn of_result(job: &JobView) -> Vec<Remark> {
+fn result_remarks(job: &JobView) -> Vec<Remark> {
     let (inputs, mut remarks) = (job.details.sums::<Inputs>(), Vec::new());
     if job.short_blocks > 0 {
         let blocks = counted(job.short_blocks.into(), "block");
@@ -127,7 +128,7 @@ fn of_result(job: &JobView) -> Vec<Remark> {
         .submission
         .steps
         .iter()
-        .any(|step| step.parameters.contains_key("serves"));
+        .any(|step| step.parameters.contains_key(SERVES));
     if inputs.without_result > 0 && inputs.without_result == inputs.succeeded && !is_served {
         let text = "the command left no result; {} is a copy, and changes to it are lost";
         remarks.push(Remark::new("no-result", text));

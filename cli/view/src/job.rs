@@ -22,7 +22,6 @@ use crate::details::{self, Remark};
 use crate::failed_inputs::{self, InputCounts};
 use crate::failure::cause_code;
 use crate::format::{self, quoted};
-use crate::hints;
 use crate::progress::{Position, Progress, Round, Tasks};
 use crate::quantity::{ByteSize, TimeSpan};
 use crate::reasons::{self, Kills, Replan};
@@ -159,7 +158,7 @@ impl<'a> Job<'a> {
                 exit,
                 text: in_failure(&message, failure.worker, names),
                 message,
-                hint: hints::hint(view, failure),
+                hint: crate::hints::hint(view, failure),
                 output_tail: &failure.output_tail,
                 cause: &failure.cause,
                 attempt: failure.attempt.map(|it| it.to_string()),

@@ -9,9 +9,10 @@ use vivat_shared::view::JobView;
 use crate::quantity::counted;
 
 /// A plan that was discarded.
-#[derive(Serialize)]
+#[derive(PartialEq, Serialize)]
 pub struct Replan {
-    retries: u32,
+    /// How often the job had been retried.
+    pub retries: u32,
     step: u32,
     round: u32,
     /// From 1.

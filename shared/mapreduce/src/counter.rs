@@ -93,8 +93,8 @@ pub struct CounterSet {
 }
 
 impl CounterSet {
-    /// Returns the counter of that name, and creates it if it is new. If Vivat uses the name itself,
-    /// the counter has a backslash before it.
+    /// Returns the counter of that name, and creates it if it is new. If Vivat uses the name
+    /// itself, the counter has a backslash before it.
     ///
     /// # Errors
     ///
@@ -114,7 +114,9 @@ impl CounterSet {
             return Ok(Counter { sum: sum.clone() });
         }
         let name = &*escaped(name);
-        if sums.len() >= USER_COUNTERS_MAX && is_users(name) {
+        let is_full = self.is_overfull.get()
+            || sums.keys().filter(|name| is_users(name)).count() >= USER_COUNTERS_MAX;
+        if is_full && is_users(name) {
             self.is_overfull.set(true);
             return Err(CounterError::TooMany {
                 name: name.to_owned(),

@@ -1,5 +1,5 @@
 //! What members of earlier releases have without saying so, and how they spell
-//! [details](crate::details). No other module reads meaning from a counter's name or a cause's text.
+//! [details](crate::details). No other module decides by a counter's name or a cause's text.
 
 mod counters;
 mod figures;

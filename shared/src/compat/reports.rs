@@ -25,7 +25,7 @@ pub fn add_old_spellings(outcome: &mut Outcome, details: &Details) {
     if let Outcome::Staged(plan) = outcome {
         add_load_start(&mut plan.replaces, details);
         if details.sums::<Inputs>().total.is_some() {
-            // Older masters drop new names once a job has too many, so these come before the user's.
+            // Older masters drop new names once a job has too many, so these come first.
             for name in [INPUTS_FAILED, INPUTS_SUCCEEDED] {
                 plan.counters.entry(name.to_owned()).or_default();
             }

@@ -1,7 +1,7 @@
 //! The kinds of details. A [`TableRemark`](crate::table_remark::TableRemark) and an
 //! [`OutputConflict`](crate::cause::OutputConflict) are details too, and stand beside their texts.
 //!
-//! Other releases read these messages: add fields, but never change a tag, a kind's name or its key.
+//! Other releases read these messages: add fields, but never change a tag, a name or a key.
 
 use prost::Message;
 use serde::Serialize;
@@ -233,7 +233,8 @@ impl Detail for DeltaVersion {
     const RULE: Rule = Rule::list(u8::MAX).with_scope(Scope::Step);
 
     fn key(&self) -> String {
-        self.table.clone()
+        // Names can be long, and keys count towards the bound.
+        format!("{:08x}", crc32c::crc32c(self.table.as_bytes()))
     }
 }
 

@@ -14,13 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::kinds::*;
 use crate::attempt::{Counters, counters};
-
-const KINDS_MAX: usize = 32;
-const KIND_NAME_BYTES_MAX: usize = 64;
-/// The most bytes of one detail with its key.
-const DETAIL_BYTES_MAX: usize = 4 * 1024;
-/// The most bytes of all details of one kind. A report must fit an entry of the log.
-const KIND_BYTES_MAX: usize = 8 * 1024;
+use crate::limits::{DETAIL_BYTES_MAX, DETAIL_KIND_BYTES_MAX, DETAIL_KINDS_MAX, NAME_BYTES_MAX};
 
 /// A kind of detail.
 pub trait Detail: prost::Message + Default {
@@ -130,7 +124,9 @@ impl Group {
         }
 
         // The last key goes, and not the newest, because tasks end in any order.
-        while self.values.len() > usize::from(self.rule.keys_max) || self.bytes() > KIND_BYTES_MAX {
+        while self.values.len() > usize::from(self.rule.keys_max)
+            || self.bytes() > DETAIL_KIND_BYTES_MAX
+        {
             self.values.pop_last();
             self.has_overflowed = true;
         }
@@ -229,7 +225,7 @@ impl Details {
     /// Returns `None` if there is no room for another kind, and marks that as an overflow.
     fn group_mut(&mut self, kind: &str, rule: Rule) -> Option<&mut Group> {
         if !self.0.contains_key(kind) {
-            if self.0.len() >= KINDS_MAX || kind.len() > KIND_NAME_BYTES_MAX {
+            if self.0.len() >= DETAIL_KINDS_MAX || kind.len() > NAME_BYTES_MAX {
                 let mark = Group {
                     has_overflowed: true,
                     ..Group::new(Rule::list(0))
@@ -327,7 +323,7 @@ mod tests {
         for (count, bytes) in [(1, DETAIL_BYTES_MAX), (8, DETAIL_BYTES_MAX / 3)] {
             let details =
                 Details::from_iter((0..count).map(|n| absent(n.to_string().repeat(bytes))));
-            assert!(details.0[AbsentColumn::KIND].bytes() <= KIND_BYTES_MAX);
+            assert!(details.0[AbsentColumn::KIND].bytes() <= DETAIL_KIND_BYTES_MAX);
             assert_eq!(overflowed(&details), [AbsentColumn::KIND]);
         }
 
@@ -335,7 +331,7 @@ mod tests {
         for kind in 0..100 {
             details.merge_group(&kind.to_string(), &Group::new(Rule::ONE));
         }
-        assert_eq!(details.0.len(), KINDS_MAX + 1);
+        assert_eq!(details.0.len(), DETAIL_KINDS_MAX + 1);
         assert_eq!(overflowed(&details), ["kinds-of-details"]);
     }
 

@@ -11,7 +11,7 @@ use vivat_proto::convert::attempt::{
 };
 use vivat_proto::convert::dataset::{open_from_wire, open_to_wire};
 use vivat_proto::convert::outcome::{
-    report_from_wire, report_to_wire, sizes_from_wire, sizes_to_wire,
+    report_from_wire, report_to_wire, run_from_wire, sizes_from_wire, sizes_to_wire,
 };
 use vivat_proto::convert::view::worker_to_wire;
 use vivat_proto::error::kind_of;
@@ -239,6 +239,10 @@ fn worker(bytes: &[u8]) {
 }
 
 fn report(bytes: &[u8]) {
+    if let Some(report) = decoded::<v1::Report>(bytes) {
+        let mut details = run_from_wire(&report).details;
+        details.merge(&details.clone());
+    }
     let Some(Ok(value)) = decoded::<v1::Report>(bytes).map(report_from_wire) else {
         return;
     };

@@ -47,7 +47,7 @@ use vivat_shared::stage::ReplanReason;
 use vivat_shared::threads::{self, Thread};
 use vivat_shared::timeline::KillReason;
 
-use self::outcome::{DETAIL_BYTES_MAX, clip, failed, outdated};
+use self::outcome::{CAUSE_BYTES_MAX, clip, failed, outdated};
 use crate::blocks::Blocks;
 use crate::datasets::BlockLists;
 use crate::dir::{CELL_CONTROL, RunningCells, WorkerDir};

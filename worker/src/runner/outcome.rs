@@ -11,7 +11,7 @@ use crate::held::Grant;
 
 /// Limit of a message in a failure cause. It keeps reports well below the size limit of a log
 /// entry.
-pub(super) const DETAIL_BYTES_MAX: usize = 1024;
+pub(super) const CAUSE_BYTES_MAX: usize = 1024;
 
 /// Returns the outcome of a task that needs another plan.
 pub(super) fn outdated(grant: &Grant, reason: &ReplanReason) -> Outcome {
@@ -34,7 +34,7 @@ pub(super) fn failed(grant: &Grant, mut cause: FailureCause, mut output_tail: St
     | FailureCause::Panicked { message: detail }
     | FailureCause::Internal { detail } = &mut cause
     {
-        clip(detail, DETAIL_BYTES_MAX);
+        clip(detail, CAUSE_BYTES_MAX);
     }
     if let FailureCause::OutputConflict(conflict) = &cause {
         grant.tell(conflict);

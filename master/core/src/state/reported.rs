@@ -34,6 +34,8 @@ pub struct Reported {
 /// What the tasks of one round have reported, or all stages of one plan.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 struct RoundReports {
+    /// The details of its plan. A retry plans again, even if it keeps the other tasks.
+    plan: Details,
     /// The details of its reduces, which may all begin again (S16).
     reduces: Details,
     others: Details,
@@ -41,12 +43,18 @@ struct RoundReports {
     query_tasks: u64,
 }
 
+impl RoundReports {
+    fn merge_into(&self, all: &mut Details) {
+        for details in [&self.plan, &self.others, &self.reduces] {
+            all.merge(details);
+        }
+    }
+}
+
 impl Reported {
     /// Ends a round or a step, so that a new plan or a retry keeps its details.
     pub(crate) fn finish_round(&mut self) {
-        let finished = std::mem::take(&mut self.current);
-        self.earlier.merge(&finished.others);
-        self.earlier.merge(&finished.reduces);
+        std::mem::take(&mut self.current).merge_into(&mut self.earlier);
     }
 
     pub(crate) fn discard_reduces(&mut self) {
@@ -55,11 +63,11 @@ impl Reported {
 
     /// Discards what a plan and its stages have reported, except for details with [`Scope::Step`].
     pub(crate) fn discard_plan(&mut self) {
-        let mut staying = std::mem::take(&mut self.current.others);
-        staying.merge(&self.current.reduces);
+        let mut staying = Details::default();
+        self.current.merge_into(&mut staying);
         staying.retain(Scope::Step);
         self.discard_round();
-        self.current.others = staying;
+        self.current.plan = staying;
     }
 
     fn discard_round(&mut self) {
@@ -79,20 +87,22 @@ impl Reported {
     }
 
     pub(crate) fn reuse_kept_round(&mut self) {
-        self.current = std::mem::take(&mut self.kept);
+        self.current = RoundReports {
+            plan: std::mem::take(&mut self.current.plan),
+            ..std::mem::take(&mut self.kept)
+        };
+    }
+
+    pub(crate) fn drop_kept_round(&mut self) {
+        self.kept = RoundReports::default();
     }
 
     /// Returns all details that have arrived as such.
     pub(crate) fn details(&self) -> Details {
         let mut all = self.earlier.clone();
-        for more in [
-            &self.current.others,
-            &self.current.reduces,
-            &self.failure,
-            &self.lasting,
-        ] {
-            all.merge(more);
-        }
+        self.current.merge_into(&mut all);
+        all.merge(&self.failure);
+        all.merge(&self.lasting);
         all
     }
 }
@@ -135,6 +145,8 @@ impl Job {
         let details = if kind == TaskKind::Reduce {
             round.query_tasks += u64::from(is_query);
             &mut round.reduces
+        } else if kind == TaskKind::Plan {
+            &mut round.plan
         } else {
             &mut round.others
         };

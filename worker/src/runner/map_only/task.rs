@@ -29,7 +29,7 @@ use crate::runner::log::{KeptLog, SlotContext};
 use crate::runner::opener::Opener;
 use crate::runner::programs::BuiltProgram;
 use crate::runner::work::{announced_range, step};
-use crate::runner::{DETAIL_BYTES_MAX, Fault, Runner, clip};
+use crate::runner::{CAUSE_BYTES_MAX, Fault, Runner, clip};
 
 pub(super) struct Task<'t> {
     pub runner: &'t Runner,
@@ -258,7 +258,7 @@ impl Task<'_> {
                 // Any other cause is not the input's.
                 _ => return Err(Stop::Engine(error)),
             };
-            clip(&mut cause, DETAIL_BYTES_MAX);
+            clip(&mut cause, CAUSE_BYTES_MAX);
             let input = item.input.file.display.clone();
             if !self.keeps_going {
                 // The job's error should show this try alone.

@@ -90,10 +90,10 @@ pub(in crate::apply) fn drop_kept_tasks(context: &mut Context<'_>, id: JobId) {
     if context.state.job(id).and_then(Job::kept_tasks).is_none() {
         return;
     }
-    let kept = context
-        .state
-        .job_mut(id)
-        .and_then(|it| it.reuse.kept.take());
+    let kept = context.state.job_mut(id).and_then(|job| {
+        job.reported.drop_kept_round();
+        job.reuse.kept.take()
+    });
     if let Some(output) = kept.and_then(|kept| kept.output) {
         context.state.directory.close_output(output.dataset);
     }
