@@ -74,7 +74,7 @@ pub struct SubmitArgs {
 }
 
 /// Program and inputs, or a job file.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub struct ProgramArgs {
     /// A program (`vivat program list`), or a job file that ends in .toml
     #[arg(value_name = "PROGRAM|JOB.toml")]

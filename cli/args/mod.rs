@@ -4,6 +4,7 @@
 //! [`crate::args::FlagSources`] tells which flags were given.
 
 pub mod admission;
+pub mod amounts;
 pub mod cluster;
 pub mod commands;
 pub mod data;

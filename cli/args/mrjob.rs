@@ -140,7 +140,7 @@ mod tests {
         assert_eq!(args.script, "s.py");
         assert_eq!(args.inputs, ["a", "b"]);
         assert_eq!(args.arguments, ["--top", "3", "c"]);
-        assert_eq!(args.job.reducers, 2);
+        assert_eq!(args.job.reducers.count(), 2);
     }
 
     #[test]

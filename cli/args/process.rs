@@ -13,6 +13,7 @@ use vivat_worker::Hours;
 
 use super::Switch;
 use super::admission::{WorkerJoinArgs, certificate_life};
+use super::amounts::{MEMORY_DEFAULT, Memory};
 use super::commands::CommandArgs;
 use super::settings::switch;
 
@@ -235,9 +236,10 @@ pub struct WorkerArgs {
         value_parser = switch
     )]
     pub spare_slot: bool,
-    /// Memory for records and fetched segments, over all slots
-    #[arg(long, value_name = "BYTES", default_value = "512MiB")]
-    pub memory: ByteSize,
+    /// Memory for records and fetched segments, over all slots; 50% is half of what the machine or
+    /// its control group has
+    #[arg(long, value_name = "BYTES", default_value = MEMORY_DEFAULT)]
+    pub memory: Memory,
     /// Maximum processor time, in cores: sets the default of --slots and the CPU limit of
     /// `vivat service install` [default: all]
     #[arg(long, value_name = "N")]

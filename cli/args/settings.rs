@@ -10,6 +10,7 @@ use vivat_shared::resources::Resources;
 use vivat_view::quantity::{ByteSize, TimeSpan};
 
 use super::Switch;
+use super::amounts::Reducers;
 use super::file_value::{scalar, text};
 use super::reading::{FormatArg, ReadingArgs, formats};
 
@@ -40,15 +41,11 @@ pub struct JobArgs {
     #[arg(long = "side-file", value_name = "[NAME=]PATH")]
     #[serde(skip)]
     pub side_files: Vec<SideFileArg>,
-    /// Number of partitions, and so of the result's parts; 0: no shuffle, and a part for each task
-    #[arg(
-        long,
-        value_name = "N",
-        default_value_t = vivat_shared::job::REDUCERS_DEFAULT,
-        value_parser = clap::value_parser!(u32)
-            .range(0..=i64::from(vivat_shared::limits::REDUCERS_MAX))
-    )]
-    pub reducers: u32,
+    /// Number of partitions, and so of the result's parts; auto: by the size of the input; 0: no
+    /// shuffle, and a part for each task
+    #[arg(long, value_name = "N", default_value = vivat_shared::job::REDUCERS_DEFAULT.to_string())]
+    #[serde(deserialize_with = "scalar::<Reducers, _, _>")]
+    pub reducers: Reducers,
     /// A name for people
     #[arg(long, value_name = "TEXT")]
     pub name: Option<String>,
@@ -58,7 +55,7 @@ pub struct JobArgs {
     /// Where the input comes from, for people
     #[arg(long, value_name = "TEXT")]
     pub source: Option<String>,
-    /// How large the input is expected to be, for people and for `job plan`
+    /// How large the input is expected to be, for people, `job plan` and --reducers auto
     #[arg(long, value_name = "BYTES")]
     #[serde(alias = "size_hint", deserialize_with = "scalar::<ByteSize, _, _>")]
     pub size_hint: Option<ByteSize>,

@@ -369,7 +369,7 @@ mod tests {
         let grammar = inject(environment::name_all(Cli::command()), &file);
         let matches = grammar.try_get_matches_from(words).unwrap();
         match Cli::from_arg_matches(&matches).unwrap().command {
-            Parsed::Run(args) => args.job.reducers,
+            Parsed::Run(args) => args.job.reducers.count(),
             other => panic!("{other:?}"),
         }
     }

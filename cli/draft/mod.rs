@@ -8,10 +8,12 @@ pub mod paths;
 pub mod piped;
 pub mod programs;
 pub mod reading;
+mod reducers;
+mod step_names;
 mod table_output;
 pub mod task_flags;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use vivat_files::source::Sharing;
@@ -32,6 +34,7 @@ use self::job_file::{JobFile, StepFile};
 use self::paths::Location;
 use self::piped::Piped;
 use self::reading::{check_reading, check_values, is_typed, reading_of, table_format};
+use self::step_names::{check_names, step_input};
 use crate::args::FlagSources;
 use crate::args::job::{ProgramArgs, job_file};
 use crate::args::reading::FormatArg;
@@ -66,7 +69,7 @@ pub struct Draft {
     /// no such program runs as a query.
     over_text: Option<(Vec<StepSpec>, SideFiles)>,
     /// Keeps the copies of piped inputs.
-    _piped: Vec<Piped>,
+    piped: Vec<Piped>,
     settings: JobArgs,
     notify: Option<Notify>,
 }
@@ -100,16 +103,23 @@ impl Draft {
         given: &FlagSources<'_>,
         directory: &Path,
     ) -> Result<Self, Failure> {
+        Self::build(what, args, given, directory, None)
+    }
+
+    /// `first` is an earlier draft of the same job. It has read the pipes and counted the reducers.
+    fn build(
+        what: ProgramArgs,
+        args: &JobArgs,
+        given: &FlagSources<'_>,
+        directory: &Path,
+        first: Option<Self>,
+    ) -> Result<Self, Failure> {
         let (what, module) = what.with_module();
         let file = match job_file(&what.program) {
             Some(path) => job_file::load(&path)?,
             None => JobFile::for_program(&what.program),
         };
-        let mut settings = file.settings(given)?;
-        if settings.output.is_none() && args.output.is_some() {
-            settings.output.clone_from(&args.output);
-            settings.overwrite = args.overwrite;
-        }
+        let mut settings = settings(&file, args, given, first.as_ref())?;
         let params: Vec<Param> = args.params.iter().cloned().chain(module).collect();
         let typed_inputs = inputs::typed(what, &file);
         let steps = steps(&file.step, &params, &settings, given);
@@ -142,7 +152,10 @@ impl Draft {
         });
         let (mut of_text, mut of_types) = (of_text?, of_types?);
         // Pipes are read last, so that a mistake in a flag is reported at once.
-        let piped = inputs::take_piped(&mut inputs)?;
+        let (piped, inputs) = match first {
+            Some(first) => (first.piped, first.inputs),
+            None => (inputs::take_piped(&mut inputs)?, inputs),
+        };
         if !piped.is_empty() && settings.format.is_none() && format == InputFormat::Csv {
             reading.table = table_format(&inputs, &settings.reading);
             check_reading(&reading, format)?;
@@ -166,7 +179,7 @@ impl Draft {
             details: Details::default(),
             final_file: None,
             over_text,
-            _piped: piped,
+            piped,
             settings,
             notify,
         };
@@ -260,6 +273,24 @@ impl Draft {
             )
         })
     }
+}
+
+/// Returns the settings of the flags and the job file, with the reducers of an earlier draft.
+fn settings(
+    file: &JobFile,
+    args: &JobArgs,
+    given: &FlagSources<'_>,
+    first: Option<&Draft>,
+) -> Result<JobArgs, Failure> {
+    let mut settings = file.settings(given)?;
+    if settings.output.is_none() && args.output.is_some() {
+        settings.output.clone_from(&args.output);
+        settings.overwrite = args.overwrite;
+    }
+    if let Some(first) = first {
+        settings.reducers = first.settings.reducers;
+    }
+    Ok(settings)
 }
 
 /// Returns the side files of a job file and of the flags.
@@ -362,7 +393,10 @@ fn steps(
                 input: step_input(steps, position)?,
                 rounds_max: step.rounds.unwrap_or(1),
                 closes: step.rounds.is_some(),
-                ..StepSpec::once(&step.program, own_reducers.unwrap_or(settings.reducers))
+                ..StepSpec::once(
+                    &step.program,
+                    own_reducers.unwrap_or(settings.reducers.count()),
+                )
             };
             task_flags::check_reducers(&step)?;
             let format = settings.format.map_or(InputFormat::Text, |it| it.input);
@@ -378,45 +412,6 @@ fn steps(
             Ok(step)
         })
         .collect()
-}
-
-/// Returns what a step reads: the job's input, or what an earlier step wrote, by its position in
-/// the job file.
-fn step_input(steps: &[StepFile], position: usize) -> Result<StepInput, Failure> {
-    let before = position.checked_sub(1);
-    let asked = steps[position].input.as_deref();
-    let read = match (asked, before) {
-        (Some("job"), _) | (None, None) => return Ok(StepInput::Job),
-        (Some("previous") | None, Some(before)) => Some(before),
-        (Some(name), _) => {
-            let named = |step: &StepFile| step.name.as_deref() == Some(name);
-            steps[..position].iter().position(named)
-        }
-    };
-    let read = read.and_then(|read| u16::try_from(read).ok());
-    read.map(StepInput::Step).ok_or_else(|| {
-        let (number, asked) = (position + 1, asked.unwrap_or_default());
-        let may_be = match before {
-            Some(_) => "`job`, `previous` or the name of a step before it",
-            None => "`job`: no step is before it",
-        };
-        Failure::usage(format!(
-            "job file: input of step {number}: it is {may_be}, not `{asked}`"
-        ))
-    })
-}
-
-/// Checks that the names of steps differ, and that none is reserved.
-fn check_names(steps: &[StepFile]) -> Result<(), Failure> {
-    let mut names = BTreeSet::new();
-    for name in steps.iter().filter_map(|step| step.name.as_deref()) {
-        if matches!(name, "" | "job" | "previous") || !names.insert(name) {
-            let message = format!("job file: `{name}` cannot be the name of a step");
-            return Err(Failure::usage(message)
-                .hint("names must differ, and cannot be empty, `job` or `previous`"));
-        }
-    }
-    Ok(())
 }
 
 /// Expands each user step into the steps that implement it, and checks that it accepts its input

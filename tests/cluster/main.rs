@@ -85,6 +85,7 @@ mod roles;
 mod secrets;
 mod sharing;
 mod short_jobs;
+mod sizing;
 mod skipping;
 mod sort_jobs;
 mod sql;

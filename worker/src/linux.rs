@@ -2,6 +2,7 @@
 //! systems.
 
 use std::fs;
+use std::path::Path;
 
 use rustix::system::sysinfo;
 use vivat_proto::v1::MachineLoad;
@@ -19,6 +20,32 @@ pub(crate) fn memory_bytes() -> u64 {
     let own = fs::read_to_string(CGROUP_MEMORY).ok();
     let own = own.and_then(|text| text.trim().parse().ok());
     own.map_or(all, |own: u64| own.min(all))
+}
+
+/// Returns the memory of this machine, or the lowest limit of this process's control groups.
+#[must_use]
+pub fn usable_memory_bytes() -> u64 {
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    groups
+        .lines()
+        .filter_map(|line| group_limit_bytes(Path::new("/sys/fs/cgroup"), line))
+        .fold(memory_bytes(), u64::min)
+}
+
+/// Returns the lowest limit of the group in a line of `/proc/self/cgroup`, and of those above it.
+/// A container may see the host's path in that line, and its own group at the top.
+fn group_limit_bytes(mounts: &Path, line: &str) -> Option<u64> {
+    let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+    let (top, file) = match controllers {
+        "" => (mounts.to_owned(), "memory.max"),
+        "memory" => (mounts.join("memory"), "memory.limit_in_bytes"),
+        _ => return None,
+    };
+    Path::new(group)
+        .ancestors()
+        .filter_map(|group| fs::read_to_string(top.join(group).join(file)).ok())
+        .filter_map(|limit| limit.trim().parse().ok())
+        .min()
 }
 
 /// Returns the load of the whole machine.
@@ -51,5 +78,28 @@ pub(crate) fn machine_load() -> Option<MachineLoad> {
 pub(crate) fn yield_to_others() {
     if let Err(error) = rustix::process::setpriority_process(None, TASK_NICENESS) {
         tracing::debug!(error = %error, "cannot lower the priority of a slot");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lowest_limit_above_a_process_counts_in_both_versions_of_control_groups() {
+        let mounts = tempfile::tempdir().unwrap();
+        for (file, limit) in [
+            ("a/memory.max", "500\n"),
+            ("a/b/memory.max", "900\n"),
+            ("c/memory.max", "max\n"),
+            ("memory/memory.limit_in_bytes", "400\n"),
+        ] {
+            let path = mounts.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, limit).unwrap();
+        }
+        let limits = ["0::/a/b", "0::/c", "4:memory:/docker/1f", "1:cpu:/a"]
+            .map(|line| group_limit_bytes(mounts.path(), line));
+        assert_eq!(limits, [Some(500), None, Some(400), None]);
     }
 }

@@ -16,3 +16,9 @@ pub(crate) fn yield_to_others() {}
 pub(crate) fn machine_load() -> Option<vivat_proto::v1::MachineLoad> {
     None
 }
+
+/// Returns the assumed memory of the machine, which has no control groups.
+#[must_use]
+pub fn usable_memory_bytes() -> u64 {
+    memory_bytes()
+}

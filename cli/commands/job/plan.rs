@@ -28,7 +28,7 @@ use crate::draft::{Draft, paths, sharing};
 /// Prints the plan.
 pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
     crate::commands::run::each::take_command(&mut args)?;
-    let draft = Draft::new(args.what, &args.job, given, &paths::current_dir()?)?;
+    let draft = Draft::sized(app, args.what, &args.job, given, &paths::current_dir()?).await?;
     let client = match &app.cluster {
         Some(_) => Some(app.client()?),
         None => None,

@@ -64,7 +64,7 @@ pub async fn mrjob(app: &App, mut args: MrjobArgs, given: &FlagSources<'_>) -> R
     };
     let text = JobText::new(&description, &typed, &parameters, near)?;
     text.warnings.iter().for_each(|warning| app.note(warning));
-    let draft = draft(&text, &args, given, scratch.path(), &here)?;
+    let draft = draft(app, &text, &args, given, scratch.path(), &here).await?;
     let steps = draft.steps.len();
     let told = |job: &JobView| told(app, job, steps);
     let printing = Printing::new(description.cat_output, draft.output.as_ref());
@@ -79,7 +79,8 @@ pub async fn mrjob(app: &App, mut args: MrjobArgs, given: &FlagSources<'_>) -> R
     result
 }
 
-fn draft(
+async fn draft(
+    app: &App,
     text: &JobText,
     args: &MrjobArgs,
     given: &FlagSources<'_>,
@@ -94,7 +95,7 @@ fn draft(
         inputs: Vec::new(),
         more_inputs: Vec::new(),
     };
-    let mut draft = Draft::new(what, &args.job, given, here)?;
+    let mut draft = Draft::sized(app, what, &args.job, given, here).await?;
     // The script's own number of reducers overrides the flag, because the result may depend on it.
     // The flag is for steps that set none.
     for (step, reducers) in draft.steps.iter_mut().zip(&text.reducers) {

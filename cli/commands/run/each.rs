@@ -10,6 +10,7 @@ use super::run_draft;
 use super::submit::submit_as;
 use crate::app::App;
 use crate::args::FlagSources;
+use crate::args::amounts::Reducers;
 use crate::args::each::EachArgs;
 use crate::args::job::{PlanArgs, ProgramArgs};
 use crate::args::settings::Param;
@@ -17,7 +18,7 @@ use crate::draft::{Draft, paths};
 
 /// Runs the command.
 pub async fn each(app: &App, mut args: EachArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    if given.explicit("reducers") && args.job.reducers > 0 {
+    if given.explicit("reducers") && matches!(args.job.reducers, Reducers::Count(1..)) {
         return Err(Failure::usage(
             "--reducers has no effect: `each` has no shuffle",
         ));

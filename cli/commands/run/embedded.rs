@@ -35,11 +35,11 @@ use crate::process::temporary::TemporaryDir;
 /// Maximum number of slots, even on larger machines.
 const SLOTS_MAX: u32 = 64;
 /// Memory for the sort buffers of all slots, in bytes, as for `vivat worker`.
-const MEMORY_BYTES: u32 = 512 << 20;
-/// The same for a job that has only queries. It is taken as it is needed.
-const QUERY_MEMORY_BYTES: u32 = 2 << 30;
+const MEMORY_BYTES: u64 = 512 << 20;
+/// What the process needs beside the memory of its slots.
+const PROCESS_BYTES: u64 = 128 << 20;
 /// With less, a slot would spill all the time.
-const SLOT_MEMORY_BYTES_MIN: u32 = 16 << 20;
+const SLOT_MEMORY_BYTES_MIN: u64 = 16 << 20;
 
 /// The log is in memory, so it must stay short. Long jobs write thousands of entries.
 const LOG_ENTRIES_MAX: u64 = 5_000;
@@ -178,16 +178,19 @@ fn start_worker(
     let slots = slots();
     let mut config = WorkerConfig::new(directory.join("worker"), endpoints);
     config.temporary = Some(directory.to_owned());
-    let mut memory_bytes = MEMORY_BYTES;
+    // Queries take this as they need it. Not all of their operators count what they use.
+    let half_bytes = vivat_worker::usable_memory_bytes().saturating_sub(PROCESS_BYTES) / 2;
+    let mut memory_bytes = MEMORY_BYTES.min(half_bytes);
     if steps.iter().all(vivat_view::query::runs_as_query) {
-        memory_bytes = QUERY_MEMORY_BYTES;
+        memory_bytes = half_bytes;
         // What passes between stages crosses no network, and is deleted soon.
         config.segment_compression = SegmentCompression::None;
     }
     // Nobody can give this worker a `--disk`, so only the file system limits it.
     config.disk_bytes = Some(u64::MAX);
     config.slots = slots;
-    config.slot_memory_bytes = (memory_bytes / slots).max(SLOT_MEMORY_BYTES_MIN) as usize;
+    let slot_bytes = (memory_bytes / u64::from(slots)).max(SLOT_MEMORY_BYTES_MIN);
+    config.slot_memory_bytes = usize::try_from(slot_bytes).unwrap_or(usize::MAX);
     config.commands = commands(directory)?;
     // Environments outlive this cluster, or every job would install its packages again.
     let cache = std::env::var_os("XDG_CACHE_HOME")

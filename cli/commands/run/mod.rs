@@ -45,7 +45,7 @@ pub type OnEnd<'a> = dyn Fn(&JobView) -> Result<(), Failure> + 'a;
 
 /// Runs the command.
 pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    let mut draft = Draft::new(args.what, &args.job, given, &paths::current_dir()?)?;
+    let mut draft = Draft::sized(app, args.what, &args.job, given, &paths::current_dir()?).await?;
     if args.sequential {
         draft.use_text_programs();
         hidden::note_hidden(app, &mut draft);

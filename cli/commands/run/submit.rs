@@ -26,7 +26,7 @@ use crate::draft::{Draft, piped};
 
 /// Submits, and waits when asked to.
 pub async fn submit(app: &App, args: SubmitArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    let mut draft = Draft::new(args.what, &args.job, given, &paths::current_dir()?)?;
+    let mut draft = Draft::sized(app, args.what, &args.job, given, &paths::current_dir()?).await?;
     fit_to_cluster(app, &mut draft).await?;
     submit_as(app, draft, args.wait, args.job.timeout).await
 }

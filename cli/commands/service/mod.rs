@@ -12,6 +12,7 @@ use clap::CommandFactory;
 use vivat_view::failure::{Failure, exit};
 
 use crate::app::App;
+use crate::args::amounts::Memory;
 use crate::args::process::WorkerArgs;
 use crate::args::service::{ScopeArgs, ServiceCommand};
 use crate::args::{self, Cli};
@@ -54,7 +55,7 @@ impl WorkerService {
         let mut typed = vec![program()?.into_os_string(), OsString::from("worker")];
         typed.extend(flags.iter().cloned());
         let names_dir = names_dir(&typed)?;
-        let (mut words, token) = without_token(&typed);
+        let (mut words, token) = without_flag(&typed, "--join");
         if !names_dir {
             typed.extend(["--dir".into(), default_dir.into()]);
         }
@@ -66,6 +67,11 @@ impl WorkerService {
         // The service does not inherit the installing user's environment and config file.
         if !global.cluster.is_empty() && !has_flag(&typed, "--cluster") {
             words.extend(["--cluster".into(), global.cluster.join(",").into()]);
+        }
+        // The service's control group is made to fit this amount, so a share of it would be less.
+        if matches!(worker.memory, Memory::Percent(_)) {
+            (words, _) = without_flag(&words, "--memory");
+            words.push(format!("--memory={}", worker.memory.bytes()).into());
         }
         Ok(Self {
             here,
@@ -123,28 +129,27 @@ fn worker_flags() -> Vec<OsString> {
     words.filter(|word| !own(word)).collect()
 }
 
-/// Removes `--join` and its value from the words, and returns the value.
-fn without_token(words: &[OsString]) -> (Vec<OsString>, Option<String>) {
-    const FLAG: &str = "--join";
+/// Removes a flag and its value from the words, and returns the value.
+fn without_flag(words: &[OsString], flag: &str) -> (Vec<OsString>, Option<String>) {
     let mut rest = Vec::new();
-    let mut token = None;
+    let mut found = None;
     let mut words = words.iter();
     while let Some(word) = words.next() {
         let text = word.to_string_lossy();
-        if text == FLAG {
-            token = words
+        if text == flag {
+            found = words
                 .next()
                 .map(|value| value.to_string_lossy().into_owned());
         } else if let Some(value) = text
-            .strip_prefix(FLAG)
+            .strip_prefix(flag)
             .and_then(|rest| rest.strip_prefix('='))
         {
-            token = Some(value.to_owned());
+            found = Some(value.to_owned());
         } else {
             rest.push(word.clone());
         }
     }
-    (rest, token)
+    (rest, found)
 }
 
 /// Returns true if a flag is among the words.

@@ -12,7 +12,7 @@ use std::{env, fs};
 use vivat_identity::files;
 use vivat_view::failure::{Failure, exit};
 
-use super::{WorkerService, check_installed, manage, program, without_token, worker_flags};
+use super::{WorkerService, check_installed, manage, program, without_flag, worker_flags};
 use crate::app::App;
 use crate::args::process::WorkerArgs;
 use crate::args::service::{InstallArgs, ScopeArgs};
@@ -67,7 +67,7 @@ pub(super) fn install(app: &App, args: &InstallArgs) -> Result<(), Failure> {
     let path = place(scope)?;
     let folder = path.parent().unwrap_or(Path::new("/"));
     fs::create_dir_all(folder).map_err(|error| Failure::file("create", folder, &error))?;
-    if let (_, Some(token)) = without_token(&worker_flags()) {
+    if let (_, Some(token)) = without_flag(&worker_flags(), "--join") {
         let text = format!("VIVAT_WORKER_JOIN={token}\n");
         let written = files::replace(&path.with_extension(TOKEN_FILE), &text);
         written.map_err(Failure::from)?;
@@ -218,7 +218,7 @@ fn opened(here: &Path, worker: &WorkerArgs) -> Vec<String> {
 
 fn memory_mib(worker: &WorkerArgs) -> u64 {
     let slots = u64::from(worker.slots_or_default());
-    worker.memory.0.div_ceil(MIB) + PROCESS_MIB + COMMANDS_MIB * slots
+    worker.memory.bytes().div_ceil(MIB) + PROCESS_MIB + COMMANDS_MIB * slots
 }
 
 /// Quotes a word of a command for systemd.

@@ -18,6 +18,7 @@ use vivat_view::hints::check_success;
 
 use crate::app::App;
 use crate::args::FlagSources;
+use crate::args::amounts::Reducers;
 use crate::args::job::ProgramArgs;
 use crate::args::settings::Param;
 use crate::args::sql::SqlArgs;
@@ -206,8 +207,8 @@ impl Session<'_> {
             (PARTS_FORMAT, format.to_owned()),
         ];
         let suffix = has_files.then(|| (PART_SUFFIX, format!(".{format}")));
-        let partitions = self.given.is_set("reducers");
-        let partitions = partitions.then(|| (PARTITIONS, job.reducers.to_string()));
+        let partitions = self.given.is_set("reducers") && job.reducers != Reducers::Auto;
+        let partitions = partitions.then(|| (PARTITIONS, job.reducers.count().to_string()));
         let parts = args.parts.map(|count| (PARTS, count.to_string()));
         let params = params.into_iter().chain(suffix).chain(partitions);
         let columns = Some(args.partition_by.join(",")).filter(|columns| !columns.is_empty());

@@ -18,12 +18,13 @@ use vivat_shared::identity::Role;
 use vivat_shared::networks::{NETWORKS_LABEL, Networks};
 use vivat_shared::shown::with_sources;
 use vivat_view::failure::{Failure, exit};
-use vivat_view::quantity::TimeSpan;
+use vivat_view::quantity::{ByteSize, TimeSpan};
 use vivat_worker::{DirError, Listen, Worker, WorkerConfig};
 
 use crate::access::identity;
 use crate::access::joining::{Invitation, own_address, retry_for};
 use crate::app::App;
+use crate::args::amounts::{MEMORY_DEFAULT, Memory};
 use crate::args::process::WorkerArgs;
 use crate::process::control_socket::{self, Question};
 use crate::process::parent;
@@ -31,6 +32,9 @@ use crate::process::signals::Interrupt;
 
 /// How long a worker that is asked to end waits for its attempts. Longer ones run again elsewhere.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
+
+/// With less memory in a slot, ordinary queries spill or are planned again.
+const SMALL_SLOT_BYTES: u64 = 128 << 20;
 
 /// Marks the directory of a worker that joined a party, so later starts need not name the party.
 const PARTY_FILE: &str = "party";
@@ -45,6 +49,7 @@ pub async fn worker(app: &App, args: WorkerArgs) -> Result<(), Failure> {
         .map(|all| dirs::take(&dir, all).map_err(|error| Failure::file("share", all, &error)))
         .transpose()?;
     let leave_within = args.leave_within;
+    warn_of_small_slots(&args);
     let config = config(app, args).await?;
     let mut worker = Worker::start(config).map_err(|error| {
         let message = with_sources(&error);
@@ -97,6 +102,18 @@ pub async fn worker(app: &App, args: WorkerArgs) -> Result<(), Failure> {
         () = interrupt.wait() => {}
     }
     Ok(())
+}
+
+/// Warns if the default memory is too little for the slots of a large machine.
+fn warn_of_small_slots(args: &WorkerArgs) {
+    let slot_bytes = args.memory.bytes() / u64::from(args.slots_or_default());
+    let is_default = MEMORY_DEFAULT.parse() == Ok(args.memory);
+    if is_default
+        && slot_bytes < SMALL_SLOT_BYTES
+        && Memory::Percent(50).bytes() > args.memory.bytes()
+    {
+        tracing::warn!(slot_memory = %ByteSize(slot_bytes), "slots have little memory; --memory 50% gives them half of the machine's");
+    }
 }
 
 /// Explains why a worker ended by itself.
@@ -181,7 +198,7 @@ async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
     };
     let labels = args.label_map();
     let slots = args.slots_or_default();
-    let slot_bytes = args.memory.0 / u64::from(slots);
+    let slot_bytes = args.memory.bytes() / u64::from(slots);
     let identity = args.dir.join(IDENTITY_FILE);
     let in_party = args.joining.party_password_file.is_some() || args.dir.join(PARTY_FILE).exists();
     let listen = match &args.listen {
@@ -233,7 +250,7 @@ async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
     sandbox::set(&mut config, args.commands).await?;
     config.hours = args.hours;
     config.bandwidth_bytes_per_second = args.bandwidth.map(|bytes| bytes.0);
-    labels::publish(&mut config, args.memory.0);
+    labels::publish(&mut config, args.memory.bytes());
     labels::check_length(&config)?;
     config.fail_after = args.fail_after;
     config.load_probability = args.load_probability;

@@ -8,11 +8,15 @@ use vivat_shared::details::{
     AbsentColumn, DroppedCounters, FirstLoad, HiddenNames, HiddenObjects, Inputs, LoadFiles,
     NewColumn, NewTable, RetypedColumn, UnguardedOutput, WrittenFiles,
 };
+use vivat_shared::job::REDUCERS_DEFAULT;
 use vivat_shared::shown::shown;
 use vivat_shared::table_output::new_files;
 use vivat_shared::view::{JobState, JobView};
 
-use crate::quantity::counted;
+use crate::quantity::{ByteSize, counted};
+
+/// From this size of the input on, the default number of reducers gets a remark.
+const LARGE_INPUT_BYTES: u64 = 16 << 30;
 
 /// Something that the user should know about a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -59,6 +63,14 @@ fn input_remarks(job: &JobView) -> Vec<Remark> {
             "skipped {objects} for a `_` at the start of a name, or for `//` or `/./` in it"
         );
         remarks.push(Remark::new("hidden-objects", text));
+    }
+    let has_default_reducers = job.map.total > 0 && job.reduce.total == REDUCERS_DEFAULT;
+    if has_default_reducers && job.input_bytes >= LARGE_INPUT_BYTES {
+        let input = ByteSize(job.input_bytes);
+        let text = format!(
+            "{REDUCERS_DEFAULT} reducers share {input} of input; --reducers auto gives more"
+        );
+        remarks.push(Remark::new("few-reducers", text));
     }
     remarks
 }

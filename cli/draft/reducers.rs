@@ -1,0 +1,100 @@
+//! Chooses the number of reducers for `--reducers auto`.
+//!
+//! It follows the input alone, and not the cluster. So a job has the same parts wherever it runs.
+
+use std::path::Path;
+
+use vivat_client::host;
+use vivat_files::source::files_of;
+use vivat_shared::job::{REDUCERS_DEFAULT, StepSpec};
+use vivat_shared::limits::REDUCERS_MAX;
+use vivat_view::failure::Failure;
+
+use super::Draft;
+use crate::app::App;
+use crate::args::FlagSources;
+use crate::args::amounts::Reducers;
+use crate::args::job::ProgramArgs;
+use crate::args::settings::JobArgs;
+
+/// A reducer gets the output of this many full splits.
+const SPLITS_PER_REDUCER: u64 = 2;
+/// Each pair of a map and a reducer takes a byte in each master. This is half of what they allow.
+const SEGMENTS_MAX: u64 = 1 << 27;
+
+impl Draft {
+    /// Like [`Draft::new`], but lists the inputs if their size decides on the reducers.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Draft::new`], or this machine cannot list an input.
+    pub async fn sized(
+        app: &App,
+        what: ProgramArgs,
+        args: &JobArgs,
+        given: &FlagSources<'_>,
+        directory: &Path,
+    ) -> Result<Self, Failure> {
+        let mut first = Self::new(what.clone(), args, given, directory)?;
+        // The plans of stages choose their own tasks.
+        if first.settings.reducers != Reducers::Auto || first.steps.iter().all(StepSpec::has_stages)
+        {
+            return Ok(first);
+        }
+        let sizes = match first.settings.size_hint {
+            Some(size) => vec![size.0],
+            None => first.file_sizes(app).await?,
+        };
+        first.settings.reducers = Reducers::Count(reducers(&sizes, first.settings.split_size.0));
+        // A program's steps and their parameters depend on the number, so they are made again.
+        Self::build(what, args, given, directory, Some(first))
+    }
+
+    async fn file_sizes(&self, app: &App) -> Result<Vec<u64>, Failure> {
+        let client = app.cluster.as_ref().map(|_| app.client()).transpose()?;
+        let (host, mut sizes) = (host::identity(), Vec::new());
+        for input in &self.inputs {
+            match files_of(&input.clone().input(&host), client.as_ref()).await {
+                Ok(files) => sizes.extend(files.iter().map(|planned| planned.file.bytes)),
+                Err(cause) => {
+                    let mut failure = Failure::from(cause);
+                    failure.hint += "; --reducers auto lists the input on this machine, unless \
+                                     --size-hint names its size";
+                    return Err(failure);
+                }
+            }
+        }
+        Ok(sizes)
+    }
+}
+
+/// Returns the reducers for files of these sizes.
+fn reducers(sizes: &[u64], split_bytes: u64) -> u32 {
+    let split_bytes = split_bytes.max(1);
+    let bytes = sizes.iter().copied().fold(0, u64::saturating_add);
+    let wanted = bytes.div_ceil(split_bytes).div_ceil(SPLITS_PER_REDUCER);
+
+    let splits = sizes
+        .iter()
+        .map(|size| size.div_ceil(split_bytes).max(1))
+        .fold(0, u64::saturating_add);
+    let count = wanted.min(SEGMENTS_MAX / splits.max(1));
+    // `group-by` may add a reducer of its own.
+    u32::try_from(count)
+        .unwrap_or(u32::MAX)
+        .clamp(REDUCERS_DEFAULT, REDUCERS_MAX - 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reducers_grow_with_the_input_until_the_masters_would_keep_too_many_segments() {
+        let counts =
+            [0, 1 << 30, 1 << 36, 1 << 40, 10 << 40].map(|bytes| reducers(&[bytes], 32 << 20));
+        assert_eq!(counts, [4, 16, 1_024, 4_095, 409]);
+        assert_eq!(reducers(&[10 << 40], 1 << 30), 4_095);
+        assert_eq!(reducers(&vec![1 << 20; 1 << 18], 32 << 20), 512);
+    }
+}

@@ -1,0 +1,85 @@
+//! Reducers follow the size of the input, and memory that of the machine.
+
+use std::io::Write;
+use std::process::Stdio;
+
+use crate::each::write;
+use crate::each_cluster::{run, start};
+use crate::harness::{command, describe, output_bytes, parse};
+
+#[test]
+fn automatic_reducers_follow_the_size_of_a_file_a_dataset_a_pipe_or_a_hint() {
+    let cluster = start(1, 1, &[]);
+    let line = |number: u32| format!("{number:07}\n");
+    let falling: String = (0..1_536).rev().map(line).collect();
+    write(cluster.dir(), "in.txt", &falling);
+    write(
+        cluster.dir(),
+        "job.toml",
+        "reducers = \"auto\"\n[[step]]\nprogram = \"sort\"\n",
+    );
+    run(&cluster, "data put in in.txt", 0);
+
+    // The input has 12 KiB.
+    let flags = "--split-size 1KiB --output out --overwrite -o json";
+    for (job, reducers) in [
+        ("sort in.txt --reducers auto", 6),
+        ("job.toml vivat://in", 6),
+        ("job.toml in.txt --size-hint 17KiB", 9),
+        ("job.toml in.txt --reducers 2", 2),
+    ] {
+        let plan = parse(&run(&cluster, &format!("job plan {job} {flags}"), 0));
+        let ended = parse(&run(&cluster, &format!("run {job} {flags}"), 0));
+        assert_eq!(plan["parts"], reducers, "{job}");
+        assert_eq!(ended["reduce"]["total"], reducers, "{job}");
+        let sorted: String = (0..1_536).map(line).collect();
+        assert_eq!(
+            output_bytes(&cluster.path("out")),
+            sorted.as_bytes(),
+            "{job}"
+        );
+    }
+
+    let mut piped = command(cluster.dir())
+        .args(format!("run job.toml - {flags}").split(' '))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    piped
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(falling.as_bytes())
+        .unwrap();
+    assert_eq!(
+        parse(&piped.wait_with_output().unwrap())["reduce"]["total"],
+        6
+    );
+    assert_eq!(output_bytes(&cluster.path("out")).len(), falling.len());
+
+    let refused = describe(&run(&cluster, "run job.toml missing.txt", 3));
+    assert!(refused.contains("--size-hint"), "{refused}");
+    run(&cluster, "sql 'select 1' --reducers auto", 0);
+}
+
+#[test]
+fn worker_and_service_take_a_share_of_the_memory() {
+    let cluster = start(1, 1, &["--memory=25%"]);
+    let quarter = vivat_worker::usable_memory_bytes() / 4;
+    let shown = describe(&run(&cluster, "node show worker-1 -o json", 0));
+    assert!(
+        shown.contains(&format!("\"memory_bytes\": {quarter}")),
+        "{shown}"
+    );
+
+    let unit = describe(&run(
+        &cluster,
+        "service install --dry-run --user --memory 25%",
+        0,
+    ));
+    assert!(unit.contains(&format!("--memory={quarter}")), "{unit}");
+    for wrong in ["0%", "101%", "%"] {
+        run(&cluster, &format!("worker --dir w --memory {wrong}"), 2);
+    }
+}
