@@ -13,6 +13,7 @@
 //! `cargo bench --bench measure -- control workers [--workers 10000]`
 //! `cargo bench --bench measure -- control shuffle [--workers 1000]`
 //! `cargo bench --bench measure -- sql [ROW ...] --tables DIR --queries DIR [--official]`
+//! `cargo bench --bench measure -- sql wide [pyspark] --tables DIR --queries DIR`
 //! `cargo bench --bench measure -- programs [QUESTION ...] --tables DIR [--size 256MiB]`
 //! `cargo bench --bench measure -- compare [ROW ...] --old BINARY [--new BINARY] [--runs 9]`
 //!
@@ -134,6 +135,7 @@ fn list() {
                 &sql::STRESS_ROWS,
                 &sql::OLD_ROWS,
                 &sql::DISTANCE_ROWS,
+                &[sql::WIDE_ROW],
                 &sql::OTHER_PEERS,
             ]
             .concat(),

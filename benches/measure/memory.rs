@@ -1,4 +1,4 @@
-//! Measures the memory of processes, as the kernel counts it.
+//! Measures the memory and the processor time of processes, as the kernel counts it.
 
 use std::fs;
 use std::process::{Child, Command};
@@ -16,6 +16,25 @@ pub fn peak_kib(pid: u64) -> u64 {
 /// Returns the peaks of a process and of all that it has started and that still run, added up.
 pub fn family_peak_kib(pid: u64) -> u64 {
     family(pid).into_iter().map(peak_kib).sum()
+}
+
+/// Returns the processor time of a process and of all that it has started, also if they have ended.
+pub fn family_cpu_seconds(pid: u64) -> f64 {
+    let ticks = |pid: u64| -> u64 {
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+        let fields = stat
+            .rsplit(')')
+            .next()
+            .unwrap_or_default()
+            .split_whitespace();
+        fields
+            .skip(11)
+            .take(4)
+            .filter_map(|ticks| ticks.parse::<u64>().ok())
+            .sum()
+    };
+    // Linux reports hundredths of a second, whatever its own clock has.
+    family(pid).into_iter().map(ticks).sum::<u64>() as f64 / 100.0
 }
 
 /// Returns the current memory of a process in KiB.

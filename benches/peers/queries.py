@@ -3,6 +3,7 @@
 queries.py tpch CRATE QUERIES                 writes queries and official answers from `tpchgen`
 queries.py tpcds SOURCE QUERIES               writes the queries in a dialect that all take
 queries.py json TABLES                        adds the orders of TPC-H as JSON lines, `orders_json`
+queries.py files SCALE TABLES                 writes TPC-H with a folder of many files for each table
 queries.py run PEER TABLES QUERIES ANSWERS    prints the seconds of each query
 queries.py compare ANSWERS OTHERS             prints the queries whose rows differ
 queries.py official QUERIES ANSWERS           the same for the official answers at scale 1
@@ -10,6 +11,7 @@ queries.py official QUERIES ANSWERS           the same for the official answers 
 
 import math
 import re
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterable
@@ -53,6 +55,13 @@ PARAMETERS = [
     "SAUDI ARABIA",
     "13|31|23|29|30|18|17",
 ]
+# The files of each table, as people store them, and the slots of a wide plan.
+FILES = {"lineitem": 256, "orders": 128, "partsupp": 16, "part": 16, "customer": 16}
+SMALL_TABLES = ["supplier", "nation", "region"]
+WIDE_SLOTS = 256
+SUFFIXES = (".parquet", ".jsonl")
+# The seconds of the queries that an engine has measured itself.
+MEASURED: dict[str, float] = {}
 LIMITS = {2: 100, 3: 10, 10: 20, 18: 100, 21: 100}
 
 
@@ -101,13 +110,20 @@ def json(tables: str) -> None:
     sql(f"copy (from '{tables}/orders.parquet') to '{tables}/orders_json.jsonl'")
 
 
+def files(scale: str, tables: str) -> None:
+    generator = [str(Path(sys.executable).with_name("tpcgen-cli")), "tpch", "parquet", "-s", scale]
+    for table, parts in (FILES | dict.fromkeys(SMALL_TABLES, 1)).items():
+        flags = ["--tables", table, "--parts", str(parts), "--output-dir", tables]
+        subprocess.run([*generator, *flags], check=True)
+
+
 def datafusion(tables: list[Path]) -> Engine:
     from datafusion import SessionConfig, SessionContext
 
     config = SessionConfig().with_target_partitions(THREADS)
     session = SessionContext(config.set("datafusion.sql_parser.parse_float_as_decimal", "true"))
     for table in tables:
-        if table.suffix == ".parquet":
+        if table.suffix != ".jsonl":
             session.register_parquet(table.stem, str(table))
         else:
             session.register_json(table.stem, str(table), file_extension=table.suffix)
@@ -119,7 +135,8 @@ def duckdb(tables: list[Path]) -> Engine:
 
     session = connect(config={"threads": THREADS})
     for table in tables:
-        session.sql(f"from '{table}'").create_view(table.stem)
+        pattern = table / "*.parquet" if table.is_dir() else table
+        session.sql(f"from '{pattern}'").create_view(table.stem)
     session.sql("set enable_progress_bar = false")
     return lambda query, path: session.sql(query).write_parquet(str(path))
 
@@ -129,14 +146,51 @@ def pyspark(tables: list[Path]) -> Engine:
 
     session = spark_session()
     for table in tables:
-        read = session.read.parquet if table.suffix == ".parquet" else session.read.json
+        read = session.read.json if table.suffix == ".jsonl" else session.read.parquet
         read(str(table)).createOrReplaceTempView(table.stem)
     return lambda query, _: session.sql(query).toArrow()
 
 
+def pyspark_wide(tables: list[Path]) -> Engine:
+    """Plans for many slots, and warms up on one file of each table."""
+    from peer import spark_session
+
+    session = spark_session()
+
+    def prepare(slots: int, paths: Iterable[Path]) -> None:
+        for name in (
+            "shuffle.partitions",
+            "leafNodeDefaultParallelism",
+            "files.minPartitionNum",
+            "adaptive.coalescePartitions.minPartitionNum",
+        ):
+            session.conf.set(f"spark.sql.{name}", slots)
+        for table, path in zip(tables, paths, strict=True):
+            session.read.parquet(str(path)).createOrReplaceTempView(table.stem)
+
+    def answer(query: str, path: Path) -> None:
+        prepare(THREADS, (min(table.glob("*.parquet"), default=table) for table in tables))
+        session.sql(query).write.mode("overwrite").parquet(str(path))
+        prepare(WIDE_SLOTS, tables)
+        began = cpu_seconds()
+        session.sql(query).write.mode("overwrite").parquet(str(path))
+        MEASURED[path.stem] = cpu_seconds() - began
+
+    return answer
+
+
+def cpu_seconds() -> float:
+    """Returns the processor time of this process's children."""
+    import psutil
+
+    return float(sum(sum(child.cpu_times()[:2]) for child in psutil.Process().children(True)))
+
+
 def run(peer: str, tables: str, queries: str, answers: str) -> None:
-    start = {"datafusion": datafusion, "duckdb": duckdb, "pyspark": pyspark}[peer]
-    engine = start(sorted([*Path(tables).glob("*.parquet"), *Path(tables).glob("*.jsonl")]))
+    starts = [datafusion, duckdb, pyspark, pyspark_wide]
+    start = {start.__name__.replace("_", "-"): start for start in starts}[peer]
+    found = sorted(Path(tables).iterdir())
+    engine = start([path for path in found if path.is_dir() or path.suffix in SUFFIXES])
     Path(answers).mkdir(parents=True, exist_ok=True)
     for path in sorted(Path(queries).glob("*.sql")):
         written, began = Path(answers, f"{path.stem}.parquet"), time.perf_counter()
@@ -145,7 +199,7 @@ def run(peer: str, tables: str, queries: str, answers: str) -> None:
         except Exception as error:
             print(f"{peer} refuses {path.name}: {error}"[:200], file=sys.stderr)
             continue
-        print(f"seconds {path.stem} {time.perf_counter() - began:.6f}")
+        print(f"seconds {path.stem} {MEASURED.get(path.stem, time.perf_counter() - began):.6f}")
         if answer is not None:
             pyarrow.parquet.write_table(numbered(answer), written)
 
@@ -229,5 +283,5 @@ def official(queries: str, answers: str) -> None:
 
 
 if __name__ == "__main__":
-    actions: list[Callable[..., None]] = [tpch, tpcds, json, run, compare, official]
+    actions: list[Callable[..., None]] = [tpch, tpcds, json, files, run, compare, official]
     {action.__name__: action for action in actions}[sys.argv[1]](*sys.argv[2:])

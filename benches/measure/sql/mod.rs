@@ -3,6 +3,8 @@
 //!
 //! A query that begins with `-- with FLAGS` gets these flags, and writes a folder.
 
+mod wide;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,6 +32,8 @@ pub const STRESS_ROWS: [&str; 3] = ["tiny-splits", "leader-kills", "worker-kills
 pub const DISTANCE_ROWS: [&str; 2] = ["near", "far"];
 /// The same as the usual rows, with the binary of `--old`.
 pub const OLD_ROWS: [&str; 2] = ["old-alone", "old-cluster"];
+/// Plans for many slots on two real ones. Only `pyspark` can follow this row.
+pub const WIDE_ROW: &str = "wide";
 const MEMORY: [&str; 2] = ["--memory", "1GiB"];
 const TINY_SPLITS: [&str; 2] = ["--split-size", "64KiB"];
 
@@ -62,6 +66,9 @@ pub fn run(options: &Options) {
         is_official: options.is_official,
         answers: tempfile::tempdir().expect("a temporary directory"),
     };
+    if names.first() == Some(&WIDE_ROW) {
+        return wide::run(&bench, options.runs(), names.contains(&"pyspark"));
+    }
     let rows = [
         &[REFERENCE][..],
         if names.is_empty() { &ROWS[..] } else { names },
@@ -94,7 +101,7 @@ pub fn run(options: &Options) {
             }
         }
         // The other peers divide and round in their own ways.
-        assert!(row == REFERENCE || OTHER_PEERS.contains(&row) || bench.is_right(row));
+        assert!(row == REFERENCE || OTHER_PEERS.contains(&row) || bench.is_right(row, REFERENCE));
     }
 }
 
@@ -159,8 +166,8 @@ impl Bench {
         lines.collect()
     }
 
-    fn is_right(&self, name: &str) -> bool {
-        let [reference, own] = [REFERENCE, name].map(|it| self.answers.path().join(it));
+    fn is_right(&self, name: &str, reference: &str) -> bool {
+        let [reference, own] = [reference, name].map(|it| self.answers.path().join(it));
         let agrees = |action, expected: &Path| {
             let mut command = Command::new(&self.python);
             let status = command
@@ -240,7 +247,8 @@ impl Bench {
         let remark = match cluster.as_mut() {
             Some(_) if row.ends_with("kills") => format!(", {struck} ended after their kill"),
             Some(cluster) => {
-                let peaks = [0, 1].map(|it| peak_with_children_kib(cluster.worker(it).id()) >> 10);
+                let peaks =
+                    [0, 1].map(|it| memory::family_peak_kib(cluster.worker(it).id().into()) >> 10);
                 format!(", workers' peaks {peaks:?} MiB")
             }
             None => String::new(),
@@ -326,19 +334,4 @@ impl Bench {
         cluster.await_status("all back", |it| it.workers_live() == 3 && it.is_caught_up());
         job.finished_at() > killed_at
     }
-}
-
-/// Adds the peaks of a worker and of the query processes that it still has.
-fn peak_with_children_kib(worker: u32) -> u64 {
-    let threads = fs::read_dir(format!("/proc/{worker}/task")).expect("the worker runs");
-    let children: String = threads
-        .flatten()
-        .filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok())
-        .collect();
-    children
-        .split_whitespace()
-        .filter_map(|pid| pid.parse().ok())
-        .chain([worker.into()])
-        .map(memory::peak_kib)
-        .sum()
 }
