@@ -87,7 +87,7 @@ def test_a_process_that_dies_is_replaced_and_its_input_is_named() -> None:
 
     with pytest.warns(vivat.InputsFailed, match="2 of 5 inputs") as warned:
         saved = vivat.items(range(5)).map_batches(Fragile, 1).save("o.jsonl", keep_going=True)
-    assert warned[0].filename == __file__
+    assert warned.pop(vivat.InputsFailed).filename == __file__
     assert saved.records() == [12, 6, 3]
     assert "12 / batch[0]" in saved.failures[0]["log"] and "SIGABRT" in saved.failures[1]["cause"]
 

@@ -11,13 +11,20 @@ import pytest
 import vivat
 
 
+def remarks(warned: pytest.WarningsRecorder) -> list[warnings.WarningMessage]:
+    """The garbage of earlier tests may warn at any moment."""
+    return [one for one in warned if one.category is vivat.Remark]
+
+
 def test_skipped_file_is_a_warning_at_the_users_line(tmp_path: Path) -> None:
     (tmp_path / "shots").mkdir()
     for name in ("a.jpg", "_DSC1.jpg"):
         (tmp_path / "shots" / name).write_text("x")
     with pytest.warns(vivat.Remark, match="_DSC1") as warned:
         assert vivat.blobs(tmp_path / "shots").count() == 1
-    assert [(one.message.kind, one.filename) for one in warned] == [("hidden-names", __file__)]
+    assert [(one.message.kind, one.filename) for one in remarks(warned)] == [
+        ("hidden-names", __file__)
+    ]
 
 
 def test_warnings_of_a_query_are_the_remarks_of_its_job(
@@ -27,7 +34,7 @@ def test_warnings_of_a_query_are_the_remarks_of_its_job(
     with pytest.warns(vivat.Remark, match="was read by value") as warned:
         result = cluster.sql("select sum(price) from t", t=tmp_path / "a.csv")
     shown = cluster.job(result.job["job_id"]).describe()["remarks"]
-    assert [str(one.message) for one in warned] == [remark["text"] for remark in shown]
+    assert [str(one.message) for one in remarks(warned)] == [remark["text"] for remark in shown]
 
 
 def test_flow_without_results_has_no_remark(tmp_path: Path) -> None:

@@ -69,7 +69,8 @@ def test_variables_of_a_module_arrive_however_they_began(settings: Any) -> None:
     settings.handle = sqlite3.connect(":memory:")
     with pytest.warns(UserWarning, match="handle of the module own_state") as warned:
         (found,) = flow.collect(param="env.OWN_TOKEN=of the job")
-    assert found[-3:] == ("of the job", True, None) and warned[0].filename == __file__
+    assert found[-3:] == ("of the job", True, None)
+    assert warned.pop(UserWarning).filename == __file__
 
 
 def test_generator_of_a_module_differs_for_each_item(settings: Any) -> None:

@@ -28,7 +28,7 @@ pub const INPUT: &str = "input";
 /// The format of a result that is a Delta table.
 pub const DELTA: &str = "delta";
 /// The most parts of a result, tasks of a scan, and partitions between stages.
-pub const TASKS_MAX: u32 = 1_024;
+pub const TASKS_MAX: u32 = crate::limits::REDUCERS_MAX;
 
 /// The formats of results.
 pub const PARTS_FORMATS: &[&str] = &[

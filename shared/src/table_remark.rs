@@ -15,6 +15,10 @@ use crate::shown::{shorten, shown};
 const TYPED_BYTES_MAX: usize = 1_000;
 /// The longest value that is only an example.
 const EXAMPLE_BYTES_MAX: usize = 60;
+/// Without quotes, these words are not the names of columns in an expression.
+const KEYWORDS: &str = "all array as case current_date current_time current_timestamp distinct \
+    exists false from interval localtime localtimestamp not null select struct top trim true \
+    values where with";
 
 /// What a remark is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
@@ -151,7 +155,10 @@ fn identifier(name: &str) -> String {
     let is_plain = name
         .chars()
         .all(|sign| sign.is_alphanumeric() || sign == '_');
-    if is_plain && !name.starts_with(char::is_numeric) {
+    let is_keyword = KEYWORDS
+        .split(' ')
+        .any(|word| word.eq_ignore_ascii_case(name));
+    if is_plain && !is_keyword && !name.starts_with(char::is_numeric) {
         name.to_owned()
     } else {
         format!("\"{}\"", name.replace('"', "\"\""))
@@ -266,6 +273,7 @@ mod tests {
             advice(&long, &format!("{long}'s")),
             format!("where \"{long}\" <> '{long}''s'")
         );
+        assert_eq!(advice("Null", "a"), "where \"Null\" <> 'a'");
         assert_eq!(advice(&long.repeat(9), "a\nb"), "where COLUMN <> VALUE");
     }
 }

@@ -93,6 +93,7 @@ mod sql_greedy;
 mod sql_output;
 mod sql_prompt;
 mod sql_stages;
+mod sql_wide;
 mod surface;
 mod table_files;
 mod table_jobs;

@@ -18,6 +18,7 @@ use vivat_proto::v1;
 use vivat_proto::v1::block_service_client::BlockServiceClient;
 use vivat_proto::v1::segment_service_client::SegmentServiceClient;
 use vivat_proto::v1::write_block_request::Part;
+use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{BlockId, DatasetId, JobId};
 
 use crate::datasets::three_workers;
@@ -167,6 +168,28 @@ impl Lent {
         })
     }
 
+    /// Reads some bytes of some blocks in one request, as the task of a query does.
+    fn read_ranges(
+        &self,
+        ticket: &Bytes,
+        ranges: &[(BlockSummary, u64, u64)],
+    ) -> Result<Bytes, Status> {
+        let (worker, mut client) = self.worker(OTHER);
+        let ranges = ranges.iter().map(|&(block, offset, bytes)| v1::BlockRange {
+            block: Some(block.into()),
+            offset,
+            bytes,
+        });
+        let request = v1::ReadRangesRequest {
+            ranges: ranges.collect(),
+            worker,
+            cluster_id: self.cluster_id.clone(),
+            ticket: ticket.clone(),
+        };
+        let answer = self.runtime.block_on(client.read_ranges(request))?;
+        Ok(answer.into_inner().data)
+    }
+
     /// The first message for writing another block of the same dataset. `owner` is empty if the
     /// ticket is the caller's own.
     fn begin(&self, worker: u32, ticket: &Bytes, owner: &str) -> v1::BeginBlock {
@@ -281,6 +304,33 @@ fn worker_without_an_attempt_neither_reads_nor_writes_blocks_of_others() {
     ] {
         let refused = lent.pass_on(who, ticket, owner).expect_err(who);
         assert_eq!(refused.code(), Code::PermissionDenied, "{owner}: {refused}");
+    }
+}
+
+#[test]
+fn ranges_need_a_ticket_for_all_their_blocks_and_must_lie_within_them() {
+    let lent = Lent::new();
+    let block = lent.block.summary;
+    let ticket = lent.ticket(OTHER, block.id.dataset, BlockRight::Read);
+    let got = lent.read_ranges(&ticket, &[(block, 4, 3), (block, 0, 4)]);
+    assert_eq!(got.expect("it has a ticket"), "twoone ");
+
+    let mut foreign = block;
+    foreign.id.dataset.0 += 1;
+    for (ticket, ranges, code) in [
+        (&Bytes::new(), vec![(block, 0, 1)], Code::Unauthenticated),
+        (&ticket, vec![(foreign, 0, 1)], Code::PermissionDenied),
+        (
+            &ticket,
+            vec![(block, 0, 1), (foreign, 0, 1)],
+            Code::InvalidArgument,
+        ),
+        (&ticket, vec![(block, 0, u64::MAX)], Code::InvalidArgument),
+        (&ticket, vec![(block, 0, 1); 1_025], Code::InvalidArgument),
+        (&ticket, vec![(block, u64::MAX, 1)], Code::OutOfRange),
+    ] {
+        let refused = lent.read_ranges(ticket, &ranges).expect_err("it is wrong");
+        assert_eq!(refused.code(), code, "{refused}");
     }
 }
 

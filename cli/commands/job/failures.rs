@@ -47,7 +47,7 @@ pub async fn failures(app: &App, client: &LeaderClient, job: JobId) -> Result<()
         more => {
             let message = format!("the logs that name {more} more inputs cannot be read");
             Err(Failure::new("logs-unreachable", exit::TEMPORARY, message)
-                .hint("the result's _manifest.json lists all of them"))
+                .hint("a task's list ends at 8 MiB; the result's _manifest.json lists all of them"))
         }
     }
 }

@@ -112,7 +112,10 @@ fn warn_of_small_slots(args: &WorkerArgs) {
         && slot_bytes < SMALL_SLOT_BYTES
         && Memory::Percent(50).bytes() > args.memory.bytes()
     {
-        tracing::warn!(slot_memory = %ByteSize(slot_bytes), "slots have little memory; --memory 50% gives them half of the machine's");
+        tracing::warn!(
+            slot_memory = %ByteSize(slot_bytes),
+            "slots have little memory; --memory 50% gives them half of the machine's"
+        );
     }
 }
 

@@ -135,13 +135,13 @@ fn result_remarks(job: &JobView) -> Vec<Remark> {
     if inputs.results_dropped > 0 {
         remarks.push(dropped_results(inputs.results_dropped));
     }
-    // Python's functions may well return nothing.
-    let is_served = job
-        .submission
-        .steps
-        .iter()
-        .any(|step| step.parameters.contains_key(SERVES));
-    if inputs.without_result > 0 && inputs.without_result == inputs.succeeded && !is_served {
+    // Python's functions may well return nothing. Lists lack the steps that tell them apart.
+    let steps = &job.submission.steps;
+    let has_commands = !steps.is_empty()
+        && !steps
+            .iter()
+            .any(|step| step.parameters.contains_key(SERVES));
+    if inputs.without_result > 0 && inputs.without_result == inputs.succeeded && has_commands {
         let text = "the command left no result; {} is a copy, and changes to it are lost";
         remarks.push(Remark::new("no-result", text));
     }

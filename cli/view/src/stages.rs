@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use vivat_shared::details::Inputs;
+use vivat_shared::details::{Inputs, StageReads};
 use vivat_shared::shown::thousands;
 use vivat_shared::stage::{PROGRAMS, metrics};
 use vivat_shared::view::{JobState, JobView, RoundView, TaskCounts};
@@ -57,6 +57,8 @@ pub struct Stage {
     /// Those that are done.
     pub tasks_done: u64,
     rows_read: Option<u64>,
+    fetched_bytes: Option<u64>,
+    requests: Option<u64>,
     rows: Option<u64>,
     bytes: Option<u64>,
     spilled_bytes: Option<u64>,
@@ -132,6 +134,8 @@ impl Stage {
         let figures = [
             ("tasks", Some(tasks).filter(|_| self.tasks > 0)),
             ("rows in", self.rows_read.map(thousands)),
+            ("fetched", self.fetched_bytes.map(size)),
+            ("requests", self.requests.map(thousands)),
             ("rows out", self.rows.map(thousands)),
             ("written", self.bytes.map(size)),
             ("time", self.elapsed_ms.map(time)),
@@ -230,7 +234,15 @@ fn all(job: &JobView) -> Vec<Stage> {
     }
 
     let latest: BTreeMap<u16, u64> = stages.values().map(Stage::plan).collect();
+    let reads: BTreeMap<String, StageReads> = job
+        .details
+        .all()
+        .map(|reads: StageReads| (reads.stage.clone(), reads))
+        .collect();
     for stage in stages.values_mut() {
+        if let Some(reads) = reads.get(&StageReads::stage_key(stage.step, stage.round)) {
+            (stage.fetched_bytes, stage.requests) = (Some(reads.bytes), Some(reads.requests));
+        }
         let (step, plan) = stage.plan();
         if latest[&step] != plan || (step == job.step && job.phase == "plan") {
             stage.state = StageState::Discarded;

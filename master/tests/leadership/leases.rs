@@ -64,7 +64,8 @@ async fn idle_beats(cluster: &Cluster, worker: &Worker) -> u32 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_workers_of_a_large_cluster_may_leave_out_heartbeats_and_busy_ones_may_not() {
-    let cluster = Cluster::start().await;
+    // No worker sends heartbeats while the others register, however long that takes.
+    let cluster = Cluster::start_with(|config| config.lease = Duration::from_secs(600)).await;
     let mut worker = Worker::register(&cluster, "first").await;
     assert_eq!(idle_beats(&cluster, &worker).await, 1);
     for number in 1..100 {

@@ -136,6 +136,7 @@ pub const RULES: &[(&str, &[Rule])] = &[
         &[
             ("WriteBlock", &[Submitter, Worker]),
             ("ReadBlock", &[Reader, Worker]),
+            ("ReadRanges", &[Worker]),
             ("CopyBlock", &[Submitter, Master]),
             ("ListHeldBlocks", &[Admin]),
             ("VerifyBlocks", &[Admin]),

@@ -1,5 +1,6 @@
 //! What members of earlier releases have without saying so, and how they spell
-//! [details](crate::details). No other module decides by a counter's name or a cause's text.
+//! [details](crate::details). No other module decides by a cause's text, or by the name of a
+//! counter that is not one of the engine's own figures.
 
 mod counters;
 mod figures;

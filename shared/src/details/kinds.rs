@@ -2,6 +2,8 @@
 //! [`OutputConflict`](crate::cause::OutputConflict) are details too, and stand beside their texts.
 //!
 //! Other releases read these messages: add fields, but never change a tag, a name or a key.
+//! `apply` itself makes [`KilledAttempts`], [`DiscardedPlan`] and [`DroppedCounters`]. So their
+//! fields and rules change only with a new level.
 
 use prost::Message;
 use serde::Serialize;
@@ -40,6 +42,40 @@ pub struct Inputs {
 impl Detail for Inputs {
     const KIND: &'static str = "inputs";
     const RULE: Rule = Rule::SUM;
+}
+
+/// What the tasks of one stage have read from the blocks of datasets and of earlier stages.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct StageReads {
+    /// See [`Self::stage_key`]. It is a text, because numbers would be added.
+    #[prost(string, tag = "1")]
+    pub stage: String,
+    /// The bytes, from the worker's own disk and from other workers.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// The requests to other workers.
+    #[prost(uint64, tag = "3")]
+    pub requests: u64,
+}
+
+impl StageReads {
+    /// Returns the key of the stage that runs as this round of a step.
+    #[must_use]
+    pub fn stage_key(step: u16, round: u32) -> String {
+        format!("{step:02}.{round:04}")
+    }
+}
+
+impl Detail for StageReads {
+    const KIND: &'static str = "reads-of-stages";
+    const RULE: Rule = Rule {
+        keys_max: u8::MAX,
+        ..Rule::SUM
+    };
+
+    fn key(&self) -> String {
+        self.stage.clone()
+    }
 }
 
 /// Objects below an input's prefix that were left out, for a leading `_` or an unreadable key.

@@ -414,6 +414,23 @@ impl Cluster {
         self.push_worker(args)
     }
 
+    /// Starts a worker that plans count, but that is outside its hours and takes no task.
+    pub fn add_absent_worker(&mut self, slots: usize) {
+        let now = jiff::Zoned::now();
+        let at = |hours: i64| (&now + jiff::SignedDuration::from_hours(hours)).strftime("%H:%M");
+        let mut setup = self.setup.clone();
+        setup.shape.slots = slots;
+        setup.extras.worker_args = vec![
+            format!("--hours={}-{}", at(12), at(13)),
+            format!("--memory={}GiB", 2 * slots),
+        ];
+        let index = self
+            .push_worker(setup.worker_args(&worker_name(self.workers.len()), &self.addresses()));
+        self.await_status("the absent worker", |status| {
+            status.workers_live() > index as u64
+        });
+    }
+
     fn push_worker(&mut self, args: Vec<String>) -> usize {
         let index = self.workers.len();
         let process = self.run_worker(index, &args);

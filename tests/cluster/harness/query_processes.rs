@@ -33,6 +33,14 @@ impl QueryProcesses {
         !self.0.is_empty()
     }
 
+    /// Returns the threads of the one that has most.
+    pub fn threads(&self) -> usize {
+        let threads = |pid: &Pid| {
+            fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero())).map_or(0, Iterator::count)
+        };
+        self.0.iter().map(threads).max().unwrap_or(0)
+    }
+
     /// Stops them, so that the next attempt waits in one.
     pub fn pause(&self) {
         self.signal(Signal::STOP);

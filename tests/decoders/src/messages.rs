@@ -39,7 +39,7 @@ pub const DETAILS: Target = Target::new("error_details", details, detail_values)
 type Check = fn(&[u8]);
 
 /// First the messages with a domain type, then those that are read field by field.
-const CHECKS: [Check; 153] = [
+const CHECKS: [Check; 155] = [
     |bytes| both::<v1::JobSpec, JobSpec>(bytes),
     |bytes| both::<v1::Job, JobView>(bytes),
     |bytes| both::<v1::JobFailure, JobFailure>(bytes),
@@ -120,6 +120,8 @@ const CHECKS: [Check; 153] = [
     message::<v1::WriteBlockResponse>,
     message::<v1::ReadBlockRequest>,
     message::<v1::ReadBlockResponse>,
+    message::<v1::ReadRangesRequest>,
+    message::<v1::ReadRangesResponse>,
     message::<v1::CopyBlockRequest>,
     message::<v1::ListHeldBlocksResponse>,
     |bytes| both::<v1::AttemptSpan, AttemptSpan>(bytes),

@@ -40,6 +40,7 @@ pub struct BlockInput {
     whole: Option<u32>,
     local_bytes: u64,
     remote_bytes: u64,
+    requests: u64,
 }
 
 #[derive(Debug)]
@@ -88,6 +89,7 @@ impl Blocks {
             refusals: Vec::new(),
             local_bytes: 0,
             remote_bytes: 0,
+            requests: 0,
         })
     }
 }
@@ -109,6 +111,12 @@ impl BlockInput {
     #[must_use]
     pub fn remote_bytes(&self) -> u64 {
         self.remote_bytes
+    }
+
+    /// Returns the number of requests to other workers.
+    #[must_use]
+    pub fn requests(&self) -> u64 {
+        self.requests
     }
 
     /// Returns the next piece, or `None` at the end. All pieces have been checked. Pieces from this
@@ -221,6 +229,7 @@ impl BlockInput {
         let (Some(holder), Some(identity)) = (self.waiting.pop(), self.blocks.identity()) else {
             return Err(self.unreadable());
         };
+        self.requests += 1;
         let wanted = Wanted {
             block: self.block,
             range: self.left.clone(),

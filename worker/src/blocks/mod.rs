@@ -8,10 +8,11 @@
 //!   holders in turn. If a holder fails, the next one continues at the same byte. All bytes are
 //!   checked. If no holder can deliver the block, the error names it and says why each holder
 //!   failed.
+//! - `Blocks::gather` to read ranges of many blocks, with one request for each holder.
 //! - [`Blocks::write`] to write a block here and on other workers at the same time. It returns
 //!   which workers have stored it durably.
 //!
-//! Both are async. A thread that runs an attempt calls them through [`Blocks::wait`].
+//! All are async. A thread that runs an attempt calls them through [`Blocks::wait`].
 //!
 //! The leader decides which blocks are kept. The session tells it which blocks are here and which
 //! are lost, and passes on its orders to delete. Blocks that the leader does not know stay. This
@@ -19,6 +20,7 @@
 
 mod error;
 mod fetch;
+mod gather;
 mod hop;
 mod input;
 mod output;
@@ -40,6 +42,7 @@ use crate::holders::Holders;
 use upkeep::PendingBlockChanges;
 
 pub use error::{BlockReadError, BlockWriteError, FailedHop, FetchError, KeepError, Refusal};
+pub(crate) use gather::{FailedHolders, Traffic};
 pub use input::BlockInput;
 pub use output::{BlockOutput, NextHops, WrittenBlock};
 pub(crate) use server::{BlockServer, ticket_refused};

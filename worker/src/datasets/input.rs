@@ -11,7 +11,7 @@ use vivat_engine::{InputError, InputOpener, InputReader};
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::dataset::LocatedBlock;
 
-use crate::blocks::{BlockInput, BlockReadError, Blocks};
+use crate::blocks::{BlockInput, BlockReadError, Blocks, Traffic};
 use crate::held::Tickets;
 
 /// Counts the bytes that were read, by where they came from.
@@ -19,6 +19,7 @@ use crate::held::Tickets;
 pub(crate) struct Served {
     local: AtomicU64,
     remote: AtomicU64,
+    requests: AtomicU64,
 }
 
 impl Served {
@@ -30,6 +31,18 @@ impl Served {
     /// Returns the bytes read from other workers.
     pub(crate) fn remote(&self) -> u64 {
         self.remote.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of requests to other workers.
+    pub(crate) fn requests(&self) -> u64 {
+        self.requests.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn add(&self, traffic: Traffic) {
+        self.local.fetch_add(traffic.local_bytes, Ordering::Relaxed);
+        self.remote
+            .fetch_add(traffic.remote_bytes, Ordering::Relaxed);
+        self.requests.fetch_add(traffic.requests, Ordering::Relaxed);
     }
 }
 
@@ -188,7 +201,7 @@ impl DatasetInput {
     /// Waits until there is at least one byte to read.
     fn fill(&self, mut current: Current) -> Result<Current, InputError> {
         while current.piece.is_empty() {
-            let before = current.input.local_bytes();
+            let (before, requests_before) = (current.input.local_bytes(), current.input.requests());
             let came = self.blocks.wait(current.input.next(), &self.stopped);
             let came = came.ok_or(InputError::Stopped)?;
             let Some(piece) = came.map_err(|error| unreachable(&error))? else {
@@ -196,6 +209,8 @@ impl DatasetInput {
                     detail: "a block is shorter than expected".to_owned(),
                 });
             };
+            let requests = current.input.requests() - requests_before;
+            self.served.requests.fetch_add(requests, Ordering::Relaxed);
             current.piece = piece;
             current.is_local = current.input.local_bytes() > before;
         }

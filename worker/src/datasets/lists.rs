@@ -50,6 +50,22 @@ impl BlockList {
         (&self.blocks[first..behind], start)
     }
 
+    /// Returns the blocks that contain a range, each with its own part of it.
+    pub(crate) fn pieces(
+        &self,
+        range: Range<u64>,
+    ) -> impl Iterator<Item = (&LocatedBlock, Range<u64>)> {
+        let (blocks, mut end) = self.spanning(&range);
+        blocks.iter().map(move |block| {
+            let start = end;
+            end += block.summary.bytes;
+            (
+                block,
+                range.start.max(start) - start..range.end.min(end) - start,
+            )
+        })
+    }
+
     /// Returns what each task wrote, if the dataset is the output of a stage.
     pub(crate) fn parts(&self, display: &str) -> Vec<InputFile> {
         let part_of = |block: &LocatedBlock| block.summary.id.index >> u32::BITS;

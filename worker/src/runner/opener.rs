@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use vivat_engine::{InputError, InputOpener, InputReader, LocalFiles};
+use vivat_engine::{FileRanges, InputError, InputOpener, InputReader, LocalFiles};
 use vivat_files::remote::{ReadAhead, Stores, Waiting};
 use vivat_files::rules::Rules;
 use vivat_files::source::RemoteOpener;
@@ -18,7 +18,7 @@ use vivat_shared::ids::DatasetId;
 use super::side::of_reader;
 use super::work::step;
 use super::{Fault, Runner};
-use crate::blocks::Blocks;
+use crate::blocks::{Blocks, FailedHolders};
 use crate::datasets::{BlockList, BlockLists, DatasetOpener, Served};
 use crate::held::Grant;
 
@@ -42,6 +42,7 @@ pub(super) struct Opener {
     /// Counts the bytes that came from datasets.
     pub(super) served: Arc<Served>,
     has_opened: AtomicBool,
+    failed_holders: FailedHolders,
 }
 
 impl Opener {
@@ -102,6 +103,40 @@ impl Opener {
 impl InputOpener for Opener {
     fn announce(&self, reads: &mut dyn Iterator<Item = (&InputFile, Range<u64>)>) {
         self.remote().announce(reads);
+    }
+
+    fn gather(&self, reads: &[FileRanges]) -> Result<Vec<u8>, InputError> {
+        let mut lists = Vec::with_capacity(reads.len());
+        for FileRanges { file, .. } in reads {
+            let InputOrigin::Dataset { dataset, start } = file.origin else {
+                let detail = "it is not a file of a dataset".to_owned();
+                return Err(InputError::Unreachable { detail });
+            };
+            let whole = start..start.saturating_add(file.bytes);
+            lists.push((self.list(dataset, &whole, &file.display)?, start));
+        }
+        let pieces = reads.iter().zip(&lists).flat_map(|(read, (list, start))| {
+            read.ranges
+                .iter()
+                .flat_map(move |range| list.pieces(start + range.start..start + range.end))
+        });
+
+        let grant = &self.grant;
+        let gathering = self.blocks.gather(
+            pieces,
+            &grant.tickets,
+            grant.attempt.task.index,
+            &self.failed_holders,
+        );
+        let (bytes, traffic) = self
+            .blocks
+            .wait(gathering, &grant.stopped)
+            .ok_or(InputError::Stopped)?
+            .map_err(|error| InputError::Unreachable {
+                detail: error.to_string(),
+            })?;
+        self.served.add(traffic);
+        Ok(bytes)
     }
 
     fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
@@ -176,6 +211,7 @@ impl Runner {
             given_blocks: Some((located.to_vec(), start)),
             served: Arc::default(),
             has_opened: AtomicBool::new(false),
+            failed_holders: FailedHolders::default(),
         }
     }
 }

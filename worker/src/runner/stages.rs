@@ -15,7 +15,7 @@ use vivat_shared::attempt::counters::{MAP_CPU_US, MAP_INPUT_BYTES};
 use vivat_shared::attempt::{Outcome, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::compat;
-use vivat_shared::details::Details;
+use vivat_shared::details::{Details, StageReads};
 use vivat_shared::stage::{PlanWork, ReplanReason, StageWork, StagedPlan};
 use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::is_map_only;
@@ -26,6 +26,7 @@ use super::programs::BuiltProgram;
 use super::times::Times;
 use super::work::{fault_of, step};
 use super::{Fault, Runner, SlotContext};
+use crate::datasets::Served;
 use crate::held::Grant;
 
 impl Runner {
@@ -122,6 +123,7 @@ impl Runner {
         }
         let scratch = self.dir.slot_scratch(slot.cell);
         let scratch = scratch.map_err(self.storage("a spill"))?;
+        let served = opener.served.clone();
         let task = StageTask {
             setting: self.setting(grant, &program, &scratch)?,
             plan: &plan,
@@ -139,6 +141,7 @@ impl Runner {
         match staged(&program)?.run(task, output) {
             Ok(StageEnd::Done(report)) => {
                 point("stage-done").map_err(self.storage("a stage"))?;
+                tell_reads(grant, &served);
                 Ok(Ok(report))
             }
             Ok(StageEnd::Outdated(reason)) => Err(Fault::Outdated(reason)),
@@ -166,6 +169,17 @@ impl Runner {
             memory_bytes: self.memory_bytes(grant),
             cancel: &grant.cancel,
         })
+    }
+}
+
+fn tell_reads(grant: &Grant, served: &Served) {
+    let round = grant.attempt.task.round;
+    if let bytes @ 1.. = served.local() + served.remote() {
+        grant.tell(&StageReads {
+            stage: StageReads::stage_key(round.step, round.round),
+            bytes,
+            requests: served.requests(),
+        });
     }
 }
 

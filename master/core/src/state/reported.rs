@@ -24,6 +24,8 @@ pub struct Reported {
     pub(crate) failure: Details,
     /// The details of finished steps and rounds.
     earlier: Details,
+    /// Their tasks of queries.
+    earlier_query_tasks: u64,
     current: RoundReports,
     /// The reports of the tasks that the job keeps for a retry.
     kept: RoundReports,
@@ -54,6 +56,7 @@ impl RoundReports {
 impl Reported {
     /// Ends a round or a step, so that a new plan or a retry keeps its details.
     pub(crate) fn finish_round(&mut self) {
+        self.earlier_query_tasks += self.current.query_tasks;
         std::mem::take(&mut self.current).merge_into(&mut self.earlier);
     }
 
@@ -79,6 +82,7 @@ impl Reported {
         self.discard_round();
         if !keeps_finished {
             self.earlier = Details::default();
+            self.query_tasks_discarded += std::mem::take(&mut self.earlier_query_tasks);
         }
     }
 
@@ -175,5 +179,22 @@ impl State {
             return None;
         }
         self.job_mut(job).map(|job| &mut job.reported)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_from_the_start_counts_the_tasks_of_finished_queries_as_discarded() {
+        let mut reported = Reported::default();
+        reported.current.query_tasks = 5;
+        reported.finish_round();
+        let discarded = [true, false, false].map(|keeps_finished| {
+            reported.begin_again(keeps_finished);
+            reported.query_tasks_discarded
+        });
+        assert_eq!(discarded, [0, 5, 5]);
     }
 }

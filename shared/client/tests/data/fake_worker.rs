@@ -303,6 +303,13 @@ impl BlockService for BlockPart {
         Ok(Response::new(ListHeldBlocksResponse::default()))
     }
 
+    async fn read_ranges(
+        &self,
+        _request: Request<ReadRangesRequest>,
+    ) -> Result<Response<ReadRangesResponse>, Status> {
+        Err(Status::permission_denied("only workers read ranges"))
+    }
+
     async fn verify_blocks(
         &self,
         _request: Request<VerifyBlocksRequest>,

@@ -71,7 +71,7 @@ pub use file::LocalFiles;
 pub use json::{ColumnSearch, JsonTable, find_json_columns, object as json_object};
 pub use kept_file::KeptFile;
 pub use logs::check_log_pattern;
-pub use reader::{INSPECTED_BYTES, InputError, InputOpener, InputReader};
+pub use reader::{FileRanges, INSPECTED_BYTES, InputError, InputOpener, InputReader};
 pub use row_groups::RowGroup;
 pub(crate) use table_plan::with_columns;
 pub use table_plan::{TablePlan, csv_line_of, plan_table, table_header};

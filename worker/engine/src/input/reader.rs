@@ -25,6 +25,63 @@ pub trait InputOpener: fmt::Debug + Sync {
     fn announce(&self, reads: &mut dyn Iterator<Item = (&InputFile, Range<u64>)>) {
         let _near_bytes_need_no_notice = reads;
     }
+
+    /// Returns the bytes of many ranges, one after the other. A worker needs one request for all
+    /// that another worker holds of them.
+    ///
+    /// # Errors
+    ///
+    /// A file cannot be read, or ends before a range does.
+    fn gather(&self, reads: &[FileRanges]) -> Result<Vec<u8>, InputError> {
+        let mut bytes = Vec::new();
+        for FileRanges { file, ranges } in reads {
+            let mut reader = self.open(file)?;
+            for range in ranges {
+                bytes.extend(read_range(reader.as_mut(), file, range.clone())?);
+            }
+        }
+        Ok(bytes)
+    }
+}
+
+/// Some ranges of a file.
+#[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
+pub struct FileRanges {
+    /// The file.
+    pub file: InputFile,
+    /// They are read in this order.
+    pub ranges: Vec<Range<u64>>,
+}
+
+/// Returns the bytes in a range of an open file.
+pub(super) fn read_range(
+    reader: &mut dyn InputReader,
+    file: &InputFile,
+    range: Range<u64>,
+) -> Result<Vec<u8>, InputError> {
+    let too_short = || {
+        InputError::Problem(InputProblem::BadRecord {
+            offset: range.start,
+            line: None,
+            detail: "the file is damaged: it points beyond its own end".to_owned(),
+        })
+    };
+    let length = range
+        .end
+        .checked_sub(range.start)
+        .filter(|_| range.end <= file.bytes)
+        .and_then(|length| usize::try_from(length).ok());
+    let mut bytes = vec![0; length.ok_or_else(too_short)?];
+
+    reader.expect(range.clone());
+    let mut filled = 0;
+    while filled < bytes.len() {
+        match reader.read_at(&mut bytes[filled..], range.start + filled as u64)? {
+            0 => return reader.check().and(Err(too_short())),
+            got => filled += got,
+        }
+    }
+    reader.check().map(|()| bytes)
 }
 
 /// An open input. It is read from start to end, except for what a split skips. Each call reads

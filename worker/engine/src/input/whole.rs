@@ -13,6 +13,7 @@ use vivat_shared::reading::{Reading, TableFormat};
 
 use super::csv::open_table;
 use super::describe::{ResultKind, find_format};
+use super::reader::read_range;
 use super::table_plan::lines_before;
 use super::{
     BlockEnds, CutOptions, Input, InputError, InputOpener, InputOptions, InputReader, PeekedReader,
@@ -130,29 +131,7 @@ impl WholeFile {
         reader: &mut dyn InputReader,
         range: Range<u64>,
     ) -> Result<Vec<u8>, EngineError> {
-        let too_short = || {
-            InputError::Problem(InputProblem::BadRecord {
-                offset: range.start,
-                line: None,
-                detail: "the file is damaged: it points beyond its own end".to_owned(),
-            })
-        };
-        let mut read = || {
-            let length = range.end.checked_sub(range.start);
-            let length = length.filter(|_| range.end <= self.file.bytes);
-            let length = length.and_then(|length| usize::try_from(length).ok());
-            let mut bytes = vec![0; length.ok_or_else(too_short)?];
-            reader.expect(range.clone());
-            let mut filled = 0;
-            while filled < bytes.len() {
-                match reader.read_at(&mut bytes[filled..], range.start + filled as u64)? {
-                    0 => return reader.check().and(Err(too_short())),
-                    got => filled += got,
-                }
-            }
-            reader.check().map(|()| bytes)
-        };
-        read().map_err(|error| self.error(error))
+        read_range(reader, &self.file, range).map_err(|error| self.error(error))
     }
 
     /// Returns where a text may be cut into splits of about this size. `format` is `None` for plain

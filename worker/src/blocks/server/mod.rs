@@ -12,6 +12,7 @@
 
 mod copy;
 mod held;
+mod ranges;
 mod read;
 mod write;
 
@@ -210,6 +211,15 @@ impl BlockService for BlockServer {
     ) -> Result<Response<Self::ReadBlockStream>, Status> {
         let caller = vivat_ground::caller(request.extensions())?;
         let read = self.read(&caller, request.into_inner()).await;
+        read.map(Response::new)
+    }
+
+    async fn read_ranges(
+        &self,
+        request: Request<v1::ReadRangesRequest>,
+    ) -> Result<Response<v1::ReadRangesResponse>, Status> {
+        let caller = vivat_ground::caller(request.extensions())?;
+        let read = self.ranges(&caller, request.into_inner()).await;
         read.map(Response::new)
     }
 

@@ -31,7 +31,7 @@ pub(super) fn session(tuning: Tuning) -> Result<SessionContext> {
         .with_config(config(tuning)?)
         .with_expr_planners(vec![Arc::new(OperandTypes)])
         .with_default_features()
-        .with_physical_optimizer_rules(joins::rules())
+        .with_physical_optimizer_rules(joins::rules(tuning))
         .with_analyzer_rule(Arc::new(InlineLateral))
         .with_analyzer_rule(Arc::new(CountCopies))
         .with_analyzer_rule(Arc::new(OneZero))

@@ -9,6 +9,18 @@ use vivat_shared::stage::{Merging, ReplanReason};
 const SPLIT_FACTOR: u64 = 8;
 /// The rows between stages have no unused columns, so a smaller input is worth a task.
 const EXCHANGE_PART: u64 = 32;
+/// A task asks for a piece of every part. These have at least this part of a split on average.
+const PIECE_PART: u64 = 4_096;
+/// So many tasks may each repeat work. For more, a stage does it once.
+const REPEATING_TASKS_MAX: u32 = 4;
+/// Shuffling a row costs as much as adding this many to the hash table of a broadcast.
+const SHUFFLE_COST: u64 = 2;
+/// A broadcast of so few rows costs each task less than its start.
+const FEW_ROWS: u64 = 4_096;
+/// Unpacked and sorted, an input takes this many times its size in memory.
+const SORT_FACTOR: u64 = 24;
+/// A larger input of a sort is divided further, because small sorts are faster.
+const RANGE_BYTES_MAX: u64 = 8 << 20;
 /// The part of a slot's memory that the compressed partitions of one task may have.
 const PARTITIONS_PART: u64 = 8;
 /// The part of it that the estimated size of a broadcast may have.
@@ -37,7 +49,9 @@ pub(crate) struct Tuning {
     split_bytes: u64,
     /// Into how many partitions rows are hashed. With 1, one task runs the whole query.
     pub(crate) partitions: u32,
-    pub(crate) merging: Option<Merging>,
+    merging: Option<Merging>,
+    /// Into how many ranges the input must be divided, so that each can be sorted in memory.
+    ranges: u64,
     /// The side of a join that is estimated to be smaller than this is broadcast.
     pub(crate) broadcast_bytes: u64,
     pub(crate) strategy: MemoryStrategy,
@@ -91,6 +105,9 @@ impl Tuning {
             slots: slots.into(),
             split_bytes: given.split_bytes,
             partitions,
+            ranges: given
+                .input_bytes
+                .div_ceil((given.memory_bytes / SORT_FACTOR / shrinking).clamp(1, RANGE_BYTES_MAX)),
             // A join can make far more of a small input, which is why memory was short.
             merging: Some(merging).filter(|_| given.partitions.is_none() && !is_short),
             broadcast_bytes: if is_short {
@@ -122,9 +139,52 @@ impl Tuning {
         self.strategy == MemoryStrategy::Broadcast
     }
 
-    /// Returns one slot's share of some bytes.
-    pub(crate) fn per_slot(&self, bytes: u64) -> u64 {
-        bytes / self.slots
+    pub(crate) fn slots(&self) -> usize {
+        usize::try_from(self.slots).unwrap_or(usize::MAX)
+    }
+
+    /// Returns true if a stage should do once what so many tasks need.
+    pub(crate) fn is_worth_a_stage(&self, tasks: u32) -> bool {
+        tasks > REPEATING_TASKS_MAX
+    }
+
+    /// Returns true if a table is so small that all tasks of a join may scan it themselves.
+    pub(crate) fn may_each_task_scan(&self, bytes: u64) -> bool {
+        self.is_small(bytes.saturating_mul(self.slots.div_ceil(REPEATING_TASKS_MAX.into())))
+    }
+
+    /// Returns true if shuffling both sides of a join costs less than a hash table of the first in
+    /// each task. The second has so many partitions.
+    pub(crate) fn should_shuffle(
+        &self,
+        [build_rows, probe_rows]: [u64; 2],
+        partitions: usize,
+    ) -> bool {
+        let tasks = self.slots.min(partitions as u64);
+        build_rows > FEW_ROWS
+            && build_rows.saturating_mul(tasks)
+                > build_rows
+                    .saturating_add(probe_rows)
+                    .saturating_mul(SHUFFLE_COST)
+    }
+
+    /// Returns how the tasks of a stage follow the size of its input, which has so many parts.
+    pub(crate) fn merging(&self, parts: u32) -> Option<Merging> {
+        let pieces_bytes = u64::from(parts).saturating_mul(self.split_bytes) / PIECE_PART;
+        self.merging.map(|merging| Merging {
+            bytes_min: merging.bytes_min.max(pieces_bytes),
+            ..merging
+        })
+    }
+
+    /// Returns into how many ranges a sort divides the rows of so many parts.
+    pub(crate) fn sort_ranges(&self, parts: usize) -> usize {
+        let wanted = usize::try_from(self.ranges).unwrap_or(usize::MAX);
+        parts
+            * wanted
+                .div_ceil(parts)
+                .min(TASKS_MAX as usize / parts)
+                .max(1)
     }
 
     /// Returns how many tasks scan this many bytes: one for each slot, or several for each.

@@ -50,18 +50,13 @@ impl Partitioner {
             .collect()
     }
 
-    /// Returns the positions of the rows of each of so many buckets. All rows of a partition are in
-    /// the same one.
-    pub(crate) fn by_bucket(
-        &mut self,
-        batch: &RecordBatch,
-        buckets: usize,
-    ) -> Result<Vec<(usize, UInt32Array)>> {
+    /// Returns for each row one of so many buckets. All rows of a partition are in the same one.
+    pub(crate) fn buckets(&mut self, batch: &RecordBatch, buckets: usize) -> Result<Vec<usize>> {
         let mut numbers = self.numbers(batch)?;
         for number in &mut numbers {
             *number = usize::try_from(self.hashes[*number] % buckets as u64).unwrap_or(0);
         }
-        Ok(positions(&numbers))
+        Ok(numbers)
     }
 
     /// Returns the number of each row's partition.

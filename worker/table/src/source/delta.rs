@@ -22,6 +22,8 @@ use super::inspect::Inspection;
 use super::{Inspected, no_table, parquet, stated};
 use crate::delta::read::{Bounds, Deletions, DeltaTable};
 
+/// Of a table with more files, the statistics come from the log alone.
+const FOOTERS_MAX: usize = 64;
 /// The footers of smaller files tell a plan little that the log does not.
 const FOOTER_FILE_BYTES_MIN: u64 = 1 << 20;
 /// Without its footer, a file is cut this often. A row group belongs to the split where it begins.
@@ -81,7 +83,7 @@ pub(super) fn inspect(name: &str, table: &DeltaTable, inspection: Inspection<'_>
         facts,
     } = table;
     let bytes: u64 = files.iter().map(|whole| whole.file.bytes).sum();
-    let is_few = files.len() <= parquet::FOOTERS_MAX;
+    let is_few = files.len() <= FOOTERS_MAX;
     let are_large = bytes > FOOTER_FILE_BYTES_MIN * files.len() as u64;
     let reads_all = is_few && are_large;
     let needs_footer = |rows: &Option<u64>| reads_all || rows.is_none();

@@ -95,6 +95,15 @@ impl<'p> Scan<'p> {
         Some(&entry.extension::<Named>()?.table)
     }
 
+    /// Returns the size of its splits.
+    pub(crate) fn bytes(self) -> u64 {
+        let entries = self.0.file_groups.iter().flat_map(FileGroup::iter);
+        entries
+            .filter_map(PartitionedFile::extension::<Named>)
+            .map(|named| named.range.end - named.range.start)
+            .sum()
+    }
+
     /// Returns true if both read the same splits of the same table.
     pub(crate) fn has_splits_of(self, other: Self) -> bool {
         let splits = |scan: Self| {

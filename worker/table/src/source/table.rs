@@ -258,6 +258,34 @@ impl Table {
         text::source(self.schema.clone(), self.planned.format, Arc::new(read))
     }
 
+    /// Returns the statistics without the files that a scan skips, judged by their size.
+    fn statistics_of(&self, wanted: &[bool]) -> Statistics {
+        let mut statistics = self.statistics.clone();
+        if wanted.iter().all(|is_wanted| *is_wanted) {
+            return statistics;
+        }
+        let files = self.planned.files().zip(wanted);
+        let bytes: u64 = files
+            .filter(|(_, is_wanted)| **is_wanted)
+            .map(|(file, _)| file.bytes)
+            .sum();
+        let share = bytes as f64
+            / self
+                .planned
+                .files()
+                .map(|file| file.bytes)
+                .sum::<u64>()
+                .max(1) as f64;
+
+        let of_columns = statistics.column_statistics.iter_mut();
+        let of_columns =
+            of_columns.flat_map(|column| [&mut column.null_count, &mut column.byte_size]);
+        for count in of_columns.chain([&mut statistics.num_rows, &mut statistics.total_byte_size]) {
+            *count = count.with_estimated_selectivity(share);
+        }
+        statistics
+    }
+
     /// Gives each task neighbouring splits of about the same size in all.
     fn groups(&self, wanted: &[bool]) -> Result<Vec<FileGroup>> {
         let files = self
@@ -354,10 +382,11 @@ impl TableProvider for Table {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        let wanted = self.wanted(session, filters)?;
         let scan = self
             .scan_builder()
-            .with_file_groups(self.groups(&self.wanted(session, filters)?)?)
-            .with_statistics(self.statistics.clone())
+            .with_file_groups(self.groups(&wanted)?)
+            .with_statistics(self.statistics_of(&wanted))
             .with_limit(limit)
             .with_projection_indices(self.indices(projection))?;
         Ok(DataSourceExec::from_data_source(scan.build()))

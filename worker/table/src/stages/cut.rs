@@ -13,19 +13,24 @@ use datafusion::physical_plan::materialized_cte::{MaterializedCteExec, Materiali
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ExecutionPlanProperties, Partitioning};
 use vivat_shared::limits::{REDUCERS_MAX, STAGES_MAX};
 
 use super::keys::drops_unmatched;
-use super::slices::Slicing;
-use super::sort::is_random;
+use super::leaf::no_rows;
+use super::ranges::Ranging;
 use super::twins::are_twins;
 use super::{Division, Node, Parts, Plan, Role, Stage, Value};
 use crate::plan::rules::joins::{self, Sides};
 use crate::plan::tuning::Tuning;
 use crate::source::Scan;
 
+/// The stages that a sort in parts adds to the others.
+const ADDED_STAGES: usize = 2;
+/// A broadcast that has more parts is gathered once, and not by each of many tasks.
+const BROADCAST_PARTS_MAX: usize = 16;
 /// The operators that look at one row at a time.
 const ROW_BY_ROW: [&str; 3] = ["CooperativeExec", "FilterExec", "ProjectionExec"];
 /// The other operators whose partitions share nothing.
@@ -94,12 +99,12 @@ impl Cutter {
 
     fn push(&mut self, root: Node, division: Division, values: Vec<Value>) -> Option<u32> {
         let fits = (1..=REDUCERS_MAX as usize).contains(&root.partitions());
-        let number = Some(self.stages.len()).filter(|count| fits && *count < STAGES_MAX)?;
+        let has_room = self.stages.len() + ADDED_STAGES < STAGES_MAX;
+        let number = (fits && has_room).then_some(self.stages.len())?;
         self.stages.push(Stage {
-            root,
             division,
             values,
-            is_shared: false,
+            ..Stage::new(root)
         });
         number.try_into().ok()
     }
@@ -126,29 +131,37 @@ impl Cutter {
     /// Returns a node that has the rows of a plan in so many partitions, one after the other.
     fn sliced(&mut self, plan: &Plan, count: usize) -> Option<Node> {
         self.after_subqueries(plan, &|cutter, plan| {
-            let (input, order) = match plan.children()[..] {
-                [input] if plan.is::<ProjectionExec>() && partitions(plan) == 1 => {
-                    let children = vec![cutter.sliced(input, count)?];
-                    return Some(Node::new(plan, Role::Each, children));
+            if let [input] = plan.children()[..]
+                && plan.is::<ProjectionExec>()
+                && partitions(plan) == 1
+            {
+                let children = vec![cutter.sliced(input, count)?];
+                return Some(Node::new(plan, Role::Each, children));
+            }
+            match plan.downcast_ref::<SortPreservingMergeExec>() {
+                Some(merge) if plan.fetch().is_none() => cutter.sorted_ranges(merge, count),
+                Some(_) | None => {
+                    let stage = cutter.stage(plan, Division::Slices)?;
+                    Some(Node::leaf(plan, Role::Slices { stage, count }))
                 }
-                _ => match plan.downcast_ref::<SortPreservingMergeExec>() {
-                    // Two tasks must find the same key for the row between them.
-                    Some(merge)
-                        if plan.fetch().is_none() && !merge.expr().iter().any(is_random) =>
-                    {
-                        (merge.input(), merge.expr().to_vec())
-                    }
-                    Some(_) | None => (plan, Vec::new()),
-                },
-            };
-            let slicing = Slicing {
-                order,
-                slices: count,
-                parts: partitions(input),
-            };
-            let stage = cutter.stage(input, Division::Slices(slicing))?;
-            Some(Node::leaf(input, Role::Slices { stage, count }))
+            }
         })
+    }
+
+    /// Returns a node that sorts [ranges](super::ranges) of the rows that a merge would get.
+    fn sorted_ranges(&mut self, merge: &SortPreservingMergeExec, count: usize) -> Option<Node> {
+        let ranging = Ranging {
+            order: merge.expr().to_vec(),
+            parts: count,
+            count: self.tuning.sort_ranges(count),
+        };
+        let stage = self.stage(merge.input(), Division::Ranges(ranging))?;
+        remove_sort(&mut self.stages[stage as usize].root);
+        let sort: Plan = Arc::new(SortExec::new(
+            merge.expr().clone(),
+            no_rows(merge.input().schema()),
+        ));
+        Some(Node::leaf(&sort, Role::Ranges { stage, count }))
     }
 
     fn operator(&mut self, plan: &Plan) -> Option<Node> {
@@ -211,8 +224,10 @@ impl Cutter {
             return self.node(plan);
         }
         let keys = join.on().iter().map(|(left, right)| [left, right][side]);
-        let hashing = Partitioning::Hash(keys.cloned().collect(), partitions(plan));
-        let stage = self.stage(plan, Division::Hash(hashing))?;
+        let stage = self.stage(
+            plan,
+            Division::Hash(keys.cloned().collect(), partitions(plan)),
+        )?;
         // Filters by other keys find their way into the stage through this operator.
         let reader: Plan = Arc::new(CooperativeExec::new(plan.clone()));
         Some(Node::leaf(&reader, Role::Partitions(stage)))
@@ -222,10 +237,12 @@ impl Cutter {
     /// that is read.
     fn exchange(&mut self, plan: &Plan) -> Option<Option<Role>> {
         if let Some(repartition) = plan.downcast_ref::<RepartitionExec>() {
-            let hashing = repartition.partitioning();
-            let is_known =
-                matches!(hashing, Partitioning::Hash(..)) && !repartition.preserve_order();
-            let division = Division::Hash(is_known.then_some(hashing.clone())?);
+            let division = match repartition.partitioning() {
+                Partitioning::Hash(keys, count) if !repartition.preserve_order() => {
+                    Division::Hash(keys.clone(), *count)
+                }
+                _ => return None,
+            };
             return Some(Some(Role::Partitions(
                 self.stage(repartition.input(), division)?,
             )));
@@ -287,7 +304,12 @@ impl Cutter {
     fn broadcast(&mut self, plan: &Plan) -> Option<Node> {
         let is_written = plan.is::<CoalescePartitionsExec>() && plan.fetch().is_none();
         let is_written = is_written && plan.children().iter().all(|child| partitions(child) > 1);
-        if is_written || self.is_cheap(plan) {
+        let has_many_parts = self.tuning.slots() > BROADCAST_PARTS_MAX
+            && plan
+                .children()
+                .iter()
+                .any(|child| partitions(child) > BROADCAST_PARTS_MAX);
+        if is_written && !has_many_parts || self.is_cheap(plan) {
             return self.node(plan);
         }
         Some(Node::all_of(self.stage(plan, Division::None)?, plan))
@@ -296,12 +318,7 @@ impl Cutter {
     /// Returns true if each task can make these rows faster than a stage could pass them on.
     fn is_cheap(&self, plan: &Plan) -> bool {
         match (Scan::from_plan(plan), &plan.children()[..]) {
-            (Some(scan), _) => {
-                let is_small = scan
-                    .table()
-                    .is_none_or(|table| self.tuning.is_small(table.bytes()));
-                is_small && !self.is_volatile
-            }
+            (Some(scan), _) => self.tuning.may_each_task_scan(scan.bytes()) && !self.is_volatile,
             (None, [input]) => is_row_by_row(plan) && self.is_cheap(input),
             (None, _) => false,
         }
@@ -310,6 +327,18 @@ impl Cutter {
 
 pub(super) fn is_row_by_row(plan: &Plan) -> bool {
     ROW_BY_ROW.contains(&plan.name())
+}
+
+/// Removes the sort at the top of a stage, because its rows are sorted after the exchange.
+fn remove_sort(node: &mut Node) {
+    if node.role != Role::Each || node.plan.fetch().is_some() {
+        return;
+    }
+    if node.plan.is::<SortExec>() {
+        *node = node.children.remove(0);
+    } else if is_row_by_row(&node.plan) {
+        remove_sort(&mut node.children[0]);
+    }
 }
 
 fn has_filter(plan: &Plan) -> bool {

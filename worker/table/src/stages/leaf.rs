@@ -3,12 +3,17 @@
 use std::fmt;
 use std::sync::Arc;
 
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PhysicalExpr, PlanProperties,
 };
+use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::Plan;
 
@@ -97,4 +102,46 @@ impl ExecutionPlan for Leaf {
     ) -> Result<SendableRecordBatchStream> {
         (self.open)(partition, task)
     }
+}
+
+/// Returns an operator that runs these partitions one after the other.
+pub(super) fn chained(replaced: &Plan, partitions: Vec<(Plan, usize)>) -> Plan {
+    let schema = replaced.schema();
+    Leaf::replace(replaced, 1, move |_, task| {
+        let open = move |(plan, partition): (Plan, usize)| plan.execute(partition, task.clone());
+        let batches = stream::iter(partitions.clone()).map(open).try_flatten();
+        let named = schema.clone();
+        let batches = batches.map(move |batch: Result<RecordBatch>| {
+            let (_, columns, rows) = batch?.into_parts();
+            let rows = RecordBatchOptions::new().with_row_count(Some(rows));
+            Ok(RecordBatch::try_new_with_options(
+                named.clone(),
+                columns,
+                &rows,
+            )?)
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            schema.clone(),
+            batches,
+        )))
+    })
+}
+
+/// Returns an operator of which nothing is known but its columns.
+pub(super) fn no_rows(schema: SchemaRef) -> Plan {
+    Arc::new(EmptyExec::new(schema))
+}
+
+/// Returns an operator that makes one batch.
+pub(super) fn one_batch<F: Future<Output = Result<RecordBatch>> + Send + 'static>(
+    schema: SchemaRef,
+    make: impl Fn(Arc<TaskContext>) -> Result<F> + Send + Sync + 'static,
+) -> Plan {
+    Leaf::replace(&no_rows(schema.clone()), 1, move |_, task| {
+        let batch = stream::once(make(task)?);
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            schema.clone(),
+            batch,
+        )))
+    })
 }

@@ -4,28 +4,30 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Result, ScalarValue, exec_err, internal_datafusion_err, internal_err};
-use datafusion::execution::TaskContext;
-use datafusion::physical_expr::{LexOrdering, PhysicalExpr};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::ExecutionPlanProperties;
 use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::limit::GlobalLimitExec;
-use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::sorts::{
+    sort::SortExec, sort_preserving_merge::SortPreservingMergeExec,
+};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{TryStreamExt, stream};
 use vivat_shared::attempt::InputFile;
 
 use super::cut::is_row_by_row;
-use super::exchange::{self, Selection};
-use super::keys::{KeyFilter, KeyTest, in_input_columns};
-use super::leaf::Leaf;
-use super::share::Reading;
-use super::{Node, Plan, Role, Stage, Stages, Value, sort};
+use super::exchange::{Divider, Fetcher, Reading, whole};
+use super::keys::{KeyTest, in_input_columns};
+use super::leaf::{Leaf, chained, one_batch};
+use super::ranges::{self, Boundaries};
+use super::share::{Share, runs_of};
+use super::{Division, Node, Plan, Role, Stage, Stages, Value, sort};
+use crate::sink::Partitioner;
 use crate::source::{Access, Scan};
 
 type ExprRef = Arc<dyn PhysicalExpr>;
@@ -40,51 +42,74 @@ pub(crate) struct Local<'t> {
     pub(crate) written: &'t BTreeMap<u32, Vec<InputFile>>,
     /// Wraps each operator.
     pub(crate) watch: &'t dyn Fn(Plan) -> Plan,
-    /// Its [share](super::share) of the stage before. It is empty until the task is planned.
-    pub(crate) share: Vec<Reading>,
+    pub(crate) fetcher: Fetcher,
+    /// Its number among so many tasks.
+    pub(crate) task: u32,
+    pub(crate) tasks: u32,
+}
+
+/// Makes the operators of some nodes.
+struct Builder<'t> {
+    local: &'t Local<'t>,
+    /// See [`Share::reader`].
+    reader: Option<(&'t Node, Plan)>,
 }
 
 impl Local<'_> {
-    /// Returns the operators of the task `task` of `tasks`.
-    pub(crate) async fn plan(mut self, stage: &Stage, task: u32, tasks: u32) -> Result<Plan> {
+    /// Returns the operators of the task.
+    pub(crate) async fn plan(&self, stage: &Stage) -> Result<Plan> {
         for value in &stage.values {
             self.fill(value).await?;
         }
-        let start = |task: u32| stage.root.partitions() * task as usize / tasks.max(1) as usize;
-        let own = start(task)..start(task + 1);
-        self.share = self.find_share(&stage.root, &own).await?;
-        self.read_keys(&stage.root).await?;
-        self.node(&stage.root, own)
-    }
-
-    /// Reads the keys that filter the scans of a node.
-    async fn read_keys(&self, node: &Node) -> Result<()> {
-        for KeyFilter { source, .. } in &node.key_filters {
-            let scan_bytes = self.stages.tuning.per_slot(self.bytes(node)?);
-            if source.pays(self.bytes(&source.node)?, scan_bytes) {
-                let batches = async {
-                    Box::pin(self.read_keys(&source.node)).await?;
-                    self.node(&source.node, 0..1)?
-                        .execute(0, self.context.clone())
-                };
-                source.collect(batches, self.memory_bytes).await?;
+        if stage.root.role == Role::KeySets {
+            return self.key_set(&stage.root).await;
+        }
+        let mut root = stage.root.clone();
+        self.read_keys(&mut root).await?;
+        let Share { partitions, reader } = self.share(&root).await?;
+        let plan = if partitions.is_empty() {
+            chained(&root.plan, Vec::new())
+        } else {
+            Builder {
+                local: self,
+                reader,
             }
-        }
-        for child in &node.children {
-            Box::pin(self.read_keys(child)).await?;
-        }
-        Ok(())
+            .node(&root, partitions)?
+        };
+
+        let Division::Samples(ranging) = stage.division.clone() else {
+            return Ok(plan);
+        };
+        let place = (self.task, self.tasks);
+        Ok(one_batch(ranges::schema(), move |task| {
+            Ok(ranging.clone().sample(plan.execute(0, task)?, place))
+        }))
     }
 
-    /// Returns the size of the tables and the stages that a node reads, in all tasks.
-    fn bytes(&self, node: &Node) -> Result<u64> {
-        if let Some(stage) = node.role.stage() {
-            return Ok(self.parts(stage)?.iter().map(|part| part.bytes).sum());
-        }
-        match Scan::from_plan(&node.plan) {
-            Some(scan) => Ok(scan.table().map_or(0, |table| table.bytes())),
-            None => node.children.iter().map(|child| self.bytes(child)).sum(),
-        }
+    /// Returns what divides the rows of the task, and into how many partitions.
+    pub(crate) async fn divider(&self, stage: &Stage) -> Result<(Divider, Option<usize>)> {
+        let divider = match (&stage.division, &stage.boundaries) {
+            (Division::None | Division::Slices | Division::Samples(_), _) => Divider::None,
+            (Division::Hash(keys, _), _) => Divider::Hash(keys.clone()),
+            (Division::Buckets(buckets), _) => {
+                let schema = stage.root.plan.schema();
+                Divider::Buckets(Partitioner::new(buckets.columns.clone(), &schema)?)
+            }
+            (Division::Ranges(ranging), Some(node)) => {
+                Divider::Ranges(Boundaries::new(ranging, self.rows_of(node)?, self.task).await?)
+            }
+            (Division::Ranges(_), None) => return internal_err!("a sort has no boundaries"),
+        };
+        Ok((divider, stage.division.partitions()))
+    }
+
+    /// Returns the rows of a node that has one partition.
+    pub(super) fn rows_of(&self, node: &Node) -> Result<SendableRecordBatchStream> {
+        let builder = Builder {
+            local: self,
+            reader: None,
+        };
+        builder.node(node, 0..1)?.execute(0, self.context.clone())
     }
 
     /// Puts in the value of a scalar subquery, unless another task of this worker has.
@@ -93,8 +118,9 @@ impl Local<'_> {
             return Ok(());
         }
         let schema = Schema::new(vec![Field::new("value", value.data_type.clone(), true)]);
-        let (parts, access) = (self.parts(value.stage)?, self.access.clone());
-        let mut batches = exchange::read(parts, Selection::ALL, Arc::new(schema), access);
+        let mut batches = self
+            .fetcher
+            .read(&whole(self.parts(value.stage)?), Arc::new(schema));
         let mut found = None;
         while let Some(batch) = batches.try_next().await? {
             if found.is_some() || batch.num_rows() > 1 {
@@ -107,14 +133,90 @@ impl Local<'_> {
         Ok(())
     }
 
-    pub(super) fn parts(&self, stage: u32) -> Result<Vec<InputFile>> {
+    pub(super) fn parts(&self, stage: u32) -> Result<&[InputFile]> {
         self.written
             .get(&stage)
-            .cloned()
+            .map(Vec::as_slice)
             .ok_or_else(|| internal_datafusion_err!("stage {stage} has not written yet"))
     }
 
+    pub(super) fn stage_bytes(&self, stage: u32) -> Result<u64> {
+        Ok(self.parts(stage)?.iter().map(|part| part.bytes).sum())
+    }
+
+    /// Returns an operator with a partition for each reading.
+    pub(super) fn reader(&self, replaced: &Plan, readings: Vec<Reading>) -> Plan {
+        let (schema, fetcher) = (replaced.schema(), self.fetcher.clone());
+        Leaf::replace(replaced, readings.len().max(1), move |partition, _| {
+            let nothing = Reading::default();
+            Ok(fetcher.read(readings.get(partition).unwrap_or(&nothing), schema.clone()))
+        })
+    }
+
+    /// Returns an operator that reads some partitions of a stage's output.
+    fn partitions(&self, replaced: &Plan, stage: u32, own: Range<usize>) -> Result<Plan> {
+        let (parts, count) = (self.parts(stage)?.to_vec(), self.partitions_of(stage)?);
+        if own == (0..count) {
+            return Ok(self.reader(replaced, vec![whole(&parts)]));
+        }
+        let (schema, fetcher) = (replaced.schema(), self.fetcher.clone());
+        Ok(Leaf::replace(replaced, 1, move |_, _| {
+            let (parts, own, fetcher, columns) =
+                (parts.clone(), own.clone(), fetcher.clone(), schema.clone());
+            let batches = stream::once(async move {
+                let indexes = fetcher.indexes(&parts, count, own.clone()).await?;
+                Result::<_>::Ok(fetcher.read(&runs_of(&indexes, &own), columns))
+            });
+            Ok(Box::pin(RecordBatchStreamAdapter::new(
+                schema.clone(),
+                batches.try_flatten(),
+            )))
+        }))
+    }
+
+    /// Merges the sorted parts of a stage. Ties keep the order of the parts.
+    fn merge(&self, plan: &Plan, stage: u32) -> Result<Plan> {
+        let merge = plan.downcast_ref::<SortPreservingMergeExec>();
+        let merge = merge.ok_or_else(|| internal_datafusion_err!("expected a merge"))?;
+        let parts = self.parts(stage)?;
+        let open = self.fetcher.read_each(parts.to_vec(), plan.schema());
+        let parts = Leaf::replace(merge.input(), parts.len().max(1), move |part, _| {
+            Ok(open(part))
+        });
+        let merge = SortPreservingMergeExec::new(merge.expr().clone(), parts)
+            .with_round_robin_repartition(false)
+            .with_fetch(plan.fetch());
+        Ok(Arc::new(merge))
+    }
+
+    /// Chooses the boundaries of a sort among the samples that a stage has written.
+    fn boundaries(&self, stage: u32) -> Result<Plan> {
+        let division = self
+            .stages
+            .get(stage)
+            .map(|(stage, _)| stage.division.clone());
+        let Some(Division::Samples(ranging)) = division else {
+            return internal_err!("stage {stage} has written no samples");
+        };
+        let (samples, fetcher) = (whole(self.parts(stage)?), self.fetcher.clone());
+        Ok(one_batch(ranges::schema(), move |_| {
+            Ok(ranging
+                .clone()
+                .choose(fetcher.read(&samples, ranges::schema())))
+        }))
+    }
+}
+
+impl Builder<'_> {
     fn node(&self, node: &Node, own: Range<usize>) -> Result<Plan> {
+        let local = self.local;
+        if let Some((_, reader)) = self
+            .reader
+            .as_ref()
+            .filter(|(own, _)| std::ptr::eq(*own, node))
+        {
+            return Ok((local.watch)(reader.clone()));
+        }
         let Node { plan, children, .. } = node;
         let each = |partitions: &dyn Fn(usize) -> Range<usize>| {
             children
@@ -123,16 +225,12 @@ impl Local<'_> {
                 .map(|(number, child)| self.node(child, partitions(number)))
                 .collect::<Result<Vec<_>>>()
         };
-        let has_memory = self.stages.tuning.expects_enough_memory();
         let operator = match node.role {
             Role::Each if plan.is::<SortExec>() && plan.fetch().is_some() => {
                 self.top_rows(node, own)?
             }
-            Role::Each
-                if let Some(sort) = plan.downcast_ref::<SortExec>()
-                    && has_memory =>
-            {
-                sort::in_memory(sort, self.node(&children[0], own)?)
+            Role::Each if let Some(sort) = plan.downcast_ref::<SortExec>() => {
+                local.sorted(sort, self.node(&children[0], own)?)
             }
             Role::Each => with_children(plan, each(&|_| own.clone())?)?,
             Role::Broadcast => with_children(
@@ -155,28 +253,27 @@ impl Local<'_> {
                     own.map(|partition| (fresh.clone(), partition)).collect(),
                 )
             }
-            Role::Partitions(stage) => {
-                self.reader(plan, vec![(self.parts(stage)?, Selection::partitions(own))])
-            }
+            Role::Partitions(stage) => local.partitions(plan, stage, own)?,
             Role::Parts(stage) => {
-                let parts = self.parts(stage)?;
+                let parts = local.parts(stage)?;
                 let start = |partition: usize| parts.len() * partition / node.partitions();
-                let parts = parts[start(own.start)..start(own.end)].to_vec();
-                self.reader(plan, vec![(parts, Selection::ALL)])
+                local.reader(plan, vec![whole(&parts[start(own.start)..start(own.end)])])
             }
             Role::Whole(stage) => {
-                let all = self.reader(plan, vec![(self.parts(stage)?, Selection::ALL)]);
+                let all = local.reader(plan, vec![whole(local.parts(stage)?)]);
                 match plan.fetch() {
                     Some(rows) => Arc::new(GlobalLimitExec::new(all, 0, Some(rows))),
                     None => all,
                 }
             }
-            Role::Merge(stage) => self.merge(plan, stage)?,
-            Role::Slices { stage, .. } => self.slice(plan, stage)?,
-            Role::Buckets { .. } => self.reader(plan, self.share.clone()),
+            Role::Merge(stage) => local.merge(plan, stage)?,
+            Role::Boundaries(stage) => local.boundaries(stage)?,
+            Role::Ranges { .. } | Role::Slices { .. } | Role::Buckets { .. } | Role::KeySets => {
+                return internal_err!("the task has no share of {:?}", node.role);
+            }
             Role::Undivided => self.undivided(plan)?,
         };
-        Ok((self.watch)(operator))
+        Ok((self.local.watch)(operator))
     }
 
     /// Returns a sort with a limit. Its worst row so far tells the scan below which rows to skip.
@@ -197,7 +294,7 @@ impl Local<'_> {
             }
             _ => return self.node(node, own),
         };
-        Ok((self.watch)(operator))
+        Ok((self.local.watch)(operator))
     }
 
     /// Returns a scan that may leave out the rows that fail its key filters, or the `hint`.
@@ -214,10 +311,10 @@ impl Local<'_> {
         let hints = bounds.chain(KeyTest::from_filters(&node.key_filters));
         let is_selective = hint.is_some();
         let hinted = scan.with_hints(hints.chain(hint).collect(), is_selective)?;
-        let scan = Scan::new(&hinted).for_task(own, &self.access, is_counted);
+        let scan = Scan::new(&hinted).for_task(own, &self.local.access, is_counted);
 
         Ok(match KeyTest::from_filters(&node.key_filters) {
-            Some(test) => Arc::new(FilterExec::try_new(test, (self.watch)(scan))?),
+            Some(test) => Arc::new(FilterExec::try_new(test, (self.local.watch)(scan))?),
             None => scan,
         })
     }
@@ -236,38 +333,6 @@ impl Local<'_> {
         Ok(plans)
     }
 
-    /// Returns an operator with a partition for each list of parts.
-    fn reader(&self, replaced: &Plan, lists: Vec<Reading>) -> Plan {
-        let (schema, access) = (replaced.schema(), self.access.clone());
-        Leaf::replace(replaced, lists.len().max(1), move |partition, _| {
-            let list = lists.get(partition).cloned();
-            let (parts, selection) = list.unwrap_or((Vec::new(), Selection::ALL));
-            Ok(exchange::read(
-                parts,
-                selection,
-                schema.clone(),
-                access.clone(),
-            ))
-        })
-    }
-
-    fn merge(&self, plan: &Plan, stage: u32) -> Result<Plan> {
-        let merge = plan.downcast_ref::<SortPreservingMergeExec>();
-        let merge = merge.ok_or_else(|| internal_datafusion_err!("expected a merge"))?;
-        let parts = self.parts(stage)?.into_iter();
-        let parts = parts.map(|part| (vec![part], Selection::ALL));
-        let parts = self.reader(merge.input(), parts.collect());
-        Ok(merged(parts, merge.expr().clone(), plan.fetch()))
-    }
-
-    fn slice(&self, plan: &Plan, stage: u32) -> Result<Plan> {
-        let parts = self.reader(plan, self.share.clone());
-        Ok(match LexOrdering::new(self.slicing(stage)?.order.clone()) {
-            Some(order) => merged(parts, order, None),
-            None => chained(plan, all_partitions(&parts)),
-        })
-    }
-
     fn undivided(&self, plan: &Plan) -> Result<Plan> {
         let mut counted = std::collections::BTreeSet::new();
         let opened = plan.clone().transform_up(|plan| {
@@ -275,18 +340,12 @@ impl Local<'_> {
                 let is_counted = scan
                     .table()
                     .is_some_and(|table| counted.insert(table.name.clone()));
-                scan.for_task(0..1, &self.access, is_counted)
+                scan.for_task(0..1, &self.local.access, is_counted)
             });
-            Ok(Transformed::yes((self.watch)(opened.unwrap_or(plan))))
+            Ok(Transformed::yes((self.local.watch)(opened.unwrap_or(plan))))
         });
         Ok(chained(plan, all_partitions(&opened?.data)))
     }
-}
-
-/// Merges sorted partitions. Ties keep the order of the partitions.
-fn merged(input: Plan, order: LexOrdering, rows_max: Option<usize>) -> Plan {
-    let merge = SortPreservingMergeExec::new(order, input).with_round_robin_repartition(false);
-    Arc::new(merge.with_fetch(rows_max))
 }
 
 fn all_partitions(plan: &Plan) -> Vec<(Plan, usize)> {
@@ -303,27 +362,4 @@ fn with_children(plan: &Plan, children: Vec<Plan>) -> Result<Plan> {
 
 fn first_partitions(plans: Vec<Plan>) -> Vec<(Plan, usize)> {
     plans.into_iter().map(|plan| (plan, 0)).collect()
-}
-
-/// Returns an operator that runs these partitions one after the other.
-fn chained(replaced: &Plan, partitions: Vec<(Plan, usize)>) -> Plan {
-    let schema = replaced.schema();
-    Leaf::replace(replaced, 1, move |_, task| {
-        let open = move |(plan, partition): (Plan, usize)| plan.execute(partition, task.clone());
-        let batches = stream::iter(partitions.clone()).map(open).try_flatten();
-        let named = schema.clone();
-        let batches = batches.map(move |batch: Result<RecordBatch>| {
-            let (_, columns, rows) = batch?.into_parts();
-            let rows = RecordBatchOptions::new().with_row_count(Some(rows));
-            Ok(RecordBatch::try_new_with_options(
-                named.clone(),
-                columns,
-                &rows,
-            )?)
-        });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(
-            schema.clone(),
-            batches,
-        )))
-    })
 }

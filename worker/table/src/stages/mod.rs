@@ -13,8 +13,9 @@ mod leaf;
 mod local;
 mod node;
 mod outline;
+mod ranges;
 mod share;
-mod slices;
+mod skew;
 mod sort;
 mod twins;
 
@@ -25,8 +26,7 @@ use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::Result;
 use datafusion::logical_expr::physical_planning_context::{ScalarSubqueryResults, SubqueryIndex};
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::physical_plan::empty::EmptyExec;
-use datafusion::physical_plan::{ExecutionPlan, Partitioning, displayable};
+use datafusion::physical_plan::{ExecutionPlan, Partitioning, PhysicalExpr, displayable};
 use vivat_shared::stage::{StageInput, StageSpec};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -34,7 +34,7 @@ use self::buckets::Bucketing;
 use self::cut::Cutter;
 pub(crate) use self::local::Local;
 use self::node::{Node, Role};
-use self::slices::Slicing;
+use self::ranges::Ranging;
 use crate::plan::has_expression;
 use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
@@ -56,12 +56,51 @@ pub(crate) enum Parts {
 }
 
 /// How the rows of a stage are divided for the next one.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Division {
     None,
-    Hash(Partitioning),
-    Slices(Slicing),
+    /// By the hash of some keys, into so many partitions.
+    Hash(Vec<Arc<dyn PhysicalExpr>>, usize),
+    /// Not at all, but the next stage can find rows by their numbers.
+    Slices,
+    /// Only samples of their keys are written.
+    Samples(Ranging),
+    Ranges(Ranging),
     Buckets(Bucketing),
+}
+
+impl Division {
+    /// Returns the number of partitions, if the parts have an index.
+    fn partitions(&self) -> Option<usize> {
+        match self {
+            Self::None | Self::Samples(_) => None,
+            Self::Hash(_, count) => Some(*count),
+            Self::Slices => Some(1),
+            Self::Ranges(ranging) => Some(ranging.count),
+            Self::Buckets(buckets) => Some(buckets.count),
+        }
+    }
+
+    /// Returns its words in `explain`.
+    fn explained(&self) -> String {
+        match self {
+            Self::None | Self::Slices => String::new(),
+            Self::Hash(keys, count) => {
+                format!(
+                    ", divides its rows by {}",
+                    Partitioning::Hash(keys.clone(), *count)
+                )
+            }
+            Self::Samples(_) => ", samples its rows".to_owned(),
+            Self::Ranges(ranging) => format!(", divides its rows into {} ranges", ranging.count),
+            Self::Buckets(buckets) => {
+                format!(
+                    ", puts its rows into buckets by {}",
+                    buckets.columns.names.join(", ")
+                )
+            }
+        }
+    }
 }
 
 /// The value of a scalar subquery, which a stage has written.
@@ -78,8 +117,10 @@ struct Value {
 #[derive(Debug)]
 pub(crate) struct Stage {
     root: Node,
-    pub(crate) division: Division,
+    division: Division,
     values: Vec<Value>,
+    /// What it divides its rows by, if it has ranges.
+    boundaries: Option<Node>,
     /// Several operators read it.
     is_shared: bool,
 }
@@ -108,6 +149,8 @@ pub(crate) struct Stages {
     pub(crate) table: Option<TableLayout>,
     /// The types of some table come from a sample.
     pub(crate) has_samples: bool,
+    /// The query calls a function like `random`.
+    is_volatile: bool,
 }
 
 impl Stages {
@@ -136,7 +179,7 @@ impl Stages {
 
     /// Returns the plan of a load without new files.
     fn idle(script: &Script, plan_inputs: &PlanInputs) -> Self {
-        let whole: Plan = Arc::new(EmptyExec::new(Arc::new(Schema::empty())));
+        let whole = leaf::no_rows(Arc::new(Schema::empty()));
         Self {
             stages: vec![Stage::undivided(whole.clone())],
             whole,
@@ -148,6 +191,7 @@ impl Stages {
             },
             table: None,
             has_samples: false,
+            is_volatile: false,
         }
     }
 
@@ -161,11 +205,12 @@ impl Stages {
         }
         let logical = script.logical(plan_inputs).await?;
         let mut stages = Self::new(script, &logical, plan_inputs).await?;
-        let is_volatile = has_expression(&logical.plan, Expr::is_volatile_node)?;
-        let cutter = Cutter::new(plan_inputs.tuning, is_volatile);
+        let cutter = Cutter::new(plan_inputs.tuning, stages.is_volatile);
         let cut = cutter.cut(&stages.whole, parts);
         Ok(cut.map(|mut cut| {
             keys::add_key_filters(&mut cut);
+            ranges::add_stages(&mut cut, plan_inputs.tuning);
+            keys::add_stages(&mut cut, plan_inputs.tuning);
             if let Some(table) = stages.table.as_ref().filter(|_| parts == Parts::Several) {
                 buckets::add_stage(&mut cut, table.planned_partition(), plan_inputs.tuning);
             }
@@ -185,11 +230,7 @@ impl Stages {
     /// Adds a stage that divides the rows of the only task, if a number of parts is wanted.
     fn with_slices(mut self, parts: Parts) -> Self {
         if let (Parts::Exactly(count @ 2..), Answer::Rows(_)) = (parts, &self.answer) {
-            self.stages[0].division = Division::Slices(Slicing {
-                order: Vec::new(),
-                slices: count,
-                parts: 1,
-            });
+            self.stages[0].division = Division::Slices;
             let slices = Node::leaf(&self.whole, Role::Slices { stage: 0, count });
             self.stages.push(Stage::new(slices));
         }
@@ -214,6 +255,7 @@ impl Stages {
             tuning: plan_inputs.tuning,
             answer,
             has_samples: plan_inputs.tables.iter().any(|table| !table.is_complete),
+            is_volatile: has_expression(&logical.plan, Expr::is_volatile_node)?,
         })
     }
 
@@ -239,7 +281,7 @@ impl Stages {
     pub(crate) fn specs(&self) -> Vec<StageSpec> {
         self.stages
             .iter()
-            .map(|stage| stage.spec(self.tuning))
+            .map(|stage| stage.spec(&self.stages, self.tuning))
             .collect()
     }
 
@@ -262,23 +304,13 @@ impl Stages {
         }
         let mut text = String::new();
         for (number, stage) in (1..).zip(&self.stages) {
-            let spec = stage.spec(self.tuning);
+            let spec = stage.spec(&self.stages, self.tuning);
             let tasks = match (spec.tasks_max, spec.merging) {
                 (1, _) => "one task".to_owned(),
                 (tasks, None) => format!("{tasks} tasks"),
                 (tasks, Some(_)) => format!("up to {tasks} tasks"),
             };
-            let division = match &stage.division {
-                Division::None => String::new(),
-                Division::Hash(hashing) => format!(", divides its rows by {hashing}"),
-                Division::Slices(_) => ", samples its rows".to_owned(),
-                Division::Buckets(buckets) => {
-                    format!(
-                        ", puts its rows into buckets by {}",
-                        buckets.columns.names.join(", ")
-                    )
-                }
-            };
+            let division = stage.division.explained();
             let _infallible = writeln!(text, "Stage {number}: {tasks}{division}");
             stage.root.explain(1, &mut text);
         }
@@ -292,6 +324,7 @@ impl Stage {
             root,
             division: Division::None,
             values: Vec::new(),
+            boundaries: None,
             is_shared: false,
         }
     }
@@ -300,28 +333,57 @@ impl Stage {
         Self::new(Node::leaf(&plan, Role::Undivided))
     }
 
-    fn spec(&self, tuning: Tuning) -> StageSpec {
+    fn tasks_max(&self, tuning: Tuning) -> u32 {
+        let partitions = u32::try_from(self.root.partitions()).unwrap_or(u32::MAX);
+        if self.root.probing().is_some() {
+            tuning.probing_tasks(partitions)
+        } else {
+            partitions
+        }
+    }
+
+    fn spec(&self, all: &[Self], tuning: Tuning) -> StageSpec {
         let value = |value: &Value| StageInput {
             stage: value.stage,
             is_whole: true,
         };
         let mut inputs: Vec<StageInput> = self.values.iter().map(value).collect();
         self.root.inputs(false, &mut inputs);
-        let partitions = u32::try_from(self.root.partitions()).unwrap_or(u32::MAX);
+        if let Some(boundaries) = &self.boundaries {
+            boundaries.inputs(true, &mut inputs);
+        }
+        let parts = inputs
+            .iter()
+            .filter(|input| !input.is_whole)
+            .map(|input| all[input.stage as usize].tasks_max(tuning))
+            .sum();
         StageSpec {
-            tasks_max: if self.root.probes_with_scan(false) {
-                tuning.probing_tasks(partitions)
-            } else {
-                partitions
-            },
+            tasks_max: self.tasks_max(tuning),
             inputs,
             merging: if matches!(self.root.role, Role::Buckets { .. }) {
                 Some(tuning.writing())
             } else {
-                tuning.merging.filter(|_| self.root.may_merge())
+                tuning.merging(parts).filter(|_| self.root.may_merge())
             },
         }
     }
+}
+
+/// Puts a stage before the one with this number.
+fn insert(stages: &mut Vec<Stage>, number: u32, stage: Stage) {
+    let change = |read: &mut u32| *read += u32::from(*read >= number);
+    for later in &mut stages[number as usize..] {
+        later.root.renumber(&change);
+        later
+            .boundaries
+            .iter_mut()
+            .for_each(|node| node.renumber(&change));
+        later
+            .values
+            .iter_mut()
+            .for_each(|value| change(&mut value.stage));
+    }
+    stages.insert(number as usize, stage);
 }
 
 /// Returns the first line of `explain` for a load of only new files.

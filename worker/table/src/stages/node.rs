@@ -9,6 +9,7 @@ use vivat_shared::stage::StageInput;
 
 use super::Plan;
 use super::keys::KeyFilter;
+use crate::source::Scan;
 
 /// An operator in a stage.
 #[derive(Debug, Clone)]
@@ -16,7 +17,7 @@ pub(super) struct Node {
     pub(super) plan: Plan,
     pub(super) role: Role,
     pub(super) children: Vec<Node>,
-    /// Only scans have some.
+    /// Only scans have some, and the stage that collects their keys.
     pub(super) key_filters: Vec<KeyFilter>,
 }
 
@@ -45,8 +46,14 @@ pub(super) enum Role {
     Whole(u32),
     /// It merges the sorted parts of a stage's output.
     Merge(u32),
-    /// It reads one of so many [slices](super::slices) of a stage's output.
+    /// It reads one of so many slices of a stage's rows, which have no order but that of its parts.
     Slices { stage: u32, count: usize },
+    /// It sorts the [ranges](super::ranges) of one of so many parts of the result.
+    Ranges { stage: u32, count: usize },
+    /// It chooses the boundaries of these ranges among a stage's samples.
+    Boundaries(u32),
+    /// Each task collects the keys of one of its filters, for the scans of later stages.
+    KeySets,
     /// It reads its share of so many [buckets](super::buckets), each as a partition.
     Buckets { stage: u32, count: usize },
     /// It is all of the query, as DataFusion would run it.
@@ -55,13 +62,19 @@ pub(super) enum Role {
 
 impl Role {
     /// Returns the stage whose output it reads.
-    pub(super) fn stage(self) -> Option<u32> {
+    pub(super) fn stage(mut self) -> Option<u32> {
+        self.stage_mut().copied()
+    }
+
+    fn stage_mut(&mut self) -> Option<&mut u32> {
         match self {
             Self::Partitions(stage)
             | Self::Parts(stage)
             | Self::Whole(stage)
             | Self::Merge(stage)
+            | Self::Boundaries(stage)
             | Self::Slices { stage, .. }
+            | Self::Ranges { stage, .. }
             | Self::Buckets { stage, .. } => Some(stage),
             Self::Each
             | Self::Broadcast
@@ -70,6 +83,7 @@ impl Role {
             | Self::Interleave
             | Self::Scan { .. }
             | Self::Source
+            | Self::KeySets
             | Self::Undivided => None,
         }
     }
@@ -98,7 +112,10 @@ impl Node {
     pub(super) fn partitions(&self) -> usize {
         match self.role {
             Role::Undivided | Role::Whole(_) | Role::Merge(_) => 1,
-            Role::Slices { count, .. } | Role::Buckets { count, .. } => count,
+            Role::Slices { count, .. }
+            | Role::Ranges { count, .. }
+            | Role::Buckets { count, .. } => count,
+            Role::KeySets => self.key_filters.len(),
             Role::Each if let [input] = &self.children[..] => input.partitions(),
             _ => self.plan.properties().partitioning.partition_count(),
         }
@@ -114,24 +131,53 @@ impl Node {
         }
     }
 
-    /// Returns true if it joins the splits of one scan with all of another stage's output, and no
-    /// order of the splits is needed.
-    pub(super) fn probes_with_scan(&self, has_broadcast: bool) -> bool {
-        match (self.role, &self.children[..]) {
-            (Role::Each, [input]) => input.probes_with_scan(has_broadcast),
-            (Role::Broadcast, [build, probe]) => {
-                probe.probes_with_scan(has_broadcast || matches!(build.role, Role::Whole(_)))
-            }
-            (Role::Scan { .. }, _) => {
-                has_broadcast && self.plan.properties().output_ordering().is_none()
-            }
-            _ => false,
+    /// If it joins the splits of one scan with all of other stages' outputs, and no order of the
+    /// splits is needed, returns the size of the scan, and those stages.
+    pub(super) fn probing(&self) -> Option<(u64, Vec<u32>)> {
+        let (mut node, mut broadcasts) = (self, Vec::new());
+        loop {
+            node = match (node.role, &node.children[..]) {
+                (Role::Each, [input]) => input,
+                (Role::Broadcast, [build, probe]) => {
+                    broadcasts.extend(build.role.stage());
+                    probe
+                }
+                _ => break,
+            };
+        }
+        let scan =
+            Scan::from_plan(&node.plan).filter(|_| matches!(node.role, Role::Scan { .. }))?;
+        let is_free = node.plan.properties().output_ordering().is_none();
+        (is_free && !broadcasts.is_empty()).then(|| (scan.bytes(), broadcasts))
+    }
+
+    /// Returns a copy whose scans do not count their rows once more.
+    pub(super) fn uncounted(&self) -> Self {
+        Self {
+            role: match self.role {
+                Role::Scan { .. } => Role::Scan { is_counted: false },
+                other => other,
+            },
+            children: self.children.iter().map(Self::uncounted).collect(),
+            plan: self.plan.clone(),
+            key_filters: self.key_filters.clone(),
+        }
+    }
+
+    /// Changes the number of each stage that it reads.
+    pub(super) fn renumber(&mut self, change: &dyn Fn(&mut u32)) {
+        self.role.stage_mut().into_iter().for_each(change);
+        for filter in &mut self.key_filters {
+            filter.renumber(change);
+        }
+        for child in &mut self.children {
+            child.renumber(change);
         }
     }
 
     pub(super) fn inputs(&self, is_whole: bool, inputs: &mut Vec<StageInput>) {
         for filter in &self.key_filters {
-            filter.source.node.inputs(true, inputs);
+            filter.inputs(inputs);
         }
         if let Some(stage) = self.role.stage() {
             let is_whole =
@@ -159,6 +205,27 @@ impl Node {
             Role::Merge(stage) => writeln!(text, "{indent}{own}, over stage {}", stage + 1),
             Role::Slices { stage, .. } => {
                 writeln!(text, "{indent}its slice of stage {}", stage + 1)
+            }
+            Role::Ranges { stage, .. } => {
+                writeln!(
+                    text,
+                    "{indent}{own}, over each of its ranges of stage {}",
+                    stage + 1
+                )
+            }
+            Role::Boundaries(stage) => {
+                writeln!(
+                    text,
+                    "{indent}boundaries from the samples of stage {}",
+                    stage + 1
+                )
+            }
+            Role::KeySets => {
+                for filter in &self.key_filters {
+                    let _infallible =
+                        writeln!(text, "{indent}the keys {}", filter.source.explained());
+                }
+                return;
             }
             Role::Buckets { stage, .. } => {
                 writeln!(text, "{indent}its buckets of stage {}", stage + 1)

@@ -79,8 +79,12 @@ impl Stages {
 fn lines(stage: &Stage) -> Vec<String> {
     let mut lines = Vec::new();
     add_node(&stage.root, &mut lines);
-    if let Division::Buckets(buckets) = &stage.division {
-        lines.push(format!("partition by {}", buckets.columns.names.join(", ")));
+    match &stage.division {
+        Division::Buckets(buckets) => {
+            lines.push(format!("partition by {}", buckets.columns.names.join(", ")));
+        }
+        Division::Samples(_) => lines.push("sample the keys of a sort".to_owned()),
+        Division::None | Division::Hash(..) | Division::Slices | Division::Ranges(_) => {}
     }
     for line in &mut lines {
         *line = shown(line).into_owned();
@@ -96,9 +100,13 @@ fn add_node(node: &Node, lines: &mut Vec<String>) {
     for child in &node.children {
         add_node(child, lines);
     }
-    // A node that only reads an earlier stage may have that stage's last operator as its plan.
-    if node.role.stage().is_none() || matches!(node.role, Role::Merge(_)) {
-        lines.extend(describe(&node.plan));
+    match node.role {
+        Role::KeySets => lines.push("collect the keys of a join".to_owned()),
+        Role::Boundaries(_) => lines.push("choose the ranges of a sort".to_owned()),
+        Role::Merge(_) | Role::Ranges { .. } => lines.extend(describe(&node.plan)),
+        // A node that only reads an earlier stage may have that stage's last operator as its plan.
+        role if role.stage().is_some() => {}
+        _ => lines.extend(describe(&node.plan)),
     }
 }
 

@@ -93,7 +93,7 @@ fn with_spills(
 }
 
 /// Returns true if a key has another value each time that it is computed.
-pub(super) fn is_random(key: &PhysicalSortExpr) -> bool {
+fn is_random(key: &PhysicalSortExpr) -> bool {
     is_volatile(&key.expr)
 }
 

@@ -15,10 +15,10 @@ use crate::source::Scan;
 pub(super) fn are_twins(earlier: &Stage, root: &Node, division: &Division) -> bool {
     let is_divided_alike = match (&earlier.division, division) {
         (Division::None, Division::None) => true,
-        (Division::Hash(one), Division::Hash(other)) => one == other,
-        (Division::None | Division::Hash(_) | Division::Slices(_) | Division::Buckets(_), _) => {
-            false
+        (Division::Hash(keys, count), Division::Hash(others, other_count)) => {
+            (keys, count) == (others, other_count)
         }
+        _ => false,
     };
     let aggregates = [&earlier.root, root].map(|node| node.plan.downcast_ref::<AggregateExec>());
     is_divided_alike

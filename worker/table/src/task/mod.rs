@@ -28,7 +28,7 @@ use crate::plan::session;
 use crate::plan::tuning::MemoryStrategy;
 use crate::sink::{Layout, Pieces, Sink, TableLayout, TableSink, Unwritable};
 use crate::source::{Access, Refusal};
-use crate::stages::exchange::Writer;
+use crate::stages::exchange::{Fetcher, Writer};
 use crate::stages::{Answer, Local, ONE_TASK, Stages};
 use crate::task::runtime::TaskRuntime;
 
@@ -125,22 +125,24 @@ impl Task<'_> {
         let written = &given.written;
         let local = Local {
             stages: self.stages,
+            fetcher: Fetcher::new(access.clone(), given.setting.memory_bytes),
             access,
             context: context.clone(),
             memory_bytes: given.setting.memory_bytes,
-            share: Vec::new(),
+            task: given.task,
+            tasks: given.tasks,
             written,
             watch: &|operator| monitor.watch(operator),
         };
-        let plan = local.plan(stage, given.task, given.tasks).await?;
+        let plan = local.plan(stage).await?;
         if let Some(table) = self.stages.table.as_ref().filter(|_| is_last) {
             return self.write_table(table, &plan, &context).await;
         }
         let batches = plan.execute(0, context)?;
         if !is_last {
             let how = (given.compression, given.setting.memory_bytes);
-            let out = self.out.buffered();
-            let mut writer = Writer::new(out, &plan.schema(), &stage.division, how)?;
+            let divider = local.divider(stage).await?;
+            let mut writer = Writer::new(self.out.buffered(), plan.schema(), divider, how);
             let rows = each_batch(batches, |batch| writer.write(batch)).await?;
             return writer.finish().map(|()| rows);
         }

@@ -8,6 +8,7 @@ mod sqllogic;
 mod stages;
 mod text_rows;
 mod text_values;
+mod wide;
 mod witness;
 
 use std::cell::RefCell;
@@ -16,14 +17,16 @@ use std::fs;
 use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tempfile::TempDir;
 use vivat_engine::{
-    CancelFlag, EngineError, Executable, LocalFiles, PlanReport, PlanTask, SegmentCompression,
-    StageEnd, StageSetting, StageTask, StagedProgram, WholeFile, WholeInput,
+    CancelFlag, EngineError, Executable, FileRanges, InputError, InputOpener, InputReader,
+    LocalFiles, PlanReport, PlanTask, SegmentCompression, StageEnd, StageSetting, StageTask,
+    StagedProgram, WholeFile, WholeInput,
 };
 use vivat_programs::validate_parameters;
-use vivat_shared::attempt::counters::add_bounded;
+use vivat_shared::attempt::counters::{REDUCE_INPUT_RECORDS, add_bounded};
 use vivat_shared::attempt::{Counters, InputFile};
 use vivat_shared::details::Details;
 use vivat_shared::job::InputFormat;
@@ -47,8 +50,39 @@ impl vivat_engine::SpillSpace for AnySize {
     }
 }
 
+/// Counts what tasks read of earlier stages.
+#[derive(Debug, Default)]
+struct Counting {
+    bytes: AtomicU64,
+    gathers: AtomicU64,
+}
+
+impl InputOpener for Counting {
+    fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
+        LocalFiles.open(file)
+    }
+
+    fn gather(&self, reads: &[FileRanges]) -> Result<Vec<u8>, InputError> {
+        let bytes = LocalFiles.gather(reads)?;
+        self.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        self.gathers.fetch_add(1, Ordering::Relaxed);
+        Ok(bytes)
+    }
+}
+
+/// What the tasks of a stage did.
+#[derive(Debug, Default)]
+struct StageRun {
+    read: Arc<Counting>,
+    /// The size of the stages that they divide among them.
+    input_bytes: u64,
+    /// The rows that each has read.
+    rows: Vec<u64>,
+}
+
 struct Files {
     dir: TempDir,
+    slots: u32,
     memory_bytes: usize,
     /// How many parts a result has, or 0 for one that is no file of its own.
     parts: u32,
@@ -63,6 +97,7 @@ struct Ran {
     reasons: Vec<ReplanReason>,
     /// The tasks of each stage of the last plan.
     tasks: Vec<u32>,
+    stages: Vec<StageRun>,
     /// The rows of each part of the result.
     result_rows: Vec<u64>,
     counters: Counters,
@@ -84,6 +119,7 @@ impl Files {
     fn new(files: &[(&str, &str)]) -> Self {
         let made = Self {
             dir: tempfile::tempdir().unwrap(),
+            slots: SLOTS,
             memory_bytes: 256 << 20,
             parts: 0,
             cancel: CancelFlag::default(),
@@ -167,7 +203,7 @@ impl Files {
                 setting,
                 inputs: inputs.collect(),
                 split_bytes,
-                slots: SLOTS,
+                slots: self.slots,
                 threads: NonZeroUsize::new(2).unwrap(),
                 reasons: &self.ran.borrow().reasons,
                 target: Default::default(),
@@ -195,14 +231,18 @@ impl Files {
     ) -> Result<Result<Vec<u8>, ReplanReason>, EngineError> {
         let (mut ran, mut last) = (self.ran.borrow_mut(), Vec::new());
         (ran.tasks, ran.counters) = (Vec::new(), plan.counters.clone());
-        ran.details = plan.details.clone();
+        (ran.details, ran.stages) = (plan.details.clone(), Vec::new());
         let mut written: BTreeMap<u32, Vec<InputFile>> = BTreeMap::new();
         for (stage, spec) in (0..).zip(&plan.stages) {
             let divided = spec.inputs.iter().filter(|it| !it.is_whole);
             let bytes = divided
                 .flat_map(|it| &written[&it.stage])
                 .map(|it| it.bytes);
-            let (tasks, mut parts) = (spec.tasks(bytes.sum()), Vec::new());
+            let mut run = StageRun {
+                input_bytes: bytes.sum(),
+                ..StageRun::default()
+            };
+            let (tasks, mut parts) = (spec.tasks(run.input_bytes), Vec::new());
             last.clear();
             ran.result_rows.clear();
             for task in 0..tasks {
@@ -217,7 +257,7 @@ impl Files {
                     task,
                     tasks,
                     written: read.collect(),
-                    opener: Arc::new(LocalFiles),
+                    opener: run.read.clone(),
                     spills: Arc::new(AnySize),
                     progress: Arc::default(),
                     compression: SegmentCompression::ALL[task as usize % 3],
@@ -225,6 +265,7 @@ impl Files {
                 let mut part = Vec::new();
                 match program.run(given, &mut part)? {
                     StageEnd::Done(report) => {
+                        run.rows.push(report.counters[REDUCE_INPUT_RECORDS]);
                         ran.result_rows.push(report.output.records);
                         assert_eq!(add_bounded(&mut ran.counters, &report.counters), None);
                         ran.details.merge(&report.details);
@@ -240,6 +281,7 @@ impl Files {
             }
             written.insert(stage, parts);
             ran.tasks.push(tasks);
+            ran.stages.push(run);
         }
         Ok(Ok(last))
     }

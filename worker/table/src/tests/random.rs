@@ -1,4 +1,5 @@
-//! Seeded random queries give the rows that DuckDB gives, in one task and with tiny splits.
+//! Seeded random queries give the rows that DuckDB gives, in one task, and with tiny splits for
+//! few slots or many.
 
 use std::sync::LazyLock;
 
@@ -96,6 +97,7 @@ fn random_queries_give_the_rows_that_duckdb_gives() {
                 *dice.pick(&[24, 200, 2_000]).unwrap(),
                 *dice.pick(&[256 << 20, 4 << 20]).unwrap(),
             );
+            files.slots = *dice.pick(&[3, 64]).unwrap();
             for (split_bytes, memory_bytes) in [(ONE_TASK, 256 << 20), tiny] {
                 files.memory_bytes = memory_bytes;
                 let found = files.rows(split_bytes, &query);

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use vivat_shared::attempt::counters::SHUFFLE_BYTES;
 
-use super::witness::DuckDb;
-use super::{Files, ONE_TASK};
+use super::ONE_TASK;
+use super::witness::Witnessed;
 
 const SPLIT_BYTES: u64 = 16 << 10;
 /// With this much, no table is broadcast but the smallest.
@@ -31,40 +31,13 @@ const TABLES: &str = "
 const VIEWS: &str = "create view big as from 'big.parquet'; create view few as from 'few.parquet';
     create view mid as from 'mid.csv';";
 
-struct Witnessed {
-    files: Files,
-    duckdb: DuckDb,
-}
-
-impl Witnessed {
-    fn new() -> Option<Self> {
-        let files = Files::new(&[]);
-        let mut duckdb = DuckDb::start(files.dir.path())?;
-        duckdb.run(TABLES).unwrap();
-        Some(Self { files, duckdb })
-    }
-
-    #[track_caller]
-    fn agrees(&mut self, split_bytes: u64, query: &str) {
-        let expected = self.duckdb.run(query).unwrap();
-        let found = self.files.rows(split_bytes, &format!("{VIEWS} {query}"));
-        let found = found.unwrap_or_else(|error| panic!("{query}: {error}"));
-        let difference = found
-            .iter()
-            .zip(&expected)
-            .find(|(own, other)| own != other);
-        assert_eq!((difference, found.len()), (None, expected.len()), "{query}");
-    }
-
-    fn plan(&self, query: &str) -> String {
-        self.files
-            .answer(SPLIT_BYTES, &format!("{VIEWS} explain {query}"))
-    }
+fn tables() -> Option<Witnessed> {
+    Witnessed::new(TABLES, VIEWS)
 }
 
 #[test]
 fn keys_of_a_join_drop_no_row_that_an_outer_join_or_a_null_needs() {
-    let Some(mut both) = Witnessed::new() else {
+    let Some(mut both) = tables() else {
         return;
     };
     let sums = "select count(*), count(x.k), count(y.k), sum(x.k)::bigint, sum(y.k)::bigint from";
@@ -119,7 +92,7 @@ fn keys_of_a_join_drop_no_row_that_an_outer_join_or_a_null_needs() {
 
 #[test]
 fn rows_without_a_partner_are_not_shuffled() {
-    let Some(mut both) = Witnessed::new() else {
+    let Some(mut both) = tables() else {
         return;
     };
     let mut shuffled = |on: &str| {
@@ -127,7 +100,7 @@ fn rows_without_a_partner_are_not_shuffled() {
         let query = format!("select n, y.s from few x left join {groups} y on {on} order by n");
         both.agrees(SPLIT_BYTES, &query);
         let bytes = both.files.ran.borrow().counters[SHUFFLE_BYTES];
-        (bytes, both.plan(&query))
+        (bytes, both.plan(SPLIT_BYTES, &query))
     };
     let (filtered, unfiltered) = (shuffled("x.k = y.k"), shuffled("x.k = abs(y.k)"));
     assert!(filtered.1.contains("only k in k of"), "{}", filtered.1);
@@ -139,12 +112,15 @@ fn rows_without_a_partner_are_not_shuffled() {
 
 #[test]
 fn filter_leaves_no_part_of_a_group_that_a_division_would_fail_for() {
-    let Some(both) = Witnessed::new() else {
+    let Some(both) = tables() else {
         return;
     };
     let plan = |value: &str| {
         let groups = format!("(select k, {value} r from big group by k)");
-        both.plan(&format!("from few join {groups} using (k) where r > 1"))
+        both.plan(
+            SPLIT_BYTES,
+            &format!("from few join {groups} using (k) where r > 1"),
+        )
     };
     assert!(plan("sum(v)").contains("only k in"));
     assert!(!plan("sum(v) // sum(g)").contains("only k in"));
@@ -152,7 +128,7 @@ fn filter_leaves_no_part_of_a_group_that_a_division_would_fail_for() {
 
 #[test]
 fn rows_in_a_random_order_are_in_one_part_each() {
-    let Some(Witnessed { mut files, .. }) = Witnessed::new() else {
+    let Some(Witnessed { mut files, .. }) = tables() else {
         return;
     };
     files.parts = 9;
@@ -164,19 +140,22 @@ fn rows_in_a_random_order_are_in_one_part_each() {
 
 #[test]
 fn groups_that_pass_a_having_filter_the_other_side_of_a_join() {
-    let Some(mut both) = Witnessed::new() else {
+    let Some(mut both) = tables() else {
         return;
     };
     both.files.memory_bytes = LITTLE_MEMORY_BYTES / 4;
     let query = "select id from big where k in (select k from big group by k having sum(v) > 1970) \
         order by id";
-    assert!(both.plan(query).contains("only k in k of stage 2"));
+    assert!(
+        both.plan(SPLIT_BYTES, query)
+            .contains("only k in k of stage 2")
+    );
     both.agrees(SPLIT_BYTES, query);
 }
 
 #[test]
 fn table_that_is_used_twice_is_scanned_once_but_a_similar_one_is_not() {
-    let Some(mut both) = Witnessed::new() else {
+    let Some(mut both) = tables() else {
         return;
     };
     let groups = |condition| format!("(select k, sum(v) n from big where {condition} group by k)");
@@ -186,7 +165,7 @@ fn table_that_is_used_twice_is_scanned_once_but_a_similar_one_is_not() {
             "select a.k, a.n, b.n from few join {first} a on a.k = few.k, {second} b \
             where b.k = few.n order by all"
         );
-        let plan = both.plan(&query);
+        let plan = both.plan(SPLIT_BYTES, &query);
         assert_eq!(plan.matches("mode=Partial").count(), scans, "{plan}");
         both.agrees(SPLIT_BYTES, &query);
     }
@@ -194,7 +173,7 @@ fn table_that_is_used_twice_is_scanned_once_but_a_similar_one_is_not() {
 
 #[test]
 fn sort_orders_long_and_short_keys_with_much_or_little_memory() {
-    let Some(mut both) = Witnessed::new() else {
+    let Some(mut both) = tables() else {
         return;
     };
     let long = "remark, f nulls last, -id * 7919 % 100003 * 92233720368, s";
@@ -209,7 +188,7 @@ fn sort_orders_long_and_short_keys_with_much_or_little_memory() {
 
 #[test]
 fn scans_that_skip_rows_keep_nulls_nan_and_ties() {
-    let Some(mut both) = Witnessed::new() else {
+    let Some(mut both) = tables() else {
         return;
     };
     for rest in [
@@ -235,7 +214,7 @@ fn scans_that_skip_rows_keep_nulls_nan_and_ties() {
 
 #[test]
 fn running_windows_go_on_from_batch_to_batch() {
-    let Some(mut both) = Witnessed::new() else {
+    let Some(mut both) = tables() else {
         return;
     };
     let sums = "sum(v) over w, sum(f) over w, count(v) over w, count(*) over w";
@@ -249,7 +228,10 @@ fn running_windows_go_on_from_batch_to_batch() {
         (sums, "partition by g order by id rows unbounded preceding"),
     ] {
         let query = format!("select id, {calls} from big window w as ({window}) order by id");
-        assert!(both.plan(&query).contains("RunningWindowExec"), "{query}");
+        assert!(
+            both.plan(SPLIT_BYTES, &query).contains("RunningWindowExec"),
+            "{query}"
+        );
         both.agrees(ONE_TASK, &query);
     }
     for query in [
@@ -266,7 +248,7 @@ fn running_windows_go_on_from_batch_to_batch() {
 
 #[test]
 fn parts_of_a_result_follow_one_another_and_have_similar_sizes() {
-    let Some(Witnessed { mut files, .. }) = Witnessed::new() else {
+    let Some(Witnessed { mut files, .. }) = tables() else {
         return;
     };
     for (split_bytes, parts, rest) in [

@@ -1,6 +1,7 @@
 //! Tables as people save them give the answers of the clean table, or say why not.
 
-use vivat_shared::table_remark::TableRemark;
+use datafusion::sql::sqlparser::keywords::ALL_KEYWORDS;
+use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::{Files, ONE_TASK};
 
@@ -209,4 +210,39 @@ fn point_that_may_separate_thousands_is_named_beside_decimal_commas() {
     let files = Files::new(&[("t.csv", "price;qty\n1,5;1.200\n2,5;30\n")]);
     files.gives("select max(qty) m from 't.csv'", "m|30.000");
     assert!(remarks(&files).contains("--decimal comma"));
+}
+
+#[test]
+fn advice_of_a_remark_names_its_column_also_if_that_is_a_keyword() {
+    // Each column has its own name as its value.
+    let names: Vec<&str> = ALL_KEYWORDS
+        .iter()
+        .copied()
+        .filter(|word| !word.contains('-'))
+        .collect();
+    for names in names.chunks(200) {
+        let row = names
+            .iter()
+            .map(|name| format!("the {name}"))
+            .collect::<Vec<_>>()
+            .join(",");
+        let files = Files::new(&[("t.csv", &format!("{}\n{row}\n", names.join(",")))]);
+        let typed = names.iter().enumerate().map(|(number, name)| {
+            let advice = TableRemark::new(Topic::TotalRow, name, ["x", ""]).to_string();
+            let column = advice
+                .rsplit_once("where ")
+                .unwrap()
+                .1
+                .split_once(" <>")
+                .unwrap()
+                .0;
+            format!("cast({column} as text) c{number}")
+        });
+        let query = format!(
+            "select {} from 't.csv'",
+            typed.collect::<Vec<_>>().join(", ")
+        );
+        let answer = files.answer(ONE_TASK, &query);
+        assert_eq!(answer.split_once('|').unwrap().1, row);
+    }
 }

@@ -52,6 +52,46 @@ impl Drop for DuckDb {
     }
 }
 
+/// Tables that DuckDB has made, and has written as files.
+pub(super) struct Witnessed {
+    pub(super) files: Files,
+    duckdb: DuckDb,
+    /// Gives the files the names of DuckDB's tables.
+    views: &'static str,
+}
+
+impl Witnessed {
+    pub(super) fn new(tables: &str, views: &'static str) -> Option<Self> {
+        let files = Files::new(&[]);
+        let mut duckdb = DuckDb::start(files.dir.path())?;
+        duckdb.run(tables).unwrap();
+        Some(Self {
+            files,
+            duckdb,
+            views,
+        })
+    }
+
+    #[track_caller]
+    pub(super) fn agrees(&mut self, split_bytes: u64, query: &str) {
+        let expected = self.duckdb.run(query).unwrap();
+        let found = self
+            .files
+            .rows(split_bytes, &format!("{} {query}", self.views));
+        let found = found.unwrap_or_else(|error| panic!("{query}: {error}"));
+        let difference = found
+            .iter()
+            .zip(&expected)
+            .find(|(own, other)| own != other);
+        assert_eq!((difference, found.len()), (None, expected.len()), "{query}");
+    }
+
+    pub(super) fn plan(&self, split_bytes: u64, query: &str) -> String {
+        self.files
+            .answer(split_bytes, &format!("{} explain {query}", self.views))
+    }
+}
+
 impl Files {
     pub(super) fn rows(&self, split_bytes: u64, query: &str) -> Answer {
         // Only Parquet tells null from an empty text and from NaN.

@@ -8,15 +8,9 @@ use datafusion::common::{DataFusionError, Result};
 
 /// Encodes a batch with its columns.
 pub(crate) fn encode(batch: &RecordBatch) -> Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    encode_into(batch, &mut bytes).map(|()| bytes)
-}
-
-/// The same, at the end of `bytes`.
-pub(crate) fn encode_into(batch: &RecordBatch, bytes: &mut Vec<u8>) -> Result<()> {
-    let mut writer = StreamWriter::try_new(bytes, batch.schema_ref())?;
+    let mut writer = StreamWriter::try_new(Vec::new(), batch.schema_ref())?;
     writer.write(batch)?;
-    Ok(writer.finish()?)
+    Ok(writer.into_inner()?)
 }
 
 /// Decodes a batch, whose columns then share these bytes.

@@ -3,6 +3,9 @@
 //! DataFusion lets all partitions probe one table, and lets the last of them emit the rows that
 //! found no partner. Tasks do not know what the others have matched. So a join can be broadcast
 //! only if each of its rows comes from one row of the probing side.
+//!
+//! Each task builds that table anew. So a side that fits the memory is still shuffled if there are
+//! many tasks.
 
 use std::sync::Arc;
 
@@ -15,7 +18,11 @@ use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::joins::{
     CrossJoinExec, HashJoinExec, NestedLoopJoinExec, PartitionMode,
 };
-use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
+use datafusion::physical_plan::{
+    ExecutionPlan, ExecutionPlanProperties, StatisticsArgs, StatisticsContext,
+};
+
+use crate::plan::tuning::Tuning;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -56,32 +63,50 @@ pub(crate) fn sides(plan: &Plan) -> Option<Sides> {
 }
 
 /// Returns DataFusion's rules, with ours after the one that chooses how to join.
-pub(crate) fn rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
+pub(crate) fn rules(tuning: Tuning) -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     let (mut rules, selection) = (PhysicalOptimizer::new().rules, JoinSelection::new());
     let at = rules
         .iter()
         .position(|rule| rule.name() == selection.name());
-    rules.insert(at.map_or(0, |at| at + 1), Arc::new(HashInstead));
+    rules.insert(at.map_or(0, |at| at + 1), Arc::new(HashInstead(tuning)));
     rules
 }
 
-/// Divides both sides of a join by their keys, if it would otherwise need one task.
+/// Divides both sides of a join by their keys, if it would otherwise need one task, or if its
+/// broadcast would cost more.
 #[derive(Debug)]
-struct HashInstead;
+struct HashInstead(Tuning);
+
+impl HashInstead {
+    fn applies(&self, plan: &Plan, join: &HashJoinExec) -> bool {
+        let partitions = join.right().output_partitioning().partition_count();
+        match sides(plan).filter(|_| partitions > 1 && !join.null_aware) {
+            Some(Sides::Together) => true,
+            Some(Sides::Broadcast) => estimated_rows(join.left())
+                .zip(estimated_rows(join.right()))
+                .is_some_and(|rows| self.0.should_shuffle(rows.into(), partitions)),
+            None => false,
+        }
+    }
+}
+
+fn estimated_rows(plan: &Plan) -> Option<u64> {
+    let statistics = StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new());
+    statistics
+        .ok()?
+        .num_rows
+        .get_value()
+        .map(|rows| *rows as u64)
+}
 
 impl PhysicalOptimizerRule for HashInstead {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
         let divided = plan.transform_up(|plan| match plan.downcast_ref::<HashJoinExec>() {
-            Some(join)
-                if sides(&plan) == Some(Sides::Together)
-                    && !join.null_aware
-                    && join.right().output_partitioning().partition_count() > 1 =>
-            {
-                join.builder()
-                    .with_partition_mode(PartitionMode::Partitioned)
-                    .build_exec()
-                    .map(Transformed::yes)
-            }
+            Some(join) if self.applies(&plan, join) => join
+                .builder()
+                .with_partition_mode(PartitionMode::Partitioned)
+                .build_exec()
+                .map(Transformed::yes),
             Some(_) | None => Ok(Transformed::no(plan)),
         });
         Ok(divided?.data)

@@ -7,6 +7,7 @@ mod filters;
 mod footer;
 mod int96;
 mod rows;
+mod statistics;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -20,8 +21,7 @@ use datafusion::datasource::physical_plan::parquet::metadata::DFParquetMetadata;
 use datafusion::datasource::physical_plan::{FileSource, ParquetFileReaderFactory, ParquetSource};
 use datafusion::datasource::table_schema::TableSchema;
 use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
-use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, TryFutureExt};
+use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
 use parquet::arrow::{arrow_reader::ArrowReaderOptions, async_reader::AsyncFileReader};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
@@ -29,6 +29,7 @@ use vivat_engine::{EngineError, InputReader, WholeFile};
 
 use self::footer::{columns_of, for_decoder, rows_of};
 use self::int96::FarTimes;
+use self::statistics::MergedStatistics;
 use super::inspect::Inspection;
 use super::scan::Opened;
 use super::{Inspected, Notes, no_table, on_thread, stated};
@@ -43,13 +44,11 @@ pub(super) use self::rows::open;
 
 /// Most footers fit, so that one request is enough.
 const FOOTER_BYTES: usize = 64 << 10;
-/// The footers of a table with more files are not kept for the statistics of its columns.
-pub(super) const FOOTERS_MAX: usize = 64;
 
 /// Returns the columns, and for each file where its row groups begin.
 pub(super) fn inspect(files: &[WholeFile], inspection: Inspection<'_>) -> Inspected {
     let (mut columns, mut far_times) = (FileColumns::default(), FarTimes::default());
-    let (mut footers, mut cuts, mut rows) = (Vec::new(), Vec::new(), 0_u64);
+    let (mut statistics, mut cuts, mut rows) = (MergedStatistics::default(), Vec::new(), 0_u64);
     let notes = Arc::<Notes>::default();
     super::announce(files, tail);
     for file in files {
@@ -64,23 +63,14 @@ pub(super) fn inspect(files: &[WholeFile], inspection: Inspection<'_>) -> Inspec
                 .unwrap_or_else(|| no_table(display, error.to_string()))
         })?;
         far_times.add(file, &footer, &own, inspection.cancel)?;
+        statistics.add(&footer, &own);
         columns.add(own, display);
         rows = rows.saturating_add(rows_of(&footer).try_into().unwrap_or(0));
         cuts.push(cuts_of(&footer, file.file.bytes));
-        footers.extend((files.len() <= FOOTERS_MAX).then_some(footer));
     }
 
     let mut found = stated(far_times.apply(columns.unite()?), rows, files);
-    let schema = found.schema.clone();
-    let each = footers
-        .iter()
-        .map(|footer| DFParquetMetadata::statistics_from_parquet_metadata(footer, &schema))
-        .collect::<Result<Vec<_>>>()
-        .ok();
-    let merged = each
-        .filter(|each| !each.is_empty())
-        .and_then(|each| Statistics::try_merge_iter(&each, &schema).ok());
-    found.statistics = merged.unwrap_or(found.statistics);
+    found.statistics = statistics.finish(&found.schema, found.statistics.num_rows);
     Ok((found, cuts))
 }
 

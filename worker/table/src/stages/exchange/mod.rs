@@ -1,55 +1,38 @@
 //! Carries batches from one stage to the next.
 //!
-//! Each task writes one part, which has all partitions:
+//! Each task writes one part, a sequence of [frames](frame). If the stage divides its rows, the
+//! part has sections, each with a run of frames for every partition, and ends with an [index]:
 //!
 //! ```text
-//! run ... | partition, rows and bytes of each run (u32, u32, u64) | number of runs (u32)
-//! run:   frame ...            the next batches of one partition
-//! frame: compression (u8) | plain bytes (u32) | stored bytes (u32) | one batch as Arrow IPC
+//! section 0: run of partition 0 | run of partition 1 | ...
+//! section 1: run of partition 0 | run of partition 1 | ...
+//! index
 //! ```
 //!
-//! A task of the next stage reads the end of each part, and then only its own runs. Blocks have
-//! checksums, so parts need none. Only the version that wrote a part reads it. The samples for
-//! [`slices`](super::slices) are a partition of their own.
+//! A task of the next stage gathers its own entries of all indexes, and then its own runs. So it
+//! reads nothing of other tasks, and asks each worker for many parts at once. Blocks have
+//! checksums, so parts need none. Only the version that wrote a part reads it.
 
+mod columns;
+mod fetch;
+mod frame;
+mod index;
 mod read;
 mod write;
 
-use std::ops::Range;
-
 use datafusion::common::DataFusionError;
 
-pub(crate) use self::read::{PARTS_AT_ONCE, partition_sizes, read};
-pub(crate) use self::write::Writer;
+pub(crate) use self::fetch::Fetcher;
+pub(super) use self::index::{Index, Run, index_bytes};
+pub(super) use self::read::{Reading, whole};
+pub(crate) use self::write::{Divider, Writer};
 
-const ENTRY_BYTES: usize = 16;
-const SAMPLES_PARTITION: usize = u32::MAX as usize - 1;
-const PLAIN: u8 = 0;
-const LZ4: u8 = 1;
-const ZSTD: u8 = 2;
-
-/// What is read of each part.
-#[derive(Debug, Clone)]
-pub(crate) struct Selection {
-    partitions: Range<usize>,
-    /// They are counted within these partitions.
-    rows: Range<u64>,
-}
-
-impl Selection {
-    pub(crate) const ALL: Self = Self::partitions(0..SAMPLES_PARTITION);
-    pub(crate) const SAMPLES: Self = Self::partitions(SAMPLES_PARTITION..SAMPLES_PARTITION + 1);
-
-    pub(crate) const fn partitions(partitions: Range<usize>) -> Self {
-        let rows = 0..u64::MAX;
-        Self { partitions, rows }
-    }
-
-    pub(crate) const fn rows(rows: Range<u64>) -> Self {
-        Self { rows, ..Self::ALL }
-    }
-}
+/// The most rows in a frame, and in a batch that is made of frames.
+const FRAME_ROWS: usize = 8_192;
 
 fn damaged() -> DataFusionError {
     DataFusionError::Internal("the output of a stage is not what a task has written".to_owned())
 }
+
+#[cfg(test)]
+mod tests;

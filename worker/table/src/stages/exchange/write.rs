@@ -1,199 +1,221 @@
 //! Writes the part of a task.
 
 use std::io::Write;
+use std::ops::Range;
+use std::sync::Arc;
 
 use datafusion::arrow::array::{RecordBatch, UInt32Array};
-use datafusion::arrow::compute::BatchCoalescer;
+use datafusion::arrow::compute::take_record_batch;
 use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::common::{Result, exec_datafusion_err};
-use datafusion::physical_plan::metrics::Time;
-use datafusion::physical_plan::repartition::BatchPartitioner;
+use datafusion::common::Result;
+use datafusion::common::hash_utils::create_hashes;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr_common::utils::evaluate_expressions_to_arrays;
+use datafusion::physical_plan::repartition::REPARTITION_RANDOM_STATE;
 use vivat_engine::SegmentCompression;
 
-use super::{LZ4, PLAIN, SAMPLES_PARTITION, ZSTD};
+use super::columns::{Columns, Source};
+use super::index::{self, Section};
+use super::{FRAME_ROWS, frame};
 use crate::sink::Partitioner;
-use crate::stages::Division;
-use crate::stages::slices::Sampler;
-use crate::types::ipc::encode_into;
+use crate::stages::ranges::Boundaries;
 
-/// The rows that wait for their batches to fill, in all partitions, and in each at least and most.
-const WAITING_ROWS: usize = 128 * 1_024;
-const BATCH_ROWS: (usize, usize) = (256, 8_192);
-/// The part of a slot's memory for unfinished batches, and again for unfinished runs.
-const MEMORY_PART: usize = 16;
-/// The size of a run at least and most. A reader has one run in memory.
-const RUN_BYTES: (usize, usize) = (32 << 10, 1 << 20);
+/// A frame ends at this size. A merge holds a frame of every part.
+const FRAME_BYTES: usize = 256 << 10;
+/// A section waits in this fraction of the task's memory.
+const MEMORY_DIVISOR: usize = 8;
+/// The size of a run at least and at most. The index has an entry for each.
+const RUN_BYTES: (usize, usize) = (4 << 10, 256 << 10);
 
-struct Partition {
-    /// It also copies texts out of the larger buffers that they share.
-    batches: BatchCoalescer,
-    run: Run,
+/// Chooses the partition of each row.
+pub(crate) enum Divider {
+    /// The part has one partition.
+    None,
+    Hash(Vec<Arc<dyn PhysicalExpr>>),
+    Buckets(Partitioner),
+    Ranges(Boundaries),
 }
 
+impl Divider {
+    /// Returns the partition of each row, if there are several.
+    fn partitions(&mut self, batch: &RecordBatch, count: usize) -> Result<Option<Vec<usize>>> {
+        Ok(Some(match self {
+            Self::None => return Ok(None),
+            Self::Hash(keys) => {
+                let keys = evaluate_expressions_to_arrays(keys.iter(), batch)?;
+                let mut hashes = vec![0; batch.num_rows()];
+                create_hashes(&keys, REPARTITION_RANDOM_STATE.random_state(), &mut hashes)?;
+                // This scales the low half of a hash, without a division.
+                let scaled = |hash: u64| (((hash & 0xFFFF_FFFF) * count as u64) >> 32) as usize;
+                hashes.into_iter().map(scaled).collect()
+            }
+            Self::Buckets(buckets) => buckets.buckets(batch, count)?,
+            Self::Ranges(boundaries) => boundaries.ranges(batch)?,
+        }))
+    }
+}
+
+/// The run of a partition in the current section.
 #[derive(Default)]
-struct Run {
+struct OpenRun {
     frames: Vec<u8>,
     rows: usize,
-}
-
-enum Divider {
-    None,
-    Hash(BatchPartitioner),
-    Buckets(Partitioner),
+    /// The rows of its next frame.
+    open: Columns,
 }
 
 /// Divides batches among partitions, and keeps the order of each.
 pub(crate) struct Writer<W> {
     out: W,
+    schema: SchemaRef,
     divider: Divider,
-    sampler: Option<Sampler>,
-    partitions: Vec<Partition>,
     compression: SegmentCompression,
-    run_bytes: usize,
-    index: Vec<u8>,
-    runs: u32,
+    runs: Vec<OpenRun>,
+    /// The size of the runs, and the size at which they are written.
+    held_bytes: usize,
+    section_bytes: usize,
+    written_bytes: u64,
+    /// `None` if the part gets no index.
+    sections: Option<Vec<Section>>,
     plain: Vec<u8>,
 }
 
 impl<W: Write> Writer<W> {
+    /// Without a number of `partitions`, the part can be read only as a whole.
     pub(crate) fn new(
         out: W,
-        schema: &SchemaRef,
-        division: &Division,
+        schema: SchemaRef,
+        (divider, partitions): (Divider, Option<usize>),
         (compression, memory_bytes): (SegmentCompression, usize),
-    ) -> Result<Self> {
-        let (count, divider, sampler) = match division {
-            Division::None => (1, Divider::None, None),
-            Division::Hash(hashing) => {
-                let partitioner = BatchPartitioner::try_new(hashing.clone(), Time::new(), 0, 1)?;
-                (hashing.partition_count(), Divider::Hash(partitioner), None)
-            }
-            Division::Buckets(buckets) => {
-                let partitioner = Partitioner::new(buckets.columns.clone(), schema)?;
-                (buckets.count, Divider::Buckets(partitioner), None)
-            }
-            Division::Slices(slicing) => (1, Divider::None, Some(Sampler::new(slicing.clone()))),
-        };
-        let rows = (WAITING_ROWS / count).clamp(BATCH_ROWS.0, BATCH_ROWS.1);
-        let partition = |_| Partition {
-            batches: BatchCoalescer::new(schema.clone(), rows),
-            run: Run::default(),
-        };
-        Ok(Self {
+    ) -> Self {
+        let count = partitions.unwrap_or(1);
+        let run_bytes = (memory_bytes / MEMORY_DIVISOR / count).clamp(RUN_BYTES.0, RUN_BYTES.1);
+        Self {
             out,
+            schema,
             divider,
-            sampler,
-            partitions: (0..count).map(partition).collect(),
             compression,
-            run_bytes: (memory_bytes / MEMORY_PART / count).clamp(RUN_BYTES.0, RUN_BYTES.1),
-            index: Vec::new(),
-            runs: 0,
+            runs: std::iter::repeat_with(OpenRun::default)
+                .take(count)
+                .collect(),
+            held_bytes: 0,
+            section_bytes: run_bytes * count,
+            written_bytes: 0,
+            sections: partitions.map(|_| Vec::new()),
             plain: Vec::new(),
-        })
+        }
     }
 
     pub(crate) fn write(&mut self, batch: RecordBatch) -> Result<()> {
-        if let Some(sampler) = &mut self.sampler {
-            sampler.add(&batch)?;
-        }
-        match &mut self.divider {
-            Divider::None => self.push(0, batch, None),
-            Divider::Hash(hashing) => {
-                let pieces: Vec<_> = hashing.partition_iter(batch)?.collect::<Result<_>>()?;
-                pieces
-                    .into_iter()
-                    .try_for_each(|(number, piece)| self.push(number, piece, None))
-            }
-            Divider::Buckets(buckets) => buckets
-                .by_bucket(&batch, self.partitions.len())?
-                .iter()
-                .try_for_each(|(number, rows)| self.push(*number, batch.clone(), Some(rows))),
-        }
-    }
+        let rows = batch.num_rows();
+        let (batch, ends) = match self.divider.partitions(&batch, self.runs.len())? {
+            Some(partitions) => grouped(batch, &partitions, self.runs.len())?,
+            None => (batch, vec![rows]),
+        };
+        let sources = batch
+            .columns()
+            .iter()
+            .zip(self.schema.fields())
+            .map(|(column, field)| Source::new(column, field.data_type()))
+            .collect::<Result<Vec<_>>>()?;
+        // Long texts are copied a few rows at a time.
+        let text_bytes: usize = sources.iter().map(Source::text_bytes).sum();
+        let step = (rows * FRAME_BYTES / text_bytes.max(1)).clamp(1, FRAME_ROWS);
 
-    /// Adds a batch to a partition, or only the rows at some rising positions.
-    fn push(
-        &mut self,
-        number: usize,
-        batch: RecordBatch,
-        rows: Option<&UInt32Array>,
-    ) -> Result<()> {
-        let batches = &mut self.partitions[number].batches;
-        match rows.filter(|rows| rows.len() < batch.num_rows()) {
-            Some(rows) => batches.push_batch_with_indices(batch, rows)?,
-            None => batches.push_batch(batch)?,
+        let mut start = 0;
+        for (partition, end) in ends.into_iter().enumerate() {
+            while start < end {
+                let room = FRAME_ROWS - self.runs[partition].open.rows;
+                let next = end.min(start + step.min(room));
+                self.add(partition, &sources, start..next)?;
+                start = next;
+            }
         }
-        // Rows may be long. Builders reserve room ahead, hence the margin.
-        if batches.size() > 4 * self.run_bytes.max(RUN_BYTES.1 / 4) {
-            batches.finish_buffered_batch()?;
-        }
-        self.take_batches(number, self.run_bytes)
+        Ok(())
     }
 
     /// Writes what is left. A part without rows has no bytes.
     pub(crate) fn finish(mut self) -> Result<()> {
-        for number in 0..self.partitions.len() {
-            self.partitions[number].batches.finish_buffered_batch()?;
-            self.take_batches(number, 1)?;
-        }
-        if self.runs > 0 {
-            if let Some(sampler) = self.sampler.take() {
-                let mut run = Run::default();
-                self.add_frame(&sampler.finish()?, &mut run)?;
-                self.end_run(SAMPLES_PARTITION, &mut run)?;
-            }
-            self.index.extend(self.runs.to_le_bytes());
-            self.out.write_all(&self.index)?;
+        self.end_section()?;
+        if let Some(sections) = self.sections.filter(|sections| !sections.is_empty()) {
+            self.out
+                .write_all(&frame::of_index(&index::encode(&sections)?)?)?;
         }
         Ok(self.out.flush()?)
     }
 
-    /// Adds the complete batches of a partition to its run, and writes that if it has this size.
-    fn take_batches(&mut self, number: usize, run_bytes: usize) -> Result<()> {
-        let mut run = std::mem::take(&mut self.partitions[number].run);
-        while let Some(batch) = self.partitions[number].batches.next_completed_batch() {
-            self.add_frame(&batch, &mut run)?;
+    fn add(&mut self, partition: usize, sources: &[Source], rows: Range<usize>) -> Result<()> {
+        let run = &mut self.runs[partition];
+        let bytes_before = run.open.bytes;
+        run.rows += rows.len();
+        run.open.add(sources, rows)?;
+        self.held_bytes += run.open.bytes - bytes_before;
+        if run.open.rows == FRAME_ROWS || run.open.bytes >= FRAME_BYTES {
+            self.end_frame(partition)?;
         }
-        if run.frames.len() >= run_bytes {
-            self.end_run(number, &mut run)?;
+        if self.held_bytes >= self.section_bytes {
+            self.end_section()?;
         }
-        self.partitions[number].run = run;
         Ok(())
     }
 
-    fn add_frame(&mut self, batch: &RecordBatch, run: &mut Run) -> Result<()> {
-        self.plain.clear();
-        encode_into(batch, &mut self.plain)?;
-        let packed = match self.compression {
-            SegmentCompression::None => None,
-            SegmentCompression::Lz4 => Some((LZ4, lz4_flex::compress(&self.plain))),
-            SegmentCompression::Zstd => Some((ZSTD, zstd::bulk::compress(&self.plain, 1)?)),
-        };
-        let (kind, stored) = packed
-            .as_ref()
-            .map_or((PLAIN, &self.plain), |frame| (frame.0, &frame.1));
-        run.frames.push(kind);
-        run.frames.extend(counted(self.plain.len())?);
-        run.frames.extend(counted(stored.len())?);
-        run.frames.extend_from_slice(stored);
-        run.rows += batch.num_rows();
+    fn end_frame(&mut self, partition: usize) -> Result<()> {
+        let run = &mut self.runs[partition];
+        let columns = std::mem::take(&mut run.open);
+        if columns.rows > 0 {
+            self.held_bytes -= columns.bytes + run.frames.len();
+            frame::encode(columns, self.compression, &mut self.plain, &mut run.frames)?;
+            self.held_bytes += run.frames.len();
+        }
         Ok(())
     }
 
-    fn end_run(&mut self, partition: usize, run: &mut Run) -> Result<()> {
-        self.out.write_all(&run.frames)?;
-        self.index.extend(counted(partition)?);
-        self.index.extend(counted(run.rows)?);
-        self.index.extend((run.frames.len() as u64).to_le_bytes());
-        self.runs += 1;
-        run.frames.clear();
-        run.rows = 0;
+    fn end_section(&mut self) -> Result<()> {
+        if self.runs.iter().all(|run| run.rows == 0) {
+            return Ok(());
+        }
+        let mut section = Section::with_capacity(self.runs.len() + 1);
+        for partition in 0..self.runs.len() {
+            self.end_frame(partition)?;
+            let run = std::mem::take(&mut self.runs[partition]);
+            self.out.write_all(&run.frames)?;
+            section.push((self.written_bytes, run.rows));
+            self.written_bytes += run.frames.len() as u64;
+            self.held_bytes -= run.frames.len();
+        }
+        section.push((self.written_bytes, 0));
+        if let Some(sections) = &mut self.sections {
+            sections.push(section);
+        }
         Ok(())
     }
 }
 
-fn counted(count: usize) -> Result<[u8; 4]> {
-    u32::try_from(count)
-        .map(u32::to_le_bytes)
-        .map_err(|_| exec_datafusion_err!("the rows of one batch have more than 4 GiB"))
+/// Orders the rows by their partitions. Also returns where the rows of each partition end.
+fn grouped(
+    batch: RecordBatch,
+    partitions: &[usize],
+    count: usize,
+) -> Result<(RecordBatch, Vec<usize>)> {
+    let mut places = vec![0; count];
+    for partition in partitions {
+        places[*partition] += 1;
+    }
+    let mut start = 0;
+    for place in &mut places {
+        start += std::mem::replace(place, start);
+    }
+
+    let mut order = vec![0; partitions.len()];
+    for (row, partition) in (0_u32..).zip(partitions) {
+        order[places[*partition]] = row;
+        places[*partition] += 1;
+    }
+    if partitions.is_sorted() || batch.num_columns() == 0 {
+        return Ok((batch, places));
+    }
+    Ok((
+        take_record_batch(&batch, &UInt32Array::from(order))?,
+        places,
+    ))
 }

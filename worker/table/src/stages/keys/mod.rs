@@ -9,98 +9,116 @@
 //! Stage 3: join both
 //! ```
 //!
+//! If that scan has many tasks, a stage before it collects the keys once, and they read its set.
+//!
 //! The join stays in the plan. So a filter may pass too much, and tasks may leave it out.
 
+mod collect;
 mod columns;
 mod place;
 mod predicate;
 mod set;
+mod stage;
 
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::{Result, ScalarValue};
-use datafusion::execution::SendableRecordBatchStream;
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, lit};
-use futures_util::TryStreamExt;
-use tokio::sync::OnceCell;
+use vivat_shared::stage::StageInput;
 
 pub(super) use self::columns::{drops_unmatched, in_input_columns};
 pub(super) use self::place::add_key_filters;
 pub(super) use self::predicate::KeyTest;
-use self::set::{KeySet, is_ordered, keys_of};
+use self::set::{KeySet, is_ordered};
+pub(super) use self::stage::add_stages;
 use super::{Node, Role};
 
 /// Keys from so few bytes cost next to nothing.
 const FEW_BYTES: u64 = 64 << 10;
-/// Each slot reads all keys. So its share of the scan must be this many times larger than they are.
+/// A scan must be this many times larger than the rows from which its keys are collected.
 const SCAN_FACTOR: u64 = 16;
 /// The same if a condition has reduced them, so that they will surely drop rows.
 const SCAN_FACTOR_IF_REDUCED: u64 = 2;
-/// The part of a slot's memory for the keys of one source, while they are collected.
-const KEYS_PART: usize = 16;
-/// The part of it for one set, which stays until the query ends. A Bloom filter never needs more.
-const SET_PART: usize = 64;
 
 /// A column of a scan whose values matter only if a source has them.
 #[derive(Debug, Clone)]
 pub(super) struct KeyFilter {
     pub(super) column: Column,
-    pub(super) source: Arc<KeySource>,
+    pub(super) source: KeySource,
+    /// The size of the scan, and that of one of its partitions.
+    scan_bytes: u64,
+    partition_bytes: u64,
+    /// Where its set is, unless each task collects it.
+    stored: Option<StoredSet>,
+    /// Only the copy of a task has it, and not if the keys were too many.
+    set: Option<Arc<KeySet>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct StoredSet {
+    stage: u32,
+    part: usize,
 }
 
 /// A column that has all keys of one side of a join, and maybe more.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct KeySource {
     /// It reads all of a stage's output, or a small table.
-    pub(super) node: Node,
+    node: Node,
     column: usize,
     /// Some condition has dropped rows on the way to it.
     is_reduced: bool,
-    /// The tasks of one process share it. It is `None` if the keys were too many.
-    set: OnceCell<Option<Arc<KeySet>>>,
 }
 
 impl KeySource {
-    /// Returns true if reading its `bytes` is likely to pay for a scan of `scan_bytes` in a slot.
-    pub(super) fn pays(&self, bytes: u64, scan_bytes: u64) -> bool {
+    /// Returns the most bytes that are worth reading for a scan of this size.
+    fn bytes_max(&self, scan_bytes: u64) -> u64 {
         let factor = if self.is_reduced {
             SCAN_FACTOR_IF_REDUCED
         } else {
             SCAN_FACTOR
         };
-        bytes <= FEW_BYTES.max(scan_bytes / factor)
+        FEW_BYTES.max(scan_bytes / factor)
     }
 
-    /// Collects the keys from the node's batches, unless another task has.
-    pub(super) async fn collect(
-        &self,
-        batches: impl Future<Output = Result<SendableRecordBatchStream>>,
-        memory_bytes: usize,
-    ) -> Result<()> {
-        let collect = async || {
-            let (mut batches, mut keys) = (batches.await?, Vec::new());
-            while let Some(batch) = batches.try_next().await? {
-                for key in keys_of(batch.column(self.column))?.iter().flatten() {
-                    if keys.last() != Some(&key) {
-                        keys.push(key);
-                    }
-                }
-                if size_of_val(keys.as_slice()) > memory_bytes / KEYS_PART {
-                    return Ok(None);
-                }
-            }
-            Ok(Some(Arc::new(KeySet::new(&keys, memory_bytes / SET_PART))))
-        };
-        self.set.get_or_try_init(collect).await.map(drop)
+    /// Returns its words in `explain`.
+    pub(super) fn explained(&self) -> String {
+        let schema = self.node.plan.schema();
+        let key = schema.field(self.column).name();
+        match self.node.role {
+            Role::Whole(stage) => format!("{key} of stage {}", stage + 1),
+            _ => format!("{key} of a small table"),
+        }
     }
 }
 
 impl KeyFilter {
     fn set(&self) -> Option<&Arc<KeySet>> {
-        self.source.set.get()?.as_ref()
+        self.set.as_ref()
+    }
+
+    /// Adds the stages that a task reads for it.
+    pub(super) fn inputs(&self, inputs: &mut Vec<StageInput>) {
+        let Some(StoredSet { stage, .. }) = self.stored else {
+            return self.source.node.inputs(true, inputs);
+        };
+        let input = StageInput {
+            stage,
+            is_whole: true,
+        };
+        if !inputs.contains(&input) {
+            inputs.push(input);
+        }
+    }
+
+    pub(super) fn renumber(&mut self, change: &dyn Fn(&mut u32)) {
+        self.source.node.renumber(change);
+        if let Some(stored) = &mut self.stored {
+            change(&mut stored.stage);
+        }
     }
 
     /// Returns comparisons with the least and the greatest key. Statistics can refute those.
@@ -125,13 +143,6 @@ impl KeyFilter {
 
     /// Returns its words in `explain`.
     pub(super) fn explained(&self) -> String {
-        let KeySource { node, column, .. } = &*self.source;
-        let place = match node.role {
-            Role::Whole(stage) => format!("stage {}", stage + 1),
-            _ => "a small table".to_owned(),
-        };
-        let schema = node.plan.schema();
-        let (own, key) = (self.column.name(), schema.field(*column).name());
-        format!("only {own} in {key} of {place}")
+        format!("only {} in {}", self.column.name(), self.source.explained())
     }
 }

@@ -1,17 +1,15 @@
 //! Finds for each join where its keys are known first, and the scans that they can filter.
 
-use std::sync::Arc;
-
 use datafusion::common::NullEquality;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
-use tokio::sync::OnceCell;
 
 use super::columns::{Origin, drops_unmatched, key_column, may_fail, origins};
 use super::set::is_key;
 use super::{KeyFilter, KeySource};
+use crate::source::Scan;
 use crate::stages::{Node, Role, Stage};
 
 /// Further filters of one scan would cost more than they drop.
@@ -97,7 +95,7 @@ fn filter_sides(stages: &mut [Stage], address: &Address) {
                 && !(is_broadcast && filtered == 0)
                 && let Some(source) = source(stages, &sides[known], columns[known], is_broadcast)
             {
-                let filter = (columns[filtered], &Arc::new(source));
+                let filter = (columns[filtered], &source);
                 filter_scans(stages, &sides[filtered], filter, false);
             }
         }
@@ -113,12 +111,15 @@ fn source(stages: &[Stage], address: &Address, column: usize, is_whole: bool) ->
         Role::Partitions(stage) | Role::Parts(stage) | Role::Whole(stage) | Role::Merge(stage) => {
             Node::all_of(stage, &node.plan)
         }
-        _ if is_whole => uncounted(node),
+        _ if is_whole => node.uncounted(),
         // The first of several origins is only a part of a union.
         Role::Union | Role::Interleave => return None,
         Role::Scan { .. }
         | Role::Source
         | Role::Slices { .. }
+        | Role::Ranges { .. }
+        | Role::Boundaries(_)
+        | Role::KeySets
         | Role::Buckets { .. }
         | Role::Undivided => return None,
         Role::Each | Role::Broadcast | Role::FirstTask => {
@@ -130,21 +131,7 @@ fn source(stages: &[Stage], address: &Address, column: usize, is_whole: bool) ->
         is_reduced: is_reduced(stages, &whole),
         node: whole,
         column,
-        set: OnceCell::new(),
     })
-}
-
-/// Returns a copy whose scan does not count its rows once more.
-fn uncounted(node: &Node) -> Node {
-    Node {
-        role: match node.role {
-            Role::Scan { .. } => Role::Scan { is_counted: false },
-            other => other,
-        },
-        children: node.children.iter().map(uncounted).collect(),
-        plan: node.plan.clone(),
-        key_filters: node.key_filters.clone(),
-    }
 }
 
 fn is_reduced(stages: &[Stage], node: &Node) -> bool {
@@ -165,7 +152,7 @@ fn is_reduced(stages: &[Stage], node: &Node) -> bool {
 fn filter_scans(
     stages: &mut [Stage],
     address: &Address,
-    (column, source): (usize, &Arc<KeySource>),
+    (column, source): (usize, &KeySource),
     may_fail_above: bool,
 ) {
     let mut needed = Vec::new();
@@ -181,9 +168,15 @@ fn filter_scans(
         return;
     }
     if matches!(node.role, Role::Scan { .. }) && node.key_filters.len() < FILTERS_MAX {
+        let scan_bytes = Scan::from_plan(&plan).map_or(0, Scan::bytes);
+        let partition_bytes = scan_bytes / node.partitions().max(1) as u64;
         node.key_filters.push(KeyFilter {
             column: Column::new(plan.schema().field(column).name(), column),
             source: source.clone(),
+            scan_bytes,
+            partition_bytes,
+            stored: None,
+            set: None,
         });
     }
     let may_fail_above = may_fail_above || !plan.is::<AggregateExec>() && may_fail(&plan);

@@ -1,10 +1,16 @@
 //! A set of join keys that may claim a few keys too many, and never lacks one.
 
-use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array};
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch, UInt64Array};
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Decimal128Type, UInt64Type};
+use datafusion::arrow::datatypes::{
+    DataType, Decimal128Type, Field, Schema, SchemaRef, UInt64Type,
+};
 use datafusion::common::Result;
+use datafusion::execution::SendableRecordBatchStream;
+use futures_util::TryStreamExt;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A bitmap is used if it has at most this many bits, in all or for each key.
@@ -12,6 +18,7 @@ const BITMAP_BITS: u64 = 1 << 22;
 const BITMAP_BITS_PER_KEY: u64 = 128;
 /// With this, a Bloom filter passes about one of a hundred other keys.
 const BLOOM_KEYS_PER_WORD: usize = 4;
+pub(super) const BLOOM_BYTES_PER_KEY: usize = size_of::<u64>() / BLOOM_KEYS_PER_WORD;
 
 /// Returns true if [`keys_of`] keeps the order of this type's values.
 pub(super) fn is_ordered(data_type: &DataType) -> bool {
@@ -61,6 +68,11 @@ enum Kind {
 }
 
 impl Kind {
+    fn bitmap((min, max): (i64, i64)) -> Self {
+        let beyond = max.abs_diff(min) + 1;
+        Self::Bitmap { min, beyond }
+    }
+
     /// Returns the word of a key, and its bits there.
     #[expect(clippy::cast_possible_truncation, reason = "the words are in memory")]
     #[inline]
@@ -88,8 +100,7 @@ impl KeySet {
         let span = max.abs_diff(min);
         let is_dense = span < BITMAP_BITS.max(keys.len() as u64 * BITMAP_BITS_PER_KEY);
         let (kind, words) = if is_dense && span / 8 < bitmap_bytes_max as u64 {
-            let beyond = span + 1;
-            let kind = Kind::Bitmap { min, beyond };
+            let kind = Kind::bitmap((min, max));
             (kind, kind.locate(max.wrapping_add(1)).0 + 1)
         } else {
             // A small filter is fast at any load, so it may as well be precise.
@@ -110,6 +121,54 @@ impl KeySet {
             kind,
             words,
         }
+    }
+
+    /// Returns the column of a stored set.
+    pub(super) fn schema() -> SchemaRef {
+        Arc::new(Schema::new(vec![Field::new(
+            "word",
+            DataType::UInt64,
+            false,
+        )]))
+    }
+
+    /// Returns the words of a set, and then its kind and its bounds. Without a set there is one
+    /// word, because a task without rows writes no part.
+    pub(super) fn encode(set: Option<&Self>) -> Result<RecordBatch> {
+        let words = set.map_or(vec![0], |set| {
+            let (min, max) = set.bounds.unwrap_or((1, 0));
+            let is_bitmap = matches!(set.kind, Kind::Bitmap { .. });
+            let end = [is_bitmap.into(), min.cast_unsigned(), max.cast_unsigned()];
+            [set.words.as_slice(), &end].concat()
+        });
+        Ok(RecordBatch::try_new(
+            Self::schema(),
+            vec![Arc::new(UInt64Array::from(words))],
+        )?)
+    }
+
+    pub(super) async fn decode(mut batches: SendableRecordBatchStream) -> Result<Option<Self>> {
+        let mut words = Vec::new();
+        while let Some(batch) = batches.try_next().await? {
+            words.extend_from_slice(batch.column(0).as_primitive::<UInt64Type>().values());
+        }
+        let Some(&[is_bitmap, min, max]) = words.last_chunk() else {
+            return Ok(None);
+        };
+        words.truncate(words.len() - 3);
+        let bounds = Some((min.cast_signed(), max.cast_signed())).filter(|(min, max)| min <= max);
+        let kind = if is_bitmap == 1 {
+            Kind::bitmap(bounds.unwrap_or_default())
+        } else {
+            Kind::Bloom {
+                words: words.len() as u64,
+            }
+        };
+        Ok(Some(Self {
+            bounds,
+            kind,
+            words,
+        }))
     }
 
     pub(super) fn bounds(&self) -> Option<(i64, i64)> {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use vivat_engine::{InputError, InputOpener, InputReader, LocalFiles, SpillSpace};
+use vivat_engine::{FileRanges, InputError, InputOpener, InputReader, LocalFiles, SpillSpace};
 use vivat_shared::attempt::InputFile;
 
 use super::wire::{SentFile, receive, send};
@@ -36,6 +36,8 @@ enum Request {
     Close,
     Spilled(u64),
     Announce(Vec<(InputFile, Range<u64>)>),
+    /// The bytes follow the answer.
+    Gather(Vec<FileRanges>),
 }
 
 /// A number of bytes, or the text of an error.
@@ -55,7 +57,7 @@ impl Server {
         let mut reader: Option<Box<dyn InputReader>> = None;
         let mut buffer = Vec::new();
         loop {
-            let mut filled = 0;
+            let (mut filled, mut gathered) = (0, Vec::new());
             let answer = match (receive(socket)?, &mut reader, &self.opener) {
                 (Request::Open(file), reader, Some(opener)) => opener
                     .open(&file.into())
@@ -82,11 +84,19 @@ impl Server {
                     opener.iter().for_each(|opener| opener.announce(&mut reads));
                     Ok(None)
                 }
+                (Request::Gather(reads), _, Some(opener)) => opener.gather(&reads).map(|bytes| {
+                    gathered = bytes;
+                    Some(gathered.len() as u64)
+                }),
                 (Request::Spilled(bytes), ..) => {
                     Ok(self.spills.as_ref().and_then(|spills| spills.resize(bytes)))
                 }
                 (
-                    Request::Open(_) | Request::Expect(_) | Request::Read { .. } | Request::Check,
+                    Request::Open(_)
+                    | Request::Expect(_)
+                    | Request::Read { .. }
+                    | Request::Check
+                    | Request::Gather(_),
                     ..,
                 ) => {
                     return Err(io::ErrorKind::InvalidInput.into());
@@ -95,6 +105,7 @@ impl Server {
             let answer: Answer = answer.map_err(|error| self.keep(error));
             send(socket, &answer)?;
             socket.write_all(&buffer[..filled])?;
+            socket.write_all(&gathered)?;
         }
     }
 
@@ -139,6 +150,19 @@ impl InputOpener for Client {
         {
             let _reads_fail_too = connection.ask(&Request::Announce(remote));
         }
+    }
+
+    fn gather(&self, reads: &[FileRanges]) -> Result<Vec<u8>, InputError> {
+        let connection = self.connection()?;
+        let length = connection.ask(&Request::Gather(reads.to_vec()))?;
+        let mut bytes = vec![
+            0;
+            length
+                .and_then(|length| length.try_into().ok())
+                .unwrap_or(0)
+        ];
+        let filled = connection.socket.as_ref().read_exact(&mut bytes);
+        filled.map(|()| bytes).map_err(InputError::Io)
     }
 
     fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
