@@ -15,7 +15,7 @@ use super::{Local, Node, Plan, Role, buckets, sort};
 /// The sizes of partitions come from the indexes of at most this many parts.
 const SAMPLED_PARTS_MAX: u64 = 16;
 /// A task's input is at least this many times as large as these indexes.
-const SAMPLES_DIVISOR: u64 = 8;
+const SAMPLES_DIVISOR: u64 = 4;
 /// A broadcast that is larger than expected still gets this many tasks.
 const PROBING_TASKS_MIN: u64 = 4;
 

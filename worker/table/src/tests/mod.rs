@@ -76,6 +76,7 @@ struct StageRun {
     read: Arc<Counting>,
     /// The size of the stages that they divide among them.
     input_bytes: u64,
+    written_bytes: u64,
     /// The rows that each has read.
     rows: Vec<u64>,
 }
@@ -273,6 +274,7 @@ impl Files {
                     StageEnd::Outdated(reason) => return Ok(Err(reason)),
                 }
                 last.extend_from_slice(&part);
+                run.written_bytes += part.len() as u64;
                 if !part.is_empty() {
                     let name = format!("stages/{stage}-{task}");
                     self.put(&name, &part);

@@ -9,10 +9,10 @@ use super::witness::Witnessed;
 const SPLIT_BYTES: u64 = 16 << 10;
 
 /// In `sales`, `nulls` is null in 30 % of the rows, and `hot` is 7 in as many. Those of `hot` are
-/// all in the first files. `items` lacks some keys of both, has 7 twice, and has others.
+/// all in ten neighbouring files. `items` lacks some keys of both, has 7 twice, and has others.
 const TABLES: &str = "
     create table sales as select range id, (hash(range) % 40000)::int item,
-        if(range % 10 < 3, null, item) nulls, if(range < 19660, 7, item) hot,
+        if(range % 10 < 3, null, item) nulls, if(range // 20480 = 1, 7, item) hot,
         (hash(range, 1) >> 8)::bigint noise from range(65536);
     create table items as select if(range = 8, 7, nullif(range, 9))::int item, range % 50 kind,
         (hash(range, 2) >> 40)::bigint weight from range(1, 45000) where range % 11 > 0;
@@ -142,6 +142,7 @@ fn frequent_key_is_split_where_the_kind_of_join_allows_it() {
             exists (from sales s where s.hot = i.item and noise <> weight)"
         )
     };
+    let mut wrong = Vec::new();
     for (query, is_split) in [
         (join("left", "nulls"), true),
         (join("left", "hot"), true),
@@ -176,13 +177,11 @@ fn frequent_key_is_split_where_the_kind_of_join_allows_it() {
             .iter()
             .max_by_key(|stage| stage.input_bytes)
             .unwrap();
-        assert_eq!(
-            joining.skew() <= 4.0,
-            is_split,
-            "{query}: {:?}",
-            joining.rows
-        );
+        if (joining.skew() <= 4.0) != is_split {
+            wrong.push(format!("{query}: {:?}", joining.rows));
+        }
     }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
@@ -200,7 +199,7 @@ fn sort_into_many_parts_reads_each_row_once_and_keeps_the_order() {
     assert_eq!(sorting.rows.iter().sum::<u64>(), 65_536);
     assert!(sorting.skew() < 1.3, "{:?}", sorting.rows);
     assert!(
-        sorting.read_bytes() * 2 <= sorting.input_bytes * 3,
+        sorting.read_bytes() * 2 <= ran.stages[2].written_bytes * 3,
         "{ran:?}"
     );
 }
