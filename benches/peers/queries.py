@@ -3,7 +3,7 @@
 queries.py tpch CRATE QUERIES                 writes queries and official answers from `tpchgen`
 queries.py tpcds SOURCE QUERIES               writes the queries in a dialect that all take
 queries.py json TABLES                        adds the orders of TPC-H as JSON lines, `orders_json`
-queries.py files SCALE TABLES                 writes TPC-H with a folder of many files for each table
+queries.py files SCALE TABLES                 writes TPC-H with a folder of files for each table
 queries.py run PEER TABLES QUERIES ANSWERS    prints the seconds of each query
 queries.py compare ANSWERS OTHERS             prints the queries whose rows differ
 queries.py official QUERIES ANSWERS           the same for the official answers at scale 1
