@@ -201,6 +201,8 @@ fn full_scratch_disk_fails_the_job_and_no_input() {
     };
     refuses(&format!("{fill} 2>&-; true"));
     refuses(&format!("{fill}; rm big; false"));
+    // Here the supervisor sees the full disk before the command ends.
+    refuses(&format!("{fill}; sleep 60"));
     write(folder.dir.path(), "in/a", vec![0; 9_000_000]);
     refuses("true");
 }

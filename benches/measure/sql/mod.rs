@@ -54,7 +54,7 @@ struct Bench {
 pub fn run(options: &Options) {
     let names = &options.words_from(1);
     let folder = |given: &Option<PathBuf>, flag| {
-        let given = given.as_ref().and_then(|it| it.canonicalize().ok());
+        let given = given.as_ref().and_then(|path| path.canonicalize().ok());
         given.unwrap_or_else(|| panic!("sql needs {flag} with a folder that exists"))
     };
     let bench = Bench {
@@ -167,7 +167,7 @@ impl Bench {
     }
 
     fn is_right(&self, name: &str, reference: &str) -> bool {
-        let [reference, own] = [reference, name].map(|it| self.answers.path().join(it));
+        let [reference, own] = [reference, name].map(|row| self.answers.path().join(row));
         let agrees = |action, expected: &Path| {
             let mut command = Command::new(&self.python);
             let status = command
@@ -247,8 +247,8 @@ impl Bench {
         let remark = match cluster.as_mut() {
             Some(_) if row.ends_with("kills") => format!(", {struck} ended after their kill"),
             Some(cluster) => {
-                let peaks =
-                    [0, 1].map(|it| memory::family_peak_kib(cluster.worker(it).id().into()) >> 10);
+                let peaks = [0, 1]
+                    .map(|index| memory::family_peak_kib(cluster.worker(index).id().into()) >> 10);
                 format!(", workers' peaks {peaks:?} MiB")
             }
             None => String::new(),
@@ -283,7 +283,7 @@ impl Bench {
             .args(line)
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        command.envs(cluster.map(|it| ("VIVAT_CLUSTER", it.addresses())));
+        command.envs(cluster.map(|cluster| ("VIVAT_CLUSTER", cluster.addresses())));
         command
     }
 
@@ -303,7 +303,7 @@ impl Bench {
         after: Duration,
     ) -> bool {
         let leader = cluster
-            .await_status("a leader", |it| it.leader().is_some())
+            .await_status("a leader", |status| status.leader().is_some())
             .leader();
         let leader = leader.expect("it serves");
         let child = self
@@ -331,7 +331,9 @@ impl Bench {
                 cluster.restart_master(leader);
             }
         }
-        cluster.await_status("all back", |it| it.workers_live() == 3 && it.is_caught_up());
+        cluster.await_status("all back", |status| {
+            status.workers_live() == 3 && status.is_caught_up()
+        });
         job.finished_at() > killed_at
     }
 }

@@ -180,7 +180,7 @@ async fn proposal_for_an_old_term_is_not_written() {
     let leader = cluster.leader().await;
     let handle = cluster.handle(leader);
     let term = handle.leadership().borrow().term;
-    handle.propose(Some(term), vec![command()]).await.unwrap();
+    let committed = handle.propose(Some(term), vec![command()]).await.unwrap();
     let before = handle.status().last_log_index;
     let refused = handle.propose(Some(term - 1), vec![command()]).await;
     assert!(
@@ -193,6 +193,8 @@ async fn proposal_for_an_old_term_is_not_written() {
         .into_iter()
         .find(|seat| *seat != leader)
         .unwrap();
+    // A majority commits without this follower, which may not have heard of the leader yet.
+    cluster.applied_everywhere(committed.index).await;
     let refused = cluster
         .handle(follower)
         .propose(None, vec![command()])

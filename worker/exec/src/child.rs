@@ -240,6 +240,17 @@ impl<'t> Child<'t> {
         }
     }
 
+    /// Returns true if the supervisor has killed the command because its disk is full.
+    pub fn has_filled_disk(&self) -> bool {
+        matches!(
+            self.report,
+            Some(Report::Ended {
+                excess: Some(Excess::Disk),
+                ..
+            })
+        )
+    }
+
     /// Ignores counters that the command reports from now on.
     pub fn stop_counting(&mut self) {
         self.stderr.stop_counting();

@@ -4,6 +4,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tonic::Status;
+use tonic::transport::Channel;
 use vivat_client::data::{BlockProblem, BlockStream};
 use vivat_proto::v1;
 use vivat_proto::v1::block_service_client::BlockServiceClient;
@@ -34,11 +36,7 @@ impl Blocks {
         from: &Holder,
         wanted: Wanted,
     ) -> Result<BlockStream, BlockProblem> {
-        let address = &from.address;
-        let Some(channel) = self.peers().get(address) else {
-            let said = format!("`{address}` is not HOST:PORT");
-            return Err(BlockProblem::Unreachable { said });
-        };
+        let mut client = self.client_of(from)?;
         let bytes = wanted.range.end - wanted.range.start;
         let request = v1::ReadBlockRequest {
             block: Some(wanted.block.id.into()),
@@ -48,17 +46,33 @@ impl Blocks {
             cluster_id: cluster.to_string(),
             ticket: wanted.ticket,
         };
-        let mut client =
-            BlockServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let call = async {
-            let answer = client.read_block(request).await.inspect_err(|status| {
-                if std::error::Error::source(status).is_some() {
-                    // The status was created on this side, because the connection broke.
-                    self.peers().give_up(address);
-                }
-            });
-            Ok(answer?.into_inner())
+            let answer = client.read_block(request).await;
+            Ok(answer
+                .inspect_err(|status| self.drop_broken_connection(from, status))?
+                .into_inner())
         };
         BlockStream::open(call, wanted.block, bytes, SILENCE_MAX).await
+    }
+
+    /// Returns a client that reads from a holder.
+    pub(super) fn client_of(
+        &self,
+        holder: &Holder,
+    ) -> Result<BlockServiceClient<Channel>, BlockProblem> {
+        let address = &holder.address;
+        let Some(channel) = self.peers().get(address) else {
+            let said = format!("`{address}` is not HOST:PORT");
+            return Err(BlockProblem::Unreachable { said });
+        };
+        Ok(BlockServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    /// Makes the next request connect again, if a status was created on this side because the
+    /// connection broke.
+    pub(super) fn drop_broken_connection(&self, holder: &Holder, status: &Status) {
+        if std::error::Error::source(status).is_some() {
+            self.peers().give_up(&holder.address);
+        }
     }
 }

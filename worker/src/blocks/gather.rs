@@ -12,12 +12,11 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use vivat_proto::v1;
-use vivat_proto::v1::block_service_client::BlockServiceClient;
 use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock};
 use vivat_shared::ids::{BlockId, DatasetId, WorkerId};
 use vivat_store::{CHUNK_BYTES, Store, StoreError};
 
-use super::{BlockReadError, Blocks, MESSAGE_BYTES_MAX};
+use super::{BlockReadError, Blocks};
 use crate::held::Tickets;
 
 /// The limits of one request. Its answer is one message.
@@ -29,15 +28,17 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where bytes have come from.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Traffic {
-    pub(crate) local_bytes: u64,
-    pub(crate) remote_bytes: u64,
+pub struct Traffic {
+    /// The bytes from this worker's disk.
+    pub local_bytes: u64,
+    /// The bytes from other workers.
+    pub remote_bytes: u64,
     /// The requests to other workers.
-    pub(crate) requests: u64,
+    pub requests: u64,
 }
 
 impl Traffic {
-    fn add(&mut self, other: Self) {
+    pub(crate) fn add(&mut self, other: Self) {
         self.local_bytes += other.local_bytes;
         self.remote_bytes += other.remote_bytes;
         self.requests += other.requests;
@@ -86,7 +87,7 @@ impl Blocks {
                 Ok((batch, self.read_batch(batch, ticket, failed).await?))
             })
             .buffer_unordered(REQUESTS_AT_ONCE);
-        let (mut gathered, mut traffic) = (vec![0; length(&(0..total))], Traffic::default());
+        let (mut gathered, mut traffic) = (vec![0; size(total)], Traffic::default());
         while let Some((batch, (mut bytes, more))) = answers.try_next().await? {
             for Piece { place, .. } in &batch.pieces {
                 gathered[place.clone()].copy_from_slice(&bytes.split_to(place.len()));
@@ -110,7 +111,12 @@ impl Blocks {
         let mut traffic = Traffic::default();
         let bytes = if let Some(holder) = batch.holder {
             (traffic.remote_bytes, traffic.requests) = (batch.bytes, 1);
-            self.ask_for_ranges(holder, ranges, ticket.clone()).await
+            let answer = self.ask_for_ranges(holder, ranges, ticket.clone()).await;
+            answer
+                .inspect_err(|error| {
+                    tracing::debug!(worker = %holder.worker, %error, "cannot fetch ranges at once");
+                })
+                .ok()
         } else {
             traffic.local_bytes = batch.bytes;
             let store = self.store().clone();
@@ -133,7 +139,12 @@ impl Blocks {
         holder: &Holder,
         ranges: Vec<(BlockSummary, Range<u64>)>,
         ticket: Bytes,
-    ) -> Option<Bytes> {
+    ) -> Result<Bytes, BlockProblem> {
+        let refused = |said: &str| BlockProblem::Refused {
+            said: said.to_owned(),
+        };
+        let identity = self.identity();
+        let identity = identity.ok_or_else(|| refused("this worker has not registered"))?;
         let ranges = ranges.into_iter().map(|(block, range)| v1::BlockRange {
             block: Some(block.into()),
             offset: range.start,
@@ -142,14 +153,21 @@ impl Blocks {
         let request = v1::ReadRangesRequest {
             ranges: ranges.collect(),
             worker: holder.worker.0,
-            cluster_id: self.identity()?.cluster.to_string(),
+            cluster_id: identity.cluster.to_string(),
             ticket,
         };
-        let mut client = BlockServiceClient::new(self.peers().get(&holder.address)?)
-            .max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let answer = tokio::time::timeout(REQUEST_TIMEOUT, client.read_ranges(request)).await;
-        let answer = answer.ok()?.ok()?.into_inner();
-        (crc32c::crc32c(&answer.data) == answer.crc32c).then_some(answer.data)
+
+        let mut client = self.client_of(holder)?;
+        let answer = tokio::time::timeout(REQUEST_TIMEOUT, client.read_ranges(request))
+            .await
+            .map_err(|_| refused("it did not answer in time"))?
+            .inspect_err(|status| self.drop_broken_connection(holder, status))
+            .map_err(|status| refused(status.message()))?
+            .into_inner();
+        if crc32c::crc32c(&answer.data) != answer.crc32c {
+            return Err(refused("its answer arrived damaged"));
+        }
+        Ok(answer.data)
     }
 
     /// Reads the pieces of a batch that has failed. Its holder is asked last.
@@ -174,11 +192,7 @@ impl Blocks {
             while let Some(more) = input.next().await? {
                 bytes.extend_from_slice(&more);
             }
-            traffic.add(Traffic {
-                local_bytes: input.local_bytes(),
-                remote_bytes: input.remote_bytes(),
-                requests: input.requests(),
-            });
+            traffic.add(input.traffic());
         }
         Ok((bytes.into(), traffic))
     }
@@ -209,7 +223,7 @@ fn batches<'b>(
                 })
         };
 
-        for start in whole.clone().step_by(length(&(0..REQUEST_BYTES_MAX))) {
+        for start in whole.clone().step_by(size(REQUEST_BYTES_MAX)) {
             let range = start..whole.end.min(start + REQUEST_BYTES_MAX);
             let bytes = range.end - range.start;
             let key = (dataset, holder.map(|holder| holder.worker));
@@ -269,15 +283,19 @@ pub(super) fn read_ranges(
                 held = range.start / CHUNK_BYTES * CHUNK_BYTES..end.max(range.end);
                 chunks = reader.read(held.start, length(&held)).map_err(failed)?;
             }
-            bytes.extend_from_slice(&chunks[length(&(held.start..range.start))..][..length(range)]);
+            bytes.extend_from_slice(&chunks[size(range.start - held.start)..][..length(range)]);
         }
     }
     Ok(bytes.into())
 }
 
-/// Returns the length of a range that fits in memory.
 fn length(range: &Range<u64>) -> usize {
-    usize::try_from(range.end - range.start).unwrap_or(usize::MAX)
+    size(range.end - range.start)
+}
+
+/// Converts a number of bytes that fit in memory.
+fn size(bytes: u64) -> usize {
+    usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]

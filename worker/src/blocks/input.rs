@@ -9,9 +9,9 @@ use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock};
 use vivat_shared::limits::STREAM_CHUNK_BYTES;
 use vivat_store::{BlockReader, StoreError};
 
-use super::Blocks;
 use super::error::{BlockReadError, FetchError, Refusal};
 use super::fetch::Wanted;
+use super::{Blocks, Traffic};
 
 /// Pauses before busy and unreachable holders are asked again.
 const PAUSES: [Duration; 2] = [Duration::from_millis(300), Duration::from_secs(1)];
@@ -38,9 +38,7 @@ pub struct BlockInput {
     refusals: Vec<Refusal>,
     /// The checksum so far, or `None` if the range is not the whole block.
     whole: Option<u32>,
-    local_bytes: u64,
-    remote_bytes: u64,
-    requests: u64,
+    traffic: Traffic,
 }
 
 #[derive(Debug)]
@@ -87,9 +85,7 @@ impl Blocks {
             is_local_first: true,
             is_here: block.holders.iter().any(|holder| is_own(&holder)),
             refusals: Vec::new(),
-            local_bytes: 0,
-            remote_bytes: 0,
-            requests: 0,
+            traffic: Traffic::default(),
         })
     }
 }
@@ -101,22 +97,10 @@ impl BlockInput {
         Self { ticket, ..self }
     }
 
-    /// Returns the number of bytes read from this worker's disk.
+    /// Returns where the bytes so far have come from.
     #[must_use]
-    pub fn local_bytes(&self) -> u64 {
-        self.local_bytes
-    }
-
-    /// Returns the number of bytes read from other workers.
-    #[must_use]
-    pub fn remote_bytes(&self) -> u64 {
-        self.remote_bytes
-    }
-
-    /// Returns the number of requests to other workers.
-    #[must_use]
-    pub fn requests(&self) -> u64 {
-        self.requests
+    pub fn traffic(&self) -> Traffic {
+        self.traffic
     }
 
     /// Returns the next piece, or `None` at the end. All pieces have been checked. Pieces from this
@@ -154,9 +138,9 @@ impl BlockInput {
         let bytes = piece.len() as u64;
         self.left.start += bytes;
         if is_local {
-            self.local_bytes += bytes;
+            self.traffic.local_bytes += bytes;
         } else {
-            self.remote_bytes += bytes;
+            self.traffic.remote_bytes += bytes;
         }
         if let Some(sum) = &mut self.whole {
             *sum = crc32c::crc32c_append(*sum, &piece);
@@ -229,7 +213,7 @@ impl BlockInput {
         let (Some(holder), Some(identity)) = (self.waiting.pop(), self.blocks.identity()) else {
             return Err(self.unreadable());
         };
-        self.requests += 1;
+        self.traffic.requests += 1;
         let wanted = Wanted {
             block: self.block,
             range: self.left.clone(),

@@ -42,7 +42,8 @@ use crate::holders::Holders;
 use upkeep::PendingBlockChanges;
 
 pub use error::{BlockReadError, BlockWriteError, FailedHop, FetchError, KeepError, Refusal};
-pub(crate) use gather::{FailedHolders, Traffic};
+pub(crate) use gather::FailedHolders;
+pub use gather::Traffic;
 pub use input::BlockInput;
 pub use output::{BlockOutput, NextHops, WrittenBlock};
 pub(crate) use server::{BlockServer, ticket_refused};

@@ -201,7 +201,7 @@ impl DatasetInput {
     /// Waits until there is at least one byte to read.
     fn fill(&self, mut current: Current) -> Result<Current, InputError> {
         while current.piece.is_empty() {
-            let (before, requests_before) = (current.input.local_bytes(), current.input.requests());
+            let before = current.input.traffic();
             let came = self.blocks.wait(current.input.next(), &self.stopped);
             let came = came.ok_or(InputError::Stopped)?;
             let Some(piece) = came.map_err(|error| unreachable(&error))? else {
@@ -209,10 +209,11 @@ impl DatasetInput {
                     detail: "a block is shorter than expected".to_owned(),
                 });
             };
-            let requests = current.input.requests() - requests_before;
+            let after = current.input.traffic();
+            let requests = after.requests - before.requests;
             self.served.requests.fetch_add(requests, Ordering::Relaxed);
             current.piece = piece;
-            current.is_local = current.input.local_bytes() > before;
+            current.is_local = after.local_bytes > before.local_bytes;
         }
         Ok(current)
     }

@@ -1,9 +1,10 @@
 //! Sends one input to a process, and takes its results.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use rustix::io::Errno;
 use vivat_engine::{EngineError, Results, StorageUse};
 use vivat_mapreduce::ProgramError;
 
@@ -60,7 +61,7 @@ impl<'t, 'r> Exchange<'t, 'r> {
             let fed = self
                 .child
                 .feed(&self.unsent, &mut |it| self.answer.push(it));
-            self.answer.checked(fed)?;
+            self.answer.checked(&self.child, fed)?;
             self.unsent.clear();
         }
         Ok(())
@@ -80,7 +81,7 @@ impl<'t, 'r> Exchange<'t, 'r> {
                 let how = format!("took more than {} (-p timeout)", span(time_max));
                 return Ok((Err(child.failed(&how)), None));
             }
-            if !answer.checked(runs)? {
+            if !answer.checked(&child, runs)? {
                 let early = child.failed("ended before its input was done");
                 return Ok((child.finish(&mut |_| Ok(())).and(Err(early)), None));
             }
@@ -109,11 +110,7 @@ impl Answer<'_> {
                 }
                 BROKEN => {
                     let number = i32::from_le_bytes(bytes.try_into().map_err(|_| no_frame())?);
-                    self.error = Some(EngineError::Storage {
-                        usage: StorageUse::Command,
-                        path: self.directory.clone(),
-                        source: io::Error::from_raw_os_error(number),
-                    });
+                    self.error = Some(disk_error(&self.directory, number));
                 }
                 LAST => self.is_last = true,
                 DONE | FAILED | REPORT => self.end = Some((kind, bytes.to_vec())),
@@ -126,8 +123,24 @@ impl Answer<'_> {
         })
     }
 
-    /// Prefers the error of a result, which knows its cause.
-    fn checked<T>(&mut self, done: Result<T, ProgramError>) -> Result<T, EngineError> {
+    /// Prefers the error of a result, which knows its cause. A full disk is no fault of the input,
+    /// whether the launcher or the supervisor sees it first.
+    fn checked<T>(
+        &mut self,
+        child: &Child<'_>,
+        done: Result<T, ProgramError>,
+    ) -> Result<T, EngineError> {
+        if child.has_filled_disk() {
+            return Err(disk_error(&self.directory, Errno::NOSPC.raw_os_error()));
+        }
         done.map_err(|source| self.error.take().unwrap_or(EngineError::Program { source }))
+    }
+}
+
+fn disk_error(directory: &Path, os_error: i32) -> EngineError {
+    EngineError::Storage {
+        usage: StorageUse::Command,
+        path: directory.to_owned(),
+        source: io::Error::from_raw_os_error(os_error),
     }
 }

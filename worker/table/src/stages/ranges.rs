@@ -194,11 +194,10 @@ impl Ranging {
         let is_kept = |row: u64, weight: u64| {
             xxh3_64_with_seed(&row.to_le_bytes(), task.into()) & (weight - 1) == 0
         };
-        let (mut samples, mut weight, mut rows) = (Vec::<Sample>::new(), 1, 0);
+        let (mut samples, mut weight, mut rows, mut key_bytes) = (Vec::<Sample>::new(), 1, 0, 0);
         while let Some(batch) = batches.try_next().await? {
             let first = rows;
             rows += batch.num_rows() as u64;
-            weight = (rows / wanted as u64 / 2).next_power_of_two().max(weight);
             let chosen: Vec<u64> = (first..rows).filter(|row| is_kept(*row, weight)).collect();
             if chosen.is_empty() {
                 continue;
@@ -206,22 +205,26 @@ impl Ranging {
 
             let places = UInt64Array::from_iter_values(chosen.iter().map(|row| row - first));
             let keys = sort::keys(&self.order, &take_record_batch(&batch, &places)?)?;
-            samples.extend(keys.iter().zip(chosen).map(|(key, row)| Sample {
-                key: key.data().iter().copied().take(KEY_BYTES_MAX).collect(),
-                task: task.into(),
-                row,
-                weight,
-            }));
-            loop {
-                samples.retain(|sample| sample.weight == weight || is_kept(sample.row, weight));
-                samples.iter_mut().for_each(|sample| sample.weight = weight);
-                let bytes: usize = samples.iter().map(|sample| sample.key.len()).sum();
-                if samples.len() <= 1 || bytes <= SAMPLES_BYTES_MAX / tasks as usize {
-                    break;
-                }
+            for (key, row) in keys.iter().zip(chosen) {
+                let key: Vec<u8> = key.data().iter().copied().take(KEY_BYTES_MAX).collect();
+                key_bytes += key.len();
+                samples.push(Sample {
+                    key,
+                    task: task.into(),
+                    row,
+                    weight,
+                });
+            }
+            // Twice the weight keeps every second sample.
+            while samples.len() > 2 * wanted
+                || (samples.len() > 1 && key_bytes > SAMPLES_BYTES_MAX / tasks as usize)
+            {
                 weight *= 2;
+                samples.retain(|sample| is_kept(sample.row, weight));
+                key_bytes = samples.iter().map(|sample| sample.key.len()).sum();
             }
         }
+        samples.iter_mut().for_each(|sample| sample.weight = weight);
         batch(&samples)
     }
 

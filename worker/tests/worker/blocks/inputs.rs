@@ -20,7 +20,8 @@ async fn read(
     while let Some(piece) = within(input.next()).await? {
         content.extend_from_slice(&piece);
     }
-    Ok((content, input.local_bytes(), input.remote_bytes()))
+    let traffic = input.traffic();
+    Ok((content, traffic.local_bytes, traffic.remote_bytes))
 }
 
 #[tokio::test]
