@@ -1,5 +1,6 @@
 //! Figures in text: quantiles, histograms, and whether a goal was met.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const BAR_CHARS: usize = 50;
@@ -79,4 +80,17 @@ pub fn ms(time: Duration) -> String {
 pub fn ratio_goal(what: &str, ratio: f64, goal: f64) {
     let verdict = if ratio <= goal { "met" } else { "MISSED" };
     println!("  goal: {what} <= {goal} x: {verdict}");
+}
+
+/// The seconds of each query or job, by its name.
+pub type Seconds = BTreeMap<String, f64>;
+
+/// Returns the median of each query or job.
+pub fn medians(runs: &[Seconds]) -> Seconds {
+    let median = |query: &String| {
+        let mut all: Vec<f64> = runs.iter().map(|run| run[query]).collect();
+        all.sort_by(f64::total_cmp);
+        (query.clone(), all[(all.len() - 1) / 2])
+    };
+    runs[0].keys().map(median).collect()
 }

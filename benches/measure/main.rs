@@ -14,6 +14,7 @@
 //! `cargo bench --bench measure -- control shuffle [--workers 1000]`
 //! `cargo bench --bench measure -- sql [ROW ...] --tables DIR --queries DIR [--official]`
 //! `cargo bench --bench measure -- sql wide [pyspark] --tables DIR --queries DIR`
+//! `cargo bench --bench measure -- wide-jobs [JOB ...] [--size 256MiB] [--python P]`
 //! `cargo bench --bench measure -- programs [QUESTION ...] --tables DIR [--size 256MiB]`
 //! `cargo bench --bench measure -- compare [ROW ...] --old BINARY [--new BINARY] [--runs 9]`
 //!
@@ -54,6 +55,8 @@ mod scale;
 mod security;
 mod skew;
 mod sql;
+mod wide_jobs;
+mod width;
 mod workloads;
 mod writer;
 
@@ -72,7 +75,7 @@ const PUT_MEBIBYTES_DEFAULT: Scaled<usize> = Scaled::new(1024, 1);
 /// A benchmark's name, and what runs it.
 type Benchmark = (&'static str, fn(&Options));
 
-const BENCHMARKS: [Benchmark; 13] = [
+const BENCHMARKS: [Benchmark; 14] = [
     ("leader-kill", |options| {
         let kills = options.number().unwrap_or(KILLS_DEFAULT.get());
         leader_kill::run(kills, &options.words_from(2));
@@ -94,6 +97,7 @@ const BENCHMARKS: [Benchmark; 13] = [
     ("skew", skew::run),
     ("control", control::run),
     ("sql", sql::run),
+    ("wide-jobs", wide_jobs::run),
     ("programs", programs::run),
     ("compare", compare::run),
 ];

@@ -5,7 +5,6 @@
 
 mod wide;
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -14,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use vivat_testkit::proxy::Rule;
 
-use crate::figures::ratio_goal;
+use crate::figures::{Seconds, medians, ratio_goal};
 use crate::harness::network::Link;
 use crate::harness::{Cluster, Extras, JobView, Setup, Shape, command_of, describe, parse};
 use crate::memory;
@@ -27,7 +26,10 @@ pub const OTHER_PEERS: [&str; 2] = ["duckdb", "pyspark"];
 /// The rows that run if none is named.
 pub const ROWS: [&str; 2] = ["alone", "cluster"];
 /// The rows that check the answers on three workers.
-pub const STRESS_ROWS: [&str; 3] = ["tiny-splits", "leader-kills", "worker-kills"];
+pub const STRESS_ROWS: [&str; 4] = ["tiny-splits", "leader-kills", "worker-kills", WIDE_KILLS];
+/// Tiny splits in plans for 64 slots. It kills workers and leaders in turn.
+const WIDE_KILLS: &str = "wide-kills";
+const WIDE_KILLS_SLOTS: usize = 64;
 /// Four workers behind proxies, without a delay and with 2 ms for each round trip between them.
 pub const DISTANCE_ROWS: [&str; 2] = ["near", "far"];
 /// The same as the usual rows, with the binary of `--old`.
@@ -36,9 +38,6 @@ pub const OLD_ROWS: [&str; 2] = ["old-alone", "old-cluster"];
 pub const WIDE_ROW: &str = "wide";
 const MEMORY: [&str; 2] = ["--memory", "1GiB"];
 const TINY_SPLITS: [&str; 2] = ["--split-size", "64KiB"];
-
-/// The seconds of each query, by its name.
-type Seconds = BTreeMap<String, f64>;
 
 struct Bench {
     tables: PathBuf,
@@ -133,15 +132,6 @@ fn print_ratios(own: &Seconds, other: &Seconds, other_name: &str) {
     }
 }
 
-fn medians(runs: &[Seconds]) -> Seconds {
-    let median = |query: &String| {
-        let mut all: Vec<f64> = runs.iter().map(|run| run[query]).collect();
-        all.sort_by(f64::total_cmp);
-        (query.clone(), all[(all.len() - 1) / 2])
-    };
-    runs[0].keys().map(median).collect()
-}
-
 impl Bench {
     fn binary(&self, row: &str) -> &Path {
         if OLD_ROWS.contains(&row) {
@@ -204,7 +194,8 @@ impl Bench {
             .and_then(|first| first.strip_prefix("-- with "));
         let own = own.unwrap_or("--output-format=parquet").split(' ');
         let flags = own.chain(["--overwrite", "-o", "json"]);
-        let tiny = TINY_SPLITS.into_iter().filter(|_| row == "tiny-splits");
+        let is_tiny = ["tiny-splits", WIDE_KILLS].contains(&row);
+        let tiny = TINY_SPLITS.into_iter().filter(|_| is_tiny);
         line.extend(flags.chain(tiny).map(str::to_owned));
         line
     }
@@ -237,7 +228,8 @@ impl Bench {
             self.ask(row, cluster.as_ref(), &line);
             let mut took = began.elapsed();
             if let Some(cluster) = cluster.as_mut().filter(|_| row.ends_with("kills")) {
-                let victim = (row == "worker-kills").then_some(number % 3);
+                let kills_worker = row == "worker-kills" || (row == WIDE_KILLS && number % 2 == 0);
+                let victim = kills_worker.then_some(number % 3);
                 let began = Instant::now();
                 struck += usize::from(self.ask_amid_kill(cluster, &line, victim, took / 2));
                 took = began.elapsed();
@@ -268,12 +260,16 @@ impl Bench {
             workers,
             ..Shape::default()
         };
-        Cluster::start_as(&Setup {
+        let mut cluster = Cluster::start_as(&Setup {
             shape,
             extras,
             proxied: DISTANCE_ROWS.contains(&row),
             ..Setup::default()
-        })
+        });
+        if row == WIDE_KILLS {
+            cluster.add_absent_worker(WIDE_KILLS_SLOTS - workers);
+        }
+        cluster
     }
 
     fn command(&self, binary: &Path, cluster: Option<&Cluster>, line: &[String]) -> Command {
@@ -302,10 +298,8 @@ impl Bench {
         worker: Option<usize>,
         after: Duration,
     ) -> bool {
-        let leader = cluster
-            .await_status("a leader", |status| status.leader().is_some())
-            .leader();
-        let leader = leader.expect("it serves");
+        let before = cluster.await_status("a leader", |status| status.leader().is_some());
+        let leader = before.leader().expect("it serves");
         let child = self
             .command(&self.binary, Some(cluster), line)
             .spawn()
@@ -332,7 +326,7 @@ impl Bench {
             }
         }
         cluster.await_status("all back", |status| {
-            status.workers_live() == 3 && status.is_caught_up()
+            status.workers_live() == before.workers_live() && status.is_caught_up()
         });
         job.finished_at() > killed_at
     }

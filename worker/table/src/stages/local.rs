@@ -232,11 +232,12 @@ impl Builder<'_> {
             Role::Each if let Some(sort) = plan.downcast_ref::<SortExec>() => {
                 local.sorted(sort, self.node(&children[0], own)?)
             }
-            Role::Each => with_children(plan, each(&|_| own.clone())?)?,
-            Role::Broadcast => with_children(
-                plan,
-                each(&|side| if side == 0 { 0..1 } else { own.clone() })?,
-            )?,
+            Role::Each => local
+                .with_smaller_build_side(node, with_children(plan, each(&|_| own.clone())?)?)?,
+            Role::Broadcast => {
+                let sides = each(&|side| if side == 0 { 0..1 } else { own.clone() })?;
+                local.with_smaller_build_side(node, with_children(plan, sides)?)?
+            }
             Role::FirstTask if own.contains(&0) => with_children(plan, each(&|_| 0..1)?)?,
             Role::FirstTask => chained(plan, Vec::new()),
             Role::Interleave => chained(plan, first_partitions(each(&|_| own.clone())?)),

@@ -6,6 +6,7 @@
 //! task.
 
 mod buckets;
+mod build_side;
 mod cut;
 pub(crate) mod exchange;
 mod keys;

@@ -1,0 +1,154 @@
+//! Runs MapReduce jobs with the default tasks, and with 256 splits and 256 reducers.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::harness::{command_of, describe, parse};
+use crate::options::Options;
+use crate::width::{self, SLOTS, Side};
+
+const FLOW: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/peers/vivat_group.py");
+const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python");
+const FLOW_JOB: &str = "python-group";
+const JOBS: [&str; 4] = ["word-count", "sort", "join", FLOW_JOB];
+/// A line of the tables that are joined has this size.
+const LINE_BYTES: u64 = 100;
+
+struct Bench {
+    binary: PathBuf,
+    python: Option<PathBuf>,
+    folder: tempfile::TempDir,
+    input_bytes: u64,
+}
+
+/// Runs the named jobs, or all.
+pub fn run(options: &Options) {
+    let names = options.words_from(1);
+    let bench = Bench {
+        binary: options.binary(),
+        python: options.python.clone(),
+        folder: tempfile::tempdir().expect("a temporary directory"),
+        input_bytes: options.size(),
+    };
+    let mut sides = width::start(&bench.binary, options.runs());
+    for job in JOBS {
+        if !names.is_empty() && !names.contains(&job) {
+            continue;
+        }
+        if job == FLOW_JOB && bench.python.is_none() {
+            println!("SKIPPED: {job}, which needs --python");
+            continue;
+        }
+        let arguments = bench.prepare(job);
+        for run in 0..options.runs() {
+            let records = sides.each_mut().map(|side| {
+                let mut view = Value::Null;
+                side.measure(run, job, |side| {
+                    view = bench.submit(side, job, &arguments);
+                    longest_tasks_ms(side, &view)
+                });
+                fs::remove_dir_all(side.cluster.path("out")).expect("the job has written it");
+                view["counters"]["reduce.output.records"].as_u64()
+            });
+            // A sort also counts its samples, which grow with its reducers.
+            let is_same = job == "sort" || records[0] == records[1];
+            assert!(records[0].is_some() && is_same, "{job}: {records:?}");
+        }
+    }
+    width::report(&sides);
+}
+
+/// Returns the milliseconds of the longest map and the longest reduce of each round, added up.
+fn longest_tasks_ms(side: &Side, job: &Value) -> u64 {
+    let id = job["job_id"].as_str().expect("a job has an id");
+    let timeline = parse(&side.cluster.vivat(&["job", "timeline", id, "-o", "json"]));
+    let mut longest = BTreeMap::new();
+    for attempt in timeline.as_array().expect("a timeline is a list") {
+        if attempt["kind"] == "map" || attempt["kind"] == "reduce" {
+            let phase = ["step", "round", "kind"].map(|field| attempt[field].to_string());
+            let ms: &mut u64 = longest.entry(phase).or_default();
+            *ms = attempt["ran_ms"].as_u64().unwrap_or(0).max(*ms);
+        }
+    }
+    longest.into_values().sum()
+}
+
+fn succeed(command: &mut Command) -> std::process::Output {
+    let output = command.output().expect("it starts");
+    assert!(output.status.success(), "{}", describe(&output));
+    output
+}
+
+impl Bench {
+    fn command(&self, program: &Path) -> Command {
+        command_of(program, self.folder.path())
+    }
+
+    /// Writes the input of a job, and returns the arguments that name it.
+    fn prepare(&self, job: &str) -> Vec<String> {
+        let (kind, parameters) = match job {
+            "word-count" => ("words", ""),
+            "sort" => ("tera", "--format=fixed:100 --param=key-bytes=10"),
+            "join" => return self.prepare_join(),
+            _ => ("access-log", ""),
+        };
+        let input = self.folder.path().join(kind).display().to_string();
+        let size = self.input_bytes.to_string();
+        succeed(
+            self.command(&self.binary)
+                .args(["gen", kind, "--size", &size, &input]),
+        );
+        let parameters = parameters.split_whitespace().map(str::to_owned);
+        [input].into_iter().chain(parameters).collect()
+    }
+
+    /// Writes two tables with the same keys in different orders.
+    fn prepare_join(&self) -> Vec<String> {
+        let lines = self.input_bytes / LINE_BYTES / 2;
+        let mut arguments = Vec::new();
+        // Both strides are primes, so each table has nearly always each key once.
+        for (name, stride) in [("left", 7_919), ("right", 104_729)] {
+            let path = self.folder.path().join(name);
+            let mut file = BufWriter::new(File::create(&path).expect("the benchmark owns it"));
+            for line in 0..lines {
+                let key = line * stride % lines;
+                writeln!(file, "{key:012}\t{line:086}").expect("the disk has room");
+            }
+            file.flush().expect("the disk has room");
+            arguments.extend([
+                path.display().to_string(),
+                format!("--param={name}=*{name}"),
+            ]);
+        }
+        arguments
+    }
+
+    /// Runs a job, and returns its JSON.
+    fn submit(&self, side: &Side, job: &str, arguments: &[String]) -> Value {
+        let python = self.python.as_ref().filter(|_| job == FLOW_JOB);
+        let mut command = command_of(python.unwrap_or(&self.binary), side.cluster.dir());
+        command.env("VIVAT_CLUSTER", side.cluster.addresses());
+        if python.is_some() {
+            command
+                .env("PYTHONPATH", MODULE)
+                .env("VIVAT_BINARY", &self.binary);
+            command.arg(FLOW);
+        } else {
+            command.args(["submit", job, "--wait", "-o", "json"]);
+        }
+        command.args(arguments).arg("--output=out");
+        if side.slots == SLOTS {
+            let split_bytes = self.input_bytes.div_ceil(SLOTS as u64).max(64 << 10);
+            command.args([
+                format!("--split-size={split_bytes}"),
+                format!("--reducers={SLOTS}"),
+            ]);
+        }
+        parse(&succeed(&mut command))
+    }
+}

@@ -1,0 +1,112 @@
+//! Compares jobs as they are planned for two slots and for 256. Two real slots run both plans: a
+//! worker outside its hours takes no task, but plans count its slots.
+//!
+//! - **Cost** is the processor time of the wide plan, divided by that of the narrow one.
+//! - **Speed-up** is the processor time of the narrow plan, divided by the longest tasks of the
+//!   wide plan's stages, added up. It estimates what 256 slots could gain over one.
+
+use std::path::Path;
+
+use crate::figures::{Seconds, medians, ratio_goal};
+use crate::harness::{Cluster, Extras, Shape};
+use crate::memory::family_cpu_seconds;
+
+pub const SLOTS: usize = 256;
+const REAL_WORKERS: usize = 2;
+
+/// The cluster of one width, and its runs.
+pub struct Side {
+    pub name: &'static str,
+    pub slots: usize,
+    pub cluster: Cluster,
+    /// For each run, the processor time of each job.
+    cpu: Vec<Seconds>,
+    /// The same for the sum of its stages' longest tasks.
+    path: Vec<Seconds>,
+}
+
+/// Starts the narrow side and the wide one.
+pub fn start(binary: &Path, runs: usize) -> [Side; 2] {
+    [("narrow", REAL_WORKERS), ("wide", SLOTS)].map(|(name, slots)| {
+        let extras = Extras {
+            worker_args: vec!["--memory=2GiB".to_owned()],
+            worker_log: Some("warn".to_owned()),
+            binary: Some(binary.to_owned()),
+            client: Some(binary.to_owned()),
+            ..Extras::default()
+        };
+        let shape = Shape {
+            workers: REAL_WORKERS,
+            slots: 1,
+            ..Shape::default()
+        };
+        let mut cluster = Cluster::start_with(shape, &extras);
+        if slots > REAL_WORKERS {
+            cluster.add_absent_worker(slots - REAL_WORKERS);
+        }
+        Side {
+            name,
+            slots,
+            cluster,
+            cpu: vec![Seconds::new(); runs],
+            path: vec![Seconds::new(); runs],
+        }
+    })
+}
+
+impl Side {
+    /// Measures a job. `work` runs it, and returns the milliseconds of its stages' longest tasks.
+    pub fn measure(&mut self, run: usize, job: &str, work: impl FnOnce(&Self) -> u64) {
+        let before = self.cpu_seconds();
+        let path_ms = work(self);
+        // The kernel counts in hundredths, and no ratio may divide by 0.
+        let cpu = (self.cpu_seconds() - before).max(0.01);
+        self.cpu[run].insert(job.to_owned(), cpu);
+        self.path[run].insert(job.to_owned(), path_ms.max(1) as f64 / 1e3);
+    }
+
+    /// Returns the median processor time of each job.
+    pub fn cpu(&self) -> Seconds {
+        medians(&self.cpu)
+    }
+
+    fn cpu_seconds(&mut self) -> f64 {
+        (0..REAL_WORKERS)
+            .map(|index| family_cpu_seconds(self.cluster.worker(index).id().into()))
+            .sum()
+    }
+}
+
+/// Prints the costs and the speed-ups beside their goals.
+pub fn report([narrow, wide]: &[Side; 2]) {
+    let narrow = narrow.cpu();
+    println!("processor seconds of the narrow plans: {}", listed(&narrow));
+
+    let (cost, costs) = print_ratios("cost", &wide.cpu(), &narrow);
+    ratio_goal("the mean cost", cost, 2.0);
+    ratio_goal("each cost", costs.into_values().fold(0.0, f64::max), 4.0);
+
+    let (speed_up, speed_ups) = print_ratios("speed-up", &narrow, &medians(&wide.path));
+    let lowest = speed_ups.into_values().fold(f64::MAX, f64::min);
+    ratio_goal("16, divided by the mean speed-up", 16.0 / speed_up, 1.0);
+    ratio_goal("8, divided by each speed-up", 8.0 / lowest, 1.0);
+}
+
+/// Prints the ratio of each job. Returns their geometric mean, and the ratios.
+pub fn print_ratios(what: &str, own: &Seconds, other: &Seconds) -> (f64, Seconds) {
+    let ratios: Seconds = own
+        .iter()
+        .filter_map(|(job, seconds)| Some((job.clone(), seconds / other.get(job)?)))
+        .collect();
+    let mean = (ratios.values().map(|ratio| ratio.ln()).sum::<f64>() / ratios.len() as f64).exp();
+    println!("{what}, geometric mean {mean:.2}: {}", listed(&ratios));
+    (mean, ratios)
+}
+
+fn listed(figures: &Seconds) -> String {
+    let each: Vec<String> = figures
+        .iter()
+        .map(|(job, figure)| format!("{job} {figure:.2}"))
+        .collect();
+    each.join(", ")
+}
