@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
+use vivat_client::data::BlockProblem;
 use vivat_proto::v1;
 use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock};
 use vivat_shared::ids::{BlockId, DatasetId, WorkerId};

@@ -3,6 +3,9 @@
 //!
 //! [`Scrubber::step`] reads a given amount and uses no clock. [`ScrubDriver`] is the thread that
 //! calls it, at the rate that a [`TokenBucket`] allows.
+//!
+//! A check evicts its block from the page cache. The blocks of a running query are read next, by
+//! many tasks, and deleted soon. So new blocks wait while the store keeps getting more.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
@@ -21,6 +24,11 @@ use crate::system;
 /// How often the driver wakes up. The token bucket holds two periods' worth of bytes.
 const PERIOD: Duration = Duration::from_millis(250);
 
+/// New blocks are checked once the store has got none for this many periods: two seconds.
+const QUIET_PERIODS: u32 = 8;
+/// In a store that is never quiet, they wait at most this many: ten minutes.
+const WAITING_PERIODS_MAX: u32 = 2_400;
+
 /// Opening a block counts as this many bytes, so that one step does not open a hundred thousand
 /// tiny blocks.
 const OPENING_BYTES: u64 = 4096;
@@ -28,7 +36,7 @@ const OPENING_BYTES: u64 = 4096;
 /// The result of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ScrubStep {
-    /// Bytes of data read, plus 4 KiB for each time a block was opened.
+    /// Bytes of data read, plus 4 KiB for each time a block was opened or passed over.
     pub bytes: u64,
     /// Number of blocks found intact.
     pub whole: u64,
@@ -55,16 +63,44 @@ pub struct Scrubber {
     /// The last block that has been checked.
     after: Option<BlockId>,
     place: Option<ScrubPosition>,
+    /// Blocks of this generation and later ones are passed over.
+    new_from: u64,
+    /// The store's next generation in the last period.
+    generation: u64,
+    /// The periods since it has changed, and those since `new_from` has.
+    quiet_periods: u32,
+    waiting_periods: u32,
 }
 
 impl Scrubber {
     /// Creates a scrubber that begins with the first block.
     #[must_use]
     pub fn new(store: Store) -> Self {
+        let generation = store.next_generation();
         Self {
             store,
             after: None,
             place: None,
+            new_from: u64::MAX,
+            generation,
+            quiet_periods: 0,
+            waiting_periods: 0,
+        }
+    }
+
+    /// Notes that a period has begun. From now on, steps pass over new blocks until the store is
+    /// quiet.
+    pub fn begin_period(&mut self) {
+        let before = std::mem::replace(&mut self.generation, self.store.next_generation());
+        self.quiet_periods = if before == self.generation {
+            self.quiet_periods.saturating_add(1)
+        } else {
+            0
+        };
+        self.waiting_periods += 1;
+        self.new_from = self.new_from.min(before);
+        if self.quiet_periods >= QUIET_PERIODS || self.waiting_periods >= WAITING_PERIODS_MAX {
+            (self.new_from, self.waiting_periods) = (self.generation, 0);
         }
     }
 
@@ -83,6 +119,11 @@ impl Scrubber {
                 step.ended_pass = true;
                 break;
             };
+            if self.generation_of(next.id) >= Some(self.new_from) {
+                step.bytes += OPENING_BYTES;
+                self.pass(next.id);
+                continue;
+            }
             let left = budget_bytes - step.bytes;
             match self.read_on(next, left, &mut step.bytes) {
                 Ok(true) => {
@@ -104,6 +145,11 @@ impl Scrubber {
         Ok(step)
     }
 
+    fn generation_of(&self, id: BlockId) -> Option<u64> {
+        let index = self.store.lock_index();
+        index.get(&id).map(|entry| entry.generation)
+    }
+
     fn pass(&mut self, id: BlockId) {
         self.after = Some(id);
         self.place = None;
@@ -123,7 +169,7 @@ impl Scrubber {
     /// Opens a block. A disk error while opening counts as damage, because retrying for ever would
     /// stall the check at this block.
     fn open(&self, id: BlockId) -> Result<BlockReader, StoreError> {
-        let generation = self.store.lock_index().get(&id).map(|it| it.generation);
+        let generation = self.generation_of(id);
         match (self.store.reader(id), generation) {
             (Err(StoreError::Io { source, .. }), Some(generation)) if is_disk_fault(&source) => {
                 let damage = Damage::Unreadable { offset: 0 };
@@ -261,6 +307,7 @@ impl ScrubDriver {
         let work = move || {
             let mut bucket = bucket_of(bytes_per_second);
             while stopped.recv_timeout(PERIOD) == Err(RecvTimeoutError::Timeout) {
+                scrubber.begin_period();
                 let budget = bucket.available(Instant::now());
                 if bytes_per_second > 0 && budget > 0 {
                     // An error may be temporary, so the next period tries again. Damaged blocks

@@ -306,6 +306,11 @@ impl Store {
         self.inner.next_number.fetch_add(1, Ordering::Relaxed)
     }
 
+    /// Returns a generation that is higher than that of every block so far.
+    pub(crate) fn next_generation(&self) -> u64 {
+        self.inner.next_number.load(Ordering::Relaxed)
+    }
+
     /// Reserves space. Deletes the damaged files that were moved aside if they are in the way.
     fn reserve(&self, charge: u64, headroom: u64) -> Result<u64, StoreError> {
         let space = &self.inner.space;

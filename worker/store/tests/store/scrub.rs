@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use vivat_store::{ScrubDriver, ScrubStep, Scrubber, StoreError, TokenBucket};
 
-use super::{content, files, get, id, indexes, open, put};
+use super::{content, files, get, id, indexes, open, put, writer};
 
 const PIECE: u64 = 256 * 1024;
 /// Opening a block counts as this many bytes.
@@ -132,4 +132,29 @@ fn driver_finds_a_bad_block() {
     assert_eq!(told.id, id(1));
     drop(driver);
     assert_eq!(indexes(&opened.store), []);
+}
+
+#[test]
+fn new_blocks_are_checked_when_the_store_is_quiet_or_after_ten_minutes() {
+    let root = tempfile::tempdir().unwrap();
+    let store = open(root.path()).store;
+    put(&store, 1, &content(1, 100));
+    let mut scrubber = Scrubber::new(store.clone());
+    let mut checked_after = |periods: u32, is_busy: bool| {
+        for _ in 0..periods {
+            if is_busy {
+                // A write that is given up counts, and waits for no disk.
+                drop(writer(&store, 9, 0));
+            }
+            scrubber.begin_period();
+        }
+        scrubber.step(1 << 20).unwrap().whole
+    };
+
+    put(&store, 2, &content(2, 100));
+    assert_eq!(checked_after(8, false), 1);
+    assert_eq!(checked_after(1, false), 2);
+    put(&store, 3, &content(3, 100));
+    assert_eq!(checked_after(2_399, true), 2);
+    assert_eq!(checked_after(1, true), 3);
 }

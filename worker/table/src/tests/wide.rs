@@ -106,6 +106,59 @@ fn broadcast_that_is_larger_than_its_estimate_gets_fewer_tasks() {
 }
 
 #[test]
+fn join_builds_its_table_from_the_side_that_has_turned_out_smaller() {
+    // By the estimates, the first keeps few rows and the second a fifth. Both are wrong.
+    let many = "(from (from (from items where abs(kind) >= 0 limit 50000) \
+        where abs(kind) < 99 limit 50000) where abs(kind) <> 77) i";
+    let few = "(select nulls item, min(id) id from sales where id % 500 < 2 group by 1) s";
+    let sums = "count(*), count(s.id), count(i.item), sum(s.id)::bigint, sum(weight)::bigint";
+    let partner = |table: &str| format!("exists (from {table} where i.item = s.item)");
+    let mut queries: Vec<String> = ["inner", "left", "right", "full"]
+        .map(|kind| format!("select {sums} from {few} {kind} join {many} on s.item = i.item"))
+        .into();
+    for test in ["", "not", "id < 9 or"] {
+        let condition = partner(many);
+        queries.push(format!(
+            "select count(*), min(id) from {few} where {test} {condition}"
+        ));
+    }
+    for test in ["", "not", "kind = 9 or"] {
+        let condition = partner(few);
+        queries.push(format!(
+            "select count(*), min(weight) from {many} where {test} {condition}"
+        ));
+    }
+    for slots in [4, 64] {
+        let Some(mut both) = tables(slots) else {
+            return;
+        };
+        for query in &queries {
+            both.agrees(SPLIT_BYTES, query);
+        }
+    }
+
+    // A join keeps the order of the side that probes, and only the items have one.
+    let Some(mut both) = tables(2) else {
+        return;
+    };
+    let query = format!("select i.item, id from {few} join {many} on s.item = i.item");
+    let plan = both.plan(SPLIT_BYTES, &query);
+    assert!(
+        plan.find("all of stage") < plan.find("its partitions of stage"),
+        "{plan}"
+    );
+    let rows = both
+        .files
+        .run_in(SPLIT_BYTES, &format!("{VIEWS} {query}"), "csv");
+    let items: Vec<u32> = String::from_utf8(rows.unwrap())
+        .unwrap()
+        .lines()
+        .filter_map(|line| line.split(',').next()?.parse().ok())
+        .collect();
+    assert!(items.len() > 50 && items.is_sorted(), "{items:?}");
+}
+
+#[test]
 fn keys_are_collected_once_and_filter_the_scan_of_many_tasks() {
     let Some(mut both) = tables(64) else {
         return;
