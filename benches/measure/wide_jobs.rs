@@ -111,7 +111,7 @@ impl Bench {
     fn prepare_join(&self) -> Vec<String> {
         let lines = self.input_bytes / LINE_BYTES / 2;
         let mut arguments = Vec::new();
-        // Both strides are primes, so each table has nearly always each key once.
+        // Both strides are primes, so each key almost always occurs once in each table.
         for (name, stride) in [("left", 7_919), ("right", 104_729)] {
             let path = self.folder.path().join(name);
             let mut file = BufWriter::new(File::create(&path).expect("the benchmark owns it"));

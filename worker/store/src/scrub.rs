@@ -24,9 +24,9 @@ use crate::system;
 /// How often the driver wakes up. The token bucket holds two periods' worth of bytes.
 const PERIOD: Duration = Duration::from_millis(250);
 
-/// New blocks are checked once the store has got none for this many periods: two seconds.
+/// New blocks are checked once the store has received no block for this many periods: two seconds.
 const QUIET_PERIODS: u32 = 8;
-/// In a store that is never quiet, they wait at most this many: ten minutes.
+/// In a store that is never quiet, they are passed over for at most this many: ten minutes.
 const WAITING_PERIODS_MAX: u32 = 2_400;
 
 /// Opening a block counts as this many bytes, so that one step does not open a hundred thousand
@@ -67,8 +67,9 @@ pub struct Scrubber {
     new_from: u64,
     /// The store's next generation in the last period.
     generation: u64,
-    /// The periods since it has changed, and those since `new_from` has.
+    /// The periods since the store received a block.
     quiet_periods: u32,
+    /// The periods since `new_from` last rose.
     waiting_periods: u32,
 }
 
@@ -119,7 +120,10 @@ impl Scrubber {
                 step.ended_pass = true;
                 break;
             };
-            if self.generation_of(next.id) >= Some(self.new_from) {
+            if self
+                .generation_of(next.id)
+                .is_some_and(|own| own >= self.new_from)
+            {
                 step.bytes += OPENING_BYTES;
                 self.pass(next.id);
                 continue;

@@ -23,6 +23,8 @@ use super::{Local, Node, Plan, Role};
 
 /// Sizes are those of compressed rows, so only a clear difference counts.
 const SIZE_FACTOR: u64 = 2;
+/// All compressed rows of the new build side must fit in this fraction of the task's memory.
+const MEMORY_DIVISOR: u64 = 16;
 
 impl Local<'_> {
     /// Returns the operator of a node, with its sides swapped if it is a join that gains by that.
@@ -37,11 +39,19 @@ impl Local<'_> {
             && !join.null_aware
             && node.plan.output_ordering().is_none()
             && self.stages.tuning.expects_enough_memory();
-        let is_better = self
-            .build_bytes(build)?
-            .zip(self.probe_bytes_max(probe)?)
-            .is_some_and(|(build, probe)| probe.saturating_mul(SIZE_FACTOR) < build);
-        if may_swap && is_better {
+        if !may_swap {
+            return Ok(operator);
+        }
+        let (Some(build_bytes), Some(stage)) = (self.side_bytes(build)?, exchange_below(probe))
+        else {
+            return Ok(operator);
+        };
+
+        let probe_bytes = self.stage_bytes(stage)?;
+        let is_smaller = probe_bytes / u64::from(self.tasks) < build_bytes / SIZE_FACTOR;
+        // One key may have nearly all rows of the side.
+        let fits = probe_bytes <= self.memory_bytes as u64 / MEMORY_DIVISOR;
+        if is_smaller && fits {
             join.swap_inputs(*join.partition_mode())
         } else {
             Ok(operator)
@@ -49,24 +59,22 @@ impl Local<'_> {
     }
 
     /// Returns the size of a side in an average task, if it is the unchanged output of a stage.
-    fn build_bytes(&self, node: &Node) -> Result<Option<u64>> {
+    fn side_bytes(&self, node: &Node) -> Result<Option<u64>> {
         Ok(match node.role {
-            Role::Whole(stage) => Some(self.stage_bytes(stage)?),
+            Role::Whole(stage) if node.plan.fetch().is_none() => Some(self.stage_bytes(stage)?),
             Role::Partitions(stage) => Some(self.stage_bytes(stage)? / u64::from(self.tasks)),
             _ => None,
         })
     }
+}
 
-    /// Returns an upper bound of that size, if the side has at most the rows of an exchange.
-    fn probe_bytes_max(&self, node: &Node) -> Result<Option<u64>> {
-        match (node.role, &node.children[..]) {
-            (Role::Partitions(_), _) => self.build_bytes(node),
-            (Role::Each, [input])
-                if is_row_by_row(&node.plan) || node.plan.is::<AggregateExec>() =>
-            {
-                self.probe_bytes_max(input)
-            }
-            _ => Ok(None),
+/// Returns the stage whose partitions a side reads, if it only filters, computes or groups them.
+fn exchange_below(node: &Node) -> Option<u32> {
+    match (node.role, &node.children[..]) {
+        (Role::Partitions(stage), _) => Some(stage),
+        (Role::Each, [input]) if is_row_by_row(&node.plan) || node.plan.is::<AggregateExec>() => {
+            exchange_below(input)
         }
+        _ => None,
     }
 }

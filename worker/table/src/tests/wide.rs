@@ -128,6 +128,13 @@ fn join_builds_its_table_from_the_side_that_has_turned_out_smaller() {
             "select count(*), min(weight) from {many} where {test} {condition}"
         ));
     }
+    // Here the smaller side has a frequent key, so its partition is split.
+    let hot = "(select hot item, id from sales where id % 16 = 0) s";
+    for kind in ["inner", "left"] {
+        queries.push(format!(
+            "select {sums} from {hot} {kind} join items i on s.item = i.item"
+        ));
+    }
     for slots in [4, 64] {
         let Some(mut both) = tables(slots) else {
             return;
