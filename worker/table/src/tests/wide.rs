@@ -110,7 +110,7 @@ fn join_builds_its_table_from_the_side_that_has_turned_out_smaller() {
     // By the estimates, the first keeps few rows and the second a fifth. Both are wrong.
     let many = "(from (from (from items where abs(kind) >= 0 limit 50000) \
         where abs(kind) < 99 limit 50000) where abs(kind) <> 77) i";
-    let few = "(select nulls item, min(id) id from sales where id % 500 < 2 group by 1) s";
+    let few = "(select nulls item, min(id) id from sales where id % 501 < 2 group by 1) s";
     let sums = "count(*), count(s.id), count(i.item), sum(s.id)::bigint, sum(weight)::bigint";
     let partner = |table: &str| format!("exists (from {table} where i.item = s.item)");
     let mut queries: Vec<String> = ["inner", "left", "right", "full"]
@@ -145,7 +145,7 @@ fn join_builds_its_table_from_the_side_that_has_turned_out_smaller() {
     }
 
     // A join keeps the order of the side that probes, and only the items have one.
-    let Some(mut both) = tables(2) else {
+    let Some(both) = tables(2) else {
         return;
     };
     let query = format!("select i.item, id from {few} join {many} on s.item = i.item");
