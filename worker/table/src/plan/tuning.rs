@@ -25,6 +25,10 @@ const RANGE_BYTES_MAX: u64 = 8 << 20;
 const PARTITIONS_PART: u64 = 8;
 /// The part of it that the estimated size of a broadcast may have.
 const BROADCAST_PART: u64 = 16;
+/// Even where it fits, a broadcast above this size must be at most this part of the input. Its
+/// scan comes first, so the keys of the other side cannot filter it.
+const LARGE_BROADCAST_BYTES: u64 = 64 << 20;
+const LARGE_BROADCAST_PART: u64 = 8;
 /// A task that joins with a broadcast scans this many times the largest one.
 const PROBING_FACTOR: u64 = 16;
 /// By how much partitions shrink after memory was short.
@@ -113,7 +117,8 @@ impl Tuning {
             broadcast_bytes: if is_short {
                 0
             } else {
-                given.memory_bytes / BROADCAST_PART
+                let useful = LARGE_BROADCAST_BYTES.max(given.input_bytes / LARGE_BROADCAST_PART);
+                useful.min(given.memory_bytes / BROADCAST_PART)
             },
             strategy,
         }
@@ -235,6 +240,22 @@ impl Tuning {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn much_memory_allows_a_larger_broadcast_only_for_a_large_input() {
+        let broadcast_mib = [300 << 20, 1 << 30, 1 << 40].map(|input_bytes| {
+            let tuning = Tuning::new(PlanContext {
+                input_bytes,
+                split_bytes: 32 << 20,
+                memory_bytes: 6 << 30,
+                slots: 2,
+                partitions: None,
+                reasons: &[],
+            });
+            tuning.broadcast_bytes >> 20
+        });
+        assert_eq!(broadcast_mib, [64, 128, 384]);
+    }
 
     #[test]
     fn join_of_a_large_scan_has_short_tasks_unless_its_broadcast_may_be_large() {
