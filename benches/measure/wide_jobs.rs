@@ -41,7 +41,7 @@ pub fn run(options: &Options) {
             continue;
         }
         if job == FLOW_JOB && bench.python.is_none() {
-            println!("SKIPPED: {job}, which needs --python");
+            vivat_testkit::skip(format!("{job}, which needs --python"));
             continue;
         }
         let arguments = bench.prepare(job);

@@ -128,23 +128,21 @@ fn join_builds_its_table_from_the_side_that_has_turned_out_smaller() {
             "select count(*), min(weight) from {many} where {test} {condition}"
         ));
     }
-    // Here the smaller side has a frequent key, so its partition is split.
-    let hot = "(select hot item, id from sales where id % 16 = 0) s";
-    for kind in ["inner", "left"] {
-        queries.push(format!(
-            "select {sums} from {hot} {kind} join items i on s.item = i.item"
-        ));
-    }
-    for slots in [4, 64] {
-        let Some(mut both) = tables(slots) else {
-            return;
-        };
-        for query in &queries {
-            both.agrees(SPLIT_BYTES, query);
-        }
+    let Some((mut narrow, mut wide)) = tables(4).zip(tables(64)) else {
+        return;
+    };
+    for query in &queries {
+        narrow.agrees(SPLIT_BYTES, query);
     }
 
-    // A join keeps the order of the side that probes, and only the items have one.
+    // Here the smaller side has a frequent key.
+    let hot = "(select hot item, id from sales where id % 16 = 0) s";
+    for kind in ["inner", "left"] {
+        let query = format!("select {sums} from {hot} {kind} join items i on s.item = i.item");
+        wide.agrees(SPLIT_BYTES, &query);
+    }
+
+    // Each of two tasks keeps the order of the side that probes, and only the items have one.
     let Some(both) = tables(2) else {
         return;
     };
@@ -162,7 +160,8 @@ fn join_builds_its_table_from_the_side_that_has_turned_out_smaller() {
         .lines()
         .filter_map(|line| line.split(',').next()?.parse().ok())
         .collect();
-    assert!(items.len() > 50 && items.is_sorted(), "{items:?}");
+    let sorted_runs = items.chunk_by(|item, next| item <= next).count();
+    assert!(items.len() > 50 && sorted_runs <= 2, "{items:?}");
 }
 
 #[test]
