@@ -94,3 +94,23 @@ pub fn medians(runs: &[Seconds]) -> Seconds {
     };
     runs[0].keys().map(median).collect()
 }
+
+/// Prints each job's figure divided by the other side's. Returns their geometric mean, and them.
+pub fn print_ratios(what: &str, own: &Seconds, other: &Seconds) -> (f64, Seconds) {
+    let ratios: Seconds = own
+        .iter()
+        .filter_map(|(job, seconds)| Some((job.clone(), seconds / other.get(job)?)))
+        .collect();
+    let mean = (ratios.values().map(|ratio| ratio.ln()).sum::<f64>() / ratios.len() as f64).exp();
+    println!("{what}, geometric mean {mean:.2}: {}", listed(&ratios));
+    (mean, ratios)
+}
+
+/// Returns the figures in one line.
+pub fn listed(figures: &Seconds) -> String {
+    let each: Vec<String> = figures
+        .iter()
+        .map(|(job, figure)| format!("{job} {figure:.2}"))
+        .collect();
+    each.join(", ")
+}

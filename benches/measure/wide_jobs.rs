@@ -11,9 +11,9 @@ use serde_json::Value;
 use crate::harness::{command_of, describe, parse};
 use crate::options::Options;
 use crate::width::{self, SLOTS, Side};
+use crate::workloads::{Check, MODULE};
 
 const FLOW: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/peers/vivat_group.py");
-const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python");
 const FLOW_JOB: &str = "python-group";
 const JOBS: [&str; 4] = ["word-count", "sort", "join", FLOW_JOB];
 /// A line of the tables that are joined has this size.
@@ -46,21 +46,28 @@ pub fn run(options: &Options) {
         }
         let arguments = bench.prepare(job);
         for run in 0..options.runs() {
-            let records = sides.each_mut().map(|side| {
-                let mut view = Value::Null;
-                side.measure(run, job, |side| {
-                    view = bench.submit(side, job, &arguments);
-                    longest_tasks_ms(side, &view)
-                });
-                fs::remove_dir_all(side.cluster.path("out")).expect("the job has written it");
-                view["counters"]["reduce.output.records"].as_u64()
+            let [narrow, wide] = sides.each_mut().map(|side| {
+                let view = side.measure(run, job, |side| bench.submit(side, job, &arguments));
+                side.note_path(run, job, longest_tasks_ms(side, &view));
+                take_records(job, &side.cluster.path("out"))
             });
-            // A sort also counts its samples, which grow with its reducers.
-            let is_same = job == "sort" || records[0] == records[1];
-            assert!(records[0].is_some() && is_same, "{job}: {records:?}");
+            assert!(!narrow.is_empty(), "{job} wrote nothing");
+            assert!(narrow == wide, "the two plans of {job} wrote other records");
         }
     }
     width::report(&sides);
+}
+
+/// Reads an output in a form that does not depend on the number of reducers, and deletes it.
+fn take_records(job: &str, output: &Path) -> Vec<u8> {
+    let check = if job == "sort" {
+        Check::Bytes
+    } else {
+        Check::Lines
+    };
+    let records = check.read(output);
+    fs::remove_dir_all(output).expect("the job has written it");
+    records
 }
 
 /// Returns the milliseconds of the longest map and the longest reduce of each round, added up.

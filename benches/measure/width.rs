@@ -7,7 +7,7 @@
 
 use std::path::Path;
 
-use crate::figures::{Seconds, medians, ratio_goal};
+use crate::figures::{Seconds, listed, medians, print_ratios, ratio_goal};
 use crate::harness::{Cluster, Extras, Shape};
 use crate::memory::family_cpu_seconds;
 
@@ -55,13 +55,18 @@ pub fn start(binary: &Path, runs: usize) -> [Side; 2] {
 }
 
 impl Side {
-    /// Measures a job. `work` runs it, and returns the milliseconds of its stages' longest tasks.
-    pub fn measure(&mut self, run: usize, job: &str, work: impl FnOnce(&Self) -> u64) {
+    /// Runs a job, and notes its processor time.
+    pub fn measure<T>(&mut self, run: usize, job: &str, work: impl FnOnce(&Self) -> T) -> T {
         let before = self.cpu_seconds();
-        let path_ms = work(self);
+        let result = work(self);
         // The kernel counts in hundredths, and no ratio may divide by 0.
         let cpu = (self.cpu_seconds() - before).max(0.01);
         self.cpu[run].insert(job.to_owned(), cpu);
+        result
+    }
+
+    /// Notes the milliseconds of the longest tasks of a job's stages, added up.
+    pub fn note_path(&mut self, run: usize, job: &str, path_ms: u64) {
         self.path[run].insert(job.to_owned(), path_ms.max(1) as f64 / 1e3);
     }
 
@@ -90,23 +95,4 @@ pub fn report([narrow, wide]: &[Side; 2]) {
     let lowest = speed_ups.into_values().fold(f64::MAX, f64::min);
     ratio_goal("16, divided by the mean speed-up", 16.0 / speed_up, 1.0);
     ratio_goal("8, divided by each speed-up", 8.0 / lowest, 1.0);
-}
-
-/// Prints the ratio of each job. Returns their geometric mean, and the ratios.
-pub fn print_ratios(what: &str, own: &Seconds, other: &Seconds) -> (f64, Seconds) {
-    let ratios: Seconds = own
-        .iter()
-        .filter_map(|(job, seconds)| Some((job.clone(), seconds / other.get(job)?)))
-        .collect();
-    let mean = (ratios.values().map(|ratio| ratio.ln()).sum::<f64>() / ratios.len() as f64).exp();
-    println!("{what}, geometric mean {mean:.2}: {}", listed(&ratios));
-    (mean, ratios)
-}
-
-fn listed(figures: &Seconds) -> String {
-    let each: Vec<String> = figures
-        .iter()
-        .map(|(job, figure)| format!("{job} {figure:.2}"))
-        .collect();
-    each.join(", ")
 }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use vivat_testkit::proxy::Rule;
 
-use crate::figures::{Seconds, medians, ratio_goal};
+use crate::figures::{Seconds, medians, print_ratios, ratio_goal};
 use crate::harness::network::Link;
 use crate::harness::{Cluster, Extras, JobView, Setup, Shape, command_of, describe, parse};
 use crate::memory;
@@ -96,7 +96,7 @@ pub fn run(options: &Options) {
                 || other_row.strip_prefix("old-") == Some(row)
                 || (row, other_row) == ("far", "near");
             if is_baseline && ![other_row, REFERENCE].contains(&row) {
-                print_ratios(own, other, other_row);
+                report(own, other, other_row);
             }
         }
         // The other peers divide and round in their own ways.
@@ -105,27 +105,15 @@ pub fn run(options: &Options) {
 }
 
 /// Prints a row's time and that of each query, divided by those of another row.
-fn print_ratios(own: &Seconds, other: &Seconds, other_name: &str) {
-    let ratios: Vec<(&String, f64)> = own
-        .iter()
-        .filter_map(|(query, took)| Some((query, took / other.get(query)?)))
-        .collect();
-    let mean = ratios.iter().map(|(_, ratio)| ratio.ln()).sum::<f64>() / ratios.len() as f64;
+fn report(own: &Seconds, other: &Seconds, other_name: &str) {
     let ratio = own.values().sum::<f64>() / other.values().sum::<f64>();
-    println!(
-        "  {ratio:.2} x {other_name}, geometric mean {:.2}",
-        mean.exp()
-    );
-    let each = ratios
-        .iter()
-        .map(|(query, ratio)| format!("{query}: {ratio:.2}"));
-    println!("    {}", each.collect::<Vec<_>>().join(", "));
+    let (mean, ratios) = print_ratios(&format!("  {ratio:.2} x {other_name}"), own, other);
     match other_name {
         REFERENCE => ratio_goal("all queries", ratio, 1.0),
         "near" => ratio_goal("all queries", ratio, 1.3),
         "duckdb" => {
-            let worst = ratios.iter().map(|(_, ratio)| *ratio).fold(0.0, f64::max);
-            ratio_goal("the geometric mean", mean.exp(), 1.5);
+            let worst = ratios.into_values().fold(0.0, f64::max);
+            ratio_goal("the geometric mean", mean, 1.5);
             ratio_goal("each query", worst, 3.0);
         }
         _ => {}

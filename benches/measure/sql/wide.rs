@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 
 use super::Bench;
-use crate::figures::{medians, ratio_goal};
+use crate::figures::{medians, print_ratios, ratio_goal};
 use crate::width::{self, Side};
 
 const SPARK: &str = "pyspark-wide";
@@ -25,7 +25,7 @@ pub(super) fn run(bench: &Bench, runs: usize, has_spark: bool) {
     width::report(&sides);
     if has_spark {
         let what = "processor time beside Spark's";
-        let (ratio, _) = width::print_ratios(what, &sides[1].cpu(), &medians(&spark));
+        let (ratio, _) = print_ratios(what, &sides[1].cpu(), &medians(&spark));
         ratio_goal("the mean", ratio, 0.5);
     }
 }
@@ -43,14 +43,13 @@ fn queries(bench: &Bench) -> Vec<String> {
 
 /// Returns the number of the result's rows. The first run prints the stages.
 fn ask(bench: &Bench, side: &mut Side, run: usize, query: &str) -> u64 {
-    let mut stages = Vec::new();
-    side.measure(run, query, |side| {
-        let line = bench.line(side.name, query);
-        let job = bench.ask(side.name, Some(&side.cluster), &line);
-        stages.clone_from(job.0["stages"].as_array().expect("a query has stages"));
-        let longest = stages.iter().map(|stage| figure(stage, "longest_task_ms"));
-        longest.sum()
+    let line = bench.line(side.name, query);
+    let job = side.measure(run, query, |side| {
+        bench.ask(side.name, Some(&side.cluster), &line)
     });
+    let stages = job.0["stages"].as_array().expect("a query has stages");
+    let longest = stages.iter().map(|stage| figure(stage, "longest_task_ms"));
+    side.note_path(run, query, longest.sum());
     // A result in parts is too large to be compared, and only its rows are counted.
     let result = format!("{}/{query}.parquet", side.name);
     let _is_a_file = fs::remove_dir_all(bench.answers.path().join(result));

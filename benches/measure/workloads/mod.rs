@@ -26,11 +26,13 @@ use crate::limit;
 use crate::memory;
 use crate::options::Options;
 use crate::pair::Pair;
+pub use check::Check;
 use check::assert_same;
 use inputs::Inputs;
 use phases::Phases;
 use report::Line;
 use rows::{Form, ROWS, Row};
+pub use sides::MODULE;
 use sides::Side;
 
 /// Workers of a cluster, of one slot each: as many as the machine has cores.

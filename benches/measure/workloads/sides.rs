@@ -27,7 +27,7 @@ const EMBEDDED: &str = "vivat-run";
 /// The name of our side in SQL, also without one.
 const SQL: &str = "vivat-sql";
 /// Our Python module, as it is in this checkout.
-const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python");
+pub const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python");
 
 /// The niceness of the threads that run our attempts.
 const NICENESS: &str = "10";

@@ -2,10 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
-use vivat_engine::segment::Damage;
+use vivat_engine::segment::{Damage, open_run};
 use vivat_engine::{SegmentError, SegmentFile, SegmentReader, SegmentWriter, verify};
 
 type Records = Vec<(Vec<u8>, Vec<u8>)>;
@@ -144,6 +145,38 @@ fn every_flipped_byte_of_a_file_is_noticed() {
         std::fs::write(&path, &bad).unwrap();
         assert!(verify(&path).is_err(), "byte {at} of {}", good.len());
     }
+}
+
+#[test]
+fn a_run_that_is_opened_alone_is_whole_or_refused_whatever_happened_to_its_file() {
+    let directory = TempDir::new().unwrap();
+    let (path, all) = sample(&directory, 40);
+    let records_of = |partition| {
+        let mut bytes = Vec::new();
+        open_run(&path, partition)?.read_to_end(&mut bytes).unwrap();
+        read(&bytes)
+    };
+    assert_eq!(records_of(2).unwrap(), all);
+    for empty in [0, 3, 4, u32::MAX] {
+        assert_eq!(open_run(&path, empty).unwrap().left_bytes(), 0);
+    }
+
+    let good = std::fs::read(&path).unwrap();
+    let mut unnoticed = 0;
+    for at in 0..good.len() {
+        std::fs::write(&path, &good[..at]).unwrap();
+        assert!(!records_of(2).is_ok_and(|it| it != all), "cut at {at}");
+
+        let mut bad = good.clone();
+        bad[at] ^= 0x04;
+        std::fs::write(&path, &bad).unwrap();
+        if let Ok(records) = records_of(2) {
+            assert_eq!(records, all, "byte {at}");
+            unnoticed += 1;
+        }
+    }
+    // It needs neither the three other entries, nor the totals in its own, nor the footer.
+    assert_eq!(unnoticed, 3 * 32 + 16 + 20);
 }
 
 #[test]

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
+use tonic::Status;
 use vivat_client::data::BlockProblem;
 use vivat_proto::v1;
 use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock};
@@ -141,11 +142,9 @@ impl Blocks {
         ranges: Vec<(BlockSummary, Range<u64>)>,
         ticket: Bytes,
     ) -> Result<Bytes, BlockProblem> {
-        let refused = |said: &str| BlockProblem::Refused {
-            said: said.to_owned(),
-        };
-        let identity = self.identity();
-        let identity = identity.ok_or_else(|| refused("this worker has not registered"))?;
+        let identity = self.identity().ok_or_else(|| BlockProblem::Refused {
+            said: "this worker has not registered".to_owned(),
+        })?;
         let ranges = ranges.into_iter().map(|(block, range)| v1::BlockRange {
             block: Some(block.into()),
             offset: range.start,
@@ -161,12 +160,11 @@ impl Blocks {
         let mut client = self.client_of(holder)?;
         let answer = tokio::time::timeout(REQUEST_TIMEOUT, client.read_ranges(request))
             .await
-            .map_err(|_| refused("it did not answer in time"))?
-            .inspect_err(|status| self.drop_broken_connection(holder, status))
-            .map_err(|status| refused(status.message()))?
+            .map_err(|_elapsed| Status::deadline_exceeded("no data arrived in time"))?
+            .inspect_err(|status| self.drop_broken_connection(holder, status))?
             .into_inner();
         if crc32c::crc32c(&answer.data) != answer.crc32c {
-            return Err(refused("its answer arrived damaged"));
+            return Err(BlockProblem::Corrupt);
         }
         Ok(answer.data)
     }

@@ -10,7 +10,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 use vivat_client::services::Tasks;
-use vivat_engine::{SegmentError, SegmentFile};
+use vivat_engine::SegmentError;
+use vivat_engine::segment::open_run;
 use vivat_proto::v1;
 use vivat_shared::attempt::{AttemptFailure, Outcome, SegmentLocation, Work};
 use vivat_shared::ids::{AttemptId, Epoch, RoundId, TaskId, TaskKind, WorkerEpoch, WorkerId};
@@ -293,15 +294,14 @@ async fn look_up(
 
 fn local(dir: &WorkerDir, map: AttemptId, partition: u32) -> Result<Piece, Failure> {
     let path = dir.segment_path(map);
-    let error = match SegmentFile::open(&path) {
+    let error = match open_run(&path, partition) {
         // The location said that the partition has data in this segment.
-        Ok(file) => {
-            let range = file.partition_range(partition);
-            let (offset, bytes) = range.ok_or(Failure::Gone)?;
+        Ok(run) if run.left_bytes() == 0 => return Err(Failure::Gone),
+        Ok(run) => {
             return Ok(Piece::Local {
                 path,
-                offset,
-                bytes,
+                offset: run.offset(),
+                bytes: run.left_bytes(),
             });
         }
         Err(error) => error,

@@ -3,7 +3,8 @@
 //! Requests contain only ids; the paths are made here. A limited number of blocking threads read
 //! the files. A slow reader ties up one of these threads until it finishes or disconnects.
 
-use std::io::Read;
+use std::io::{ErrorKind, Read};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use bytes::Bytes;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
-use vivat_engine::segment::{Damage, FileRange};
+use vivat_engine::segment::{Damage, FileRange, open_run};
 use vivat_engine::{SegmentError, SegmentFile, verify};
 use vivat_failpoint::point;
 use vivat_ground::{Threads, Transport};
@@ -267,23 +268,15 @@ fn serve(
     for (position, &map) in (0_u32..).zip(&order.maps) {
         let refuse = |error| refusal(map, &error);
         let path = dir.segment_path(map);
-        let file = SegmentFile::open(&path).map_err(refuse)?;
-        let (offset, segment_bytes) = match order.partition {
-            Some(partition) => file.partition_range(partition).unwrap_or((0, 0)),
-            None => match std::fs::metadata(&path) {
-                Ok(whole) => (0, whole.len()),
-                Err(source) => return Err(refuse(SegmentError::Io { source })),
-            },
+        let run = match order.partition {
+            Some(partition) => open_run(&path, partition),
+            None => open_whole(&path),
         };
-        let mut left_bytes = segment_bytes.saturating_sub(skip_bytes);
-        let mut run = FileRange::open(&path, offset + skip_bytes, left_bytes)
-            .map_err(|source| refuse(SegmentError::Io { source }))?;
-        skip_bytes = 0;
-        let mut announced = Some(segment_bytes);
+        let mut run = run.map_err(refuse)?;
+        let mut announced = Some(run.left_bytes());
+        run.skip(std::mem::take(&mut skip_bytes));
         loop {
-            let bytes = left_bytes.min(STREAM_CHUNK_BYTES as u64);
-            left_bytes -= bytes;
-            let data = read(&mut run, bytes).map_err(refuse)?;
+            let data = read_chunk(&mut run).map_err(refuse)?;
             let answer = v1::FetchSegmentsResponse {
                 position,
                 segment_bytes: announced.take(),
@@ -293,7 +286,7 @@ fn serve(
             if !send(Ok(answer)) {
                 return Ok(());
             }
-            if left_bytes == 0 {
+            if run.left_bytes() == 0 {
                 break;
             }
         }
@@ -301,25 +294,32 @@ fn serve(
     Ok(())
 }
 
-fn read(run: &mut impl Read, bytes: u64) -> Result<Bytes, SegmentError> {
-    let mut data = Vec::new();
-    let got = run
-        .take(bytes)
-        .read_to_end(&mut data)
-        .map_err(|source| SegmentError::Io { source })?;
-    if (got as u64) < bytes {
-        return Err(SegmentError::Damaged {
-            offset: got as u64,
+/// Opens all bytes of a file whose index is intact.
+fn open_whole(path: &Path) -> Result<FileRange, SegmentError> {
+    SegmentFile::open(path)?;
+    std::fs::metadata(path)
+        .and_then(|whole| FileRange::open(path, 0, whole.len()))
+        .map_err(|source| SegmentError::Io { source })
+}
+
+/// Reads the bytes of one message.
+fn read_chunk(run: &mut FileRange) -> Result<Bytes, SegmentError> {
+    let left_bytes = usize::try_from(run.left_bytes()).unwrap_or(usize::MAX);
+    let mut data = vec![0; left_bytes.min(STREAM_CHUNK_BYTES)];
+    match run.read_exact(&mut data) {
+        Ok(()) => Ok(data.into()),
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err(SegmentError::Damaged {
+            offset: run.offset(),
             damage: Damage::Truncated,
-        });
+        }),
+        Err(source) => Err(SegmentError::Io { source }),
     }
-    Ok(data.into())
 }
 
 fn refusal(map: AttemptId, error: &SegmentError) -> Box<Status> {
     tracing::warn!(%map, error = %error, "cannot serve a segment");
     Box::new(match error {
-        SegmentError::Io { source } if source.kind() == std::io::ErrorKind::NotFound => status(
+        SegmentError::Io { source } if source.kind() == ErrorKind::NotFound => status(
             Code::NotFound,
             format!("{map} is not here"),
             Kind::SegmentGone(v1::SegmentGone {}),

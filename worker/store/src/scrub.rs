@@ -63,46 +63,63 @@ pub struct Scrubber {
     /// The last block that has been checked.
     after: Option<BlockId>,
     place: Option<ScrubPosition>,
-    /// Blocks of this generation and later ones are passed over.
-    new_from: u64,
+    new_blocks: NewBlocks,
+}
+
+/// Tells which blocks are too new to be checked.
+#[derive(Debug)]
+struct NewBlocks {
+    /// Blocks of this generation and later ones are new.
+    from: u64,
     /// The store's next generation in the last period.
     generation: u64,
     /// The periods since the store received a block.
     quiet_periods: u32,
-    /// The periods since `new_from` last rose.
+    /// The periods since `from` last rose.
     waiting_periods: u32,
 }
 
-impl Scrubber {
-    /// Creates a scrubber that begins with the first block.
-    #[must_use]
-    pub fn new(store: Store) -> Self {
-        let generation = store.next_generation();
+impl NewBlocks {
+    fn none(generation: u64) -> Self {
         Self {
-            store,
-            after: None,
-            place: None,
-            new_from: u64::MAX,
+            from: u64::MAX,
             generation,
             quiet_periods: 0,
             waiting_periods: 0,
         }
     }
 
-    /// Notes that a period has begun. From now on, steps pass over new blocks until the store is
-    /// quiet.
-    pub fn begin_period(&mut self) {
-        let before = std::mem::replace(&mut self.generation, self.store.next_generation());
-        self.quiet_periods = if before == self.generation {
+    fn begin_period(&mut self, generation: u64) {
+        let before = std::mem::replace(&mut self.generation, generation);
+        self.quiet_periods = if before == generation {
             self.quiet_periods.saturating_add(1)
         } else {
             0
         };
         self.waiting_periods += 1;
-        self.new_from = self.new_from.min(before);
+        self.from = self.from.min(before);
         if self.quiet_periods >= QUIET_PERIODS || self.waiting_periods >= WAITING_PERIODS_MAX {
-            (self.new_from, self.waiting_periods) = (self.generation, 0);
+            (self.from, self.waiting_periods) = (generation, 0);
         }
+    }
+}
+
+impl Scrubber {
+    /// Creates a scrubber that begins with the first block.
+    #[must_use]
+    pub fn new(store: Store) -> Self {
+        Self {
+            new_blocks: NewBlocks::none(store.next_generation()),
+            store,
+            after: None,
+            place: None,
+        }
+    }
+
+    /// Notes that a period has begun. From now on, steps pass over new blocks until the store is
+    /// quiet.
+    pub fn begin_period(&mut self) {
+        self.new_blocks.begin_period(self.store.next_generation());
     }
 
     /// Reads about `budget_bytes`, rounded up to the end of a piece of 256 KiB. Stops early when
@@ -122,7 +139,7 @@ impl Scrubber {
             };
             if self
                 .generation_of(next.id)
-                .is_some_and(|own| own >= self.new_from)
+                .is_some_and(|own| own >= self.new_blocks.from)
             {
                 step.bytes += OPENING_BYTES;
                 self.pass(next.id);

@@ -31,45 +31,16 @@ impl SegmentFile {
     ///
     /// It cannot be read, is damaged, or has a newer format.
     pub fn open(path: &Path) -> Result<Self, SegmentError> {
-        let file = File::open(path).map_err(SegmentError::from_io)?;
-        let bytes = file.metadata().map_err(SegmentError::from_io)?.len();
-        let damaged = |offset, damage| SegmentError::Damaged { offset, damage };
-        check_version(&file, bytes)?;
-        if bytes < (HEADER_BYTES + FOOTER_BYTES) as u64 {
-            return Err(damaged(bytes, Damage::Truncated));
-        }
-        let mut head = [0; HEADER_BYTES];
-        file.read_exact_at(&mut head, 0)
-            .map_err(SegmentError::from_io)?;
-        let partitions = u32_at(&head, 12);
+        let (file, partitions, index_offset) = open_to_index(path)?;
         let index_bytes = partitions as usize * INDEX_ENTRY_BYTES;
-        let tail_bytes = (index_bytes + FOOTER_BYTES) as u64;
-        if partitions > REDUCERS_MAX || bytes < HEADER_BYTES as u64 + tail_bytes {
-            return Err(damaged(
-                12,
-                Damage::Field {
-                    field: "partitions",
-                },
-            ));
-        }
-        let tail_offset = bytes - tail_bytes;
         let mut tail = vec![0; index_bytes + FOOTER_BYTES];
-        file.read_exact_at(&mut tail, tail_offset)
+        file.read_exact_at(&mut tail, index_offset)
             .map_err(SegmentError::from_io)?;
-        check_tail(&tail, tail_offset, partitions)?;
+        check_tail(&tail, index_offset, partitions)?;
         let index = tail[..index_bytes]
             .chunks_exact(INDEX_ENTRY_BYTES)
-            .map(|entry| IndexEntry {
-                offset: u64_at(entry, 0),
-                stored_bytes: u64_at(entry, 8),
-                raw_bytes: u64_at(entry, 16),
-                records: u64_at(entry, 24),
-            })
-            .collect::<Vec<_>>();
-        if !index.iter().all(|entry| lies_before(entry, tail_offset)) {
-            let field = "run offset";
-            return Err(damaged(tail_offset, Damage::Field { field }));
-        }
+            .map(|entry| decode_entry(entry, index_offset))
+            .collect::<Result<_, _>>()?;
         Ok(Self {
             file: Arc::new(file),
             index,
@@ -106,6 +77,48 @@ impl SegmentFile {
     }
 }
 
+/// Opens the run of one partition. It has no bytes if the partition is empty or does not exist.
+///
+/// It reads one entry of the index, because the whole index for each segment would cost the square
+/// of the reducers. So it cannot check the index. If the entry is wrong, the run's reader fails.
+///
+/// # Errors
+///
+/// The file cannot be read, is damaged, or has a newer format.
+pub fn open_run(path: &Path, partition: u32) -> Result<FileRange, SegmentError> {
+    let (file, partitions, index_offset) = open_to_index(path)?;
+    let mut entry = [0; INDEX_ENTRY_BYTES];
+    if partition < partitions {
+        let at = index_offset + u64::from(partition) * INDEX_ENTRY_BYTES as u64;
+        file.read_exact_at(&mut entry, at)
+            .map_err(SegmentError::from_io)?;
+    }
+    let entry = decode_entry(&entry, index_offset)?;
+    let file = Arc::new(file);
+    Ok(FileRange::new(file, entry.offset, entry.stored_bytes))
+}
+
+/// Checks a file's header. Returns the file, its number of partitions and the offset of its index.
+fn open_to_index(path: &Path) -> Result<(File, u32, u64), SegmentError> {
+    let file = File::open(path).map_err(SegmentError::from_io)?;
+    let bytes = file.metadata().map_err(SegmentError::from_io)?.len();
+    let damaged = |offset, damage| Err(SegmentError::Damaged { offset, damage });
+    check_version(&file, bytes)?;
+    if bytes < (HEADER_BYTES + FOOTER_BYTES) as u64 {
+        return damaged(bytes, Damage::Truncated);
+    }
+    let mut head = [0; HEADER_BYTES];
+    file.read_exact_at(&mut head, 0)
+        .map_err(SegmentError::from_io)?;
+    let partitions = u32_at(&head, 12);
+    let tail_bytes = u64::from(partitions) * INDEX_ENTRY_BYTES as u64 + FOOTER_BYTES as u64;
+    if partitions > REDUCERS_MAX || bytes < HEADER_BYTES as u64 + tail_bytes {
+        let field = "partitions";
+        return damaged(12, Damage::Field { field });
+    }
+    Ok((file, partitions, bytes - tail_bytes))
+}
+
 /// Checks magic bytes and version, before reading anything that another version may have changed.
 fn check_version(file: &File, bytes: u64) -> Result<(), SegmentError> {
     let damaged = |offset, damage| Err(SegmentError::Damaged { offset, damage });
@@ -128,9 +141,22 @@ fn check_version(file: &File, bytes: u64) -> Result<(), SegmentError> {
     }
 }
 
-fn lies_before(entry: &IndexEntry, end: u64) -> bool {
-    let run_end = entry.offset.checked_add(entry.stored_bytes);
-    run_end.is_some_and(|run_end| run_end <= end)
+/// Reads an entry of the index, whose run must lie before the index.
+fn decode_entry(bytes: &[u8], index_offset: u64) -> Result<IndexEntry, SegmentError> {
+    let entry = IndexEntry {
+        offset: u64_at(bytes, 0),
+        stored_bytes: u64_at(bytes, 8),
+        raw_bytes: u64_at(bytes, 16),
+        records: u64_at(bytes, 24),
+    };
+    if entry.offset.saturating_add(entry.stored_bytes) > index_offset {
+        let field = "run offset";
+        return Err(SegmentError::Damaged {
+            offset: index_offset,
+            damage: Damage::Field { field },
+        });
+    }
+    Ok(entry)
 }
 
 fn check_tail(tail: &[u8], tail_offset: u64, partitions: u32) -> Result<(), SegmentError> {
@@ -199,11 +225,28 @@ impl FileRange {
     pub fn open(path: &Path, offset: u64, bytes: u64) -> io::Result<Self> {
         Ok(Self::new(Arc::new(File::open(path)?), offset, bytes))
     }
+
+    /// Returns the offset in the file of the next byte.
+    #[must_use]
+    pub fn offset(&self) -> u64 {
+        self.at
+    }
+
+    /// Returns how many bytes have not been read yet.
+    #[must_use]
+    pub fn left_bytes(&self) -> u64 {
+        self.end - self.at
+    }
+
+    /// Passes over this many bytes, or over all that are left.
+    pub fn skip(&mut self, bytes: u64) {
+        self.at += bytes.min(self.left_bytes());
+    }
 }
 
 impl Read for FileRange {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let left = usize::try_from(self.end.saturating_sub(self.at)).unwrap_or(usize::MAX);
+        let left = usize::try_from(self.left_bytes()).unwrap_or(usize::MAX);
         let wanted = buffer.len().min(left);
         if wanted == 0 {
             return Ok(0);

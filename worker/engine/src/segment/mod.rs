@@ -21,7 +21,7 @@
 //! LEB128, key and value. Keys ascend, and records with equal keys are in the order of emission. A
 //! block holds about 64 KiB, or more if a single record does.
 //!
-//! The bytes of a run, at [`SegmentFile::partition_range`], are sent unchanged and can be checked
+//! The bytes of a run, which [`open_run`] finds, are sent unchanged and can be checked
 //! on their own: each block has its checksum and its partition, and the end block has the totals.
 //! So a reader of a single run notices damage, truncation and a run of another partition.
 //!
@@ -41,7 +41,7 @@ mod scan;
 mod writer;
 
 pub use error::{Damage, SegmentError};
-pub use file::{FileRange, SegmentFile, verify};
+pub use file::{FileRange, SegmentFile, open_run, verify};
 pub use packing::{SegmentCompression, UnknownCompression};
 pub use reader::SegmentReader;
 pub use writer::SegmentWriter;

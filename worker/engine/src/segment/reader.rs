@@ -1,11 +1,13 @@
 //! Reads the bytes of one run, wherever they come from.
 //!
 //! Nothing is used before its checksum is verified: the records of a block are parsed only after
-//! its header and stored bytes are checked. Memory is allocated only for bytes that have arrived.
+//! its header and stored bytes are checked. Beyond the usual size of a block, memory is allocated
+//! only for bytes that have arrived.
 
 use std::io::{self, Read};
 use std::ops::Range;
 
+use super::BLOCK_RAW_BYTES;
 use super::block::{BLOCK_HEADER_BYTES, BlockHeader, BlockKind, check, take_length, u64_at};
 use super::error::{Damage, SegmentError};
 use super::packing::Unpacker;
@@ -145,6 +147,9 @@ impl<R: Read> SegmentReader<R> {
         let header = BlockHeader::decode(&header_bytes, start)?;
         let wanted = u64::from(header.stored_bytes);
         self.stored.clear();
+        // An empty buffer would be filled by many reads, beginning with one of 32 bytes.
+        let usual_bytes = (header.stored_bytes as usize).min(BLOCK_RAW_BYTES);
+        self.stored.reserve(usual_bytes);
         let got = self
             .input
             .by_ref()

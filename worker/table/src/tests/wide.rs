@@ -148,10 +148,9 @@ fn join_builds_its_table_from_the_side_that_has_turned_out_smaller() {
     };
     let query = format!("select i.item, id from {few} join {many} on s.item = i.item");
     let plan = both.plan(SPLIT_BYTES, &query);
-    assert!(
-        plan.find("all of stage") < plan.find("its partitions of stage"),
-        "{plan}"
-    );
+    let (_, after_build_side) = plan.split_once("all of stage").expect(&plan);
+    let is_probed = after_build_side.contains("its partitions of stage");
+    assert!(is_probed, "{plan}");
     let rows = both
         .files
         .run_in(SPLIT_BYTES, &format!("{VIEWS} {query}"), "csv");
