@@ -1,13 +1,16 @@
 import peer
 
 
+def counts_of(path):
+    lines = peer.DUCK_LINES.format([path])
+    return f"""SELECT word, '{path}:' || count(*) AS file
+        FROM (SELECT unnest(string_split(line, ' ')) AS word FROM {lines}) GROUP BY word"""
+
+
 def main(db, inputs, output):
-    lines = peer.DUCK_LINES.format(inputs).replace("header=false", "header=false, filename=true")
     db.execute(
-        f"""COPY (SELECT word, string_agg(file || ':' || n, '\t' ORDER BY file) FROM
-            (SELECT word, file, count(*) AS n FROM
-             (SELECT unnest(string_split(line, ' ')) AS word, filename AS file
-              FROM {lines}) GROUP BY word, file)
+        f"""COPY (SELECT word, array_to_string(list_sort(list(file)), '\t')
+            FROM ({" UNION ALL ".join(map(counts_of, inputs))})
             GROUP BY word) TO '{output}' {peer.DUCK_TSV}"""
     )
 

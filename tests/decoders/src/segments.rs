@@ -3,7 +3,7 @@
 use std::fs;
 
 use vivat_engine::SegmentCompression;
-use vivat_engine::segment::{SegmentFile, SegmentReader, SegmentWriter, verify};
+use vivat_engine::segment::{SegmentFile, SegmentReader, SegmentWriter, open_run, verify};
 use vivat_mapreduce::{Key, Value};
 
 use crate::{Target, masters};
@@ -92,6 +92,12 @@ fn file(bytes: &[u8]) {
     }
     let _is_signed = sign_index(&mut bytes);
     masters::in_a_folder("segment", &bytes, |path| {
+        for partition in 0..3 {
+            if let Ok(run) = open_run(path, partition) {
+                assert!(run.offset() + run.left_bytes() <= bytes.len() as u64);
+                unpack(SegmentReader::of_partition(run, partition));
+            }
+        }
         let Ok(file) = SegmentFile::open(path) else {
             assert!(verify(path).is_err());
             return;

@@ -4,7 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use vivat_programs::{catalogue, find, generate, validate_parameters};
+use vivat_programs::{
+    ProgramEntry, RegisterError, catalogue, find, generate, register, validate_parameters,
+};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputFormat;
 
@@ -148,4 +150,32 @@ fn unknown_column_is_blamed_on_the_parameter_that_names_it() {
             vivat_programs::build(find(program).unwrap(), &given.into(), false).unwrap();
         assert_eq!(built.refused_parameter(&header), Some(wrong.0), "{wrong:?}");
     }
+}
+
+fn own(name: &'static str) -> ProgramEntry {
+    let mut entry = *find("grep").unwrap();
+    entry.name = name;
+    entry
+}
+
+#[test]
+fn names_that_are_taken_or_cannot_be_typed_are_refused() {
+    let refused = |entries: &[ProgramEntry]| register(entries).unwrap_err();
+    let taken = |name: &str| RegisterError::Taken {
+        name: name.to_owned(),
+    };
+    assert_eq!(refused(&[own("grep")]), taken("grep"));
+    assert_eq!(refused(&[own("sort-sample")]), taken("sort-sample"));
+    assert_eq!(refused(&[own("x"), own("x")]), taken("x"));
+    for name in ["", "two words", "a/b", "job.toml"] {
+        let error = refused(&[own(name)]);
+        assert!(matches!(error, RegisterError::BadName { .. }), "{name}");
+    }
+}
+
+#[test]
+fn programs_come_too_late_once_somebody_has_looked() {
+    let before = catalogue().len();
+    assert_eq!(register(&[own("late")]), Err(RegisterError::TooLate));
+    assert_eq!(catalogue().len(), before);
 }

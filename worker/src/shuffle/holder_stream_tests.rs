@@ -129,6 +129,44 @@ async fn what_does_not_fit_in_memory_lands_in_files_and_what_is_missing_is_gone(
 }
 
 #[tokio::test]
+async fn offset_shortens_only_the_first_segment_and_not_its_announced_length() {
+    let (temp, address) = served().await;
+    let mut client = SegmentServiceClient::connect(format!("http://{address}"))
+        .await
+        .unwrap();
+    let (mut order, _arriving) = order(1, temp.path().join("scratch"), 0);
+    let requests = [0, 5].map(|offset| {
+        let mut request = order.request(offset);
+        request.maps.truncate(2);
+        request
+    });
+    let answers = client.fetch_segments(tokio_stream::iter(requests)).await;
+    let (mut answers, mut all) = (answers.unwrap().into_inner(), Vec::new());
+    while let Some(answer) = answers.message().await.unwrap() {
+        all.push((answer.segment_bytes, answer.data));
+    }
+
+    let [(bytes, whole), second] = [all[0].clone(), all[1].clone()];
+    assert_eq!(bytes, Some(whole.len() as u64));
+    assert_eq!(all[2..], [(bytes, whole.slice(5..)), second]);
+}
+
+#[tokio::test]
+async fn segment_whose_entry_in_the_index_is_zeroed_does_not_pass_for_empty() {
+    let (temp, address) = served().await;
+    let path = temp.path().join("segments/job-1/job-1.0.0.map-0.1.seg");
+    let mut bytes = std::fs::read(&path).unwrap();
+    let footer = bytes.len() - 20;
+    bytes[footer - 32..footer].fill(0);
+    std::fs::write(&path, bytes).unwrap();
+    let arrivals = fetch(temp.path().join("scratch"), 1 << 20, &address).await;
+    assert!(
+        matches!(arrivals[..], [Arrival::Bad(_), Arrival::Got(..), _]),
+        "{arrivals:?}"
+    );
+}
+
+#[tokio::test]
 async fn holder_whose_streams_are_all_taken_says_so_and_is_not_taken_for_dead() {
     let temp = tempfile::tempdir().unwrap();
     let dir = Arc::new(WorkerDir::open(temp.path(), None).unwrap());

@@ -80,7 +80,8 @@ impl SegmentFile {
 /// Opens the run of one partition. It has no bytes if the partition is empty or does not exist.
 ///
 /// It reads one entry of the index, because the whole index for each segment would cost the square
-/// of the reducers. So it cannot check the index. If the entry is wrong, the run's reader fails.
+/// of the reducers. So it cannot check the index. A wrong entry is noticed if the caller reads with
+/// [`SegmentReader::of_partition`], and refuses an empty run where it expects records.
 ///
 /// # Errors
 ///
