@@ -78,6 +78,6 @@ impl FromStr for Memory {
             None => text.parse().ok().map(Self::Bytes),
         };
         memory
-            .ok_or("a number of bytes like 512MiB or 1.5GiB is needed, or a share from 1% to 100%")
+            .ok_or("a size like 512MiB or 1.5GiB is needed, or a whole percentage from 1% to 100%")
     }
 }

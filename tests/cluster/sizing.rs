@@ -1,11 +1,12 @@
 //! Reducers follow the size of the input, and memory that of the machine.
 
 use std::io::Write;
+use std::path::Path;
 use std::process::Stdio;
 
 use crate::each::write;
 use crate::each_cluster::{run, start};
-use crate::harness::{command, describe, output_bytes, parse};
+use crate::harness::{command, command_of, describe, output_bytes, parse};
 
 #[test]
 fn automatic_reducers_follow_the_size_of_a_file_a_dataset_a_pipe_or_a_hint() {
@@ -82,4 +83,36 @@ fn worker_and_service_take_a_share_of_the_memory() {
     for wrong in ["0%", "101%", "%"] {
         run(&cluster, &format!("worker --dir w --memory {wrong}"), 2);
     }
+}
+
+#[test]
+fn query_without_a_cluster_stays_within_the_limit_of_its_control_group() {
+    let dir = tempfile::tempdir().unwrap();
+    // Only Vivat sees this limit. So a query that ignores it succeeds, and fails the test.
+    let limit = "mount -t tmpfs none /sys/fs/cgroup && echo 419430400 >/sys/fs/cgroup/memory.max";
+    let limited = |words: &[&str]| {
+        let mut shell = command_of(Path::new("unshare"), dir.path());
+        shell.args([
+            "--mount",
+            "sh",
+            "-c",
+            &format!("{limit} && exec \"$@\""),
+            "sh",
+        ]);
+        shell.args(words).output()
+    };
+    if !limited(&["true"]).is_ok_and(|output| output.status.success()) {
+        return vivat_testkit::skip("no mount namespace can be made here");
+    }
+    let window = |rows: u32| {
+        let texts = format!("select repeat('x', 10000) || value s from range({rows})");
+        let counted = format!("select s, count(*) over () n from ({texts})");
+        let query = format!("select max(n) n, max(length(s)) bytes from ({counted})");
+        limited(&[env!("CARGO_BIN_EXE_vivat"), "sql", "-q", &query]).unwrap()
+    };
+
+    let small = describe(&window(100));
+    assert!(small.contains("100,10002"), "{small}");
+    let large = describe(&window(50_000));
+    assert!(large.contains("a larger machine or container"), "{large}");
 }

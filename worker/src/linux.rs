@@ -15,8 +15,7 @@ const TASK_NICENESS: i32 = 10;
 
 /// Returns the memory of this machine, or of this container if its limit is lower.
 pub(crate) fn memory_bytes() -> u64 {
-    let machine = sysinfo();
-    let all = u64::from(machine.mem_unit).saturating_mul(machine.totalram);
+    let all = machine_memory_bytes();
     let own = fs::read_to_string(CGROUP_MEMORY).ok();
     let own = own.and_then(|text| text.trim().parse().ok());
     own.map_or(all, |own: u64| own.min(all))
@@ -30,6 +29,17 @@ pub fn usable_memory_bytes() -> u64 {
         .lines()
         .filter_map(|line| group_limit_bytes(Path::new("/sys/fs/cgroup"), line))
         .fold(memory_bytes(), u64::min)
+}
+
+/// Returns true if a control group gives this process less memory than the machine has.
+#[must_use]
+pub fn is_memory_limited() -> bool {
+    usable_memory_bytes() < machine_memory_bytes()
+}
+
+fn machine_memory_bytes() -> u64 {
+    let machine = sysinfo();
+    u64::from(machine.mem_unit).saturating_mul(machine.totalram)
 }
 
 /// Returns the lowest limit of the group in a line of `/proc/self/cgroup`, and of those above it.

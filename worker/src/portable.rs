@@ -22,3 +22,9 @@ pub(crate) fn machine_load() -> Option<vivat_proto::v1::MachineLoad> {
 pub fn usable_memory_bytes() -> u64 {
     memory_bytes()
 }
+
+/// Returns false, because only a control group could limit it.
+#[must_use]
+pub fn is_memory_limited() -> bool {
+    false
+}

@@ -38,6 +38,8 @@ const SLOTS_MAX: u32 = 64;
 const MEMORY_BYTES: u64 = 512 << 20;
 /// What the process needs beside the memory of its slots.
 const PROCESS_BYTES: u64 = 128 << 20;
+/// What the limit of a control group must have beyond the memory of isolated queries.
+const ISOLATION_BYTES: u64 = 256 << 20;
 /// With less, a slot would spill all the time.
 const SLOT_MEMORY_BYTES_MIN: u64 = 16 << 20;
 
@@ -179,7 +181,14 @@ fn start_worker(
     let mut config = WorkerConfig::new(directory.join("worker"), endpoints);
     config.temporary = Some(directory.to_owned());
     // Queries take this as they need it. Not all of their operators count what they use.
-    let half_bytes = vivat_worker::usable_memory_bytes().saturating_sub(PROCESS_BYTES) / 2;
+    let usable_bytes = vivat_worker::usable_memory_bytes();
+    let half_bytes = usable_bytes.saturating_sub(PROCESS_BYTES) / 2;
+    // At a control group's limit, the kernel would kill this process without a message. Elsewhere,
+    // child processes are not worth their cost for short queries.
+    if vivat_worker::is_memory_limited() {
+        crate::tables::isolate_queries(usable_bytes.saturating_sub(ISOLATION_BYTES))
+            .map_err(|error| no_start(&error))?;
+    }
     let mut memory_bytes = MEMORY_BYTES.min(half_bytes);
     if steps.iter().all(vivat_view::query::runs_as_query) {
         memory_bytes = half_bytes;

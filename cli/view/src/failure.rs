@@ -11,6 +11,7 @@ use vivat_client::{ClientError, Refusal};
 use vivat_identity::IdentityError;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_shared::cause::{FailureCause, JobFailure};
+use vivat_shared::features::LACKS_TABLES;
 use vivat_shared::ids::{DatasetId, JobId, WorkerId};
 use vivat_shared::job::SpecError;
 use vivat_shared::joining::JoinRefusal;
@@ -19,6 +20,9 @@ use vivat_shared::view::JobView;
 
 use crate::suggest;
 use crate::worker_names::NamedWorker;
+
+const KEY_CONFLICT_HINT: &str = "choose another --key for a new job, or submit exactly what was \
+    submitted; --reducers auto changes with the input, unless there is a --size-hint";
 
 /// Exit codes, which docs/jobs.md documents for scripts.
 pub mod exit {
@@ -263,6 +267,9 @@ pub fn hint_of(cause: &FailureCause) -> String {
     {
         return format!("did you mean `{}`?", shown(&close));
     }
+    if matches!(cause, FailureCause::Refused { detail } if detail == LACKS_TABLES) {
+        return "start a worker of the whole `vivat`, and retry the job".to_owned();
+    }
     cause.hint().to_owned()
 }
 
@@ -375,7 +382,7 @@ fn refusal(kind: &Kind, message: String) -> Failure {
                 JobId(conflict.job)
             ),
         )
-        .hint("choose another --key, or submit exactly what was submitted"),
+        .hint(KEY_CONFLICT_HINT),
         Kind::UnknownJob(unknown) => Failure::new(
             "job-not-found",
             exit::NOT_FOUND,

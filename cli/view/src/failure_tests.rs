@@ -73,3 +73,13 @@ fn closed_pipe_is_silent_and_no_failure() {
         (0, String::new())
     );
 }
+
+#[test]
+fn refusal_for_lack_of_tables_does_not_advise_a_setting() {
+    let hint = |detail: &str| {
+        let detail = detail.to_owned();
+        hint_of(&FailureCause::Refused { detail })
+    };
+    assert!(hint(LACKS_TABLES).contains("the whole `vivat`"));
+    assert!(hint("commands").contains("vivat node show"));
+}

@@ -81,7 +81,8 @@ pub fn no_table(steps: &[StepSpec], format: InputFormat) -> Option<NoTable> {
     if let Some(format) = other_format(step) {
         return Some(NoTable::Written(shown(format).into_owned()));
     }
-    if !vivat_programs::writes_a_table(&step.program, step.format(format)) {
+    // The catalogue of `vivat-lite` lacks `sql`.
+    if !is_query(step) && !vivat_programs::writes_a_table(&step.program, step.format(format)) {
         return Some(NoTable::Lines(shown(&step.program).into_owned()));
     }
     let has = |name: &str, value: &str| step.parameters.get(name).is_some_and(|it| it == value);
@@ -132,6 +133,7 @@ mod tests {
         for (program, parameter, format, expected) in [
             ("group-by", ("key", "a"), InputFormat::Csv, None),
             ("sort", ("limit", "3"), InputFormat::Csv, None),
+            ("sql", ("query", "select 1"), InputFormat::Text, None),
             ("linear-predict", ("keep", "a"), InputFormat::Csv, None),
             ("linear-regression", ("target", "a"), InputFormat::Csv, None),
             // Centroids have a header, whatever the format of the input.

@@ -85,7 +85,7 @@ impl Consumer {
         let advice = self.advice();
         format!(
             "{self} needs more memory than a slot has: {advice}; or give the workers more \
-             --memory, or fewer --slots"
+             --memory, or fewer --slots; without a cluster, use a larger machine or container"
         )
     }
 
@@ -217,7 +217,7 @@ impl Monitor {
     }
 
     fn check(&self, task: &TaskContext) -> Result<()> {
-        // Without a cluster there is no process to kill.
+        // Without a cluster there may be no process to kill.
         if self.cancel.is_cancelled() {
             return exec_err!("the query was cancelled");
         }

@@ -34,12 +34,16 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub(super) static POOL: OnceLock<Pool> = OnceLock::new();
 
-/// Lets this process run queries in child processes, within `memory_bytes` in all.
+/// Lets this process run queries in child processes, within `memory_bytes` in all. Only the first
+/// call counts.
 ///
 /// # Errors
 ///
 /// The thread that watches them cannot start.
 pub fn isolate_queries(memory_bytes: u64) -> io::Result<()> {
+    if POOL.get().is_some() {
+        return Ok(());
+    }
     let pool = POOL.get_or_init(|| Pool {
         memory_bytes_max: memory_bytes.saturating_add(OVERHEAD_BYTES),
         processes: Mutex::default(),
