@@ -4,7 +4,8 @@ import peer
 def counts_of(path):
     lines = peer.DUCK_LINES.format([path])
     return f"""SELECT word, '{path}:' || count(*) AS file
-        FROM (SELECT unnest(string_split(line, ' ')) AS word FROM {lines}) GROUP BY word"""
+        FROM (SELECT unnest(string_split(line, ' ')) AS word FROM {lines})
+        GROUP BY word HAVING word <> ''"""
 
 
 def main(db, inputs, output):

@@ -5,15 +5,13 @@ from mrjob.job import MRJob
 
 
 class WordCount(MRJob):
-    # To count in the mapper is much faster than a pair for each word and a combiner.
-    def mapper_init(self):
-        self.counts = Counter()
-
-    def mapper(self, _, line):
-        self.counts.update(line.split())
-
-    def mapper_final(self):
-        yield from self.counts.items()
+    # To count whole blocks is much faster than a call for each line, or a pair for each word.
+    def mapper_raw(self, path, _):
+        counts = Counter()
+        with open(path) as file:
+            while lines := file.readlines(1 << 20):
+                counts.update("".join(lines).split())
+        yield from counts.items()
 
     def reducer(self, word, counts):
         yield word, sum(counts)

@@ -9,6 +9,7 @@ def main(inputs, output):
         .explode("word")
         .group_by("word")
         .len()
+        .filter(pl.col("word") != "")
         .select("word", (pl.lit(f"{path}:") + pl.col("len").cast(pl.String)).alias("file"))
         for path in inputs
     ]
