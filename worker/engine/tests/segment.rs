@@ -165,7 +165,9 @@ fn a_run_that_is_opened_alone_is_whole_or_refused_whatever_happened_to_its_file(
     let mut unnoticed = 0;
     for at in 0..good.len() {
         std::fs::write(&path, &good[..at]).unwrap();
-        assert!(!records_of(2).is_ok_and(|it| it != all), "cut at {at}");
+        if let Ok(records) = records_of(2) {
+            assert_eq!(records, all, "cut at {at}");
+        }
 
         let mut bad = good.clone();
         bad[at] ^= 0x04;
