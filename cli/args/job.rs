@@ -166,7 +166,8 @@ pub enum JobCommand {
     /// Continue a failed or cancelled job with the tasks that did not finish
     #[command(after_help = "Example:\n  vivat job retry job-17 --wait\n\n\
             Finished tasks are kept for a day. If an input or a side file has changed, the job \
-            begins anew. A query always does. Uploaded files are read as they were then.")]
+            begins anew. A query keeps whole stages. Uploaded files are read as they were \
+            then.")]
     Retry(RetryArgs),
     /// Which worker ran which attempt, when
     #[command(after_help = "Example:\n  vivat job timeline job-17\n  \

@@ -4,8 +4,11 @@
 //! splits of the step's input, which the plan names, and the outputs of earlier stages. Each output
 //! is a dataset that keeps its partitions. Masters know which stage reads which, and nothing of
 //! what a task does with its input.
+//!
+//! A survey is a plan of one stage, in which all workers read the inputs for the planner. The step
+//! is planned again after it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -83,6 +86,10 @@ pub mod metrics {
     pub const MEDIAN_TASK_MS: &str = "median_task_ms";
     /// How long the slowest task ran.
     pub const LONGEST_TASK_MS: &str = "longest_task_ms";
+    /// The round of an earlier plan in which it ran. Only a stage that was kept has this.
+    pub const KEPT_FROM_ROUND: &str = "kept_from_round";
+    /// 1. Only a survey has this.
+    pub const SURVEY: &str = "survey";
 }
 
 /// The output of an earlier stage, as a later one reads it.
@@ -153,6 +160,41 @@ pub struct StagedPlan {
     /// What each stage does, for people, with a line for each operator. It may be empty.
     #[serde(skip)]
     pub operators: Vec<String>,
+    /// `None` if no later plan can use these stages. The log has it in its list of added fields.
+    #[serde(skip)]
+    pub identity: Option<PlanIdentity>,
+}
+
+/// What lets a later plan of the step use the finished stages of this one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlanIdentity {
+    /// For each stage a hash of all that decides its output, with the keys of its inputs.
+    pub keys: Vec<u64>,
+    /// The only stage writes for the next plan, and not the step's output.
+    pub is_survey: bool,
+    /// What the plan has assumed.
+    pub basis: PlanBasis,
+}
+
+impl PlanIdentity {
+    /// Returns true if each of so many stages has a key of its own.
+    fn fits(&self, stages: usize) -> bool {
+        self.keys.len() == stages
+            && BTreeSet::from_iter(&self.keys).len() == stages
+            && (stages == 1 || !self.is_survey)
+    }
+}
+
+/// What a plan assumes of the time and the cluster. Another plan gets the same stages only if it
+/// assumes the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct PlanBasis {
+    /// What `now()` is, in nanoseconds since 1970.
+    pub now_ns: i64,
+    /// How many tasks can run at once.
+    pub slots: u32,
+    /// The memory of one slot.
+    pub slot_bytes: u64,
 }
 
 /// What a stage does, for people.
@@ -176,7 +218,12 @@ impl StagedPlan {
             (1..=REDUCERS_MAX).contains(&stage.tasks_max)
                 && stage.inputs.iter().all(|input| input.stage < number)
         };
-        (1..=STAGES_MAX).contains(&self.stages.len()) && (0..).zip(&self.stages).all(is_sound)
+        (1..=STAGES_MAX).contains(&self.stages.len())
+            && (0..).zip(&self.stages).all(is_sound)
+            && self
+                .identity
+                .as_ref()
+                .is_none_or(|identity| identity.fits(self.stages.len()))
     }
 }
 
@@ -195,6 +242,10 @@ pub struct PlanWork {
     pub reasons: Vec<String>,
     /// Whether CSV of any dialect may be divided: all workers can read such splits.
     pub may_split_dialects: bool,
+    /// That of the earlier plans, if the job keeps stages of theirs.
+    pub basis: Option<PlanBasis>,
+    /// The outputs of the step's surveys, by key. `None` if the plan must not be a survey.
+    pub surveys: Option<BTreeMap<u64, DatasetId>>,
 }
 
 /// The work of one task of a stage.

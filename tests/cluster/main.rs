@@ -90,6 +90,7 @@ mod skipping;
 mod sort_jobs;
 mod sql;
 mod sql_greedy;
+mod sql_kept;
 mod sql_output;
 mod sql_prompt;
 mod sql_stages;

@@ -399,7 +399,11 @@ fn attempts(counts: &AttemptCounts) -> String {
 }
 
 fn stage_heading(job: &JobView, stage: &Stage) -> String {
-    let mut text = stage.number.to_string();
+    let mut text = if stage.is_survey {
+        "survey".to_owned()
+    } else {
+        stage.number.to_string()
+    };
     if job.programs.len() > 1 {
         text += &format!(" of step {}", stage.step + 1);
     }

@@ -33,6 +33,15 @@ impl Position {
         if let Some(stage) = stages::running(job) {
             let tasks = share(job.reduce.completed.into(), job.reduce.total.into());
             let rows = if stage.rows_read == 1 { "row" } else { "rows" };
+            if stage.is_survey {
+                return Some(Self {
+                    text: format!(
+                        "surveying the input, {} {rows} read",
+                        thousands(stage.rows_read)
+                    ),
+                    done: tasks,
+                });
+            }
             return Some(Self {
                 text: format!(
                     "stage {} of {}, {} {rows} read",

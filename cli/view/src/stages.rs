@@ -1,6 +1,6 @@
 //! The stages of a job's queries, as people see them: those that are done, run and wait.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use vivat_shared::details::{Inputs, StageReads};
@@ -35,6 +35,8 @@ pub enum StageState {
     Skipped,
     /// It was done, but the query was planned again.
     Discarded,
+    /// An earlier plan has run it, so it has no tasks in this one.
+    Kept,
 }
 
 /// One stage. A figure is `None` until a task has reported it.
@@ -48,6 +50,11 @@ pub struct Stage {
     pub number: u64,
     /// How far it is.
     pub state: StageState,
+    /// It reads the inputs for the plan, and belongs to no plan's stages.
+    #[serde(rename = "survey")]
+    pub is_survey: bool,
+    /// The round in which it ran, if it was kept.
+    kept_from_round: Option<u64>,
     /// The numbers of the stages that it reads.
     pub reads: Vec<u64>,
     /// What it does, in order.
@@ -74,6 +81,12 @@ impl Stage {
         (self.step, self.round) = (round.step, round.round);
         self.state = StageState::Succeeded;
         self.number = count(round, metrics::STAGE).unwrap_or(1);
+        self.is_survey = count(round, metrics::SURVEY).is_some();
+        self.kept_from_round = count(round, metrics::KEPT_FROM_ROUND);
+        if self.kept_from_round.is_some() {
+            self.state = StageState::Kept;
+            return;
+        }
         self.tasks = count(round, metrics::TASKS).unwrap_or(0);
         self.tasks_done = self.tasks;
         self.rows_read = count(round, metrics::ROWS_READ);
@@ -234,6 +247,7 @@ fn all(job: &JobView) -> Vec<Stage> {
     }
 
     let latest: BTreeMap<u16, u64> = stages.values().map(Stage::plan).collect();
+    let lasting = lasting_rounds(job);
     let reads: BTreeMap<String, StageReads> = job
         .details
         .all()
@@ -244,11 +258,34 @@ fn all(job: &JobView) -> Vec<Stage> {
             (stage.fetched_bytes, stage.requests) = (Some(reads.bytes), Some(reads.requests));
         }
         let (step, plan) = stage.plan();
-        if latest[&step] != plan || (step == job.step && job.phase == "plan") {
+        let is_replaced = latest[&step] != plan || (step == job.step && job.phase == "plan");
+        let ran_in = stage.kept_from_round.unwrap_or(stage.round.into());
+        if is_replaced && !lasting.contains(&(step, ran_in)) {
             stage.state = StageState::Discarded;
         }
     }
     stages.into_values().collect()
+}
+
+/// Returns the steps and rounds whose work counts although a plan has followed them: surveys, and
+/// the stages that the latest plan has kept.
+pub(crate) fn lasting_rounds(job: &JobView) -> BTreeSet<(u16, u64)> {
+    let planned: BTreeSet<(u16, u32)> = job
+        .stages
+        .iter()
+        .map(|stage| (stage.step, stage.round))
+        .collect();
+    let mut lasting = BTreeSet::new();
+    for round in job.rounds.iter().filter(|round| is_stage(job, round)) {
+        if count(round, metrics::SURVEY).is_some() {
+            lasting.insert((round.step, round.round.into()));
+        } else if let Some(from) = count(round, metrics::KEPT_FROM_ROUND)
+            && planned.contains(&(round.step, round.round))
+        {
+            lasting.insert((round.step, from));
+        }
+    }
+    lasting
 }
 
 /// Returns the reduces of the current round, or the tasks of all stages of its step so far.
@@ -275,6 +312,7 @@ pub(crate) struct RunningStage {
     pub(crate) number: u64,
     pub(crate) stages: u64,
     pub(crate) rows_read: u64,
+    pub(crate) is_survey: bool,
 }
 
 pub(crate) fn running(job: &JobView) -> Option<RunningStage> {
@@ -283,6 +321,7 @@ pub(crate) fn running(job: &JobView) -> Option<RunningStage> {
         .as_ref()
         .filter(|round| is_query(job, round.step))?;
     Some(RunningStage {
+        is_survey: count(round, metrics::SURVEY).is_some(),
         number: count(round, metrics::STAGE)?,
         stages: count(round, metrics::STAGES)?,
         rows_read: count(round, metrics::ROWS_READ)

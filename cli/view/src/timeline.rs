@@ -91,9 +91,19 @@ pub async fn all_runs(
         // Running attempts extend to the current time, which only the leader knows.
         end_ms = end_ms.max(client.summarize_job(job, 1, 1).await?.end_ms);
     }
+    let is_replanned = timeline
+        .attempts
+        .iter()
+        .map(|span| span.attempt.task)
+        .any(|task| task.kind == TaskKind::Plan && task.round.round > 0);
+    let lasting = if is_replanned {
+        crate::stages::lasting_rounds(&client.get_job(job).await?)
+    } else {
+        BTreeSet::new()
+    };
     Ok(Attempts {
         runs: runs(&timeline.attempts, &slots(nodes)),
-        discarded: discarded(&timeline),
+        discarded: discarded(&timeline, &lasting),
         leaders: timeline.leaders,
         inputs: timeline.inputs,
         end_ms,
@@ -110,18 +120,14 @@ pub(crate) fn shuffles<'s>(spans: impl Iterator<Item = &'s AttemptSpan>) -> BTre
 }
 
 /// Finds the accepted maps and reduces that ran again, and the tasks of stages whose query was
-/// planned again.
-fn discarded(timeline: &Timeline) -> BTreeSet<AttemptId> {
+/// planned again. The `lasting` steps and rounds have outlived the plans of later rounds.
+fn discarded(timeline: &Timeline, lasting: &BTreeSet<(u16, u64)>) -> BTreeSet<AttemptId> {
     let spans = &timeline.attempts;
     let shuffles = shuffles(spans.iter());
-    let mut planned_ms = BTreeMap::<u16, u32>::new();
-    for plan in spans
+    let plans: Vec<&AttemptSpan> = spans
         .iter()
         .filter(|span| span.attempt.task.kind == TaskKind::Plan)
-    {
-        let last_ms = planned_ms.entry(plan.attempt.task.round.step).or_default();
-        *last_ms = plan.began_ms.max(*last_ms);
-    }
+        .collect();
 
     let mut discarded = BTreeSet::new();
     for attempts in spans.chunk_by(|one, next| one.attempt.task == next.attempt.task) {
@@ -138,7 +144,14 @@ fn discarded(timeline: &Timeline) -> BTreeSet<AttemptId> {
             // A new plan of a step without a shuffle keeps the finished inputs.
             0
         } else {
-            attempts.partition_point(|span| Some(&span.began_ms) < planned_ms.get(&task.round.step))
+            let is_lasting = lasting.contains(&(task.round.step, task.round.round.into()));
+            let planned_ms = plans
+                .iter()
+                .filter(|plan| plan.attempt.task.round.step == task.round.step)
+                .filter(|plan| !is_lasting || plan.attempt.task.round <= task.round)
+                .map(|plan| plan.began_ms)
+                .max();
+            attempts.partition_point(|span| Some(span.began_ms) < planned_ms)
         };
         discarded.extend(
             attempts[..replaced]

@@ -184,7 +184,7 @@ pub fn kept_too_long(state: &State, for_ms: u64, now_ms: u64) -> Vec<JobId> {
         Life::Active(_) => false,
     };
     let ended = state.ended.iter().filter_map(|job| state.job(*job));
-    let keeping = ended.filter(|job| job.kept_tasks().is_some());
+    let keeping = ended.filter(|job| job.kept_tasks().is_some() || !job.kept_stages.is_empty());
     keeping.filter(is_due).map(|job| job.id).collect()
 }
 

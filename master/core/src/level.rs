@@ -39,6 +39,7 @@
 //! | 4 | 0.5.0 | uploads and fetched results are temporary, and a failed job keeps its uploads |
 //! | 4 | 0.5.0 | reports and submissions have details; the user's counters have their own bound |
 //! | 4 | 0.5.0 | a job keeps why its attempts were killed and its plans discarded |
+//! | 4 | 0.5.0 | a new plan and a retry keep finished stages; a plan may be a survey |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!

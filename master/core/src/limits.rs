@@ -129,6 +129,8 @@ pub const NOTICE_PAUSE_MAX_MS: u64 = 60_000;
 /// Ended jobs that keep their intermediate datasets, so that a retry can continue from them. The
 /// blocks take space on the workers' disks.
 pub const RESUMABLE_MAX: usize = 64;
+/// Surveys of one step. Inputs that keep changing would otherwise be surveyed for ever.
+pub const SURVEYS_MAX: u32 = 8;
 /// How long an ended job keeps its finished tasks for a retry, in milliseconds: a day, so that a
 /// job which fails at night can go on the next morning.
 pub const KEPT_TASKS_FOR_MS: u64 = 24 * 60 * 60 * 1_000;

@@ -78,6 +78,8 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
                 .chain(compat::version_texts(&details))
                 .collect(),
             may_split_dialects: may_split_dialects(state, job),
+            basis: job.kept_stages.next_basis(state),
+            surveys: state.surveys_for(job),
         }),
         TaskKind::Reduce if has_stages => stage_work(state, job, active)?,
         TaskKind::Plan => Work::Plan {

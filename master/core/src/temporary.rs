@@ -58,21 +58,48 @@ pub fn unfetched(state: &State, now_ms: u64) -> impl Iterator<Item = &Dataset> {
 /// others take no more space than is free then. Returns none until every worker has reported.
 #[must_use]
 pub fn beyond_room<'s>(state: &'s State, disks: &DiskView) -> Vec<&'s Dataset> {
-    let free_bytes = state
-        .workers()
-        .filter(|worker| worker.is_registered())
-        .map(|worker| disks.free.get(&worker.id).copied())
-        .reduce(|sum, free| Some(sum?.saturating_add(free?)));
-    let Some(Some(free_bytes)) = free_bytes else {
+    let Some(free_bytes) = free_bytes(state, disks) else {
         return Vec::new();
     };
-    let kept: Vec<&Dataset> = state
+    let kept = state
         .ended
         .iter()
         .filter_map(|job| state.job(*job)?.resume())
         .flat_map(|resume| &resume.uploads)
-        .filter_map(|dataset| state.directory.get(*dataset))
-        .collect();
+        .filter_map(|dataset| state.directory.get(*dataset));
+    excess(kept.collect(), free_bytes)
+}
+
+/// Returns the ended jobs whose kept stages must make room, by the same rule. Propose
+/// `DropKeptTasks`.
+#[must_use]
+pub fn stages_beyond_room(state: &State, disks: &DiskView) -> BTreeSet<JobId> {
+    let Some(free_bytes) = free_bytes(state, disks) else {
+        return BTreeSet::new();
+    };
+    let kept = state
+        .ended
+        .iter()
+        .filter_map(|job| state.job(*job))
+        .flat_map(|job| job.kept_stages.datasets())
+        .filter_map(|dataset| state.directory.get(dataset));
+    excess(kept.collect(), free_bytes)
+        .iter()
+        .filter_map(|dataset| dataset.job)
+        .collect()
+}
+
+/// Returns the free space of all workers, or `None` until each has reported.
+fn free_bytes(state: &State, disks: &DiskView) -> Option<u64> {
+    state
+        .workers()
+        .filter(|worker| worker.is_registered())
+        .map(|worker| disks.free.get(&worker.id).copied())
+        .reduce(|sum, free| Some(sum?.saturating_add(free?)))?
+}
+
+/// Returns the first datasets, so that the others take no more space than is free without them.
+fn excess(kept: Vec<&Dataset>, free_bytes: u64) -> Vec<&Dataset> {
     let kept_bytes = kept
         .iter()
         .map(|dataset| stored_bytes(dataset))

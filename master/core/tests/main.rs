@@ -2,6 +2,7 @@
 
 mod blocks;
 mod constant_load;
+mod kept_stages;
 mod limits;
 mod million;
 mod model;

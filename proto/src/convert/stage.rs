@@ -3,7 +3,8 @@
 use vivat_shared::attempt::{Broadcast, ClosedBroadcast, PlanFindings};
 use vivat_shared::ids::DatasetId;
 use vivat_shared::stage::{
-    Merging, PlanWork, StageInput, StageOutline, StageSpec, StageWork, StagedPlan,
+    Merging, PlanBasis, PlanIdentity, PlanWork, StageInput, StageOutline, StageSpec, StageWork,
+    StagedPlan,
 };
 
 use crate::error::{WireError, collect, narrow, required};
@@ -21,6 +22,14 @@ impl From<PlanWork> for v1::PlanStagesWork {
             previous: work.previous.map_or(0, |dataset| dataset.0),
             slots: work.slots,
             output: work.output.0,
+            basis: work.basis.map(Into::into),
+            may_survey: work.surveys.is_some(),
+            surveys: work
+                .surveys
+                .into_iter()
+                .flatten()
+                .map(|(key, dataset)| (key, dataset.0))
+                .collect(),
             reasons: work.reasons,
             may_split_dialects: work.may_split_dialects,
         }
@@ -34,9 +43,58 @@ impl From<v1::PlanStagesWork> for PlanWork {
             previous: unless_zero(work.previous),
             slots: work.slots,
             output: DatasetId(work.output),
+            basis: work.basis.map(Into::into),
+            surveys: work.may_survey.then(|| {
+                work.surveys
+                    .into_iter()
+                    .map(|(key, dataset)| (key, DatasetId(dataset)))
+                    .collect()
+            }),
             reasons: work.reasons,
             may_split_dialects: work.may_split_dialects,
         }
+    }
+}
+
+impl From<PlanBasis> for v1::PlanBasis {
+    fn from(basis: PlanBasis) -> Self {
+        Self {
+            now_ns: basis.now_ns,
+            slots: basis.slots,
+            slot_bytes: basis.slot_bytes,
+        }
+    }
+}
+
+impl From<v1::PlanBasis> for PlanBasis {
+    fn from(basis: v1::PlanBasis) -> Self {
+        Self {
+            now_ns: basis.now_ns,
+            slots: basis.slots,
+            slot_bytes: basis.slot_bytes,
+        }
+    }
+}
+
+impl From<PlanIdentity> for v1::PlanIdentity {
+    fn from(identity: PlanIdentity) -> Self {
+        Self {
+            keys: identity.keys,
+            is_survey: identity.is_survey,
+            basis: Some(identity.basis.into()),
+        }
+    }
+}
+
+impl TryFrom<v1::PlanIdentity> for PlanIdentity {
+    type Error = WireError;
+
+    fn try_from(identity: v1::PlanIdentity) -> Result<Self, WireError> {
+        Ok(Self {
+            keys: identity.keys,
+            is_survey: identity.is_survey,
+            basis: required(identity.basis, "basis")?.into(),
+        })
     }
 }
 
@@ -107,6 +165,7 @@ impl From<StagedPlan> for v1::StagedOutcome {
             input_bytes: staged.input_bytes,
             counters: staged.counters.into_iter().collect(),
             replaces: staged.replaces.map(Into::into),
+            identity: staged.identity.map(Into::into),
             fingerprint: staged.findings.fingerprint,
             staging_is_new: staged.findings.staging_is_new,
         }
@@ -127,6 +186,7 @@ impl TryFrom<v1::StagedOutcome> for StagedPlan {
             input_bytes: staged.input_bytes,
             counters: staged.counters.into_iter().collect(),
             replaces: staged.replaces.map(Into::into),
+            identity: staged.identity.map(TryInto::try_into).transpose()?,
             findings: PlanFindings {
                 fingerprint: staged.fingerprint,
                 staging_is_new: staged.staging_is_new,

@@ -411,6 +411,7 @@ fn query_entries() -> Vec<Vec<Command>> {
     };
     let staged = Outcome::Staged(Box::new(StagedPlan {
         operators: Vec::new(),
+        identity: None,
         stages: vec![stage(Vec::new()), stage(vec![first])],
         plan: ClosedBroadcast::Inline(vec![1]),
         input_bytes: 9,

@@ -41,6 +41,7 @@ pub fn planned(spec: &JobSpec, plan: ClosedBroadcast, findings: PlanFindings) ->
     StagedPlan {
         operators: vec!["scan input".to_owned()],
         stages: of(spec),
+        identity: None,
         plan,
         input_bytes: 0,
         counters: Counters::new(),

@@ -40,6 +40,8 @@ impl StagedProgram for Words {
             details: Default::default(),
             stages: vec![stage],
             operators: Vec::new(),
+            keys: Vec::new(),
+            is_survey: false,
             plan: paths.join("\n").into_bytes(),
             counters: Counters::new(),
         })

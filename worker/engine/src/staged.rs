@@ -9,12 +9,12 @@ use std::sync::Arc;
 use vivat_shared::attempt::{Counters, InputFile};
 use vivat_shared::details::Details;
 use vivat_shared::job::InputFormat;
-use vivat_shared::stage::{ReplanReason, StageSpec};
+use vivat_shared::stage::{PlanBasis, ReplanReason, StageSpec};
 
 use crate::control::CancelFlag;
 use crate::control::Progress;
 use crate::error::EngineError;
-use crate::input::{InputOpener, WholeInput};
+use crate::input::{InputOpener, WholeFile, WholeInput};
 use crate::segment::SegmentCompression;
 use crate::table_files::TableDefinition;
 use crate::task::ReduceReport;
@@ -60,8 +60,8 @@ pub struct PlanTask<'t> {
     pub inputs: Vec<WholeInput>,
     /// The job's split size.
     pub split_bytes: u64,
-    /// How many tasks the cluster can run at once.
-    pub slots: u32,
+    /// The time and the cluster that it plans for. They stay the same while stages are kept.
+    pub basis: PlanBasis,
     /// How many threads may read inputs.
     pub threads: NonZeroUsize,
     /// Why earlier plans were discarded, in order.
@@ -70,6 +70,9 @@ pub struct PlanTask<'t> {
     pub details: &'t Details,
     /// What the worker has found at the table into which a query writes.
     pub target: Target,
+    /// The parts of the step's finished surveys, by key and in the order of their tasks. Empty
+    /// parts are left out. `None` if the plan must not be a survey, and has to read by itself.
+    pub surveys: Option<BTreeMap<u64, Vec<WholeFile>>>,
 }
 
 /// What a plan knows of the Delta table into which it writes.
@@ -97,6 +100,11 @@ pub struct PlanReport {
     pub stages: Vec<StageSpec>,
     /// What each of them does, for people, with a line for each operator.
     pub operators: Vec<String>,
+    /// For each of them a hash of all that decides its output. No two are equal. A later plan skips
+    /// a finished stage with the same key. Without keys, nothing is kept.
+    pub keys: Vec<u64>,
+    /// The only stage writes for the next plan, which finds its parts in [`PlanTask::surveys`].
+    pub is_survey: bool,
     /// What each of their tasks gets.
     pub plan: Vec<u8>,
     /// Sums of what the plan has read.

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use vivat_engine::{InputError, InputOpener, InputReader, WholeInput};
+use vivat_engine::{FileRanges, InputError, InputOpener, InputReader, WholeInput};
 use vivat_shared::attempt::InputFile;
 
 use crate::held::StatusLine;
@@ -51,6 +51,10 @@ impl InputOpener for Reporting {
                 .set(&format!("inspecting file {number} of {}", self.files));
         }
         self.opener.open(file)
+    }
+
+    fn gather(&self, reads: &[FileRanges]) -> Result<Vec<u8>, InputError> {
+        self.opener.gather(reads)
     }
 
     fn announce(&self, reads: &mut dyn Iterator<Item = (&InputFile, Range<u64>)>) {

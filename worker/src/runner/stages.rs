@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use vivat_engine::{
     EngineError, PlanTask, ReduceReport, SpillSpace, StageEnd, StageSetting, StageTask,
-    StagedProgram, Target,
+    StagedProgram, Target, WholeFile,
 };
 use vivat_failpoint::point;
 use vivat_shared::attempt::counters::{MAP_CPU_US, MAP_INPUT_BYTES};
@@ -16,7 +17,7 @@ use vivat_shared::attempt::{Outcome, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::compat;
 use vivat_shared::details::{Details, StageReads};
-use vivat_shared::stage::{PlanWork, ReplanReason, StageWork, StagedPlan};
+use vivat_shared::stage::{PlanBasis, PlanIdentity, PlanWork, ReplanReason, StageWork, StagedPlan};
 use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::is_map_only;
 use vivat_store::Spills;
@@ -67,19 +68,24 @@ impl Runner {
         super::plan_progress::report(&grant.status, &mut inputs);
         let scratch = self.dir.slot_scratch(slot.cell);
         let scratch = scratch.map_err(self.storage("a plan"))?;
+        let basis = work.basis.unwrap_or_else(|| self.new_basis(grant, work));
         let report = staged(&program)?.plan(PlanTask {
             setting: self.setting(grant, &program, &scratch)?,
             inputs,
             split_bytes: grant.spec.split_bytes,
-            slots: work.slots,
+            basis,
             threads: self.threads_of_plan(),
             reasons: &reasons(grant, work),
             details: &details(grant, work),
             target,
+            surveys: self.surveys(grant, work)?,
         });
-        let report = report.map_err(|error| self.stage_fault(grant, error))?;
-        if let Some(load) = load {
-            prepared = self.begin_load(grant, load)?;
+        let mut report = report.map_err(|error| self.stage_fault(grant, error))?;
+        match load {
+            // The load begins with a later plan, which must not read older versions of tables.
+            Some(_) if report.is_survey => report.details = Details::default(),
+            Some(load) => prepared = self.begin_load(grant, load)?,
+            None => {}
         }
         point("plan-done").map_err(self.storage("a plan"))?;
         grant.tell_all(&report.details);
@@ -91,6 +97,7 @@ impl Runner {
         Ok(Outcome::Staged(Box::new(StagedPlan {
             stages: report.stages,
             operators: report.operators,
+            identity: identity(report.keys, report.is_survey, basis),
             plan: self.store_broadcast(grant, (work.output, 0), report.plan)?,
             input_bytes,
             counters,
@@ -101,6 +108,40 @@ impl Runner {
                 ..PlanFindings::default()
             },
         })))
+    }
+
+    /// Returns the time and the cluster as they are now.
+    fn new_basis(&self, grant: &Grant, work: &PlanWork) -> PlanBasis {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        PlanBasis {
+            now_ns: now.map_or(0, |now| now.as_nanos().try_into().unwrap_or(i64::MAX)),
+            slots: work.slots,
+            slot_bytes: self.memory_bytes(grant) as u64,
+        }
+    }
+
+    /// See [`PlanTask::surveys`].
+    fn surveys(
+        &self,
+        grant: &Arc<Grant>,
+        work: &PlanWork,
+    ) -> Result<Option<BTreeMap<u64, Vec<WholeFile>>>, Fault> {
+        let Some(datasets) = &work.surveys else {
+            return Ok(None);
+        };
+        let (opener, mut surveys) = (self.opener(grant), BTreeMap::new());
+        for (key, dataset) in datasets {
+            let parts = opener
+                .parts(*dataset, "output of a survey")?
+                .into_iter()
+                .map(|file| WholeFile {
+                    file,
+                    opener: opener.clone(),
+                    result: None,
+                });
+            surveys.insert(*key, parts.collect());
+        }
+        Ok(Some(surveys))
     }
 
     /// Runs the program. Returns an error of the output to the caller, who knows what it means.
@@ -170,6 +211,15 @@ impl Runner {
             cancel: &grant.cancel,
         })
     }
+}
+
+fn identity(keys: Vec<u64>, is_survey: bool, basis: PlanBasis) -> Option<PlanIdentity> {
+    // Masters refuse a survey without a key. Without its identity, it would write the result.
+    (is_survey || !keys.is_empty()).then_some(PlanIdentity {
+        keys,
+        is_survey,
+        basis,
+    })
 }
 
 fn tell_reads(grant: &Grant, served: &Served) {

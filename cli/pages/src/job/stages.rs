@@ -22,7 +22,7 @@ pub fn graphs(job: &JobView, stages: &[Stage]) -> Markup {
         @if !stages.is_empty() {
             h2 { "Stages" }
             @for plan in stages.chunk_by(|one, next| one.plan() == next.plan()) {
-                @if plan[0].state == StageState::Discarded {
+                @if plan.iter().all(|stage| stage.state == StageState::Discarded) {
                     details { summary { "A plan that was discarded" } (graph(job, plan)) }
                 } @else { (graph(job, plan)) }
             }
@@ -105,7 +105,7 @@ fn card(job: &JobView, stage: &Stage) -> Markup {
         div.card {
             div {
                 strong {
-                    "Stage " (stage.number)
+                    @if stage.is_survey { "Survey" } @else { "Stage " (stage.number) }
                     @if job.programs.len() > 1 { " of step " (stage.step + 1) }
                 }
                 " " (state(&stage.state.to_string()))

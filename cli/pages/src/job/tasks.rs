@@ -94,7 +94,8 @@ pub fn link(facts: &Facts, stages: &[Stage], attempt: AttemptId) -> Markup {
         a.id href=[page] title=(attempt) {
             @if task.kind == TaskKind::Reduce && (stage.is_some() || outline.is_some()) {
                 @if job.programs.len() > 1 { "step " (task.round.step + 1) ", " }
-                @if let Some(stage) = stage { "stage " (stage.number) ", " }
+                @if stage.is_some_and(|stage| stage.is_survey) { "survey, " }
+                @else if let Some(stage) = stage { "stage " (stage.number) ", " }
                 @else if outline.is_some_and(|stage| !stage.reads.is_empty()) { "storing, " }
                 "task " (task.index)
                 @if attempt.number > 1 { ", attempt " (attempt.number) }

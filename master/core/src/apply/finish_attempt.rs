@@ -469,6 +469,9 @@ fn may_be_read(state: &State, task: TaskId, cause: &FailureCause) -> bool {
     if let Some((_, stage)) = job.active().and_then(Active::stage) {
         return !stage.inputs.is_empty();
     }
+    if task.kind == TaskKind::Plan {
+        return !job.kept_stages.surveys.is_empty();
+    }
     task.kind == TaskKind::Map
         && matches!(
             input_availability(state, job, task.index, state.age_ms),

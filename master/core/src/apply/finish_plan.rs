@@ -11,7 +11,7 @@ use vivat_shared::run_time::RunReport;
 use vivat_shared::stage::StagedPlan;
 
 use super::Context;
-use super::effects::{accept, begin_stage, keep_broadcast, use_findings};
+use super::effects::{accept, begin_stage, keep_broadcast, reuse_stages, use_findings};
 use super::finish_attempt::{contradiction, expect_kind};
 use super::finish_close::checked_broadcast;
 use crate::command::Event;
@@ -122,6 +122,17 @@ pub(super) fn finish_stages(
         return Err(contradiction("stages that cannot run"));
     }
     let (id, round) = (attempt.job(), attempt.task.round);
+    let identity = staged.identity.clone();
+    if identity.as_ref().is_some_and(|identity| identity.is_survey)
+        && context
+            .state
+            .job(id)
+            .and_then(|job| context.state.surveys_for(job))
+            .is_none()
+    {
+        return Err(contradiction("the step may have no further survey"));
+    }
+    let identity = identity.filter(|_| context.state.level >= Level::V0_5);
     let tasks = staged.stages.iter().map(|stage| stage.tasks_max).max();
     check_tasks(owned_tasks(context.state, id), tasks.unwrap_or(0), 0)?;
     let plan = checked_broadcast(context.state, attempt, 0, &staged.plan)?;
@@ -136,12 +147,14 @@ pub(super) fn finish_stages(
         active.stages.planned = staged.stages.as_slice().into();
         active.stages.first_round = round.round;
         active.stages.plan = plan;
+        active.stages.identity = identity;
     }
     if context.state.level >= Level::V0_4
         && let Some(job) = context.state.job_mut(id)
     {
         job.keep_outline(round, staged);
     }
+    reuse_stages(context, id, staged.findings);
     begin_stage(context, id);
     use_findings(context, round, staged.findings);
     Ok(())

@@ -10,7 +10,7 @@ use vivat_shared::identity::{Access, Identity, Role};
 use vivat_shared::ids::{DatasetId, JobId, RoundId};
 use vivat_shared::limits::JOB_KEY_BYTES_MAX;
 
-use super::effects::{drop_kept_tasks, drop_notice, let_go, open_output};
+use super::effects::{drop_kept_stages, drop_kept_tasks, drop_notice, let_go, open_output};
 use super::submit_job::{check_output, check_quota};
 use super::{Context, check_job_change, not_yours};
 use crate::command::{Event, Rejection, Reply};
@@ -112,17 +112,12 @@ fn check_inputs(state: &State, caller: &Caller, resume: &Resume) -> Result<(), R
 /// Returns the round that did not end, if all intermediate datasets that it needs can be read.
 /// Otherwise returns the first round of the job, which needs none.
 fn start_of(state: &State, resume: &Resume) -> RoundId {
-    let readable = |dataset: DatasetId| {
-        let rows = state
-            .directory
-            .get(dataset)
-            .map(|known| known.blocks.rows());
-        rows.is_some_and(|rows| {
-            rows.iter()
-                .all(|row| row.workers.iter().any(|it| state.is_registered(*it)))
-        })
-    };
-    if !resume.let_go && resume.owned().into_iter().all(readable) {
+    if !resume.let_go
+        && resume
+            .owned()
+            .into_iter()
+            .all(|dataset| state.is_readable(dataset))
+    {
         return resume.round;
     }
     RoundId {
@@ -199,6 +194,7 @@ fn begin(context: &mut Context<'_>, id: JobId, key: &str, resume: Resume, start:
         }
     }
     if !goes_on {
+        drop_kept_stages(context, id);
         drop_kept_tasks(context, id);
     }
     if !commits {

@@ -62,6 +62,7 @@ pub(super) fn apply(
         stopped_stage: None,
         result_lifetime: crate::state::Lifetime::Permanent,
         counters: BTreeMap::new(),
+        kept_stages: Default::default(),
         reported: crate::state::Reported::default(),
         input_bytes: 0,
         history: History::default(),

@@ -10,6 +10,7 @@ use vivat_shared::details::Details;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::plan::{samples, set_samples};
 use vivat_shared::run_time::RunReport;
+use vivat_shared::stage::PlanIdentity;
 use vivat_shared::timeline::KillReason;
 
 use super::Command;
@@ -36,6 +37,7 @@ pub(super) enum Added {
     Details(Details),
     KillReason(KillReason),
     FirstInputsFailed(u64),
+    PlanIdentity(PlanIdentity),
 }
 
 impl Added {
@@ -46,7 +48,10 @@ impl Added {
                 Level::V0_3
             }
             Self::Samples(_) | Self::HiddenInputs(_) | Self::Operators(_) => Level::V0_4,
-            Self::Details(_) | Self::KillReason(_) | Self::FirstInputsFailed(_) => Level::V0_5,
+            Self::Details(_)
+            | Self::KillReason(_)
+            | Self::FirstInputsFailed(_)
+            | Self::PlanIdentity(_) => Level::V0_5,
         }
     }
 }
@@ -79,10 +84,11 @@ impl Command {
             let hidden = findings.hidden_inputs;
             added.extend((hidden > 0).then_some(Added::HiddenInputs(hidden)));
         }
-        if let Outcome::Staged(staged) = outcome
-            && !staged.operators.is_empty()
-        {
-            added.push(Added::Operators(staged.operators.clone()));
+        if let Outcome::Staged(staged) = outcome {
+            if !staged.operators.is_empty() {
+                added.push(Added::Operators(staged.operators.clone()));
+            }
+            added.extend(staged.identity.clone().map(Added::PlanIdentity));
         }
         added.extend(run.time.is_measured().then(|| Added::Run(run.clone())));
         added.extend((!run.details.is_empty()).then(|| Added::Details(run.details.clone())));
@@ -110,6 +116,7 @@ impl Command {
             (Added::KillReason(value), _) => run.kill_reason = Some(value),
             (Added::FirstInputsFailed(value), _) => run.first_inputs_failed = value,
             (Added::Operators(value), Outcome::Staged(staged)) => staged.operators = value,
+            (Added::PlanIdentity(value), Outcome::Staged(staged)) => staged.identity = Some(value),
             (Added::MapDigest(value), Outcome::Mapped { digest, .. }) => *digest = value,
             (Added::PlanFindings(value), Outcome::Planned { findings, .. }) => *findings = value,
             (Added::HiddenInputs(count), Outcome::Planned { findings, .. }) => {
@@ -124,7 +131,8 @@ impl Command {
                 | Added::PassedOver(..)
                 | Added::Samples(_)
                 | Added::HiddenInputs(_)
-                | Added::Operators(_),
+                | Added::Operators(_)
+                | Added::PlanIdentity(_),
                 _,
             ) => {
                 return None;

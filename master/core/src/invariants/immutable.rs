@@ -44,14 +44,19 @@ fn check_stages(job: &Job) -> Option<Violation> {
     let holds = match active.stage() {
         None => !works && stages.planned.is_empty() && stages.owned().next().is_none(),
         Some((number, stage)) => {
-            let later = stages.planned.iter().skip(number as usize);
-            let read = later.flat_map(|stage| &stage.inputs).map(|it| it.stage);
-            let read: BTreeSet<u32> = read.filter(|stage| *stage < number).collect();
+            let is_done = |stage: u32| stage < number || job.finished_stage(stage).is_some();
+            let later = (0..)
+                .zip(stages.planned.iter())
+                .filter(|(stage, _)| !is_done(*stage));
+            let read = later
+                .flat_map(|(_, stage)| &stage.inputs)
+                .map(|input| input.stage);
+            let read: BTreeSet<u32> = read.filter(|stage| is_done(*stage)).collect();
             works
                 && round.maps.is_empty()
                 && round.reducers <= stage.tasks_max
                 && stages.written.keys().eq(&read)
-                && active.has_later_stage() <= active.output.is_some()
+                && active.is_inner_stage() <= active.output.is_some()
         }
     };
     ensure(holds, "S14", || format!("{} has {stages:?}", round.id))
@@ -63,6 +68,7 @@ fn keeps_stages(old: &Job, new: &Job) -> bool {
     };
     let is_new_plan = old.retries != new.retries
         || old.reuse.input_changed != new.reuse.input_changed
+        || old.kept_stages.surveys_run < new.kept_stages.surveys_run
         || was.stages.reasons != is.stages.reasons;
     let is_over = was.round().id.step != is.round().id.step || is.phase == Phase::Commit;
     let (was, is) = (&was.stages, &is.stages);

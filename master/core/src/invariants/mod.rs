@@ -12,6 +12,7 @@ mod fencing;
 mod final_states;
 mod immutable;
 mod indexes;
+mod kept_stages;
 mod once;
 mod repeats;
 mod rounds;
@@ -37,6 +38,7 @@ pub fn check(state: &State) -> Vec<Violation> {
         directory::check,
         datasets::check,
         immutable::check,
+        kept_stages::check,
         rounds::check,
         tables::check,
         indexes::check,

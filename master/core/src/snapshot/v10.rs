@@ -17,7 +17,7 @@ use vivat_shared::ids::{DatasetId, JobId, TaskId, WorkerId};
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::plan::{samples, set_samples};
 use vivat_shared::run_time::RunTime;
-use vivat_shared::stage::StageOutline;
+use vivat_shared::stage::{PlanIdentity, StageOutline};
 use vivat_shared::timeline::KillReason;
 use vivat_shared::view::RoundView;
 
@@ -27,7 +27,7 @@ use crate::state::credit::SlotEnds;
 use crate::state::outages::Outages;
 use crate::state::timeline::{Span, SpanEnd};
 use crate::state::times::RunTimes;
-use crate::state::{Job, Lifetime, Repeats, Reported, Reuse, Round, Stages, State};
+use crate::state::{Job, KeptStages, Lifetime, Repeats, Reported, Reuse, Round, Stages, State};
 
 pub(super) const VERSION: u32 = 10;
 
@@ -65,6 +65,9 @@ enum Added<'s> {
     MishapReasons(JobId, Vec<Option<KillReason>>),
     /// Of the killed attempts of all finished rounds.
     RowReasons(Vec<Option<KillReason>>),
+    /// Of the job's stages, which precede it.
+    PlanIdentity(JobId, Cow<'s, PlanIdentity>),
+    KeptStages(JobId, Cow<'s, KeptStages>),
 }
 
 /// Appends version and body to `bytes`.
@@ -159,6 +162,12 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
     let stages = job.active().map(|active| &active.stages);
     if let Some(stages) = stages.filter(|stages| **stages != Stages::default()) {
         added.push(Added::Stages(id, Cow::Borrowed(stages)));
+        if let Some(identity) = &stages.identity {
+            added.push(Added::PlanIdentity(id, Cow::Borrowed(identity)));
+        }
+    }
+    if job.kept_stages != KeptStages::default() {
+        added.push(Added::KeptStages(id, Cow::Borrowed(&job.kept_stages)));
     }
     if let Some(active) = job.active() {
         if active.run_times != RunTimes::default() {
@@ -253,6 +262,10 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
             job(state, id)?.active_mut()?.round_mut().repeats = repeats.into_owned();
         }
         Added::Stages(id, stages) => job(state, id)?.active_mut()?.stages = stages.into_owned(),
+        Added::PlanIdentity(id, identity) => {
+            job(state, id)?.active_mut()?.stages.identity = Some(identity.into_owned());
+        }
+        Added::KeptStages(id, kept) => job(state, id)?.kept_stages = kept.into_owned(),
         Added::ReduceResets(id, resets) => job(state, id)?.reduce_resets = resets,
         Added::Reuse(id, reuse) => job(state, id)?.reuse = reuse.into_owned(),
         Added::RanOn(id, ran_on) => {

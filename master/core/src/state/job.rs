@@ -235,6 +235,9 @@ pub struct Job {
     /// Its details. Snapshots have them in their list of added fields.
     #[serde(skip)]
     pub reported: super::Reported,
+    /// What later plans of its current step can use. Snapshots have it in the same list.
+    #[serde(skip)]
+    pub(crate) kept_stages: super::KeptStages,
 }
 
 impl Active {
@@ -465,6 +468,7 @@ impl Job {
         given
             .chain(owned)
             .chain(kept)
+            .chain(self.kept_stages.datasets())
             .chain(uploads)
             .chain(logs)
             .collect()

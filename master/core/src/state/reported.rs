@@ -12,7 +12,7 @@ use vivat_shared::limits::{COUNTERS_MAX, NAME_BYTES_MAX};
 use vivat_shared::run_time::RunReport;
 use vivat_shared::task_settings::runs_as_query;
 
-use super::{Job, State};
+use super::{FinishedStage, Job, State};
 use crate::level::Level;
 
 /// What a job keeps beside its counters. It stays empty below `Level::V0_5`.
@@ -62,6 +62,19 @@ impl Reported {
 
     pub(crate) fn discard_reduces(&mut self) {
         self.current.reduces = Details::default();
+    }
+
+    /// Ends a stage, and returns the details of its tasks.
+    pub(crate) fn finish_stage(&mut self) -> Details {
+        let details = std::mem::take(&mut self.current.reduces);
+        self.current.others.merge(&details);
+        details
+    }
+
+    /// Ends a survey. Its tasks were not in vain, so they never count as discarded.
+    pub(crate) fn finish_survey(&mut self) {
+        self.current.query_tasks = 0;
+        self.discard_plan();
     }
 
     /// Discards what a plan and its stages have reported, except for details with [`Scope::Step`].
@@ -158,6 +171,19 @@ impl Job {
             matches!(scope, Scope::Work | Scope::Step)
         });
         details.extend(counters::add_bounded(&mut self.counters, counters));
+    }
+
+    /// Adds the reports of a kept stage again. They were discarded with its plan.
+    pub(crate) fn add_kept_stage(&mut self, stage: &FinishedStage) {
+        let skipped = Figures(&stage.observed.counters).records_skipped();
+        self.skipped_records = self.skipped_records.saturating_add(skipped);
+        let dropped = counters::add_bounded(&mut self.counters, &stage.observed.counters);
+
+        let (reported, tasks) = (&mut self.reported, u64::from(stage.tasks));
+        reported.current.others.merge(&stage.observed.details);
+        reported.current.others.extend(dropped);
+        reported.current.query_tasks += tasks;
+        reported.query_tasks_discarded = reported.query_tasks_discarded.saturating_sub(tasks);
     }
 
     /// Adds counters as older masters do: the user's names and Vivat's own share their room.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{Metric, Metrics, PartOutput, counters};
 use vivat_shared::ids::{DatasetId, RoundId, TaskKind};
 use vivat_shared::limits::OPERATORS_BYTES_MAX;
-use vivat_shared::stage::{StageOutline, StageSpec, StagedPlan, metrics};
+use vivat_shared::stage::{PlanIdentity, StageOutline, StageSpec, StagedPlan, metrics};
 use vivat_shared::view::{RELEASE_LABEL, RoundView};
 
 use super::job::{Active, Job, StoredBroadcast};
@@ -27,6 +27,9 @@ pub struct Stages {
     pub written: BTreeMap<u32, DatasetId>,
     /// The earlier plans of the step, in the old spelling of why they were discarded.
     pub reasons: Vec<String>,
+    /// `None` if the stages cannot be kept. Snapshots have it in their list of added fields.
+    #[serde(skip)]
+    pub(crate) identity: Option<PlanIdentity>,
     #[serde(skip)]
     pub(crate) release: PlanRelease,
 }
@@ -59,6 +62,19 @@ impl PartialEq for PlanRelease {
 impl Eq for PlanRelease {}
 
 impl Stages {
+    /// Returns true if the only stage reads the inputs for the next plan.
+    #[must_use]
+    pub fn is_survey(&self) -> bool {
+        self.identity
+            .as_ref()
+            .is_some_and(|identity| identity.is_survey)
+    }
+
+    /// Returns the key under which a stage is kept.
+    pub(crate) fn key(&self, stage: u32) -> Option<u64> {
+        self.identity.as_ref()?.keys.get(stage as usize).copied()
+    }
+
     /// Returns the datasets that only these stages read.
     pub(crate) fn owned(&self) -> impl Iterator<Item = DatasetId> {
         self.written.values().copied().chain(self.plan.dataset())
@@ -92,6 +108,7 @@ impl Active {
             (metrics::ROWS, sum(|part| part.records)),
             (metrics::BYTES, sum(|part| part.bytes)),
         ];
+        counts.extend(self.stages.is_survey().then_some((metrics::SURVEY, 1)));
 
         if level >= Level::V0_4 {
             let counter = |name: &str| round.repeats.reduce_counters.get(name).copied();
@@ -126,12 +143,12 @@ impl Active {
         Some(named.collect())
     }
 
-    /// Returns true if its current round is a stage that another one follows.
+    /// Returns true if its current round is a stage that another one follows, or a survey.
     #[must_use]
-    pub fn has_later_stage(&self) -> bool {
+    pub fn is_inner_stage(&self) -> bool {
         let planned = self.stages.planned.len();
         self.stage()
-            .is_some_and(|(number, _)| number as usize + 1 < planned)
+            .is_some_and(|(number, _)| number as usize + 1 < planned || self.stages.is_survey())
     }
 }
 

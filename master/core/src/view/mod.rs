@@ -93,7 +93,7 @@ fn view_of(state: &State, job: &Job, liveness: &LivenessView) -> JobView {
         rounds: Vec::new(),
         skipped: Vec::new(),
         retries: job.retries,
-        tasks_kept: job.kept_tasks().map_or(0, |it| it.round().finished_tasks()),
+        tasks_kept: job.tasks_kept(),
         tasks_reused: job.reuse.tasks_reused,
         input_changed: job.reuse.input_changed,
         reduce_resets: job.reduce_resets,

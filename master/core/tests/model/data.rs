@@ -8,6 +8,7 @@ use vivat_core::state::{Dataset, Job, StoredBroadcast};
 use vivat_shared::attempt::{ClosedBroadcast, Outcome, PlanChunk};
 use vivat_shared::dataset::{BlockSummary, ReplicatedBlock, output_block};
 use vivat_shared::ids::{AttemptId, BlockId, DatasetId, JobId, TaskKind, WorkerEpoch, WorkerId};
+use vivat_shared::stage::metrics;
 
 use super::world::{World, pick};
 use crate::script::build;
@@ -406,6 +407,20 @@ impl World {
             if let StoredBroadcast::Stored(_) = active.handed_on {
                 reached.push("broadcast stored");
             }
+        }
+        for round in job.history.view() {
+            reached.extend(
+                round
+                    .metrics
+                    .contains_key(metrics::KEPT_FROM_ROUND)
+                    .then_some("stage kept"),
+            );
+            reached.extend(
+                round
+                    .metrics
+                    .contains_key(metrics::SURVEY)
+                    .then_some("survey finished"),
+            );
         }
         self.seen.extend(reached);
     }

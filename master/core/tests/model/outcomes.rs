@@ -1,5 +1,6 @@
 //! Chooses the outcomes of attempts, both successful and not.
 
+use vivat_core::Level;
 use vivat_core::command::{Command, Reply};
 use vivat_core::state::Job;
 use vivat_shared::attempt::{ClosedBroadcast, MapDigest, Outcome, PlanChunk, PlanFindings};
@@ -94,7 +95,12 @@ impl World {
             }
             Some(_) | None => ClosedBroadcast::Inline(vec![7]),
         };
-        build::staged(stages[usize::from(size)], plan, self.findings())
+        // Plans share some of their stages, under other numbers.
+        let keys = ["1", "1,2", "3,4,5", "3,1,6", "1,2"][usize::from(size)];
+        let may_keep = self.state().level() >= Level::V0_5 && !self.now_ms.is_multiple_of(11);
+        let identity =
+            may_keep.then(|| build::identity(keys, size == 0 && self.now_ms.is_multiple_of(2)));
+        build::staged(stages[usize::from(size)], identity, plan, self.findings())
     }
 
     fn findings(&self) -> PlanFindings {

@@ -13,8 +13,9 @@ impl World {
     /// first, because few would fail by chance.
     pub fn retry(&mut self, dice: [u16; 4]) {
         let has_work = |job: &&Job| {
-            job.active()
-                .is_none_or(|it| it.round().finished_tasks() > 0)
+            job.active().is_none_or(|active| {
+                active.round().finished_tasks() > 0 || !active.stages.written.is_empty()
+            })
         };
         let jobs: Vec<_> = self
             .state()

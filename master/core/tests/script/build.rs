@@ -21,7 +21,9 @@ use vivat_shared::logs::{AttemptLog, log_block};
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::notify::Notify;
 use vivat_shared::settings::{COMMAND_NETWORK_LABEL, HOURS_LABEL};
-use vivat_shared::stage::{self, Merging, StageInput, StageSpec, StagedPlan};
+use vivat_shared::stage::{
+    self, Merging, PlanBasis, PlanIdentity, StageInput, StageSpec, StagedPlan,
+};
 use vivat_shared::submission::{Submission, SubmittedStep};
 use vivat_shared::view::RELEASE_LABEL;
 
@@ -138,9 +140,27 @@ pub fn closed(broadcast: ClosedBroadcast, again: bool, error: Option<&&str>) -> 
     }
 }
 
+/// Builds the identity of a plan with keys like `7,8`.
+pub fn identity(keys: &str, is_survey: bool) -> PlanIdentity {
+    PlanIdentity {
+        keys: keys.split(',').map(|key| key.parse().unwrap()).collect(),
+        is_survey,
+        basis: PlanBasis {
+            now_ns: 5,
+            slots: 2,
+            slot_bytes: 100,
+        },
+    }
+}
+
 /// Builds the outcome of a plan with stages like `2,4m/0,1/0w/1`: each has its tasks, `m` if they
 /// may be merged, and the stages that it reads, with `w` for whole.
-pub fn staged(stages: &str, plan: ClosedBroadcast, findings: PlanFindings) -> Outcome {
+pub fn staged(
+    stages: &str,
+    identity: Option<PlanIdentity>,
+    plan: ClosedBroadcast,
+    findings: PlanFindings,
+) -> Outcome {
     let stage = |text: &str| {
         let mut words = text.split('/');
         let tasks = words.next().unwrap();
@@ -160,6 +180,7 @@ pub fn staged(stages: &str, plan: ClosedBroadcast, findings: PlanFindings) -> Ou
     };
     Outcome::Staged(Box::new(StagedPlan {
         operators: Vec::new(),
+        identity,
         stages: stages.split(',').map(stage).collect(),
         plan,
         input_bytes: 30,

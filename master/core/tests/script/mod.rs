@@ -100,6 +100,26 @@ fn task(text: &str) -> TaskId {
     attempt.task
 }
 
+fn staged(words: &Words<'_>) -> Outcome {
+    let identity = words
+        .options
+        .get("keys")
+        .map(|keys| build::identity(keys, words.has("survey")));
+    let findings = PlanFindings {
+        fingerprint: words
+            .options
+            .get("fingerprint")
+            .map(|text| words.value(text)),
+        ..PlanFindings::default()
+    };
+    build::staged(
+        words.at(3),
+        identity,
+        ClosedBroadcast::Inline(vec![7]),
+        findings,
+    )
+}
+
 fn sizes(text: &str) -> Vec<SizeCode> {
     text.split(',')
         .map(|size| SizeCode::of(size.parse().unwrap()))
@@ -295,10 +315,7 @@ impl Runner {
                 content: with_sample(self.chunk(words), words),
             },
             "planned" => finish(self.seal(attempt, words)),
-            "staged" => {
-                let plan = ClosedBroadcast::Inline(vec![7]);
-                finish(build::staged(words.at(3), plan, PlanFindings::default()))
-            }
+            "staged" => finish(staged(words)),
             "outdated" => finish(Outcome::Outdated {
                 reason: words.positional[3..].join(" "),
             }),

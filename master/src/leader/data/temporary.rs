@@ -1,5 +1,5 @@
-//! Removes the uploads and results that killed clients have left, and uploads that take too much
-//! room.
+//! Removes the uploads and results that killed clients have left, and the uploads and stages of
+//! ended jobs that take too much room.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -61,6 +61,10 @@ impl Leader {
                     dataset: known.id,
                     when_unread: false,
                 }));
+            }
+            for job in temporary::stages_beyond_room(state, &disks) {
+                tracing::info!(job_id = %job, "dropping kept stages to make room");
+                removals.push(Command::DropKeptTasks { job });
             }
             removals
         })

@@ -15,7 +15,7 @@ use vivat_shared::dataset::part_name;
 use vivat_shared::details::Inputs;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::limits::{BROADCAST_BYTES_MAX, REDUCERS_MAX};
-use vivat_shared::stage::{PlanWork, StageSpec, StagedPlan};
+use vivat_shared::stage::{PlanBasis, PlanWork, StageSpec, StagedPlan};
 use vivat_shared::task_settings::{self, AMEND, BY_NAME, KEEP_GOING, KNOWN_BY, names_results};
 
 use super::reuse::{choose, result_name};
@@ -110,6 +110,7 @@ impl Runner {
         Ok(Outcome::Staged(Box::new(StagedPlan {
             stages: stages(grant, work, tasks.len())?,
             operators: Vec::new(),
+            identity: None,
             plan: self.store_broadcast(grant, (work.output, 0), encode(&plan)?)?,
             input_bytes,
             counters: Default::default(),
@@ -228,7 +229,12 @@ impl Runner {
             setting,
             inputs: vec![table],
             split_bytes: grant.spec.split_bytes,
-            slots: 1,
+            basis: PlanBasis {
+                slots: 1,
+                slot_bytes: setting.memory_bytes as u64,
+                ..PlanBasis::default()
+            },
+            surveys: None,
             threads: self.threads_of_plan(),
             reasons: &[],
             details: &grant.details,

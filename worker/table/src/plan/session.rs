@@ -21,7 +21,7 @@ use super::tuning::{MemoryStrategy, Tuning};
 use crate::functions;
 
 /// The rows of a batch when memory is short.
-const SMALL_BATCH_ROWS: usize = 1_024;
+pub(crate) const SMALL_BATCH_ROWS: usize = 1_024;
 const TINY_BATCH_ROWS: usize = 16;
 /// A guess, for tables of which only the rows are estimated.
 const ROW_BYTES: usize = 64;

@@ -39,6 +39,9 @@ const SHRINKING: u64 = 8;
 pub(crate) enum MemoryStrategy {
     /// Small sides of joins are broadcast.
     Broadcast,
+    /// The stages stay the same, so the finished ones are kept. The others have a task for each
+    /// partition, and a join that turns out too large merges its sorted sides.
+    SpillingJoins,
     /// Nothing is broadcast, because the estimates were wrong, and partitions are smaller.
     SmallPartitions,
     /// Joins merge sorted tables. Sorts can spill, and hash tables cannot.
@@ -75,17 +78,22 @@ pub(crate) struct PlanContext<'t> {
 
 impl Tuning {
     pub(crate) fn new(given: PlanContext<'_>) -> Self {
-        let reasons = given.reasons.iter();
-        let strategy = match reasons
+        let shortages = given
+            .reasons
+            .iter()
             .filter(|reason| **reason == ReplanReason::OutOfMemory)
-            .count()
-        {
+            .count();
+        let is_small = given.input_bytes <= given.split_bytes / SPLIT_FACTOR;
+        // A query in one task has no stage to keep.
+        let was_one_task = shortages > 0 && given.partitions.map_or(is_small, |named| named == 1);
+        let strategy = match shortages + usize::from(was_one_task) {
             0 => MemoryStrategy::Broadcast,
-            1 => MemoryStrategy::SmallPartitions,
-            2 => MemoryStrategy::MergedJoins,
+            1 => MemoryStrategy::SpillingJoins,
+            2 => MemoryStrategy::SmallPartitions,
+            3 => MemoryStrategy::MergedJoins,
             _ => MemoryStrategy::TinyBatches,
         };
-        let is_short = strategy > MemoryStrategy::Broadcast;
+        let is_short = strategy >= MemoryStrategy::SmallPartitions;
         let shrinking = if is_short { SHRINKING } else { 1 };
         let slots = given.slots.clamp(1, TASKS_MAX);
         let merging = Merging {
@@ -99,10 +107,9 @@ impl Tuning {
             .div_ceil(slots.into())
             .clamp(shrinking, TASKS_MAX.into());
         let enough = u32::try_from(u64::from(slots) * waves.next_power_of_two());
-        let is_small = given.input_bytes <= given.split_bytes / SPLIT_FACTOR && !is_short;
         let partitions = match given.partitions {
             Some(named) if !is_short => named,
-            Some(_) | None if is_small => 1,
+            Some(_) | None if is_small && !is_short => 1,
             Some(_) | None => enough.unwrap_or(TASKS_MAX).min(TASKS_MAX),
         };
         Self {
@@ -113,7 +120,7 @@ impl Tuning {
                 .input_bytes
                 .div_ceil((given.memory_bytes / SORT_FACTOR / shrinking).clamp(1, RANGE_BYTES_MAX)),
             // A join can make far more of a small input, which is why memory was short.
-            merging: Some(merging).filter(|_| given.partitions.is_none() && !is_short),
+            merging: Some(merging).filter(|_| given.partitions.is_none() && shortages == 0),
             broadcast_bytes: if is_short {
                 0
             } else {
@@ -128,6 +135,15 @@ impl Tuning {
     pub(crate) fn in_one_task(self) -> Self {
         let partitions = 1;
         Self { partitions, ..self }
+    }
+
+    /// Returns the same without what only decides how the tasks run.
+    pub(crate) fn shape(self) -> Self {
+        Self {
+            merging: None,
+            strategy: self.strategy.max(MemoryStrategy::SpillingJoins),
+            ..self
+        }
     }
 
     pub(crate) fn is_one_task(&self) -> bool {

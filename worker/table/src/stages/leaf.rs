@@ -5,15 +5,16 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PhysicalExpr, PlanProperties,
 };
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 
 use super::Plan;
 
@@ -124,6 +125,25 @@ pub(super) fn chained(replaced: &Plan, partitions: Vec<(Plan, usize)>) -> Plan {
             schema.clone(),
             batches,
         )))
+    })
+}
+
+/// Returns an operator with the batches that were `taken` from a stream, and then its `rest`. It
+/// can run only once.
+pub(super) fn resumed(
+    replaced: &Plan,
+    taken: Vec<RecordBatch>,
+    rest: impl Stream<Item = Result<RecordBatch>> + Send + 'static,
+) -> Plan {
+    let all = stream::iter(taken).map(Ok).chain(rest);
+    let all: SendableRecordBatchStream =
+        Box::pin(RecordBatchStreamAdapter::new(replaced.schema(), all));
+    let unread = Mutex::new(Some(all));
+    Leaf::replace(replaced, 1, move |_, _| {
+        unread
+            .lock()
+            .take()
+            .ok_or_else(|| internal_datafusion_err!("an operator has read its input twice"))
     })
 }
 

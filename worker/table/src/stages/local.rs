@@ -27,6 +27,7 @@ use super::leaf::{Leaf, chained, one_batch};
 use super::ranges::{self, Boundaries};
 use super::share::{Share, runs_of};
 use super::{Division, Node, Plan, Role, Stage, Stages, Value, sort};
+use crate::plan::tuning::MemoryStrategy;
 use crate::sink::Partitioner;
 use crate::source::{Access, Scan};
 
@@ -174,6 +175,15 @@ impl Local<'_> {
         }))
     }
 
+    /// Returns the operator of a node. If it is a join, it follows the true sizes of its sides.
+    fn adapted(&self, node: &Node, operator: Plan) -> Result<Plan> {
+        if self.stages.tuning.strategy == MemoryStrategy::SpillingJoins {
+            self.with_spills(node, operator)
+        } else {
+            self.with_smaller_build_side(node, operator)
+        }
+    }
+
     /// Merges the sorted parts of a stage. Ties keep the order of the parts.
     fn merge(&self, plan: &Plan, stage: u32) -> Result<Plan> {
         let merge = plan.downcast_ref::<SortPreservingMergeExec>();
@@ -232,11 +242,10 @@ impl Builder<'_> {
             Role::Each if let Some(sort) = plan.downcast_ref::<SortExec>() => {
                 local.sorted(sort, self.node(&children[0], own)?)
             }
-            Role::Each => local
-                .with_smaller_build_side(node, with_children(plan, each(&|_| own.clone())?)?)?,
+            Role::Each => local.adapted(node, with_children(plan, each(&|_| own.clone())?)?)?,
             Role::Broadcast => {
                 let sides = each(&|side| if side == 0 { 0..1 } else { own.clone() })?;
-                local.with_smaller_build_side(node, with_children(plan, sides)?)?
+                local.adapted(node, with_children(plan, sides)?)?
             }
             Role::FirstTask if own.contains(&0) => with_children(plan, each(&|_| 0..1)?)?,
             Role::FirstTask => chained(plan, Vec::new()),

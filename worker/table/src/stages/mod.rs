@@ -9,6 +9,7 @@ mod buckets;
 mod build_side;
 mod cut;
 pub(crate) mod exchange;
+mod identity;
 mod keys;
 mod leaf;
 mod local;
@@ -18,6 +19,7 @@ mod ranges;
 mod share;
 mod skew;
 mod sort;
+mod spilling_join;
 mod twins;
 
 use std::fmt::Write;

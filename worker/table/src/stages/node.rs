@@ -66,7 +66,7 @@ impl Role {
         self.stage_mut().copied()
     }
 
-    fn stage_mut(&mut self) -> Option<&mut u32> {
+    pub(super) fn stage_mut(&mut self) -> Option<&mut u32> {
         match self {
             Self::Partitions(stage)
             | Self::Parts(stage)

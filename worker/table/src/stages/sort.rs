@@ -9,9 +9,9 @@ use std::sync::Arc;
 use datafusion::arrow::array::{RecordBatch, UInt32Array};
 use datafusion::arrow::compute::{concat_batches, take_record_batch};
 use datafusion::arrow::row::{Row, RowConverter, Rows, SortField};
+use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::utils::memory::RecordBatchMemoryCounter;
-use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
@@ -19,11 +19,10 @@ use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use futures_util::{StreamExt, TryStreamExt, stream};
-use parking_lot::Mutex;
+use futures_util::{TryStreamExt, stream};
 
 use super::Plan;
-use super::leaf::Leaf;
+use super::leaf::{Leaf, resumed};
 
 /// The rows, their copy in one batch, and their keys are in memory together.
 const COPIES: usize = 3;
@@ -56,12 +55,8 @@ async fn sorted(sort: SortExec, task: Arc<TaskContext>) -> Result<SendableRecord
         let bytes = COPIES * buffers.count_batch(&batch) + size_of::<u128>() * batch.num_rows();
         batches.push(batch);
         if reservation.try_grow(bytes).is_err() || reservation.size() > RESERVED_BYTES_MAX {
-            let all = stream::iter(batches).map(Ok).chain(input);
-            return with_spills(
-                &sort,
-                Box::pin(RecordBatchStreamAdapter::new(schema, all)),
-                task,
-            );
+            let all = resumed(sort.input(), batches, input);
+            return SortExec::new(sort.expr().clone(), all).execute(0, task);
         }
     }
 
@@ -77,19 +72,6 @@ async fn sorted(sort: SortExec, task: Arc<TaskContext>) -> Result<SendableRecord
     });
     let batches = stream::iter(batches);
     Ok(Box::pin(RecordBatchStreamAdapter::new(schema, batches)))
-}
-
-fn with_spills(
-    sort: &SortExec,
-    batches: SendableRecordBatchStream,
-    task: Arc<TaskContext>,
-) -> Result<SendableRecordBatchStream> {
-    let batches = Mutex::new(Some(batches));
-    let input = Leaf::replace(sort.input(), 1, move |_, _| {
-        let unread = batches.lock().take();
-        unread.ok_or_else(|| internal_datafusion_err!("a sort has read its input twice"))
-    });
-    SortExec::new(sort.expr().clone(), input).execute(0, task)
 }
 
 /// Returns true if a key has another value each time that it is computed.

@@ -9,6 +9,7 @@ pub(crate) mod program;
 mod runtime;
 pub(crate) mod sample;
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{AsArray, RecordBatch, StringArray};
@@ -23,6 +24,7 @@ use vivat_shared::details::Observations;
 use vivat_shared::stage::ReplanReason;
 
 use self::monitor::{Activity, Consumer, Monitor};
+pub(crate) use self::planning::PLANNER;
 use crate::plan::question::take_remarks;
 use crate::plan::session;
 use crate::plan::tuning::MemoryStrategy;
@@ -88,6 +90,10 @@ impl Task<'_> {
         }
         if self.given.setting.cancel.is_cancelled() {
             return Err(EngineError::Cancelled);
+        }
+        // Smaller partitions may need no spills.
+        if self.stages.tuning.strategy == MemoryStrategy::SpillingJoins && is_disk_full(&error) {
+            return Ok(Ended::Outdated(ReplanReason::OutOfMemory));
         }
         if let Some(refusal) = Refusal::behind(&error, Some(&access.opener)) {
             return Err(refusal);
@@ -201,19 +207,27 @@ impl Task<'_> {
                 Arc::new(GreedyMemoryPool::new(memory_bytes))
             }
             // Several sorts run at once, and the first must not take all.
-            MemoryStrategy::MergedJoins | MemoryStrategy::TinyBatches => {
-                Arc::new(FairSpillPool::new(memory_bytes))
-            }
+            MemoryStrategy::SpillingJoins
+            | MemoryStrategy::MergedJoins
+            | MemoryStrategy::TinyBatches => Arc::new(FairSpillPool::new(memory_bytes)),
         };
         let runtime = RuntimeEnvBuilder::new()
             .with_memory_pool(memory)
             .with_temp_file_path(setting.scratch)
             .with_max_temp_directory_size(self.given.spills.resize(0).unwrap_or(0));
         let mut config = session::config(tuning)?;
+        // The planner must not know of these batches, or it might choose other stages.
+        if tuning.strategy == MemoryStrategy::SpillingJoins {
+            config = config.with_batch_size(session::SMALL_BATCH_ROWS);
+        }
         config.options_mut().execution.sort_spill_reservation_bytes = memory_bytes / MERGE_PART;
         let context = TaskContext::default().with_session_config(config);
         Ok(Arc::new(context.with_runtime(runtime.build_arc()?)))
     }
+}
+
+fn is_disk_full(error: &DataFusionError) -> bool {
+    matches!(error.find_root(), DataFusionError::IoError(source) if source.kind() == ErrorKind::StorageFull)
 }
 
 /// Passes the batches to `take`, and returns the number of their rows.

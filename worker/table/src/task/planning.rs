@@ -26,7 +26,7 @@ use crate::stages::{Parts, Stages};
 use crate::task::runtime::TaskRuntime;
 
 /// A stored plan begins with this. Other versions may plan otherwise, or encode batches otherwise.
-const PLANNER: [&str; 2] = [env!("CARGO_PKG_VERSION"), datafusion::DATAFUSION_VERSION];
+pub(crate) const PLANNER: [&str; 2] = [env!("CARGO_PKG_VERSION"), datafusion::DATAFUSION_VERSION];
 
 /// What every task gets.
 #[derive(Debug, Serialize, Deserialize)]
@@ -100,8 +100,8 @@ pub(crate) fn plan(
     let tuning = Tuning::new(PlanContext {
         input_bytes: tables.iter().map(InspectedInput::bytes).sum(),
         split_bytes: task.split_bytes,
-        memory_bytes: task.setting.memory_bytes as u64,
-        slots: task.slots,
+        memory_bytes: task.basis.slot_bytes,
+        slots: task.basis.slots,
         partitions: wanted.partitions,
         reasons: task.reasons,
     });
@@ -109,7 +109,10 @@ pub(crate) fn plan(
         .reasons
         .iter()
         .any(|reason| matches!(reason, ReplanReason::WrongTypes(_)));
-    let plan_inputs = |tables: &[InspectedInput]| plan_inputs(tables, tuning, &task.target);
+    let plan_inputs = |tables: &[InspectedInput]| {
+        let now_ns = task.basis.now_ns;
+        plan_inputs(tables, tuning, &task.target).map(|inputs| PlanInputs { now_ns, ..inputs })
+    };
     if task.target.files.is_some_and(|files| files.new == 0) {
         tables.clear();
     }
@@ -241,6 +244,8 @@ fn report(
     Ok(PlanReport {
         stages: stages.specs(),
         operators: stages.operators(),
+        keys: stages.keys(&plan_inputs),
+        is_survey: false,
         plan: StoredPlan {
             plan_inputs,
             digest,

@@ -1,5 +1,6 @@
 //! Runs queries over files in a temporary directory, stage by stage as a cluster would.
 
+mod kept;
 mod programs;
 mod queries;
 mod random;
@@ -18,6 +19,7 @@ use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::UNIX_EPOCH;
 
 use tempfile::TempDir;
 use vivat_engine::{
@@ -31,7 +33,7 @@ use vivat_shared::attempt::{Counters, InputFile};
 use vivat_shared::details::Details;
 use vivat_shared::job::InputFormat;
 use vivat_shared::query::{PARTS, PARTS_FORMAT, QUERY, TABLES};
-use vivat_shared::stage::{PART_SUFFIX, ReplanReason};
+use vivat_shared::stage::{PART_SUFFIX, PlanBasis, ReplanReason};
 
 use crate::ENTRY;
 use crate::sql::{Action, Catalog, Query, statements};
@@ -87,7 +89,10 @@ struct Files {
     memory_bytes: usize,
     /// How many parts a result has, or 0 for one that is no file of its own.
     parts: u32,
+    now_ns: i64,
     cancel: CancelFlag,
+    /// Why plans were discarded before the first one.
+    reasons: Vec<ReplanReason>,
     /// What the last query did.
     ran: RefCell<Ran>,
 }
@@ -96,6 +101,8 @@ struct Files {
 struct Ran {
     /// Why plans were discarded.
     reasons: Vec<ReplanReason>,
+    /// The keys of the stages of each plan.
+    keys: Vec<Vec<u64>>,
     /// The tasks of each stage of the last plan.
     tasks: Vec<u32>,
     stages: Vec<StageRun>,
@@ -123,6 +130,8 @@ impl Files {
             slots: SLOTS,
             memory_bytes: 256 << 20,
             parts: 0,
+            now_ns: UNIX_EPOCH.elapsed().unwrap().as_nanos().try_into().unwrap(),
+            reasons: Vec::new(),
             cancel: CancelFlag::default(),
             ran: RefCell::default(),
         };
@@ -195,6 +204,7 @@ impl Files {
             cancel: &self.cancel,
         };
         self.ran.take();
+        self.ran.borrow_mut().reasons.clone_from(&self.reasons);
         loop {
             let inputs = inputs.iter().map(|display| WholeInput {
                 files: self.list(display),
@@ -204,7 +214,12 @@ impl Files {
                 setting,
                 inputs: inputs.collect(),
                 split_bytes,
-                slots: self.slots,
+                basis: PlanBasis {
+                    now_ns: self.now_ns,
+                    slots: self.slots,
+                    slot_bytes: self.memory_bytes as u64,
+                },
+                surveys: None,
                 threads: NonZeroUsize::new(2).unwrap(),
                 reasons: &self.ran.borrow().reasons,
                 target: Default::default(),
@@ -214,7 +229,7 @@ impl Files {
                 Ok(result) => return Ok(result),
                 Err(reason) => self.ran.borrow_mut().reasons.push(reason),
             }
-            if self.ran.borrow().reasons.len() >= 4 {
+            if self.ran.borrow().reasons.len() >= 5 {
                 return Err(crate::errors::failed(format!(
                     "too many plans: {:?}",
                     self.ran
@@ -233,6 +248,7 @@ impl Files {
         let (mut ran, mut last) = (self.ran.borrow_mut(), Vec::new());
         (ran.tasks, ran.counters) = (Vec::new(), plan.counters.clone());
         (ran.details, ran.stages) = (plan.details.clone(), Vec::new());
+        ran.keys.push(plan.keys.clone());
         let mut written: BTreeMap<u32, Vec<InputFile>> = BTreeMap::new();
         for (stage, spec) in (0..).zip(&plan.stages) {
             let divided = spec.inputs.iter().filter(|it| !it.is_whole);

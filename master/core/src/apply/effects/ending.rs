@@ -8,6 +8,7 @@ use vivat_shared::timeline::KillReason;
 use vivat_shared::view::TaskCounts;
 
 use super::history::{keep_rows, note_mishap};
+use super::kept_stages::{bound_kept_stages, keep_outputs};
 use super::notices::owe;
 use super::release_dataset;
 use super::reuse::keep_tasks;
@@ -25,6 +26,7 @@ pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEn
     stop_all(context.state, id, &end);
     keep_stage(context.state, id);
     keep_rows(context.state, id);
+    keep_outputs(context.state, id);
     let uploads = context.state.uploads(id);
     let Some(job) = context.state.job_mut(id) else {
         return;
@@ -72,6 +74,7 @@ pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEn
     let unread = read.difference(&kept).copied().collect();
     close_datasets(context, id, unread, outputs);
     owe(context.state, id);
+    bound_kept_stages(context, id, &end);
     bound_kept(context);
     for (attempt, worker) in live {
         context.state.unlink(attempt, worker);

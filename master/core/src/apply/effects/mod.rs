@@ -5,6 +5,7 @@ mod attempts;
 mod credit;
 mod ending;
 mod history;
+mod kept_stages;
 mod logs;
 mod notices;
 mod output;
@@ -20,6 +21,7 @@ pub(super) use attempts::{
 };
 pub(super) use ending::end_job;
 pub(super) use history::note_run;
+pub(super) use kept_stages::{drop_kept_stages, reuse_stages};
 pub(super) use logs::{LogOf, forget_kept, keep_log};
 pub(super) use notices::{NoticeOutcome, drop_notice, end_try};
 pub(super) use output::{finish_output, lose_outputs, output_name, release_dataset};

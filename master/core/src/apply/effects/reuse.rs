@@ -12,7 +12,7 @@ use vivat_shared::ids::{DatasetId, JobId, RoundId, WorkerId};
 use super::history::keep_rows;
 use super::output::{drop_part, lost_parts};
 use super::rounds::stranded_maps;
-use super::{end_work, let_go, open_output};
+use super::{drop_kept_stages, end_work, let_go, open_output};
 use crate::apply::Context;
 use crate::command::Event;
 use crate::level::Level;
@@ -47,18 +47,22 @@ fn cause_of(end: &JobEnd) -> Option<&FailureCause> {
     }
 }
 
-fn is_useful(state: &State, id: JobId, active: &Active, end: &JobEnd) -> bool {
-    let round = active.round();
+/// Returns true if a job that ends so must keep none of its work.
+pub(super) fn forbids_keeping(end: &JobEnd) -> bool {
     // Kept segments would keep a full disk full, and kept tasks would hide their bad records.
     let is_harmful = matches!(
         cause_of(end),
         Some(FailureCause::DiskFull { .. } | FailureCause::TooManySkipped { .. })
     );
+    *end == JobEnd::Succeeded || is_harmful
+}
+
+fn is_useful(state: &State, id: JobId, active: &Active, end: &JobEnd) -> bool {
+    let round = active.round();
     let can_keep = |worker: &Worker| worker.has(Feature::KeptTasks) || !worker.is_registered();
-    *end != JobEnd::Succeeded
-        && !is_harmful
+    !forbids_keeping(end)
         && round.finished_tasks() > 0
-        // A new plan discards the stages.
+        // Only whole stages are kept, by `kept_stages`.
         && state.job(id).is_some_and(|job| !job.has_stages(round.id))
         // A close replaces the broadcast that the tasks have read.
         && !round.close.all_completed()
@@ -87,6 +91,14 @@ fn bound_kept_tasks(context: &mut Context<'_>) {
 
 /// Forgets the tasks that a job keeps. Workers may then delete their files, unless it runs again.
 pub(in crate::apply) fn drop_kept_tasks(context: &mut Context<'_>, id: JobId) {
+    // A retry may have come before the order to drop them, and its plan relies on its stages.
+    if context
+        .state
+        .job(id)
+        .is_some_and(|job| job.active().is_none())
+    {
+        drop_kept_stages(context, id);
+    }
     if context.state.job(id).and_then(Job::kept_tasks).is_none() {
         return;
     }
@@ -140,6 +152,7 @@ fn first_round(job: JobId) -> RoundId {
 
 /// Discards all that a job has done, and begins its first round.
 fn begin_anew(context: &mut Context<'_>, id: JobId) {
+    drop_kept_stages(context, id);
     keep_rows(context.state, id);
     let age_ms = context.state.age_ms;
     let Some(job) = context.state.job_mut(id) else {

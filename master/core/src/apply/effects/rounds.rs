@@ -19,7 +19,7 @@ use super::history::keep_rows;
 use super::output::{own_output, owned, release_dataset};
 use super::reading::nothing_recognised;
 use super::stages::end_stage;
-use super::{end_job, finish_output, lose_map, revoke};
+use super::{drop_kept_stages, end_job, finish_output, lose_map, revoke};
 use crate::apply::Context;
 use crate::command::Event;
 use crate::state::job::writes_dataset;
@@ -237,7 +237,7 @@ pub(in crate::apply) fn open_output(context: &mut Context<'_>, id: JobId) {
     let has_stages = job.current_step().is_some_and(StepSpec::has_stages);
     let plans_stages = has_stages && active.phase == Phase::Plan;
     let step = usize::from(active.round().id.step);
-    if !plans_stages && !active.has_later_stage() && !writes_dataset(&job.spec, step) {
+    if !plans_stages && !active.is_inner_stage() && !writes_dataset(&job.spec, step) {
         return;
     }
     let dataset = context.state.directory.mint_output(id);
@@ -278,6 +278,7 @@ fn begin_step(context: &mut Context<'_>, id: JobId, spec: &JobSpec) {
     let Some(over) = context.state.job(id).map(|job| job.round_id().step) else {
         return;
     };
+    drop_kept_stages(context, id);
     let next = over + 1;
     let wrote = if is_read_from(spec, next, over) {
         own_output(context, id)

@@ -1,20 +1,22 @@
 //! Moves a step from stage to stage, and back to its plan.
 //!
 //! The output of a stage becomes a dataset of the job, with the usual copies. So a finished stage
-//! runs again only if the whole step is planned again.
+//! runs again only if the step is planned again, and `kept_stages` cannot give it to the new plan.
 
 use std::sync::Arc;
 
+use vivat_shared::attempt::{Counters, Metric, Metrics, counters};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::runs_commands;
 use vivat_shared::compat;
 use vivat_shared::details::DiscardedPlan;
 use vivat_shared::ids::{DatasetId, JobId, RoundId};
 use vivat_shared::limits::{PLANS_DISCARDED_MAX, STATUS_BYTES_MAX};
-use vivat_shared::stage::{ReplanReason, StageSpec};
+use vivat_shared::stage::{ReplanReason, StageSpec, metrics};
 use vivat_shared::timeline::KillReason;
 
 use super::history::keep_rows;
+use super::kept_stages::{keep_outputs, keep_survey, note_finished};
 use super::output::own_output;
 use super::rounds::{end_round, end_step, give_up_output, stop_work};
 use super::{fail_job, let_go, open_output};
@@ -24,8 +26,17 @@ use crate::level::Level;
 use crate::limits::RETRY_NUMBER_MAX;
 use crate::state::{Active, Job, Phase, Round, Stages, State, Worker};
 
-/// Creates the tasks of the stage that the current round is.
+/// The counters of a survey that stay. Later stages read the same records and bytes again.
+const SURVEY_COUNTERS: [&str; 3] = [
+    counters::MAP_CPU_US,
+    counters::REDUCE_CPU_US,
+    counters::REDUCE_ELAPSED_US,
+];
+
+/// Creates the tasks of the next stage that has to run, from the current round on.
 pub(in crate::apply) fn begin_stage(context: &mut Context<'_>, id: JobId) {
+    skip_kept(context, id);
+    delete_unread(context, id);
     let state = &mut *context.state;
     let active = state.job(id).and_then(Job::active);
     let Some((active, (_, stage))) = active.and_then(|it| Some((it, it.stage()?))) else {
@@ -42,6 +53,57 @@ pub(in crate::apply) fn begin_stage(context: &mut Context<'_>, id: JobId) {
     context.events.push(Event::JobChanged { job: id });
 }
 
+/// Ends the rounds of kept stages at once. Each leaves a line in the history.
+fn skip_kept(context: &mut Context<'_>, id: JobId) {
+    let age_ms = context.state.age_ms;
+    while let Some(metrics) = context.state.job(id).and_then(kept_metrics) {
+        end_round(context, id, &metrics);
+        keep_rows(context.state, id);
+        if let Some(active) = context.state.active_mut(id) {
+            next_round(active, age_ms);
+        }
+    }
+}
+
+/// Returns the line of the current stage, if an earlier plan has finished it.
+fn kept_metrics(job: &Job) -> Option<Metrics> {
+    let active = job.active()?;
+    let (stage, _) = active.stage()?;
+    let counts = [
+        (metrics::STAGE, u64::from(stage) + 1),
+        (metrics::STAGES, active.stages.planned.len() as u64),
+        (
+            metrics::KEPT_FROM_ROUND,
+            job.finished_stage(stage)?.round.into(),
+        ),
+    ];
+    Some(
+        counts
+            .map(|(name, count)| (name.to_owned(), Metric::from(count)))
+            .into(),
+    )
+}
+
+/// Deletes the outputs that no stage will read any more.
+fn delete_unread(context: &mut Context<'_>, id: JobId) {
+    let read = context
+        .state
+        .job(id)
+        .map(Job::stages_to_read)
+        .unwrap_or_default();
+    let Some(active) = context.state.active_mut(id) else {
+        return;
+    };
+    let unread: Vec<(u32, DatasetId)> = active
+        .stages
+        .written
+        .extract_if(.., |stage, _| !read.contains(stage))
+        .collect();
+    for (_, dataset) in unread {
+        let_go(context, id, dataset);
+    }
+}
+
 /// Returns the size of the inputs that a stage reads by partition.
 fn partitioned_bytes(state: &State, stages: &Stages, stage: &StageSpec) -> u64 {
     let inputs = stage.inputs.iter().filter(|input| !input.is_whole);
@@ -50,7 +112,7 @@ fn partitioned_bytes(state: &State, stages: &Stages, stage: &StageSpec) -> u64 {
     sealed.fold(0, |sum, sealed| sum.saturating_add(sealed.bytes))
 }
 
-/// Continues after the last task of a stage: with the next stage, or after the step.
+/// Continues after the last task of a stage: with the next stage or plan, or after the step.
 pub(super) fn end_stage(context: &mut Context<'_>, id: JobId) {
     let Some(active) = context.state.job(id).and_then(Job::active) else {
         return;
@@ -61,7 +123,7 @@ pub(super) fn end_stage(context: &mut Context<'_>, id: JobId) {
     let metrics = active
         .stage_metrics(context.state.level)
         .unwrap_or_default();
-    let goes_on = active.has_later_stage();
+    let (goes_on, is_survey) = (active.is_inner_stage(), active.stages.is_survey());
     end_round(context, id, &metrics);
     if !goes_on {
         discard(context, id);
@@ -69,26 +131,38 @@ pub(super) fn end_stage(context: &mut Context<'_>, id: JobId) {
         return;
     }
     stop_work(context, id, KillReason::NotNeeded);
-    let wrote = own_output(context, id);
-    keep_rows(context.state, id);
-    let age_ms = context.state.age_ms;
-    let Some(active) = context.state.active_mut(id) else {
+    let Some(wrote) = own_output(context, id) else {
         return;
     };
-    next_round(active, age_ms);
-    let Stages {
-        planned, written, ..
-    } = &mut active.stages;
-    written.extend(wrote.map(|wrote| (over, wrote)));
-    let later = planned.iter().skip(over as usize + 1);
-    let read = later.flat_map(|stage| &stage.inputs);
-    let is_done = |stage: &u32, _: &mut DatasetId| !read.clone().any(|it| it.stage == *stage);
-    let done: Vec<DatasetId> = written.extract_if(.., is_done).map(|it| it.1).collect();
-    for dataset in done {
-        let_go(context, id, dataset);
+    keep_rows(context.state, id);
+    if is_survey {
+        end_survey(context, id, wrote);
+        return;
+    }
+
+    let age_ms = context.state.age_ms;
+    let Some(job) = context.state.job_mut(id) else {
+        return;
+    };
+    note_finished(job, over, wrote);
+    if let Some(active) = job.active_mut() {
+        next_round(active, age_ms);
+        active.stages.written.insert(over, wrote);
     }
     begin_stage(context, id);
     replan_if_lost(context, id);
+}
+
+fn end_survey(context: &mut Context<'_>, id: JobId, output: DatasetId) {
+    keep_survey(context, id, output);
+    let Some(job) = context.state.job_mut(id) else {
+        return;
+    };
+    job.reported.finish_survey();
+    let mut times = job.counters.clone();
+    times.retain(|name, _| SURVEY_COUNTERS.contains(&name.as_str()));
+    let reasons = discard(context, id);
+    begin_plan(context, id, reasons, times);
 }
 
 fn next_round(active: &mut Active, age_ms: u64) {
@@ -98,8 +172,10 @@ fn next_round(active: &mut Active, age_ms: u64) {
     *active.round_mut() = Round::new(next, 0, age_ms, active.numbers_from);
 }
 
-/// Drops the stages and deletes their datasets. Returns why earlier plans were discarded.
+/// Drops the stages and deletes the datasets that no later plan can use. Returns why earlier plans
+/// were discarded.
 fn discard(context: &mut Context<'_>, id: JobId) -> Vec<String> {
+    keep_outputs(context.state, id);
     let active = context.state.active_mut(id);
     let stages = active.map(|active| std::mem::take(&mut active.stages));
     let stages = stages.unwrap_or_default();
@@ -109,8 +185,8 @@ fn discard(context: &mut Context<'_>, id: JobId) -> Vec<String> {
     stages.reasons
 }
 
-/// Discards the stages of the current step and all that they did, and plans it again. Fails the job
-/// if that has happened too often.
+/// Discards the plan of the current step, and plans it again. Fails the job if that has happened
+/// too often.
 pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason: &str) {
     let reason = &reason[..reason.floor_char_boundary(STATUS_BYTES_MAX)];
     let Some((job, active)) = context
@@ -144,23 +220,32 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason:
     keep_rows(context.state, id);
     let mut reasons = discard(context, id);
     reasons.push(reason.to_owned());
+    // The files of parts have the attempt's number in their names, but not its round.
+    let numbers = context.state.job(id).map_or(0, |job| job.numbers);
+    if let Some(active) = context.state.active_mut(id) {
+        active.numbers_from = numbers;
+    }
+    begin_plan(context, id, reasons, Counters::new());
+}
+
+/// Begins the next plan of the step. The job's counters go back to the step's start, except for
+/// those in `staying`.
+fn begin_plan(context: &mut Context<'_>, id: JobId, reasons: Vec<String>, staying: Counters) {
     let keeps_versions = context.state.level >= Level::V0_4;
     let age_ms = context.state.age_ms;
     let Some(job) = context.state.job_mut(id) else {
         return;
     };
     job.forget_outline(job.round_id().step);
-    let numbers = job.numbers;
     let Some(active) = job.active_mut() else {
         return;
     };
-    // The files of parts have the attempt's number in their names, but not its round.
-    active.numbers_from = numbers;
     next_round(active, age_ms);
     active.phase = Phase::Plan;
     active.stages.reasons = reasons;
     let before = active.before.clone();
     let discarded = std::mem::replace(&mut job.counters, before.counters);
+    job.counters.extend(staying);
     job.skipped_records = before.skipped_records;
     if keeps_versions {
         job.counters.extend(compat::version_counters(discarded));

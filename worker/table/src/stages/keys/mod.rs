@@ -121,6 +121,11 @@ impl KeyFilter {
         }
     }
 
+    /// Returns the rows from which its keys come, and their column.
+    pub(super) fn origin(&self) -> (&Node, usize) {
+        (&self.source.node, self.source.column)
+    }
+
     /// Returns comparisons with the least and the greatest key. Statistics can refute those.
     pub(super) fn bounds(&self, data_type: &DataType) -> Vec<Arc<dyn PhysicalExpr>> {
         let Some(set) = self.set() else {

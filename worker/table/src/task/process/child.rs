@@ -1,5 +1,6 @@
 //! A query process. It runs one attempt after another, and ends when its worker does.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
@@ -12,6 +13,7 @@ use vivat_engine::{
     CancelFlag, EngineError, PlanTask, Progress, StageEnd, StageSetting, StageTask, StagedProgram,
     WholeFile, WholeInput, cpu,
 };
+use vivat_shared::attempt::InputFile;
 use vivat_shared::threads;
 
 use super::inputs::Client;
@@ -151,11 +153,12 @@ fn attempt(
         Work::Plan {
             inputs,
             split_bytes,
-            slots,
+            basis,
             threads,
             reasons,
             details,
             target,
+            surveys,
         } => {
             let inputs = inputs
                 .into_iter()
@@ -166,11 +169,12 @@ fn attempt(
                     setting,
                     inputs,
                     split_bytes,
-                    slots,
+                    basis,
                     threads,
                     reasons: &reasons,
                     details: &details,
                     target,
+                    surveys: surveys.map(|surveys| whole_surveys(surveys, &client)),
                 })
                 .map(Ending::Planned)
         }
@@ -210,6 +214,21 @@ fn whole_input(SentInput { display, files }: SentInput, client: &Arc<Client>) ->
         })
         .collect();
     WholeInput { display, files }
+}
+
+fn whole_surveys(
+    surveys: BTreeMap<u64, Vec<InputFile>>,
+    client: &Arc<Client>,
+) -> BTreeMap<u64, Vec<WholeFile>> {
+    let whole = |file| WholeFile {
+        file,
+        opener: client.clone(),
+        result: None,
+    };
+    surveys
+        .into_iter()
+        .map(|(key, parts)| (key, parts.into_iter().map(whole).collect()))
+        .collect()
 }
 
 fn ending(end: StageEnd) -> Ending {

@@ -183,11 +183,17 @@ impl StagedProgram for Isolated {
         let work = Work::Plan {
             inputs: inputs.collect(),
             split_bytes: task.split_bytes,
-            slots: task.slots,
+            basis: task.basis,
             threads: task.threads,
             reasons: task.reasons.to_vec(),
             details: task.details.clone(),
             target: task.target,
+            surveys: task.surveys.map(|surveys| {
+                surveys
+                    .into_iter()
+                    .map(|(key, parts)| (key, parts.into_iter().map(|part| part.file).collect()))
+                    .collect()
+            }),
         };
         let server = Server {
             opener,

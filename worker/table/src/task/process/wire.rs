@@ -21,7 +21,7 @@ use vivat_shared::attempt::{Counters, InputFile, PartOutput};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::Details;
 use vivat_shared::job::InputFormat;
-use vivat_shared::stage::ReplanReason;
+use vivat_shared::stage::{PlanBasis, ReplanReason};
 
 use crate::task::monitor::Activity;
 use crate::task::program::Definition;
@@ -65,11 +65,12 @@ pub(super) enum Work {
     Plan {
         inputs: Vec<SentInput>,
         split_bytes: u64,
-        slots: u32,
+        basis: PlanBasis,
         threads: NonZeroUsize,
         reasons: Vec<ReplanReason>,
         details: Details,
         target: Target,
+        surveys: Option<BTreeMap<u64, Vec<InputFile>>>,
     },
     Stage {
         plan: Vec<u8>,

@@ -1,0 +1,252 @@
+//! Which stages run again after a new plan or a retry, and what surveys leave.
+
+#![expect(
+    clippy::unwrap_used,
+    reason = "a job that cannot go on is a failed test"
+)]
+
+use vivat_core::limits::SURVEYS_MAX;
+use vivat_core::placement::DiskView;
+use vivat_core::state::{Active, Phase};
+use vivat_core::{LivenessView, assignment, duties, snapshot, temporary, view};
+use vivat_shared::attempt::Work;
+use vivat_shared::attempt::counters::REDUCE_OUTPUT_BYTES;
+use vivat_shared::ids::{AttemptId, JobId, WorkerId};
+use vivat_shared::stage::PlanWork;
+use vivat_shared::view::JobView;
+
+use crate::script::Runner;
+
+const JOB: JobId = JobId(1);
+/// Two scans, a stage over the second, and a join.
+const JOIN: &str = "1,1,1/1,1/0/2 keys=1,2,3,4 fingerprint=1";
+const SURVEY: &str = "1 keys=9 survey fingerprint=1";
+
+/// A query whose stages have one task each. The first of two workers runs them.
+struct Query(Runner);
+
+impl Query {
+    fn new() -> Self {
+        let mut query = Self(Runner::default());
+        for line in [
+            "open 1",
+            "raise-level 4",
+            "register alpha",
+            "register beta",
+            "submit query rounds=stages",
+        ] {
+            query.run(line);
+        }
+        query
+    }
+
+    fn run(&mut self, line: &str) {
+        self.0.run(line);
+        let state = self.0.state();
+        assert_eq!(snapshot::decode(&snapshot::encode(state)).unwrap(), *state);
+    }
+
+    fn active(&self) -> &Active {
+        self.0.state().job(JOB).unwrap().active().unwrap()
+    }
+
+    fn view(&self) -> JobView {
+        view::job(self.0.state(), JOB, &LivenessView::default()).unwrap()
+    }
+
+    fn datasets(&self) -> usize {
+        self.0.state().directory().iter().count()
+    }
+
+    fn grant(&mut self, kind: &str) -> AttemptId {
+        self.run(&format!(
+            "assign worker-1 {}.{kind}-0",
+            self.active().round().id
+        ));
+        self.active().live()[0].0
+    }
+
+    /// Reports a plan, and returns what its attempt was given.
+    fn plan(&mut self, stages: &str) -> PlanWork {
+        let attempt = self.grant("plan");
+        let Work::PlanStages(work) = assignment(self.0.state(), attempt).unwrap().work else {
+            panic!("{attempt} plans no stages");
+        };
+        self.run(&format!("staged worker-1 {attempt} {stages}"));
+        work
+    }
+
+    /// Finishes a stage for each of these workers, which gets the only copy of its ten bytes.
+    fn store_on(&mut self, holders: &[u32]) {
+        for holder in holders {
+            let attempt = self.grant("reduce");
+            self.run(&format!("reduced worker-1 {attempt} blocks=10:{holder}"));
+        }
+    }
+
+    fn outdate(&mut self) {
+        let attempt = self.grant("reduce");
+        self.run(&format!("outdated worker-1 {attempt} memory: short"));
+    }
+
+    /// Runs the job up to its commit, and returns the stages that have run.
+    fn run_stages(&mut self) -> Vec<u32> {
+        let mut ran = Vec::new();
+        while let Some((stage, _)) = self.active().stage() {
+            ran.push(stage);
+            if self.active().is_inner_stage() {
+                self.store_on(&[1]);
+            } else {
+                let attempt = self.grant("reduce");
+                self.run(&format!("reduced worker-1 {attempt}"));
+            }
+        }
+        ran
+    }
+
+    /// Does the same and commits. Checks that each stage counts once, and that nothing is left.
+    fn finish(&mut self) -> Vec<u32> {
+        let stages = self.active().stages.planned.len() as u64;
+        let ran = self.run_stages();
+        let attempt = self.grant("commit");
+        self.run(&format!("committed worker-1 {attempt}"));
+        assert_eq!(self.view().counters[REDUCE_OUTPUT_BYTES], 10 * stages);
+        assert_eq!(self.datasets(), 0);
+        ran
+    }
+}
+
+fn before_the_join() -> Query {
+    let mut query = Query::new();
+    assert_eq!(query.plan(JOIN).basis, None);
+    query.store_on(&[1, 1, 2]);
+    query
+}
+
+#[test]
+fn new_plan_runs_only_the_stages_with_new_keys() {
+    for (stages, ran, repeated) in [
+        (JOIN, vec![3], 0),
+        ("1,1/0,1,1/1/2 keys=2,3,1,5", vec![3], 0),
+        ("1,1,1/1,1/0/2 keys=7,2,3,8", vec![0, 3], 1),
+        // The output of the second scan was deleted after its reader.
+        ("1,1,1/1,1/0/2 keys=1,2,7,8", vec![1, 2, 3], 2),
+        ("1,1,1/1,1/0/2", vec![0, 1, 2, 3], 3),
+        ("1 keys=1", vec![0], 3),
+    ] {
+        let mut query = before_the_join();
+        query.outdate();
+        assert_eq!(query.plan(stages).basis.map(|basis| basis.now_ns), Some(5));
+        assert_eq!(query.finish(), ran, "{stages}");
+        assert_eq!(
+            query.view().attempts.reruns_of_completed,
+            repeated,
+            "{stages}"
+        );
+    }
+}
+
+#[test]
+fn lost_output_repeats_only_the_stages_that_lead_to_it() {
+    let mut query = before_the_join();
+    query.run("expire worker-2");
+    query.plan(JOIN);
+    assert_eq!(query.finish(), [1, 2, 3]);
+}
+
+#[test]
+fn all_readers_of_a_repeated_stage_run_again() {
+    let diamond = "1,1/0,1/0,1,1/1/2/3 keys=1,2,3,4,5";
+    let mut query = Query::new();
+    query.plan(diamond);
+    query.store_on(&[1, 1, 2, 1]);
+    query.run("expire worker-2");
+    query.plan(diamond);
+    assert_eq!(query.finish(), [0, 1, 2, 4]);
+}
+
+#[test]
+fn retry_goes_on_with_the_finished_stages_despite_a_late_order_to_drop_them() {
+    let mut query = before_the_join();
+    query.run("cancel job-1");
+    assert_eq!(query.view().tasks_kept, 3);
+    query.run("retry again job-1");
+    query.run("drop-tasks job-1");
+    query.plan(JOIN);
+    assert_eq!(query.finish(), [3]);
+    assert_eq!(query.view().tasks_reused, 3);
+}
+
+#[test]
+fn retry_after_the_last_stage_repeats_only_that() {
+    let mut query = before_the_join();
+    query.run_stages();
+    query.run("cancel job-1");
+    query.run("retry again job-1");
+    query.plan(JOIN);
+    assert_eq!(query.finish(), [3]);
+}
+
+#[test]
+fn retry_over_other_or_unknown_inputs_keeps_nothing() {
+    for (fingerprint, has_changed) in [("fingerprint=2", true), ("", false)] {
+        let stages = JOIN.replace("fingerprint=1", fingerprint);
+        let mut query = before_the_join();
+        query.run("cancel job-1");
+        query.run("retry again job-1");
+        query.plan(&stages);
+        if has_changed {
+            assert_eq!(query.plan(&stages).basis, None);
+        }
+        assert_eq!(query.finish(), [0, 1, 2, 3]);
+    }
+}
+
+#[test]
+fn stages_of_an_ended_job_expire_and_make_room() {
+    let mut query = before_the_join();
+    query.run("cancel job-1");
+    let state = query.0.state();
+    assert_eq!(duties::kept_too_long(state, 1, u64::MAX), [JOB]);
+    for (free_bytes, must_go) in [(10, false), (5, true)] {
+        let disks = DiskView {
+            free: [1, 2].map(|worker| (WorkerId(worker), free_bytes)).into(),
+        };
+        assert_eq!(
+            temporary::stages_beyond_room(state, &disks).contains(&JOB),
+            must_go
+        );
+    }
+    query.run("drop-tasks job-1");
+    assert_eq!((query.datasets(), query.view().tasks_kept), (0, 0));
+}
+
+#[test]
+fn survey_discards_nothing_and_stays_through_a_retry() {
+    let mut query = before_the_join();
+    query.outdate();
+    query.plan(SURVEY);
+    query.store_on(&[1]);
+    assert_eq!(query.active().stages.reasons.len(), 1);
+    query.run("cancel job-1");
+    query.run("retry again job-1");
+    assert!(query.plan(JOIN).surveys.unwrap().contains_key(&9));
+    assert_eq!(query.finish(), [3]);
+    assert_eq!(query.view().attempts.reruns_of_completed, 0);
+}
+
+#[test]
+fn lost_survey_is_not_offered_and_surveys_are_bounded() {
+    let mut query = Query::new();
+    query.plan(SURVEY);
+    query.store_on(&[2]);
+    query.run("expire worker-2");
+    for number in 1..SURVEYS_MAX {
+        assert_eq!(query.plan(SURVEY).surveys.unwrap().is_empty(), number == 1);
+        query.store_on(&[1]);
+    }
+    assert_eq!(query.plan(SURVEY).surveys, None);
+    assert_eq!(query.active().phase, Phase::Plan);
+    query.plan(JOIN);
+    assert_eq!(query.finish(), [0, 1, 2, 3]);
+}

@@ -1,0 +1,96 @@
+//! The keys of stages, and the joins with which a plan keeps its stages when memory was short.
+
+use std::collections::BTreeSet;
+
+use vivat_shared::stage::ReplanReason;
+
+use super::Files;
+
+const SPLIT_BYTES: u64 = 1 << 10;
+const JOIN: &str = "select max(a.v + b.v) m from 'a.csv' a full join 'b.csv' b using (k)";
+
+/// Returns rows whose keys repeat, and are sometimes null.
+fn table(rows: u32, step: u32) -> String {
+    let mut text = "k,v,price\n".to_owned();
+    for row in 0..rows {
+        let key = if row % 97 == 0 {
+            String::new()
+        } else {
+            (row / 2 * step).to_string()
+        };
+        text += &format!("{key},{},${row}\n", row % 7);
+    }
+    text
+}
+
+fn tables(rows: u32) -> Files {
+    Files::new(&[("a.csv", &table(rows, 2)), ("b.csv", &table(rows + 9, 3))])
+}
+
+/// Returns the keys of the last plan of a query.
+fn keys(files: &Files, query: &str) -> BTreeSet<u64> {
+    files.answer(SPLIT_BYTES, query);
+    let ran = files.ran.borrow();
+    let keys = BTreeSet::from_iter(ran.keys.last().unwrap().iter().copied());
+    assert_eq!(keys.len(), ran.stages.len(), "{query}");
+    keys
+}
+
+#[test]
+fn first_shortage_of_memory_changes_no_key() {
+    let mut files = tables(3_000);
+    files.save("c.parquet", "parquet", "from 'b.csv'");
+    files.parts = 2;
+    for query in [
+        JOIN,
+        "select k, a.price, now() from 'a.csv' a join 'c.parquet' c using (k) where c.v = 1 order by 1",
+        "select upper(price), count(*) from 'a.csv' where v > (select avg(v) from 'b.csv') group by 1",
+        "select sum(price) from 'a.csv' join (values (1), (2)) t(v) using (v)",
+        "select max(r) from (select random() r from 'c.parquet') union all \
+         select max(r) from (select random() r from 'c.parquet') union all \
+         select max(r) from (select random() r from 'c.parquet')",
+    ] {
+        files.reasons.clear();
+        let first = keys(&files, query);
+        files.reasons.push(ReplanReason::OutOfMemory);
+        assert_eq!(keys(&files, query), first, "{query}");
+    }
+}
+
+#[test]
+fn key_follows_the_own_tables_the_time_and_the_partitions() {
+    let mut files = tables(3_000);
+    let first = keys(&files, JOIN);
+    files.put("b.csv", table(3_010, 3));
+    assert_eq!(keys(&files, JOIN).intersection(&first).count(), 1);
+    files.slots += 1;
+    assert!(keys(&files, JOIN).is_disjoint(&first));
+    files.slots -= 1;
+    files.now_ns += 1;
+    assert!(keys(&files, JOIN).is_disjoint(&first));
+}
+
+#[test]
+fn join_that_merges_its_sides_gives_the_rows_of_the_hash_join() {
+    let mut files = tables(24_000);
+    let sums = "select count(*), count(a.k), sum(a.k * a.v)";
+    let partner = "exists (from 'b.csv' b where a.k = b.k and a.v < b.v)";
+    let joins = ["", "left", "right", "full"].map(|kind| {
+        format!("{sums}, sum(b.v) from 'a.csv' a {kind} join 'b.csv' b on a.k = b.k and a.v < b.v")
+    });
+    let others = [
+        format!("{sums} from 'a.csv' a where {partner}"),
+        format!("{sums} from 'a.csv' a where not {partner}"),
+        format!("{sums} from 'a.csv' a where v = 3 or {partner}"),
+        format!("{sums} from 'a.csv' a join 'b.csv' b on a.k is not distinct from b.k"),
+        "select count(*) from (select k from 'a.csv' join 'b.csv' using (k) limit 5)".to_owned(),
+    ];
+    for query in joins.iter().chain(&others) {
+        (files.memory_bytes, files.reasons) = (256 << 20, Vec::new());
+        let hashed = files.answer(super::ONE_TASK, query);
+        // A third of a side is too large for a hash table in this memory.
+        (files.memory_bytes, files.reasons) = (2 << 20, vec![ReplanReason::OutOfMemory]);
+        assert_eq!(files.answer(64 << 10, query), hashed, "{query}");
+        assert_eq!(files.ran.borrow().reasons.len(), 1, "{query}");
+    }
+}
