@@ -122,7 +122,8 @@ fn directory_of_a_million_blocks_is_looked_through_and_stays_small() {
             .collect(),
     };
     let bounds = CopyBounds {
-        weight_max: 8,
+        copies_max: 8,
+        weight_from_one_max: 8,
         weight_to_one_max: 2,
     };
     let none = BTreeMap::new();
@@ -138,7 +139,7 @@ fn directory_of_a_million_blocks_is_looked_through_and_stays_small() {
     };
     run(&mut state, expire);
     let orders = placement::replication(&state, &view, &none, bounds);
-    assert_eq!(orders.len(), bounds.weight_max);
+    assert_eq!(orders.len(), bounds.copies_max);
     let avoid = BTreeSet::new();
     let request = PlacementRequest {
         count: 64,

@@ -32,8 +32,10 @@ pub struct CopyOrder {
 /// small ones cannot keep a large one waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CopyBounds {
-    /// The weight of all copies.
-    pub weight_max: usize,
+    /// The number of all copies, whatever their size. The leader has a call open for each.
+    pub copies_max: usize,
+    /// The weight of the copies from one worker.
+    pub weight_from_one_max: usize,
     /// The weight of the copies to one worker.
     pub weight_to_one_max: usize,
 }
@@ -68,6 +70,42 @@ struct Candidate<'a> {
     holders: &'a [WorkerId],
 }
 
+/// Some of the candidates that have equally many lasting holders. Each source has its own share, so
+/// that the blocks of one cannot keep the others idle.
+struct Sample<'a> {
+    candidates: Vec<Candidate<'a>>,
+    /// The weight of each source's candidates, by its number.
+    weights: Vec<usize>,
+    bounds: CopyBounds,
+}
+
+impl<'a> Sample<'a> {
+    fn new(ends: &Ends<'_>, bounds: CopyBounds) -> Self {
+        Self {
+            candidates: Vec::new(),
+            weights: vec![0; ends.by_number.len()],
+            bounds,
+        }
+    }
+
+    /// Returns the number of a holder whose share has room for another block.
+    fn source(&self, ends: &Ends<'_>, holders: &[WorkerId]) -> Option<usize> {
+        if self.candidates.len() / CANDIDATES_PER_ORDER >= self.bounds.copies_max {
+            return None;
+        }
+        ends.sources(holders, self.bounds)
+            .map(|end| end.worker.id.0 as usize)
+            .find(|number| {
+                self.weights[*number] / CANDIDATES_PER_ORDER < self.bounds.weight_from_one_max
+            })
+    }
+
+    fn add(&mut self, source: usize, candidate: Candidate<'a>) {
+        self.weights[source] += weight(candidate.block);
+        self.candidates.push(candidate);
+    }
+}
+
 /// Chooses the next copies. A block needs a copy if it has a registered holder but too few lasting
 /// holders (registered and not draining). Blocks with the fewest lasting holders come first. Blocks
 /// that are being copied are skipped. A block of an unfinished output is copied only if all its
@@ -81,27 +119,19 @@ pub fn replication(
     under_way: &BTreeMap<BlockId, CopyOrder>,
     bounds: CopyBounds,
 ) -> Vec<CopyOrder> {
-    let mut total: usize = under_way.values().map(|order| weight(order.block)).sum();
-    if total >= bounds.weight_max {
+    if under_way.len() >= bounds.copies_max {
         return Vec::new();
     }
     let mut ends = Ends::new(state, view);
     for order in under_way.values() {
-        ends.expect(order.block, order.to);
+        ends.expect(order);
     }
     ends.room.sort_unstable();
 
-    let mut orders = Vec::new();
-    for candidate in candidates(state, &ends, under_way, bounds) {
-        if total >= bounds.weight_max {
-            break;
-        }
-        if let Some(order) = ends.order(&candidate, bounds.weight_to_one_max) {
-            total += weight(order.block);
-            orders.push(order);
-        }
-    }
-    orders
+    candidates(state, &ends, under_way, bounds)
+        .filter_map(|candidate| ends.order(&candidate, bounds))
+        .take(bounds.copies_max - under_way.len())
+        .collect()
 }
 
 /// Returns a bounded sample of the blocks that need a copy, fewest lasting holders first.
@@ -111,28 +141,35 @@ fn candidates<'a>(
     under_way: &BTreeMap<BlockId, CopyOrder>,
     bounds: CopyBounds,
 ) -> impl Iterator<Item = Candidate<'a>> + use<'a> {
-    let kept_max = bounds.weight_max.saturating_mul(CANDIDATES_PER_ORDER);
     let is_open = |candidate: &Candidate<'_>| {
         ends.may_copy(candidate) && !under_way.contains_key(&candidate.block.id)
     };
-    let urgent = of_outputs(state).filter(|it| ends.lasting(it.holders) == 0 && is_open(it));
-    let mut by_holders: Vec<Vec<Candidate<'a>>> = vec![urgent.take(kept_max).collect()];
+    let mut urgent = Sample::new(ends, bounds);
+    for candidate in of_outputs(state) {
+        if ends.lasting(candidate.holders) == 0
+            && let Some(source) = urgent.source(ends, candidate.holders)
+            && is_open(&candidate)
+        {
+            urgent.add(source, candidate);
+        }
+    }
+
+    let mut by_holders = vec![urgent];
     for dataset in state.directory().iter() {
         let wanted = usize::from(dataset.spec.replicas);
-        by_holders.resize_with(by_holders.len().max(wanted), Vec::new);
+        by_holders.resize_with(by_holders.len().max(wanted), || Sample::new(ends, bounds));
         for (position, row) in (0..).zip(dataset.blocks.rows()) {
             let lasting = ends.lasting(&row.workers);
-            if lasting >= wanted || by_holders[lasting].len() >= kept_max {
-                continue;
-            }
-            if let Some(candidate) = candidate(dataset, position, row)
+            if lasting < wanted
+                && let Some(source) = by_holders[lasting].source(ends, &row.workers)
+                && let Some(candidate) = candidate(dataset, position, row)
                 && is_open(&candidate)
             {
-                by_holders[lasting].push(candidate);
+                by_holders[lasting].add(source, candidate);
             }
         }
     }
-    by_holders.into_iter().flatten()
+    by_holders.into_iter().flat_map(|sample| sample.candidates)
 }
 
 fn candidate<'a>(dataset: &'a Dataset, position: u32, row: &'a BlockRow) -> Option<Candidate<'a>> {
@@ -192,8 +229,14 @@ impl<'a> Ends<'a> {
         self.by_number.get_mut(worker.0 as usize)?.as_mut()
     }
 
-    /// Accounts for a copy to a worker.
-    fn expect(&mut self, block: BlockSummary, to: WorkerId) {
+    /// Accounts for a copy at both of its ends.
+    fn expect(&mut self, order: &CopyOrder) {
+        let CopyOrder {
+            block, from, to, ..
+        } = *order;
+        if let Some(end) = self.of_mut(from) {
+            end.outgoing += weight(block);
+        }
         if let Some(end) = self.of_mut(to) {
             end.incoming += weight(block);
             end.free = end.free.saturating_sub(block.bytes);
@@ -203,6 +246,14 @@ impl<'a> Ends<'a> {
     fn lasting(&self, holders: &[WorkerId]) -> usize {
         let lasts = |worker: &&WorkerId| self.for_worker(**worker).is_some_and(|end| end.lasts);
         holders.iter().filter(lasts).count()
+    }
+
+    /// Returns the holders that may send another block.
+    fn sources(&self, holders: &[WorkerId], bounds: CopyBounds) -> impl Iterator<Item = &End<'a>> {
+        holders
+            .iter()
+            .filter_map(|id| self.for_worker(*id))
+            .filter(move |end| end.outgoing < bounds.weight_from_one_max)
     }
 
     /// Returns true if a worker has the block and another one has room for it.
@@ -219,15 +270,17 @@ impl<'a> Ends<'a> {
         roomy > taken.count() && holders().next().is_some()
     }
 
-    fn order(&mut self, candidate: &Candidate<'_>, weight_to_one_max: usize) -> Option<CopyOrder> {
+    fn order(&mut self, candidate: &Candidate<'_>, bounds: CopyBounds) -> Option<CopyOrder> {
         let block = candidate.block;
-        let holders = || {
-            candidate
-                .holders
-                .iter()
-                .filter_map(|id| self.for_worker(*id))
-        };
-        let hosts: BTreeSet<&str> = holders()
+        let from = self
+            .sources(candidate.holders, bounds)
+            .min_by_key(|end| end.outgoing)?
+            .worker
+            .id;
+        let hosts: BTreeSet<&str> = candidate
+            .holders
+            .iter()
+            .filter_map(|id| self.for_worker(*id))
             .filter(|end| end.lasts)
             .map(|end| end.worker.info.host.0.as_str())
             .collect();
@@ -235,7 +288,8 @@ impl<'a> Ends<'a> {
             .by_number
             .iter()
             .flatten()
-            .filter(|end| end.lasts && end.free >= block.bytes && end.incoming < weight_to_one_max)
+            .filter(|end| end.lasts && end.free >= block.bytes)
+            .filter(|end| end.incoming < bounds.weight_to_one_max)
             .filter(|end| !candidate.holders.contains(&end.worker.id))
             .min_by_key(|end| {
                 let same_host = hosts.contains(end.worker.info.host.0.as_str());
@@ -243,18 +297,15 @@ impl<'a> Ends<'a> {
             })?
             .worker
             .id;
-        let from = holders().min_by_key(|end| end.outgoing)?.worker.id;
-        self.expect(block, to);
-        if let Some(end) = self.of_mut(from) {
-            end.outgoing += 1;
-        }
         let is_urgent = self.lasting(candidate.holders) == 0;
-        Some(CopyOrder {
+        let order = CopyOrder {
             block,
             from,
             to,
             is_urgent,
-        })
+        };
+        self.expect(&order);
+        Some(order)
     }
 }
 
@@ -264,7 +315,8 @@ mod tests {
     use super::*;
 
     const BOUNDS: CopyBounds = CopyBounds {
-        weight_max: 10,
+        copies_max: 10,
+        weight_from_one_max: 10,
         weight_to_one_max: 10,
     };
 
@@ -337,7 +389,8 @@ mod tests {
         let mut state = world(&["a", "b"]);
         let x = dataset(&mut state, "x", 2, &[&[1][..]; 40]);
         let bounds = CopyBounds {
-            weight_max: 64,
+            copies_max: 64,
+            weight_from_one_max: 64,
             weight_to_one_max: 16,
         };
         let beside = [10, 3 << 20, 64 << 20].map(|bytes| {
@@ -356,7 +409,8 @@ mod tests {
         let x = dataset(&mut state, "x", 2, &[&[1], &[1], &[1], &[1], &[1]]);
         let under_way = copy_to_2(block(x, 0));
         let bounds = CopyBounds {
-            weight_max: 4,
+            copies_max: 4,
+            weight_from_one_max: 4,
             weight_to_one_max: 2,
         };
         assert_eq!(
@@ -365,6 +419,35 @@ mod tests {
         );
         // The running copy takes the space that another block would need.
         assert_eq!(under_bounds(&state, &[100, 15, 0], &under_way, bounds), []);
+    }
+
+    #[test]
+    fn every_source_sends_up_to_its_own_bound_however_many_blocks_another_has() {
+        let mut state = world(&["a", "b", "c", "d"]);
+        let holders = [[&[1][..]; 90], [&[2][..]; 90], [&[3][..]; 90]].concat();
+        let x = dataset(&mut state, "x", 2, &holders);
+        let bounds = CopyBounds {
+            weight_from_one_max: 2,
+            ..BOUNDS
+        };
+        let orders = under_bounds(&state, &[100; 4], &copy_to_2(block(x, 0)), bounds);
+        let sources: Vec<u32> = orders.iter().map(|(_, from, _)| *from).collect();
+        assert_eq!(sources, [1, 2, 2, 3, 3]);
+    }
+
+    #[test]
+    fn large_copies_between_two_workers_do_not_delay_the_others() {
+        let mut state = world(&["a", "b", "c", "d"]);
+        let x = dataset(&mut state, "x", 2, &[&[1], &[1], &[1], &[3]]);
+        let large = [0, 1].map(|index| BlockSummary {
+            bytes: 64 << 20,
+            ..block(x, index)
+        });
+        let under_way = large.into_iter().flat_map(copy_to_2).collect();
+        assert_eq!(
+            under_bounds(&state, &[u64::MAX; 4], &under_way, BOUNDS),
+            [(3, 3, 1)]
+        );
     }
 
     #[test]

@@ -305,11 +305,12 @@ impl World {
             assert!(hops.len() <= request.replicas && !hops.iter().any(|hop| avoid.contains(hop)));
         }
         let bounds = placement::CopyBounds {
-            weight_max: 5,
+            copies_max: 5,
+            weight_from_one_max: 5,
             weight_to_one_max: 2,
         };
         let orders = placement::replication(self.state(), &view, &BTreeMap::new(), bounds);
-        assert!(orders.len() <= bounds.weight_max);
+        assert!(orders.len() <= bounds.copies_max);
         for order in orders {
             let worker = |id| self.state().worker(id).unwrap();
             assert!(worker(order.to).accepts_work() && worker(order.from).is_registered());

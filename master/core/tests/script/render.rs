@@ -351,7 +351,8 @@ pub fn handovers(state: &State, turn: usize) -> String {
     }
     let free = state.workers().map(|worker| (worker.id, 1_000)).collect();
     let bounds = placement::CopyBounds {
-        weight_max: 10,
+        copies_max: 10,
+        weight_from_one_max: 10,
         weight_to_one_max: 10,
     };
     let disks = placement::DiskView { free };

@@ -19,10 +19,11 @@ use super::super::Leader;
 use super::super::worker_calls::{self, CallError};
 use super::holder;
 
-/// Copies share the workers' disks and network with jobs. Small ones go side by side, so that a
+/// Copies share each worker's disk and network with jobs. Small ones go side by side, so that a
 /// worker that leaves can hand over the results of a thousand small jobs in time.
 const BOUNDS: CopyBounds = CopyBounds {
-    weight_max: 8 * LARGE_COPY_WEIGHT,
+    copies_max: 512,
+    weight_from_one_max: 8 * LARGE_COPY_WEIGHT,
     weight_to_one_max: 2 * LARGE_COPY_WEIGHT,
 };
 /// Deadline for copying one block: 64 MiB at about 1 MiB a second.

@@ -17,7 +17,8 @@ use crate::world::World;
 /// A dataset is abandoned if nobody writes to it for this long.
 const OPEN_IDLE_MS: u64 = 8_000;
 const BOUNDS: CopyBounds = CopyBounds {
-    weight_max: 4,
+    copies_max: 4,
+    weight_from_one_max: 4,
     weight_to_one_max: 2,
 };
 /// Free space on every disk.
