@@ -3,8 +3,7 @@
 //! Requests contain only ids; the paths are made here. A limited number of blocking threads read
 //! the files. A slow reader ties up one of these threads until it finishes or disconnects.
 
-use std::io::{ErrorKind, Read};
-use std::path::Path;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use bytes::Bytes;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
-use vivat_engine::segment::{Damage, FileRange, open_run};
+use vivat_engine::segment::open_run;
 use vivat_engine::{SegmentError, SegmentFile, verify};
 use vivat_failpoint::point;
 use vivat_ground::{Threads, Transport};
@@ -270,13 +269,13 @@ fn serve(
         let path = dir.segment_path(map);
         let run = match order.partition {
             Some(partition) => open_run(&path, partition),
-            None => open_whole(&path),
+            None => SegmentFile::open(&path).and_then(SegmentFile::into_whole),
         };
         let mut run = run.map_err(refuse)?;
         let mut announced = Some(run.left_bytes());
         run.skip(std::mem::take(&mut skip_bytes));
         loop {
-            let data = read_chunk(&mut run).map_err(refuse)?;
+            let data = Bytes::from(run.read_chunk(STREAM_CHUNK_BYTES).map_err(refuse)?);
             let answer = v1::FetchSegmentsResponse {
                 position,
                 segment_bytes: announced.take(),
@@ -292,28 +291,6 @@ fn serve(
         }
     }
     Ok(())
-}
-
-/// Opens all bytes of a file whose index is intact.
-fn open_whole(path: &Path) -> Result<FileRange, SegmentError> {
-    SegmentFile::open(path)?;
-    std::fs::metadata(path)
-        .and_then(|whole| FileRange::open(path, 0, whole.len()))
-        .map_err(|source| SegmentError::Io { source })
-}
-
-/// Reads the bytes of one message.
-fn read_chunk(run: &mut FileRange) -> Result<Bytes, SegmentError> {
-    let left_bytes = usize::try_from(run.left_bytes()).unwrap_or(usize::MAX);
-    let mut data = vec![0; left_bytes.min(STREAM_CHUNK_BYTES)];
-    match run.read_exact(&mut data) {
-        Ok(()) => Ok(data.into()),
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err(SegmentError::Damaged {
-            offset: run.offset(),
-            damage: Damage::Truncated,
-        }),
-        Err(source) => Err(SegmentError::Io { source }),
-    }
 }
 
 fn refusal(map: AttemptId, error: &SegmentError) -> Box<Status> {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::block::{u32_at, u64_at};
 use super::error::{Damage, SegmentError};
-use super::reader::SegmentReader;
+use super::reader::{SegmentReader, truncated};
 use super::writer::{IndexEntry, header};
 use super::{
     FOOTER_BYTES, FOOTER_MAGIC, FORMAT_VERSION, HEADER_BYTES, HEADER_MAGIC, INDEX_ENTRY_BYTES,
@@ -67,6 +67,16 @@ impl SegmentFile {
     #[must_use]
     pub fn stored_bytes(&self) -> Vec<u64> {
         self.index.iter().map(|entry| entry.stored_bytes).collect()
+    }
+
+    /// Returns a reader of all bytes of the file.
+    ///
+    /// # Errors
+    ///
+    /// Its size cannot be read.
+    pub fn into_whole(self) -> Result<FileRange, SegmentError> {
+        let bytes = self.file.metadata().map_err(SegmentError::from_io)?.len();
+        Ok(FileRange::new(self.file, 0, bytes))
     }
 
     /// Returns a reader of the stored bytes of a partition's run.
@@ -231,6 +241,19 @@ impl FileRange {
     #[must_use]
     pub fn offset(&self) -> u64 {
         self.at
+    }
+
+    /// Reads this many bytes, or all that are left.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read, or ends before the range.
+    pub fn read_chunk(&mut self, bytes_max: usize) -> Result<Vec<u8>, SegmentError> {
+        let left_bytes = usize::try_from(self.left_bytes()).unwrap_or(usize::MAX);
+        let mut chunk = vec![0; left_bytes.min(bytes_max)];
+        self.read_exact(&mut chunk)
+            .map_err(|error| truncated(error, self.at))?;
+        Ok(chunk)
     }
 
     /// Returns how many bytes have not been read yet.

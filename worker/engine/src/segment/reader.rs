@@ -235,7 +235,7 @@ fn room(block: &mut Vec<u8>, bytes: usize) -> &mut [u8] {
     &mut block[..bytes]
 }
 
-fn truncated(error: io::Error, offset: u64) -> SegmentError {
+pub(super) fn truncated(error: io::Error, offset: u64) -> SegmentError {
     if error.kind() == io::ErrorKind::UnexpectedEof {
         SegmentError::Damaged {
             offset,
