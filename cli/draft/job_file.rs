@@ -95,12 +95,23 @@ pub struct StepFile {
     #[serde(default)]
     pub params: BTreeMap<String, ParamFile>,
     /// Partitions of this step.
+    #[serde(default, deserialize_with = "step_reducers")]
     pub reducers: Option<u32>,
     /// What it reads: `job` (the job's input, the first step always), `previous`
     /// (what the step before wrote) or the name of an earlier step.
     pub input: Option<String>,
     /// The maximum number of rounds, for programs that run in rounds.
     pub rounds: Option<u32>,
+}
+
+/// Reads the `reducers` of a step. `auto` follows the job's input, which a step may not read.
+fn step_reducers<'de, D: Deserializer<'de>>(value: D) -> Result<Option<u32>, D::Error> {
+    let count = Scalar::deserialize(value)?.to_string().parse();
+    count.map(Some).map_err(|_| {
+        D::Error::custom(
+            "`reducers` of a step takes a number; put reducers = \"auto\" above the first [[step]]",
+        )
+    })
 }
 
 /// A parameter's value. A list means its items joined by commas, or the words of a command.

@@ -21,6 +21,8 @@ use crate::args::settings::JobArgs;
 const SPLITS_PER_REDUCER: u64 = 2;
 /// Each pair of a map and a reducer takes a byte in each master. This is half of what they allow.
 const SEGMENTS_MAX: u64 = 1 << 27;
+/// A key is looked for among so many of the newest jobs.
+const SEARCHED_JOBS_MAX: u32 = 1_000;
 
 impl Draft {
     /// Like [`Draft::new`], but lists the inputs if their size decides on the reducers.
@@ -35,19 +37,55 @@ impl Draft {
         given: &FlagSources<'_>,
         directory: &Path,
     ) -> Result<Self, Failure> {
-        let mut first = Self::new(what.clone(), args, given, directory)?;
+        let first = Self::new(what.clone(), args, given, directory)?;
         // The plans of stages choose their own tasks.
         if first.settings.reducers != Reducers::Auto || first.steps.iter().all(StepSpec::has_stages)
         {
             return Ok(first);
         }
+        // A program's steps and their parameters depend on the number, so they are made again.
+        let with_count = |count| {
+            let mut first = first.clone();
+            first.settings.reducers = Reducers::Count(count);
+            Self::build(what.clone(), args, given, directory, Some(first))
+        };
+
+        // The same line must find its job again after the input has grown. The job tells only the
+        // reducers of its steps, and `group-by` may have added one.
+        let known = first.reducers_of_key(app).await?;
+        let same = known
+            .iter()
+            .flat_map(|count| [*count, count.saturating_sub(1)])
+            .filter(|count| *count >= REDUCERS_DEFAULT)
+            .filter_map(|count| with_count(count).ok())
+            .find(|draft| draft.steps.iter().map(|step| &step.reducers).eq(&known));
+        if let Some(draft) = same {
+            return Ok(draft);
+        }
+
         let sizes = match first.settings.size_hint {
             Some(size) => vec![size.0],
             None => first.file_sizes(app).await?,
         };
-        first.settings.reducers = Reducers::Count(reducers(&sizes, first.settings.split_size.0));
-        // A program's steps and their parameters depend on the number, so they are made again.
-        Self::build(what, args, given, directory, Some(first))
+        with_count(reducers(&sizes, first.settings.split_size.0))
+    }
+
+    /// Returns the reducers of each step of the job that has this draft's key, if there is one.
+    async fn reducers_of_key(&self, app: &App) -> Result<Vec<u32>, Failure> {
+        let Some(key) = self.key.as_ref().filter(|_| app.cluster.is_some()) else {
+            return Ok(Vec::new());
+        };
+        let client = app.client()?;
+        let jobs = client.list_jobs(SEARCHED_JOBS_MAX).await?;
+        let Some(job) = jobs.iter().find(|job| job.key == *key) else {
+            return Ok(Vec::new());
+        };
+        let (_, spec) = client.get_submitted_job(job.job_id).await?;
+        Ok(spec
+            .iter()
+            .flat_map(|spec| &spec.steps)
+            .map(|step| step.reducers)
+            .collect())
     }
 
     async fn file_sizes(&self, app: &App) -> Result<Vec<u64>, Failure> {

@@ -62,6 +62,19 @@ fn automatic_reducers_follow_the_size_of_a_file_a_dataset_a_pipe_or_a_hint() {
     let refused = describe(&run(&cluster, "run job.toml missing.txt", 3));
     assert!(refused.contains("--size-hint"), "{refused}");
     run(&cluster, "sql 'select 1' --reducers auto", 0);
+    write(
+        cluster.dir(),
+        "step.toml",
+        "[[step]]\nprogram = \"sort\"\nreducers = \"auto\"\n",
+    );
+    let refused = describe(&run(&cluster, "run step.toml in.txt", 2));
+    assert!(refused.contains("above the first [[step]]"), "{refused}");
+
+    // A key keeps its job when the input grows.
+    let keyed = format!("run job.toml in.txt --key nightly {flags}");
+    let first = parse(&run(&cluster, &keyed, 0));
+    write(cluster.dir(), "in.txt", &falling.repeat(2));
+    assert_eq!(parse(&run(&cluster, &keyed, 0))["job_id"], first["job_id"]);
 }
 
 #[test]

@@ -21,8 +21,8 @@ use vivat_shared::view::JobView;
 use crate::suggest;
 use crate::worker_names::NamedWorker;
 
-const KEY_CONFLICT_HINT: &str = "choose another --key for a new job, or submit exactly what was \
-    submitted; --reducers auto changes with the input, unless there is a --size-hint";
+const KEY_CONFLICT_HINT: &str =
+    "choose another --key for a new job, or submit exactly what was submitted";
 
 /// Exit codes, which docs/jobs.md documents for scripts.
 pub mod exit {
