@@ -3,14 +3,17 @@
 stores.py questions    a group-by over three shapes of a table, beside Polars
 stores.py jobs         a word count and `each` over small objects, with and without the delay
 stores.py growth       a query over 1,000 and 10,000 objects
+stores.py commit       a Delta commit of 1,024 tasks, beside a rival that appends every 3 s
 
 With VIVAT_BENCH_TINY=1 the inputs are tiny.
 """
 
 import io
+import json
 import os
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable
 from functools import partial
@@ -21,13 +24,14 @@ from typing import Any
 import goals
 
 sys.path.append(str(Path(__file__).parents[2] / "tests/kit"))
-from distant_store import DistantStore
+from distant_store import Answer, DistantStore
 
 BINARY = os.environ.get("VIVAT_BINARY", "vivat")
 IS_TINY = os.environ.get("VIVAT_BENCH_TINY") == "1"
 RUNS = 1 if IS_TINY else 3
 SHRINK = 100 if IS_TINY else 1
 SUMMED = ["c2", "c5", "c8", "c11"]
+RIVAL_SECONDS = 3
 Side = Callable[[], Any]
 
 
@@ -115,7 +119,47 @@ def growth(store: DistantStore) -> None:
     compare(store, "objects", sides, lambda seconds: 12 * seconds)
 
 
+def append_as_rival(store: DistantStore, stop: threading.Event) -> None:
+    """Adds the first version's file under new names. It has no delay, so it loses no race."""
+    first, _ = store.objects[f"lake/_delta_log/{0:020}.json"]
+    added = next(action["add"] for action in map(json.loads, first.splitlines()) if "add" in action)
+    while not stop.wait(RIVAL_SECONDS):
+        with store.lock:
+            log = [key for key in store.objects if key.startswith("lake/_delta_log/")]
+            version = sum(key.endswith(".json") for key in log)
+            store.objects[f"lake/{version}.parquet"] = store.objects[f"lake/{added['path']}"]
+            action = {"add": {**added, "path": f"{version}.parquet"}}
+            store.put(f"lake/_delta_log/{version:020}.json", json.dumps(action).encode())
+
+
+def commit(store: DistantStore) -> None:
+    """Measures from the last task's journal to the end of the command."""
+    tasks, began = 1_024 // SHRINK, 0.0
+
+    def watch(kind: str, key: str, answer: Answer) -> Answer:
+        nonlocal began
+        if kind == "PUT" and "_pending/" in key:
+            began = time.monotonic()
+            store.requests.clear()
+        return answer
+
+    flags = ["--output=s3://b/lake", "--parts-format=delta", "--append"]
+    vivat("sql", "select 0 n", *flags)
+    store.tamper, stop = watch, threading.Event()
+    threading.Thread(target=append_as_rival, args=(store, stop), daemon=True).start()
+    query = f"select 1 n from range({tasks})"
+    job = json.loads("".join(vivat("sql", query, f"--parts={tasks}", *flags, "-o", "json")))
+    seconds, requests = time.monotonic() - began, dict(store.requests)
+    stop.set()
+
+    assert job["attempts"]["failed"] == 0 and job["reduce"]["total"] == tasks
+    own, rivals = vivat("sql", "select sum(n), sum(1 - n) - 1 from 's3://b/lake'")[1].split(",")
+    assert int(own) == tasks
+    print(f"commit of {tasks:,} tasks: {seconds:.2f} s, {requests}; {rivals} appends of the rival")
+    goals.at_most("seconds", seconds, 3)
+
+
 if __name__ == "__main__":
     with DistantStore() as running:
         os.environ.update(running.environment())
-        {"questions": questions, "jobs": jobs, "growth": growth}[sys.argv[1]](running)
+        {run.__name__: run for run in (questions, jobs, growth, commit)}[sys.argv[1]](running)

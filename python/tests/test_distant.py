@@ -7,7 +7,9 @@ import itertools
 import os
 import random
 import subprocess
+from collections import Counter
 from collections.abc import Iterator
+from pathlib import Path
 
 import pyarrow
 import pytest
@@ -16,6 +18,7 @@ from pyarrow import parquet
 
 from vivat.command import binary
 
+MIB = 1 << 20
 FILES = 120
 AT_ONCE_MIN = 6
 ALL_ROWS = ["n", *map(str, range(FILES))]
@@ -155,3 +158,97 @@ def test_result_that_is_half_replaced_is_no_input(store: DistantStore) -> None:
     store.tamper = refuse
     assert "old and new files are mixed" in run(*line, "{out}").stderr
     assert "not complete" in run("sql", "from 's3://b/out'").stderr
+
+
+def commit_file(store: DistantStore, folder: Path, data: bytes) -> int:
+    """Returns how many MiB have moved, beside those of the task's upload."""
+    store.delay_seconds = 0
+    (folder / "a b+c").write_bytes(data)
+    lines("each", str(folder / "a b+c"), "--output=s3://b/out", "--", "cp", "{}", "{out}")
+    is_equal = store.objects["out/a b+c"][0] == data
+    assert is_equal and not store.uploads
+    return (store.sent_bytes + store.received_bytes - len(data)) // MIB
+
+
+def test_full_file_is_copied_within_the_store(store: DistantStore, tmp_path: Path) -> None:
+    assert commit_file(store, tmp_path, bytes(257 * MIB)) == 0
+    assert store.requests["COPY"] == 1
+
+
+@pytest.mark.parametrize(("limit_mib", "moved_mib"), [(8, 0), (0, 2 * 17)])
+def test_file_above_the_limit_of_a_copy_is_copied_in_pieces_if_the_store_can(
+    store: DistantStore, tmp_path: Path, limit_mib: int, moved_mib: int
+) -> None:
+    store.copy_bytes_max = limit_mib * MIB
+    assert commit_file(store, tmp_path, random.Random(1).randbytes(17 * MIB + 1)) == moved_mib
+
+
+@pytest.mark.parametrize(
+    "fault", [error(200, "ServiceUnavailable"), (200, {}, b"  "), error(504, "GatewayTimeout")]
+)
+@pytest.mark.parametrize(("size", "copies"), [(5, 3), (9 * MIB, 4)])
+def test_copy_that_fails_after_it_began_is_repeated(
+    store: DistantStore, tmp_path: Path, fault: Answer, size: int, copies: int
+) -> None:
+    faults = [fault, fault]
+
+    def fail_twice(kind: str, key: str, answer: Answer) -> Answer:
+        if kind != "COPY" or not faults:
+            return answer
+        store.put(key, b"the replaced file")
+        return faults.pop()
+
+    store.tamper = fail_twice
+    assert commit_file(store, tmp_path, random.Random(1).randbytes(size)) == 0
+    assert store.requests["COPY"] == copies
+
+
+TASKS = 24
+ROWS = ["sql", "select value n, value % 2 odd from range(48)", f"--parts={TASKS}"]
+DELTA = [*ROWS, "--parts-format=delta", "--append"]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        DELTA,
+        [*ROWS, "--partition-by=odd"],
+        ["each", "s3://b/csv/0[01]*", "--", "cp", "{}", "{out}"],
+    ],
+)
+def test_commit_fetches_its_journals_together_and_once(
+    store: DistantStore, line: list[str]
+) -> None:
+    fetched: Counter[str] = Counter()
+    at_once = []
+
+    def watch(kind: str, key: str, answer: Answer) -> Answer:
+        if kind == "GET" and "_pending/" in key and key.endswith(".json"):
+            fetched[key] += 1
+            at_once.append(store.open["GET"])
+        return answer
+
+    store.delay_seconds, store.tamper = 0.05, watch
+    lines(*line[:2], "--output=s3://b/out", *line[2:])
+    assert set(fetched.values()) == {1}
+    assert max(at_once) >= max(2, len(fetched) // 4)
+
+
+def test_lost_race_and_sweep_of_a_delta_commit_take_few_requests(store: DistantStore) -> None:
+    after_loss: list[str] = []
+
+    def take_version(kind: str, key: str, answer: Answer) -> Answer:
+        if after_loss:
+            after_loss.append(f"{kind} {key}")
+        elif (kind, key) == ("PUT", f"out/_delta_log/{1:020}.json"):
+            store.put(key, b'{"commitInfo":{}}\n')
+            after_loss.append(key)
+            return error(412, "PreconditionFailed")
+        return answer
+
+    store.delay_seconds, store.tamper = 0, take_version
+    for _ in range(2):
+        lines(*DELTA, "--output=s3://b/out")
+    assert 1 < len(after_loss) <= TASKS / 2, after_loss
+    assert not [key for key in store.objects if "_pending/" in key]
+    assert lines("sql", "select count(*) from 's3://b/out'")[1] == "96"

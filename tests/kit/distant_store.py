@@ -1,6 +1,6 @@
 """A stand-in for S3 on loopback that answers late, sends at a bounded rate, and counts requests.
 
-It has one bucket of any name, in memory, and checks no signature. It takes no upload in pieces.
+It has one bucket of any name, in memory, and checks no signature.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import hashlib
 import re
 import threading
 import time
+import uuid
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
@@ -23,6 +24,11 @@ WRITE_BYTES = 256 << 10
 
 def error(status: int, code: str) -> Answer:
     return status, {}, f"<Error><Code>{code}</Code></Error>".encode()
+
+
+def result(name: str, field: str, value: str) -> Answer:
+    text = escape(value, {'"': "&quot;"})
+    return 200, {}, f"<{name}Result><{field}>{text}</{field}></{name}Result>".encode()
 
 
 class DistantStore(ThreadingHTTPServer):
@@ -41,6 +47,10 @@ class DistantStore(ThreadingHTTPServer):
         self.open: Counter[str] = Counter()
         self.most_open: Counter[str] = Counter()
         self.sent_bytes = 0
+        self.received_bytes = 0
+        # The pieces of each open upload, by their entity tags.
+        self.uploads: dict[str, dict[str, bytes]] = {}
+        self.copy_bytes_max = 5 << 30
         # Tests may replace an answer. They get the kind of the request, and its key.
         self.tamper: Callable[[str, str, Answer], Answer] = lambda kind, key, answer: answer
 
@@ -96,6 +106,7 @@ class Handler(BaseHTTPRequestHandler):
             answer = store.tamper(kind, key, self.answer(kind, key, url.query, body))
             store.open[kind] -= 1
             store.sent_bytes += len(answer[2])
+            store.received_bytes += len(body)
         self.send(*answer)
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
@@ -118,10 +129,10 @@ class Handler(BaseHTTPRequestHandler):
             return self.list_page(dict(parse_qsl(query)))
         if kind in ("GET", "HEAD"):
             return self.get(key)
+        if "upload" in query:
+            return self.upload(kind, key, dict(parse_qsl(query)).get("uploadId"), body)
         if kind in ("PUT", "COPY"):
             return self.put(key, body)
-        if kind == "POST" and key:
-            return error(400, "NotImplemented")
         keys = re.findall("<Key>(.*?)</Key>", body.decode()) or [escape(key)]
         for name in keys:
             self.server.objects.pop(unescape(name), None)
@@ -147,12 +158,47 @@ class Handler(BaseHTTPRequestHandler):
         _, tag = objects.get(key, (None, None))
         if self.headers.get("If-Match", tag) != tag or (tag and "If-None-Match" in self.headers):
             return error(412, "PreconditionFailed")
-        if source := self.headers.get("x-amz-copy-source"):
-            found = objects.get(unquote(source).lstrip("/").partition("/")[2])
-            if found is None:
-                return error(404, "NoSuchKey")
-            body, _ = found
+        if "x-amz-copy-source" in self.headers:
+            return self.copy("CopyObject", lambda data: self.server.put(key, data))
         return 200, {"ETag": self.server.put(key, body)}, b""
+
+    def copy(self, name: str, keep: Callable[[bytes], str]) -> Answer:
+        source = unquote(self.headers["x-amz-copy-source"]).lstrip("/").partition("/")[2]
+        if source not in self.server.objects:
+            return error(404, "NoSuchKey")
+        data, _ = self.server.objects[source]
+        if wanted := self.headers.get("x-amz-copy-source-range"):
+            first, last = wanted.removeprefix("bytes=").split("-")
+            data = data[int(first) : int(last) + 1]
+        if len(data) > self.server.copy_bytes_max:
+            return error(400, "InvalidRequest")
+        return result(name, "ETag", keep(data))
+
+    def upload(self, kind: str, key: str, upload: str | None, body: bytes) -> Answer:
+        uploads = self.server.uploads
+        if upload is None:
+            upload = uuid.uuid4().hex
+            uploads[upload] = {}
+            return result("InitiateMultipartUpload", "UploadId", upload)
+        if upload not in uploads:
+            return error(404, "NoSuchUpload")
+        pieces = uploads[upload]
+
+        def keep(data: bytes) -> str:
+            tag = f'"{len(pieces)}"'
+            pieces[tag] = data
+            return tag
+
+        if kind == "PUT":
+            return 200, {"ETag": keep(body)}, b""
+        if kind == "COPY":
+            return self.copy("CopyPart", keep)
+        del uploads[upload]
+        if kind == "DELETE":
+            return 204, {}, b""
+        tags = re.findall("<ETag>(.*?)</ETag>", body.decode().replace("&quot;", '"'))
+        data = b"".join(pieces[tag] for tag in tags)
+        return result("CompleteMultipartUpload", "ETag", self.server.put(key, data))
 
     def list_page(self, query: dict[str, str]) -> Answer:
         prefix = query.get("prefix", "")

@@ -87,17 +87,20 @@ fn add_accepted(
     grant: &Grant,
     parts: &[CommittedPart],
 ) -> Result<(), FailureCause> {
+    let mut keys = Vec::new();
     for (index, part) in (0..).zip(parts) {
         let task = TaskId {
             round: grant.attempt.task.round,
             kind: TaskKind::Reduce,
             index,
         };
-        let key = owner(grant).journal_key(AttemptId {
+        keys.push(owner(grant).journal_key(AttemptId {
             task,
             number: part.attempt,
-        });
-        let journal = output.read_journal(&key)?;
+        }));
+    }
+
+    for ((part, key), journal) in parts.iter().zip(&keys).zip(output.read_journals(&keys)?) {
         if journal.inputs.len() as u64 != part.output.records {
             return Err(output.cause(&io::Error::other(format!("{key} is missing or damaged"))));
         }
@@ -124,8 +127,8 @@ fn failed_inputs(
         has_no_success: true,
         ..Journal::default()
     };
-    for key in last_of_each_task.into_values() {
-        let journal = output.read_journal(key)?;
+    let keys: Vec<String> = last_of_each_task.into_values().map(str::to_owned).collect();
+    for journal in output.read_journals(&keys)? {
         all.has_no_success &= journal.has_no_success;
         all.inputs.extend(journal.inputs);
     }

@@ -201,10 +201,11 @@ impl Output {
         self.store.part_key(part, self.layout.suffix())
     }
 
-    /// Reads a journal. One that is missing or damaged has no records.
-    pub fn read_journal(&self, key: &str) -> Result<Journal, FailureCause> {
-        let json = self.store.read(key).map_err(|error| self.cause(&error))?;
-        Ok(Journal::decode(&json.unwrap_or_default()))
+    /// Reads the journals with these keys. One that is missing or damaged has no records.
+    pub fn read_journals(&self, keys: &[String]) -> Result<Vec<Journal>, FailureCause> {
+        self.store
+            .read_journals(keys)
+            .map_err(|error| self.cause(&error))
     }
 
     /// Returns true if a file still has the bytes that its record describes, and then renews the

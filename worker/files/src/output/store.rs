@@ -17,7 +17,7 @@ use vivat_shared::task_settings::writes_files;
 use super::manifest::Manifest;
 use super::part::Part;
 use super::tag::is_journal;
-use crate::results::{ResultFile, SUCCESS, is_marker};
+use crate::results::{Journal, ResultFile, SUCCESS, is_marker};
 
 /// How the files of a result get their names.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -249,6 +249,14 @@ pub(super) trait Staging: Debug + Send + Sync {
 
     /// Returns the bytes of a staged file, or `None` if it does not exist.
     fn read(&self, key: &str) -> io::Result<Option<Vec<u8>>>;
+
+    /// Reads journals, several at once if the store is remote. One that is missing or damaged has
+    /// no records.
+    fn read_journals(&self, keys: &[String]) -> io::Result<Vec<Journal>> {
+        keys.iter()
+            .map(|key| Ok(Journal::decode(&self.read(key)?.unwrap_or_default())))
+            .collect()
+    }
 
     /// Tries to delete a staged file. What stays goes with the next commit.
     fn discard(&self, key: &str);

@@ -172,10 +172,12 @@ pub(super) fn join_journals(
     tasks: &[AcceptedTask],
     key: impl Fn(AttemptId) -> String,
 ) -> io::Result<Journal> {
+    let keys: Vec<String> = tasks
+        .iter()
+        .map(|task| key(task.attempt) + JOURNAL_SUFFIX)
+        .collect();
     let mut all = Journal::default();
-    for task in tasks {
-        let key = key(task.attempt) + JOURNAL_SUFFIX;
-        let journal = Journal::decode(&staging.read(&key)?.unwrap_or_default());
+    for ((task, key), journal) in tasks.iter().zip(&keys).zip(staging.read_journals(&keys)?) {
         let bytes: u64 = journal.files().map(|file| file.bytes).sum();
         if journal.inputs.len() != 1 || bytes != task.bytes {
             return Err(io::Error::other(format!("{key} is missing or damaged")));

@@ -120,9 +120,14 @@ impl RemoteError {
 
     /// Returns the error for an answer with this status.
     pub(super) fn from_status(status: u16) -> Self {
+        Self::from_answer(status, "")
+    }
+
+    /// Does the same for a store, whose answer may have a code in its body.
+    pub(super) fn from_answer(status: u16, body: &str) -> Self {
         let answer = Answer {
             status: Some(status),
-            code: None,
+            ..Answer::from_text(body)
         };
         answer.error()
     }
@@ -170,7 +175,10 @@ struct Answer {
 
 impl Answer {
     fn from_error(error: &object_store::Error) -> Self {
-        let text = error.to_string();
+        Self::from_text(&error.to_string())
+    }
+
+    fn from_text(text: &str) -> Self {
         let after = |start: &str| {
             let rest = &text[text.find(start)? + start.len()..];
             let end = rest.find(|c: char| !c.is_ascii_alphanumeric())?;

@@ -7,6 +7,7 @@
 //! what it retries.
 
 mod ahead;
+mod copy;
 mod error;
 mod listing;
 mod location;
@@ -18,6 +19,7 @@ mod waiting;
 mod web;
 
 pub use ahead::{Announced, ReadAhead};
+pub(crate) use copy::piece_bytes;
 pub use error::{RemoteError, retry_for, stopped};
 pub use location::{Location, Scheme, shown};
 pub use object::{ObjectStat, RemoteObject, soon, upload};

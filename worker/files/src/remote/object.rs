@@ -197,7 +197,15 @@ pub async fn upload<T>(
     call: impl Future<Output = object_store::Result<T>>,
 ) -> Result<T, RemoteError> {
     let sending = Duration::from_secs(bytes as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
-    match tokio::time::timeout(ANSWER_TIMEOUT + sending, call).await {
+    within(sending, call).await
+}
+
+/// Waits for the answer to a request whose work may take this long.
+pub(super) async fn within<T>(
+    work: Duration,
+    call: impl Future<Output = object_store::Result<T>>,
+) -> Result<T, RemoteError> {
+    match tokio::time::timeout(ANSWER_TIMEOUT + work, call).await {
         Ok(answer) => answer.map_err(RemoteError::from),
         Err(_elapsed) => Err(RemoteError::late()),
     }

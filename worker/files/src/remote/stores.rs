@@ -16,6 +16,7 @@ use object_store::{ObjectStore, RetryConfig};
 use parking_lot::Mutex;
 use vivat_shared::networks::Networks;
 
+use super::copy::Copier;
 use super::error::RemoteError;
 use super::location::{Location, Scheme};
 use super::object::RemoteObject;
@@ -38,6 +39,8 @@ pub struct Store {
     pub multipart: Option<Arc<dyn MultipartStore>>,
     /// For lists that start after a given name. `None` if the store does not support them.
     pub(super) pages: Option<Arc<dyn PaginatedListStore>>,
+    /// For copies in pieces. Only S3 has them.
+    pub(super) copier: Option<Arc<Copier>>,
     /// For the web: reads the page if the server does not send its size.
     pub(super) page: Option<Page>,
 }
@@ -56,6 +59,7 @@ impl Store {
             objects: store.clone(),
             multipart: Some(store),
             pages: None,
+            copier: None,
             page: None,
         }
     }
@@ -92,6 +96,7 @@ impl Stores {
             objects,
             multipart: None,
             pages: None,
+            copier: None,
             page: None,
         };
         let stores = Self::default();
@@ -162,17 +167,7 @@ fn make(location: &Location, open: &Networks) -> Result<Store, RemoteError> {
     let _taken = rustls::crypto::ring::default_provider().install_default();
     let bucket = &location.bucket;
     Ok(match location.scheme {
-        Scheme::S3 => {
-            let builder = AmazonS3Builder::from_env();
-            check_endpoint(&builder)?;
-            let builder = client_settings()
-                .fold(builder, |builder, (key, value)| {
-                    builder.with_config(AmazonS3ConfigKey::Client(key), value)
-                })
-                .with_http_connector(Throttled)
-                .with_retry(no_retries());
-            Store::with_pages(builder.with_bucket_name(bucket).build()?)
-        }
+        Scheme::S3 => make_s3(bucket)?,
         Scheme::Google => {
             let builder = client_settings()
                 .fold(
@@ -181,7 +176,7 @@ fn make(location: &Location, open: &Networks) -> Result<Store, RemoteError> {
                         builder.with_config(GoogleConfigKey::Client(key), value)
                     },
                 )
-                .with_http_connector(Throttled)
+                .with_http_connector(Throttled::default())
                 .with_retry(no_retries());
             Store::with_pages(builder.with_bucket_name(bucket).build()?)
         }
@@ -191,7 +186,7 @@ fn make(location: &Location, open: &Networks) -> Result<Store, RemoteError> {
                     MicrosoftAzureBuilder::from_env(),
                     |builder, (key, value)| builder.with_config(AzureConfigKey::Client(key), value),
                 )
-                .with_http_connector(Throttled)
+                .with_http_connector(Throttled::default())
                 .with_retry(no_retries());
             Store::wrap(builder.with_container_name(bucket).build()?)
         }
@@ -207,9 +202,39 @@ fn make(location: &Location, open: &Networks) -> Result<Store, RemoteError> {
                 objects: Arc::new(builder.with_url(bucket).build()?),
                 multipart: None,
                 pages: None,
+                copier: None,
                 page: Some(Page::new(bucket, open)),
             }
         }
+    })
+}
+
+fn make_s3(bucket: &str) -> Result<Store, RemoteError> {
+    let (builder, connector) = (AmazonS3Builder::from_env(), Throttled::default());
+    check_endpoint(&builder)?;
+    // Without credentials, signing a copy would ask for the machine's role.
+    let is_signed = builder
+        .get_config_value(&AmazonS3ConfigKey::SkipSignature)
+        .is_none_or(|skips| skips == "false");
+    let store = client_settings()
+        .fold(builder, |builder, (key, value)| {
+            builder.with_config(AmazonS3ConfigKey::Client(key), value)
+        })
+        .with_http_connector(connector.clone())
+        .with_retry(no_retries())
+        .with_bucket_name(bucket)
+        .build()?;
+    let copier = connector
+        .client()
+        .filter(|_| is_signed)
+        .map(|client| Copier {
+            store: store.clone(),
+            client,
+            bucket: bucket.to_owned(),
+        });
+    Ok(Store {
+        copier: copier.map(Arc::new),
+        ..Store::with_pages(store)
     })
 }
 

@@ -1,6 +1,10 @@
 //! Sends the requests of one bucket's client. It limits how many wait for an answer at once, and
 //! lowers that number when the store asks for it. It also sees the region that S3 names.
 
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
 use async_trait::async_trait;
 use object_store::ClientOptions;
 use object_store::client::{
@@ -10,30 +14,45 @@ use object_store::client::{
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use super::copy::{SOURCE_HEADER, with_true_status};
+
 /// With fewer, requests would wait here until their time is up.
 const REQUESTS_MIN: usize = 4;
 const REQUESTS_MAX: usize = 96;
 /// A larger upload takes its time for the bytes. Other requests must not wait behind it.
 const COUNTED_BYTES_MAX: usize = 1 << 20;
+/// The same holds for a copy that takes longer.
+const COUNTED_COPY_TIME: Duration = Duration::from_secs(1);
 const REGION_BYTES_MAX: usize = 32;
 
 #[derive(Debug, thiserror::Error)]
 #[error("the bucket is in the region {0}: set AWS_REGION={0} for the workers")]
 pub(super) struct WrongRegion(String);
 
-#[derive(Debug)]
-pub(super) struct Throttled;
+#[derive(Debug, Clone, Default)]
+pub(super) struct Throttled {
+    last: Arc<Mutex<Option<HttpClient>>>,
+}
+
+impl Throttled {
+    /// Returns the bucket's client. A builder makes it last, after those that fetch credentials.
+    pub(super) fn client(&self) -> Option<HttpClient> {
+        self.last.lock().clone()
+    }
+}
 
 impl HttpConnector for Throttled {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Throttle {
+        let client = HttpClient::new(Throttle {
             client: ReqwestConnector::default().connect(options)?,
             permits: Semaphore::new(REQUESTS_MAX),
             limit: Mutex::new(Limit {
                 requests: REQUESTS_MAX,
                 answers: 0,
             }),
-        }))
+        });
+        *self.last.lock() = Some(client.clone());
+        Ok(client)
     }
 }
 
@@ -55,9 +74,21 @@ struct Limit {
 impl HttpService for Throttle {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let permit = self.permits.acquire().await.expect("it is never closed");
-        let permit = (request.body().content_length() <= COUNTED_BYTES_MAX).then_some(permit);
+        let mut permit = (request.body().content_length() <= COUNTED_BYTES_MAX).then_some(permit);
         let signature = request.headers().get("authorization").cloned();
-        let answer = self.client.execute(request).await?;
+        let answer = if request.headers().contains_key(SOURCE_HEADER) {
+            let mut copy =
+                pin!(async { with_true_status(self.client.execute(request).await?).await });
+            match tokio::time::timeout(COUNTED_COPY_TIME, &mut copy).await {
+                Ok(answer) => answer?,
+                Err(_elapsed) => {
+                    permit = None;
+                    copy.await?
+                }
+            }
+        } else {
+            self.client.execute(request).await?
+        };
 
         // Each refusal takes one request away, and a round of good answers adds one.
         let mut limit = self.limit.lock();

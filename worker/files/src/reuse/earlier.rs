@@ -55,8 +55,9 @@ impl Earlier {
         if let Some(result) = contents.result.take() {
             earlier.add_result(result.inputs, may_keep(MANIFEST));
         }
-        for key in contents.journals() {
-            for record in output.read_journal(key)?.inputs {
+        let keys: Vec<String> = contents.journals().into_iter().map(str::to_owned).collect();
+        for (key, journal) in keys.iter().zip(output.read_journals(&keys)?) {
+            for record in journal.inputs {
                 // Only the manifest can say that a file in the output is not the user's.
                 if record.files.iter().all(|file| file.at.is_some()) {
                     earlier.add(record, may_keep(key));

@@ -8,7 +8,8 @@
 //! | only unrelated versions                            | tries the next version         |
 //!
 //! All of that is read from one version, and the commit takes the number after it. So two attempts
-//! of one job may run at once.
+//! of one job may run at once. The requests that grow with the tasks come before that, and only
+//! once: a rival must not have the time to take every version.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -40,6 +41,8 @@ struct Staged {
     first_plan: FirstPlan,
     definition: TableDefinition,
     files: Vec<AddedFile>,
+    /// The data files of the attempts that were not accepted.
+    rejected: Vec<String>,
     ledger: StagedLedger,
 }
 
@@ -126,6 +129,7 @@ impl DeltaTable {
             first_plan,
             definition,
             files: self.added_files(&journal).map_err(failed)?,
+            rejected: self.rejected_files(tasks, &journal).map_err(failed)?,
             ledger,
         })
     }
@@ -192,7 +196,7 @@ impl DeltaTable {
     /// Tries to write the next version, and then cleans up. Returns false if that is taken.
     fn publish(&self, log: &mut dyn DeltaLog, staged: &Staged, commits: i64) -> io::Result<bool> {
         let mut transactions = vec![(self.application(), commits + 1)];
-        let mut garbage = self.files_of_other_attempts(staged)?;
+        let mut garbage = staged.rejected.clone();
         if let StagedLedger::Written(id, own) = &staged.ledger {
             transactions.push((ledger::APPLICATION.to_owned(), *id));
             // These were planned before this commit, so none of them can win after it. A rival's
@@ -227,18 +231,32 @@ impl DeltaTable {
     }
 
     /// Returns the data files of the job's attempts that were not accepted.
-    fn files_of_other_attempts(&self, staged: &Staged) -> io::Result<Vec<String>> {
-        let accepted: HashSet<&String> = staged.files.iter().map(|file| &file.entry.name).collect();
-        let (prefix, mut others) = (self.pending_prefix(), Vec::new());
-        for entry in self.store.list(PENDING_FOLDER, &prefix)? {
-            if entry.name.starts_with(&prefix) && entry.name.ends_with(JOURNAL_SUFFIX) {
-                let json = self.store.get(&entry.name)?;
-                let journal = Journal::decode(&json.unwrap_or_default());
-                let names = journal.files().map(|file| &file.name);
-                others.extend(names.filter(|name| !accepted.contains(name)).cloned());
-            }
-        }
-        Ok(others)
+    fn rejected_files(
+        &self,
+        tasks: &[AcceptedTask],
+        accepted: &Journal,
+    ) -> io::Result<Vec<String>> {
+        let known: HashSet<String> = tasks
+            .iter()
+            .map(|task| self.attempt_key(task.attempt) + JOURNAL_SUFFIX)
+            .collect();
+        let prefix = self.pending_prefix();
+        let keys: Vec<String> = self
+            .store
+            .list(PENDING_FOLDER, &prefix)?
+            .into_iter()
+            .map(|entry| entry.name)
+            .filter(|key| key.starts_with(&prefix) && key.ends_with(JOURNAL_SUFFIX))
+            .filter(|key| !known.contains(key))
+            .collect();
+
+        let kept: HashSet<&String> = accepted.files().map(|file| &file.name).collect();
+        let journals = self.store.read_journals(&keys)?;
+        let names = journals
+            .iter()
+            .flat_map(Journal::files)
+            .map(|file| &file.name);
+        Ok(names.filter(|name| !kept.contains(name)).cloned().collect())
     }
 
     /// Deletes some files, and then the notes of this job and the old ones of others. What stays

@@ -1,4 +1,4 @@
-//! Copies a pending object to its name: within the store if that is safe, or through this process.
+//! Copies a pending object to its name: within the store if it can, or else through this process.
 
 use std::io;
 
@@ -8,14 +8,9 @@ use tokio::sync::Semaphore;
 
 use super::Objects;
 use crate::output::faults::step;
-use crate::remote::{self, RemoteError, RemoteObject, Scheme, retry_for, soon};
+use crate::remote::{self, RemoteError, RemoteObject, retry_for, soon};
 use crate::results::ResultFile;
 
-/// A store copies this much well within the time of one call. More passes through the worker.
-const COPIED_BYTES_MAX: u64 = 256 << 20;
-/// A store takes 10,000 pieces of at least 5 MiB.
-const PIECES_MAX: u64 = 9_000;
-const PIECE_BYTES_MIN: usize = 8 << 20;
 /// A larger copy that passes through this process needs a permit.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 const LARGE_COPIES_MAX: usize = 3;
@@ -30,7 +25,7 @@ impl Objects {
         step("object-copy")?;
         let from = self.object(file.staged_at().unwrap_or(&file.name))?;
         let to = self.object(&file.name)?;
-        match retry_for(|| copy(&from, &to, file.bytes)).await {
+        match copy(&from, &to, file.bytes).await {
             Ok(()) => Ok(None),
             // The next job must still be able to replace this result.
             Err(error @ (RemoteError::Refused { .. } | RemoteError::Denied { .. })) => {
@@ -56,18 +51,23 @@ pub(super) async fn checksum(object: &RemoteObject) -> Result<u32, RemoteError> 
 }
 
 async fn copy(from: &RemoteObject, to: &RemoteObject, bytes: u64) -> Result<(), RemoteError> {
-    // Azure may answer before its copy is done, and the library does not ask.
-    if bytes <= COPIED_BYTES_MAX && from.scheme != Scheme::Azure {
-        return soon(from.store.objects.copy(&from.path, &to.path)).await;
+    match from.copy_within_store(&to.path, bytes).await {
+        Err(RemoteError::Unsupported) => retry_for(|| read_and_write(from, to, bytes)).await,
+        ended => ended,
     }
+}
+
+async fn read_and_write(
+    from: &RemoteObject,
+    to: &RemoteObject,
+    bytes: u64,
+) -> Result<(), RemoteError> {
     let _permit = if bytes > SMALL_BYTES_MAX {
         Some(LARGE_COPIES.acquire().await.expect("it is never closed"))
     } else {
         None
     };
-    let piece_bytes = usize::try_from(bytes / PIECES_MAX)
-        .unwrap_or(0)
-        .max(PIECE_BYTES_MIN);
+    let piece_bytes = usize::try_from(remote::piece_bytes(bytes, 0)).unwrap_or(usize::MAX);
     let (_, mut pieces) = from.get(None).await?;
     let upload = soon(to.store.objects.put_multipart(&to.path)).await?;
     let mut upload = WriteMultipart::new_with_chunk_size(upload, piece_bytes);

@@ -34,7 +34,7 @@ use super::part::Part;
 use super::store::{Change, Contents, Layout, Listing, StagedFile, Staging, Stat, Store, Swap};
 use super::tag::{Owner, part_tag, pending_tag};
 use crate::remote::{Location, RemoteError, RemoteObject, Stores, Waiting, retry_for, soon};
-use crate::results::{MANIFEST, PENDING, ResultFile, SUCCESS};
+use crate::results::{Journal, MANIFEST, PENDING, ResultFile, SUCCESS};
 
 /// Limit of a manifest: enough for the records of the largest number of inputs.
 pub const MANIFEST_BYTES_MAX: u64 = 2048 * INPUT_FILES_MAX as u64;
@@ -251,6 +251,14 @@ impl Staging for Objects {
 
     fn read(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
         Ok(self.wait(self.get(key))?.map(|(bytes, _)| bytes))
+    }
+
+    fn read_journals(&self, keys: &[String]) -> io::Result<Vec<Journal>> {
+        let journals = stream::iter(keys)
+            .map(|key| self.get(key))
+            .buffered(CALLS_AT_ONCE)
+            .map_ok(|found| Journal::decode(&found.map(|(json, _)| json).unwrap_or_default()));
+        self.wait(journals.try_collect())
     }
 
     fn discard(&self, key: &str) {

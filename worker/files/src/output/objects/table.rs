@@ -9,7 +9,10 @@ use vivat_engine::delta_log::{Entry, TableFolder};
 use super::{CALLS_AT_ONCE, LISTED_MAX, Objects};
 use crate::output::delta::{TableStore, is_foreign};
 use crate::output::store::Staging;
-use crate::remote::{self, RemoteError, retry_for, soon};
+use crate::remote::{self, RemoteError, Scheme, retry_for, soon};
+
+/// S3 deletes this many objects with one request.
+const DELETED_KEYS_MAX: usize = 1_000;
 
 impl Objects {
     fn entry(&self, object: &ObjectMeta) -> Entry {
@@ -20,6 +23,25 @@ impl Objects {
             bytes: object.size,
             modified_ms: object.last_modified.timestamp_millis(),
         }
+    }
+
+    async fn delete_batch(&self, names: &[String]) -> io::Result<()> {
+        if self.prefix.scheme == Scheme::S3 {
+            let paths = names
+                .iter()
+                .map(|name| Ok(self.object(name)?.path))
+                .collect::<io::Result<Vec<_>>>()?;
+            let deleted = self
+                .prefix
+                .store
+                .objects
+                .delete_stream(stream::iter(paths).map(Ok).boxed());
+            if soon(deleted.try_collect::<Vec<_>>()).await.is_ok() {
+                return Ok(());
+            }
+        }
+        // Single requests are retried, and their errors name the file.
+        self.delete_all(names.to_vec()).await
     }
 
     async fn head(&self, name: &str) -> io::Result<Option<Entry>> {
@@ -90,6 +112,8 @@ impl TableStore for Objects {
     }
 
     fn remove_all(&self, names: Vec<String>) -> io::Result<()> {
-        self.wait(self.delete_all(names))
+        names
+            .chunks(DELETED_KEYS_MAX)
+            .try_for_each(|batch| self.wait(self.delete_batch(batch)))
     }
 }

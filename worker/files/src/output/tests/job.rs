@@ -217,7 +217,8 @@ impl Job {
         self.output.commit(self.replaces.as_ref(), |_| {
             let journal = self
                 .output
-                .read_journal(&self.output.owner.journal_key(attempt()))?;
+                .read_journals(&[self.output.owner.journal_key(attempt())])?
+                .remove(0);
             Ok(NewResult {
                 parts: &self.parts,
                 has_all_failed: journal.has_only_failures(),
