@@ -1,2 +1,1 @@
--- with --parts=2
 select * from orders order by o_totalprice, o_orderkey

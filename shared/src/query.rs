@@ -12,6 +12,8 @@ pub const PARTS_FORMAT: &str = "parts-format";
 pub const KEY_ORDER: &str = "key-order";
 /// The parameter with the number of the result's parts.
 pub const PARTS: &str = "parts";
+/// The parameter which says that the client makes one file of the result's parts.
+pub const JOINED_PARTS: &str = "joined-parts";
 /// The parameter with the number of partitions.
 pub const PARTITIONS: &str = "partitions";
 /// The parameter with the columns that name the folders of the result.

@@ -8,7 +8,7 @@ use std::path::Path;
 use clap::ValueEnum;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputFormat;
-use vivat_shared::query::PARTS_FORMAT;
+use vivat_shared::query::{JOINED_PARTS, PARTS_FORMAT};
 use vivat_view::failure::Failure;
 use vivat_view::query::{NoTable, no_table};
 
@@ -61,6 +61,7 @@ impl ResultFile {
             let name = name.get_name().to_owned();
             query.parameters.insert(PARTS_FORMAT.to_owned(), name);
         }
+        encode_on_all_cores(app, draft);
         // Jobs already write CSV. It needs converting only to make a single file.
         let output = draft.output.as_ref();
         let is_file = output.is_some_and(|place| place.kind == LocationKind::Files);
@@ -135,6 +136,23 @@ impl ResultFile {
         staged.commit()?;
         app.note(&format!("its result is in {}", place.display));
         Ok(())
+    }
+}
+
+/// Lets a query write several parts, which this process joins. The workers of a cluster may be too
+/// old for that, and the result of their job may have other readers.
+pub fn encode_on_all_cores(app: &App, draft: &mut Draft) {
+    let is_local = draft
+        .output
+        .as_ref()
+        .is_none_or(|place| place.kind == LocationKind::Files);
+    if let Some(step) = draft.steps.last_mut()
+        && app.cluster.is_none()
+        && is_local
+        && vivat_view::query::runs_as_query(step)
+    {
+        step.parameters
+            .insert(JOINED_PARTS.to_owned(), true.to_string());
     }
 }
 

@@ -30,6 +30,7 @@ use vivat_worker::{Worker, WorkerConfig, WorkerHandle};
 
 use crate::access::identity::self_issued;
 use crate::args::settings::switch;
+use crate::draft::Draft;
 use crate::process::temporary::TemporaryDir;
 
 /// Maximum number of slots, even on larger machines.
@@ -68,14 +69,14 @@ impl Embedded {
     /// # Errors
     ///
     /// If a port or a temporary directory is not available.
-    pub async fn start(steps: &[StepSpec]) -> Result<Self, Failure> {
+    pub async fn start(draft: &Draft) -> Result<Self, Failure> {
         let directory = TemporaryDir::new("vivat-run-")?;
         let authority = Arc::new(Authority::create()?);
         let master = start_master(directory.path(), &authority).await?;
         let endpoints = vec![master.addresses().client.clone()];
         tracing::debug!("master of the embedded cluster started");
         // The master is elected meanwhile.
-        let worker = start_worker(directory.path(), endpoints.clone(), &authority, steps)?;
+        let worker = start_worker(directory.path(), endpoints.clone(), &authority, draft)?;
         let options = ClientOptions {
             transport: self_issued(&authority, Role::Client(Access::Admin), "0")?,
             ..ClientOptions::default()
@@ -175,11 +176,13 @@ fn start_worker(
     directory: &Path,
     endpoints: Vec<String>,
     authority: &Arc<Authority>,
-    steps: &[StepSpec],
+    draft: &Draft,
 ) -> Result<WorkerHandle, Failure> {
-    let slots = slots();
+    let (slots, steps) = (slots(), &draft.steps);
     let mut config = WorkerConfig::new(directory.join("worker"), endpoints);
-    config.temporary = Some(directory.to_owned());
+    // An interim result is beside the directory. It needs no sync either.
+    let above = directory.parent().filter(|_| draft.is_interim);
+    config.temporary = Some(above.unwrap_or(directory).to_owned());
     // Queries take this as they need it. Not all of their operators count what they use.
     let usable_bytes = vivat_worker::usable_memory_bytes();
     let half_bytes = usable_bytes.saturating_sub(PROCESS_BYTES) / 2;

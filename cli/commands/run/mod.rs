@@ -130,7 +130,7 @@ async fn run_watched(
         return result;
     }
     let embedded = tokio::select! {
-        started = Embedded::start(&draft.steps) => started?,
+        started = Embedded::start(&draft) => started?,
         () = interrupt.wait() => return Err(interrupted("the start")),
     };
     let run = Run {

@@ -7,6 +7,7 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use clap::ValueEnum;
+use rustix::fs::FileType;
 use vivat_shared::query::{
     APPEND, DELTA, EXPLAIN_INTO, ONLY_NEW, PARTITION_BY, PARTITIONS, PARTS, PARTS_FORMAT, QUERY,
     TABLES,
@@ -23,7 +24,7 @@ use crate::args::job::ProgramArgs;
 use crate::args::settings::Param;
 use crate::args::sql::SqlArgs;
 use crate::commands::result::aligned::{self, Style};
-use crate::commands::result::file::ResultFile;
+use crate::commands::result::file::{ResultFile, encode_on_all_cores};
 use crate::commands::result::{parts, table_file};
 use crate::commands::run::run_draft;
 use crate::commands::run::submit;
@@ -65,6 +66,11 @@ pub async fn sql(app: &App, args: &SqlArgs, given: &FlagSources<'_>) -> Result<(
 
 fn read_file(path: &Path) -> Result<String, Failure> {
     std::fs::read_to_string(path).map_err(|error| Failure::file("read", path, &error))
+}
+
+fn is_printed_to_file() -> bool {
+    rustix::fs::fstat(io::stdout())
+        .is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file())
 }
 
 /// One command, with its tables and views.
@@ -150,6 +156,10 @@ impl Session<'_> {
         let mut draft = self.draft(query, args, format, has_files)?;
         if args.detach {
             return submit::submit_as(app, draft, false, None).await;
+        }
+        // Printing joins parts of text, compressed or not.
+        if !is_kept && format != PARQUET && is_printed_to_file() {
+            encode_on_all_cores(app, &mut draft);
         }
         let written = ResultFile::redirect(app, &mut draft, args.output_format)?;
         let scratch = is_shown.then(|| table_file::job_scratch(app)).transpose()?;

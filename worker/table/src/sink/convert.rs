@@ -55,6 +55,9 @@ pub fn convert_parquet(
     format: &str,
     out: impl Write + Send + 'static,
 ) -> Result<(), EngineError> {
+    if format == "parquet" {
+        return super::row_groups::join(parts, out);
+    }
     let open = |part: &Path| {
         let file = File::open(part).map_err(|error| unread(part, &error))?;
         ParquetRecordBatchReaderBuilder::try_new(file).map_err(|error| unread(part, &error))
@@ -84,7 +87,7 @@ pub(crate) fn query_sink(
     Sink::new(format, schema, &layout, true, Box::new(out))
 }
 
-fn unread(part: &Path, error: &dyn Display) -> EngineError {
+pub(super) fn unread(part: &Path, error: &dyn Display) -> EngineError {
     no_table(&part.to_string_lossy(), error.to_string())
 }
 

@@ -7,6 +7,7 @@ mod layout;
 mod partitions;
 mod precision;
 pub(crate) mod preview;
+mod row_groups;
 mod table;
 mod table_layout;
 

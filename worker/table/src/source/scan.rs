@@ -104,6 +104,12 @@ impl<'p> Scan<'p> {
             .sum()
     }
 
+    /// Returns true if it reads Parquet, and tests no row.
+    pub(crate) fn is_unfiltered_parquet(self) -> bool {
+        let format = self.table().and_then(|table| table.format);
+        format == Some(TableFormat::Parquet) && self.0.file_source.filter().is_none()
+    }
+
     /// Returns true if both read the same splits of the same table.
     pub(crate) fn has_splits_of(self, other: Self) -> bool {
         let splits = |scan: Self| {

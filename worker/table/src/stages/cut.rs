@@ -31,6 +31,8 @@ use crate::source::Scan;
 const ADDED_STAGES: usize = 2;
 /// A broadcast that has more parts is gathered once, and not by each of many tasks.
 const BROADCAST_PARTS_MAX: usize = 16;
+/// The size that is assumed for a row of a result.
+const ROW_BYTES: u64 = 256;
 /// The operators that look at one row at a time.
 const ROW_BY_ROW: [&str; 3] = ["CooperativeExec", "FilterExec", "ProjectionExec"];
 /// The other operators whose partitions share nothing.
@@ -90,7 +92,14 @@ impl Cutter {
         let root = match parts {
             Parts::One | Parts::Exactly(..2) => self.gathered(plan)?,
             Parts::Several => self.node(plan)?,
-            Parts::Exactly(count) => self.sliced(plan, count)?,
+            Parts::Exactly(count) => {
+                self.projected(plan, &|cutter, plan| cutter.exactly(plan, count))?
+            }
+            Parts::Joined { may_scan_twice } if self.needs_more_encoders(plan) => self
+                .projected(plan, &|cutter, plan| {
+                    cutter.on_all_slots(plan, may_scan_twice)
+                })?,
+            Parts::Joined { .. } => self.node(plan)?,
         };
         let values = std::mem::take(&mut self.inside);
         self.push(root, Division::None, values)?;
@@ -128,24 +137,63 @@ impl Cutter {
         self.after_subqueries(plan, &Self::operator)
     }
 
-    /// Returns a node that has the rows of a plan in so many partitions, one after the other.
-    fn sliced(&mut self, plan: &Plan, count: usize) -> Option<Node> {
+    /// Lets `divide` make the partitions of a result, and computes its last projections in them.
+    fn projected(
+        &mut self,
+        plan: &Plan,
+        divide: &dyn Fn(&mut Self, &Plan) -> Option<Node>,
+    ) -> Option<Node> {
         self.after_subqueries(plan, &|cutter, plan| {
             if let [input] = plan.children()[..]
                 && plan.is::<ProjectionExec>()
                 && partitions(plan) == 1
             {
-                let children = vec![cutter.sliced(input, count)?];
+                let children = vec![cutter.projected(input, divide)?];
                 return Some(Node::new(plan, Role::Each, children));
             }
-            match plan.downcast_ref::<SortPreservingMergeExec>() {
-                Some(merge) if plan.fetch().is_none() => cutter.sorted_ranges(merge, count),
-                Some(_) | None => {
-                    let stage = cutter.stage(plan, Division::Slices)?;
-                    Some(Node::leaf(plan, Role::Slices { stage, count }))
-                }
-            }
+            divide(cutter, plan)
         })
+    }
+
+    /// Returns a node that has the rows of a plan in so many partitions, one after the other.
+    fn exactly(&mut self, plan: &Plan, count: usize) -> Option<Node> {
+        match plan.downcast_ref::<SortPreservingMergeExec>() {
+            Some(merge) if plan.fetch().is_none() => self.sorted_ranges(merge, count),
+            Some(_) | None => self.slices(plan, count, true),
+        }
+    }
+
+    /// Returns true if one task would encode a result that may be large.
+    fn needs_more_encoders(&self, plan: &Plan) -> bool {
+        let is_small = joins::estimated_rows(plan)
+            .is_some_and(|rows| self.tuning.is_small(rows.saturating_mul(ROW_BYTES)));
+        partitions(plan) == 1 && self.tuning.slots() > 1 && !is_small
+    }
+
+    /// Divides the rows of one partition among the slots. Ranges need samples, which would repeat a
+    /// join or a filter even for a tiny result. Slices follow the result's true size.
+    fn on_all_slots(&mut self, plan: &Plan, may_scan_twice: bool) -> Option<Node> {
+        let slots = self.tuning.slots();
+        if let Some(merge) = plan.downcast_ref::<SortPreservingMergeExec>()
+            && may_scan_twice
+            && plan.fetch().is_none()
+            && sorts_whole_table(merge.input())
+        {
+            return self.sorted_ranges(merge, slots.min(partitions(merge.input())));
+        }
+        self.slices(plan, slots, false)
+    }
+
+    fn slices(&mut self, plan: &Plan, count: usize, is_exact: bool) -> Option<Node> {
+        let stage = self.stage(plan, Division::Slices)?;
+        Some(Node::leaf(
+            plan,
+            Role::Slices {
+                stage,
+                count,
+                is_exact,
+            },
+        ))
     }
 
     /// Returns a node that sorts [ranges](super::ranges) of the rows that a merge would get.
@@ -338,6 +386,20 @@ fn remove_sort(node: &mut Node) {
         *node = node.children.remove(0);
     } else if is_row_by_row(&node.plan) {
         remove_sort(&mut node.children[0]);
+    }
+}
+
+/// Returns true if the plan sorts all rows of a Parquet table. Its result is then surely large, and
+/// a second scan of only the keys is cheap.
+fn sorts_whole_table(plan: &Plan) -> bool {
+    match (Scan::from_plan(plan), &plan.children()[..]) {
+        (Some(scan), _) => scan.is_unfiltered_parquet(),
+        (None, [input]) => {
+            let keeps_rows =
+                plan.is::<SortExec>() || is_row_by_row(plan) && !plan.is::<FilterExec>();
+            keeps_rows && sorts_whole_table(input)
+        }
+        (None, _) => false,
     }
 }
 

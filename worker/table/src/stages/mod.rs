@@ -56,6 +56,11 @@ pub(crate) enum Parts {
     Several,
     /// The rows keep their order from part to part.
     Exactly(usize),
+    /// The client makes one file of them. They have the rows of [`Self::One`] in the same order,
+    /// and all slots encode a large result.
+    Joined {
+        may_scan_twice: bool,
+    },
 }
 
 /// How the rows of a stage are divided for the next one.
@@ -234,7 +239,14 @@ impl Stages {
     fn with_slices(mut self, parts: Parts) -> Self {
         if let (Parts::Exactly(count @ 2..), Answer::Rows(_)) = (parts, &self.answer) {
             self.stages[0].division = Division::Slices;
-            let slices = Node::leaf(&self.whole, Role::Slices { stage: 0, count });
+            let slices = Node::leaf(
+                &self.whole,
+                Role::Slices {
+                    stage: 0,
+                    count,
+                    is_exact: true,
+                },
+            );
             self.stages.push(Stage::new(slices));
         }
         self
@@ -363,7 +375,7 @@ impl Stage {
         StageSpec {
             tasks_max: self.tasks_max(tuning),
             inputs,
-            merging: if matches!(self.root.role, Role::Buckets { .. }) {
+            merging: if self.root.only_writes() {
                 Some(tuning.writing())
             } else {
                 tuning.merging(parts).filter(|_| self.root.may_merge())

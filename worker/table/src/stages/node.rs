@@ -47,7 +47,12 @@ pub(super) enum Role {
     /// It merges the sorted parts of a stage's output.
     Merge(u32),
     /// It reads one of so many slices of a stage's rows, which have no order but that of its parts.
-    Slices { stage: u32, count: usize },
+    /// Unless the count is exact, a small output gets fewer slices.
+    Slices {
+        stage: u32,
+        count: usize,
+        is_exact: bool,
+    },
     /// It sorts the [ranges](super::ranges) of one of so many parts of the result.
     Ranges { stage: u32, count: usize },
     /// It chooses the boundaries of these ranges among a stage's samples.
@@ -131,6 +136,16 @@ impl Node {
         }
     }
 
+    /// Returns true if it writes a stage's rows into files, with as many tasks as their size needs.
+    pub(super) fn only_writes(&self) -> bool {
+        match (self.role, &self.children[..]) {
+            (Role::Buckets { .. }, _) => true,
+            (Role::Slices { is_exact, .. }, _) => !is_exact,
+            (Role::Each, [input]) => input.only_writes(),
+            _ => false,
+        }
+    }
+
     /// If it joins the splits of one scan with all of other stages' outputs, and no order of the
     /// splits is needed, returns the size of the scan, and those stages.
     pub(super) fn probing(&self) -> Option<(u64, Vec<u32>)> {
@@ -180,8 +195,8 @@ impl Node {
             filter.inputs(inputs);
         }
         if let Some(stage) = self.role.stage() {
-            let is_whole =
-                is_whole || !matches!(self.role, Role::Partitions(_) | Role::Buckets { .. });
+            let is_divided = matches!(self.role, Role::Partitions(_)) || self.only_writes();
+            let is_whole = is_whole || !is_divided;
             let input = StageInput { stage, is_whole };
             if !is_whole || !inputs.contains(&input) {
                 inputs.push(input);

@@ -31,7 +31,7 @@ use crate::plan::tuning::MemoryStrategy;
 use crate::sink::{Layout, Pieces, Sink, TableLayout, TableSink, Unwritable};
 use crate::source::{Access, Refusal};
 use crate::stages::exchange::{Fetcher, Writer};
-use crate::stages::{Answer, Local, ONE_TASK, Stages};
+use crate::stages::{Answer, Local, ONE_TASK, Parts, Stages};
 use crate::task::runtime::TaskRuntime;
 
 /// Operators get this many quarters of a slot's memory. Readers and writers need the rest.
@@ -55,6 +55,7 @@ pub(crate) struct Task<'t> {
     pub(crate) given: &'t StageTask<'t>,
     pub(crate) stages: &'t Stages,
     pub(crate) parts_format: &'t str,
+    pub(crate) parts: Parts,
     pub(crate) out: Pieces,
 }
 
@@ -164,8 +165,9 @@ impl Task<'_> {
                 .filter_map(monitor::unwatched);
             return self.write_lines(std::iter::once(ONE_TASK).chain(lines));
         };
-        // The parts of a program's result are one table, and those of SQL are files of their own.
-        let has_header = layout.trimmed.is_none() || given.task == 0;
+        // The parts of a program's result are always one table.
+        let is_one_table = layout.trimmed.is_some() || matches!(self.parts, Parts::Joined { .. });
+        let has_header = !is_one_table || given.task == 0;
         let out = Box::new(self.out.buffered());
         let mut sink = Sink::new(self.parts_format, &plan.schema(), layout, has_header, out)?;
         let rows = each_batch(batches, |batch| sink.write(&batch)).await?;

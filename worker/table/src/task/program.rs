@@ -19,8 +19,8 @@ use vivat_programs::{
 use vivat_shared::attempt::{PartOutput, counters};
 use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::query::{
-    APPEND, EXPLAIN_INTO, INPUT, KEY_ORDER, ONLY_NEW, PARTITION_BY, PARTITIONS, PARTS,
-    PARTS_FORMAT, PARTS_FORMATS, PROGRAM, QUERY, TABLES, TASKS_MAX,
+    APPEND, EXPLAIN_INTO, INPUT, JOINED_PARTS, KEY_ORDER, ONLY_NEW, PARTITION_BY, PARTITIONS,
+    PARTS, PARTS_FORMAT, PARTS_FORMATS, PROGRAM, QUERY, TABLES, TASKS_MAX,
 };
 use vivat_shared::stage::{PART_SUFFIX, ReplanReason, is_suffix};
 use vivat_shared::table_output::TableOutput;
@@ -68,6 +68,10 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
             "how many parts a result with `part-suffix` has; 0 leaves it to the plan",
         )
         .or("0"),
+        flag(
+            JOINED_PARTS,
+            "all slots write the parts of one file, in order; `part-suffix` turns it off",
+        ),
         integer(
             PARTITIONS,
             0..=TASKS_MAX as i64,
@@ -151,6 +155,7 @@ fn from_question(
 ) -> Result<Sql, ParameterError> {
     let mut given = given.clone();
     let (format, key_order) = (given.remove(PARTS_FORMAT), given.remove(KEY_ORDER));
+    let is_joined = given.remove(JOINED_PARTS).is_some();
     let parameters = validate_parameters(entry, &given)?;
     let refused = |name, detail: &str| parameters.error(name, detail.to_owned());
     let question = Question::from_parameters(&parameters)?
@@ -161,7 +166,12 @@ fn from_question(
     }
     Ok(Sql {
         isolated: None,
-        parts: if parts_format == "parquet" {
+        parts: if is_joined {
+            // The functions of a program count the values that they pass over.
+            Parts::Joined {
+                may_scan_twice: false,
+            }
+        } else if parts_format == "parquet" {
             Parts::One
         } else {
             Parts::Several
@@ -214,6 +224,9 @@ fn from_text(parameters: &Parameters) -> Result<Sql, ParameterError> {
     let parts = match (parameters.text(PART_SUFFIX), count) {
         (_, 0) if table.is_some() => Parts::Several,
         (_, _) if table.is_some() => Parts::Exactly(count),
+        ("", 0) if parameters.is_true(JOINED_PARTS) => Parts::Joined {
+            may_scan_twice: true,
+        },
         ("", 0 | 1) => Parts::One,
         ("", _) => return Err(refused(PARTS, format!("it needs `{PART_SUFFIX}`"))),
         (suffix, 0) if is_suffix(suffix) => Parts::Several,
@@ -369,6 +382,7 @@ impl StagedProgram for Sql {
                 given: &given,
                 stages: &stages,
                 parts_format: &self.parts_format,
+                parts: self.parts,
                 out: Pieces(sender),
             };
             task.run(runtime)

@@ -90,7 +90,7 @@ impl HashInstead {
     }
 }
 
-fn estimated_rows(plan: &Plan) -> Option<u64> {
+pub(crate) fn estimated_rows(plan: &Plan) -> Option<u64> {
     let statistics = StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new());
     statistics
         .ok()?
