@@ -252,3 +252,14 @@ def test_lost_race_and_sweep_of_a_delta_commit_take_few_requests(store: DistantS
     assert 1 < len(after_loss) <= TASKS / 2, after_loss
     assert not [key for key in store.objects if "_pending/" in key]
     assert lines("sql", "select count(*) from 's3://b/out'")[1] == "96"
+
+
+def test_load_fetches_the_versions_of_a_log_together(store: DistantStore) -> None:
+    line = ["sql", "select 1 n", "--parts-format=delta", "--append", "--output=s3://b/out"]
+    store.delay_seconds = 0
+    lines(*line)
+    for version in range(1, 30):
+        store.put(f"out/_delta_log/{version:020}.json", b'{"commitInfo":{}}\n')
+    store.delay_seconds = 0.05
+    lines(*line)
+    assert store.most_open["GET"] >= AT_ONCE_MIN

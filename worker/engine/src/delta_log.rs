@@ -28,6 +28,10 @@ pub trait TableFolder: Debug + Send + Sync {
     fn stat(&self, name: &str) -> io::Result<Option<Entry>>;
     /// Returns `None` if there is no such file.
     fn get(&self, name: &str) -> io::Result<Option<Vec<u8>>>;
+    /// Does the same for many files, several at once if the store is remote.
+    fn get_all(&self, names: &[&str]) -> io::Result<Vec<Option<Vec<u8>>>> {
+        names.iter().map(|name| self.get(name)).collect()
+    }
     /// Writes a file unless its name is taken, and then returns false.
     fn put_new(&self, name: &str, bytes: &[u8]) -> io::Result<bool>;
     /// Writes a file, also if it exists.

@@ -18,7 +18,7 @@ mod table;
 
 use std::io;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::{ObjectStoreExt, UpdateVersion};
 use vivat_shared::cause::FailureCause;
@@ -116,6 +116,17 @@ impl Objects {
         };
         let (e_tag, version) = (found.e_tag, found.version);
         Ok(Some((bytes, UpdateVersion { e_tag, version })))
+    }
+
+    /// Reads several objects at once, and returns them in order.
+    fn get_each(
+        &self,
+        keys: &[impl AsRef<str>],
+    ) -> impl Stream<Item = io::Result<Option<Vec<u8>>>> {
+        stream::iter(keys)
+            .map(|key| self.get(key.as_ref()))
+            .buffered(CALLS_AT_ONCE)
+            .map_ok(|found| found.map(|(bytes, _)| bytes))
     }
 
     /// Reads the manifest with its version. Returns `None` if no job has written one.
@@ -254,10 +265,9 @@ impl Staging for Objects {
     }
 
     fn read_journals(&self, keys: &[String]) -> io::Result<Vec<Journal>> {
-        let journals = stream::iter(keys)
-            .map(|key| self.get(key))
-            .buffered(CALLS_AT_ONCE)
-            .map_ok(|found| Journal::decode(&found.map(|(json, _)| json).unwrap_or_default()));
+        let journals = self
+            .get_each(keys)
+            .map_ok(|json| Journal::decode(&json.unwrap_or_default()));
         self.wait(journals.try_collect())
     }
 

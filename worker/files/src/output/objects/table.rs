@@ -72,6 +72,10 @@ impl TableFolder for Objects {
         self.read(name)
     }
 
+    fn get_all(&self, names: &[&str]) -> io::Result<Vec<Option<Vec<u8>>>> {
+        self.wait(self.get_each(names).try_collect())
+    }
+
     fn put_new(&self, name: &str, bytes: &[u8]) -> io::Result<bool> {
         let (object, payload) = (self.object(name)?, PutPayload::from(bytes.to_vec()));
         let put = || {

@@ -31,17 +31,31 @@ impl FolderStorage {
         }
     }
 
-    fn get(&self, url: &Url) -> KernelResult<Bytes> {
-        let name = name_of(url)?;
-        if let Some(bytes) = self.known.lock().get(name) {
-            return Ok(bytes.clone());
+    /// Returns those of the files that exist. It fetches the unknown ones together.
+    fn get_all<'n>(&self, names: &[&'n str]) -> KernelResult<HashMap<&'n str, Bytes>> {
+        let (mut found, mut unknown) = (HashMap::new(), Vec::new());
+        for name in names {
+            if let Some(bytes) = self.known.lock().get(*name) {
+                found.insert(*name, bytes.clone());
+            } else {
+                unknown.push(*name);
+            }
         }
-        let bytes = self.folder.get(name).map_err(KernelError::IOError)?;
-        let bytes = Bytes::from(bytes.ok_or_else(|| KernelError::file_not_found(name))?);
-        if name != LAST_CHECKPOINT && bytes.len() <= KNOWN_BYTES_MAX {
-            self.known.lock().insert(name.to_owned(), bytes.clone());
+
+        let fetched = self
+            .folder
+            .get_all(&unknown)
+            .map_err(KernelError::IOError)?;
+        for (name, bytes) in unknown.into_iter().zip(fetched) {
+            let Some(bytes) = bytes.map(Bytes::from) else {
+                continue;
+            };
+            if name != LAST_CHECKPOINT && bytes.len() <= KNOWN_BYTES_MAX {
+                self.known.lock().insert(name.to_owned(), bytes.clone());
+            }
+            found.insert(name, bytes);
         }
-        Ok(bytes)
+        Ok(found)
     }
 }
 
@@ -66,8 +80,15 @@ impl StorageHandler for FolderStorage {
     }
 
     fn read_files(&self, files: Vec<FileSlice>) -> KernelResult<KernelResultIteratorStatic<Bytes>> {
-        let read = |(url, range): FileSlice| {
-            let bytes = self.get(&url)?;
+        let names = files
+            .iter()
+            .map(|(url, _)| name_of(url))
+            .collect::<KernelResult<Vec<_>>>()?;
+        let found = self.get_all(&names)?;
+        let read = |((_, range), name): (&FileSlice, &str)| {
+            let bytes = found
+                .get(name)
+                .ok_or_else(|| KernelError::file_not_found(name))?;
             let within =
                 |at: u64| usize::try_from(at).map_or(bytes.len(), |at| at.min(bytes.len()));
             Ok(match range {
@@ -75,7 +96,7 @@ impl StorageHandler for FolderStorage {
                 None => bytes.clone(),
             })
         };
-        let contents: Vec<_> = files.into_iter().map(read).collect();
+        let contents: Vec<_> = files.iter().zip(names).map(read).collect();
         Ok(Box::new(contents.into_iter()))
     }
 
