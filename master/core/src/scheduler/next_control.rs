@@ -30,7 +30,15 @@ pub fn next_control(
         return None;
     }
     match outcome {
-        Outcome::Reduced { .. } if !is_last(round, reported) || active.is_inner_stage() => None,
+        Outcome::Reduced { .. } if !is_last(round, reported) => None,
+        Outcome::Reduced { .. } if active.stages.is_survey() => {
+            let next = RoundId {
+                round: round.id.round.saturating_add(1),
+                ..round.id
+            };
+            Some(TaskId::control(next, TaskKind::Plan))
+        }
+        Outcome::Reduced { .. } if active.is_inner_stage() => None,
         Outcome::Reduced { .. } if step.closes => Some(TaskId::control(round.id, TaskKind::Close)),
         Outcome::Closed { again: true, .. } if round.id.round + 1 < step.rounds_max => None,
         Outcome::Reduced { .. } | Outcome::Closed { .. } => after_step(job, round.id),
