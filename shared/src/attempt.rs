@@ -33,7 +33,8 @@ pub struct InputFile {
     /// itself. This applies to a file with several splits that is in a dataset, at a URL or not
     /// CSV. It also applies to JSON files that form one table, and to a later part without a
     /// header. The header is also set if the file belongs to a table with different columns. The
-    /// table's columns then come first, in the engine's own form. Empty otherwise.
+    /// table's columns then come first, in the engine's own form. So does what the tasks of
+    /// CSV need to find their records. Empty otherwise.
     pub header: Vec<u8>,
     /// A checksum of both ends of a local file, which tells a log that has grown from a file that
     /// was written anew. The log and the state have it in their lists of added fields.
@@ -153,6 +154,8 @@ pub enum Work {
         may_combine: bool,
         /// Whether CSV of any dialect may be divided: all workers can read such splits.
         may_split_dialects: bool,
+        /// Whether CSV may be cut at any offset: all workers can find the records of such splits.
+        may_cut_anywhere: bool,
         /// Number of slots that can run the job's maps; 0 if the master does not say.
         slots: u32,
     },

@@ -43,10 +43,12 @@ pub enum Feature {
     DialectSplits,
     /// It writes the result of a query in partitions, or into a Delta table.
     TableOutputs,
+    /// It finds the records of a split of CSV that was cut at any offset.
+    CsvAnywhere,
 }
 
 impl Feature {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::CombinedFiles,
         Self::Tickets,
         Self::KeptTasks,
@@ -55,6 +57,7 @@ impl Feature {
         Self::QueryParts,
         Self::DialectSplits,
         Self::TableOutputs,
+        Self::CsvAnywhere,
     ];
 
     fn word(self) -> &'static str {
@@ -67,6 +70,7 @@ impl Feature {
             Self::QueryParts => "query-parts",
             Self::DialectSplits => "dialect-splits",
             Self::TableOutputs => "table-outputs",
+            Self::CsvAnywhere => "csv-anywhere",
         }
     }
 
@@ -84,7 +88,8 @@ impl Feature {
             | Self::KeptTasks
             | Self::Handover
             | Self::OutputHashes
-            | Self::DialectSplits => false,
+            | Self::DialectSplits
+            | Self::CsvAnywhere => false,
         }
     }
 }

@@ -35,6 +35,8 @@ pub enum ReplanReason {
     OtherVersion,
     /// No worker has an earlier stage's output.
     LostStage,
+    /// A task has guessed wrongly where its first record of CSV begins.
+    WrongGuess,
     /// Only a later release knows the reason. This is its text.
     Unknown(String),
 }
@@ -48,6 +50,7 @@ impl ReplanReason {
             Self::WrongTypes(_) => KillReason::WrongTypes,
             Self::OtherVersion => KillReason::OtherVersion,
             Self::LostStage => KillReason::LostStage,
+            Self::WrongGuess => KillReason::WrongGuess,
             Self::Unknown(_) => KillReason::Unknown,
         }
     }
@@ -57,7 +60,7 @@ impl ReplanReason {
     pub fn error(&self) -> &str {
         match self {
             Self::WrongTypes(error) | Self::Unknown(error) => error,
-            Self::OutOfMemory | Self::OtherVersion | Self::LostStage => "",
+            Self::OutOfMemory | Self::OtherVersion | Self::LostStage | Self::WrongGuess => "",
         }
     }
 }
@@ -246,6 +249,8 @@ pub struct PlanWork {
     pub basis: Option<PlanBasis>,
     /// The outputs of the step's surveys, by key. `None` if the plan must not be a survey.
     pub surveys: Option<BTreeMap<u64, DatasetId>>,
+    /// Whether CSV may be cut at any offset: all workers can find the records of such splits.
+    pub may_cut_anywhere: bool,
 }
 
 /// The work of one task of a stage.

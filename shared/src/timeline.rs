@@ -55,6 +55,7 @@ pub enum KillReason {
     WrongTypes = 13,
     OtherVersion = 14,
     LostStage = 15,
+    WrongGuess = 16,
 }
 
 impl KillReason {
@@ -100,6 +101,10 @@ impl KillReason {
             Self::WrongTypes => (
                 "types",
                 "a task failed with the types that were guessed from a sample",
+            ),
+            Self::WrongGuess => (
+                "guess",
+                "a task guessed wrongly where a record of CSV begins",
             ),
             Self::OtherVersion => ("version", "two workers plan the query differently"),
             Self::LostStage => (

@@ -99,6 +99,46 @@ fn csv_of_a_dataset_is_cut_into_splits_and_gives_what_the_file_gives() {
 }
 
 #[test]
+fn wrong_guess_repeats_a_round_and_never_reaches_a_command() {
+    let cluster = Cluster::start(three_workers());
+    let rows = "1,3,a\n2,5,b\n".repeat(10);
+    // Without their quotes, these lines would be wrong rows, short ones and bad ones.
+    let field = ["9,9,c\n", "9,999\n", "x,x,c\n"].map(|line| line.repeat(8_000));
+    let text = format!("x,y,remark\n{rows}3,7,\"{}\"\n{rows}", field.concat());
+    fs::write(cluster.path("t.csv"), text).expect("the test owns it");
+    put(&cluster, "t", "t.csv", "text", "20000");
+
+    let fit = ["-p", "target=y", "-p", "features=x"];
+    let count = ["-pmapper=cut -c1", "-preducer=uniq -c", "--reducers", "1"];
+    for (program, flags, replans) in [("linear-regression", &fit[..], 1), ("exec", &count, 0)] {
+        let (expected, whole) = run(&cluster, program, "t.csv", flags);
+        for input in ["t.csv", "vivat://t"] {
+            let flags = [flags, &["--split-size", "30000"]].concat();
+            let (found, view) = run(&cluster, program, input, &flags);
+            assert_eq!(
+                String::from_utf8(found),
+                String::from_utf8(expected.clone())
+            );
+            assert_eq!(
+                view.0["replans"].as_array().map_or(0, Vec::len),
+                replans,
+                "{}",
+                view.0
+            );
+            assert_eq!(view.map("total"), 5);
+            assert_eq!(
+                view.0["counters"]["map.input.records"]
+                    .as_u64()
+                    .expect("it counts"),
+                whole.0["counters"]["map.input.records"]
+                    .as_u64()
+                    .expect("it counts")
+            );
+        }
+    }
+}
+
+#[test]
 fn bad_record_of_a_dataset_is_told_with_its_line_and_others_can_be_had() {
     let cluster = Cluster::start(three_workers());
     let mut text = table(400, "\n");

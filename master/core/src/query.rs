@@ -77,9 +77,10 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
                 .cloned()
                 .chain(compat::version_texts(&details))
                 .collect(),
-            may_split_dialects: may_split_dialects(state, job),
             basis: job.kept_stages.next_basis(state),
             surveys: state.surveys_for(job),
+            may_split_dialects: all_have(state, job, Feature::DialectSplits),
+            may_cut_anywhere: may_cut_anywhere(state, job),
         }),
         TaskKind::Reduce if has_stages => stage_work(state, job, active)?,
         TaskKind::Plan => Work::Plan {
@@ -90,7 +91,8 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
                     .older_workers
                     .iter()
                     .any(|older| state.is_registered(*older)),
-            may_split_dialects: may_split_dialects(state, job),
+            may_split_dialects: all_have(state, job, Feature::DialectSplits),
+            may_cut_anywhere: may_cut_anywhere(state, job),
             slots: slots_for(state, job),
         },
         TaskKind::Map => map_work(state, active, index)?,
@@ -118,12 +120,18 @@ fn slots_for(state: &State, job: &Job) -> u32 {
         .fold(0, |sum, worker| sum.saturating_add(worker.info.slots))
 }
 
-/// Returns true if no worker would fail on a split of CSV in another dialect. Lost workers count,
+/// Returns true if all workers find the records of CSV themselves, and all masters know what to do
+/// after a wrong guess.
+fn may_cut_anywhere(state: &State, job: &Job) -> bool {
+    state.level() >= Level::V0_5 && all_have(state, job, Feature::CsvAnywhere)
+}
+
+/// Returns true if no worker that can read a job's input lacks a feature. Lost workers count,
 /// because they may come back while the job runs.
-fn may_split_dialects(state: &State, job: &Job) -> bool {
+fn all_have(state: &State, job: &Job, feature: Feature) -> bool {
     state
         .workers()
-        .all(|worker| worker.has(Feature::DialectSplits) || !worker.can_read_for(job))
+        .all(|worker| worker.has(feature) || !worker.can_read_for(job))
 }
 
 /// Returns what to report about a job's end.

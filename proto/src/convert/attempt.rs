@@ -322,6 +322,7 @@ fn work_to_wire(work: Work) -> (v1::assignment::Work, Broadcast) {
             previous,
             may_combine,
             may_split_dialects,
+            may_cut_anywhere,
             slots,
         } => {
             let plan = v1::PlanWork {
@@ -329,6 +330,7 @@ fn work_to_wire(work: Work) -> (v1::assignment::Work, Broadcast) {
                 previous: previous.map_or(0, |dataset| dataset.0),
                 may_combine,
                 may_split_dialects,
+                may_cut_anywhere,
                 slots,
             };
             (Wire::Plan(plan), Broadcast::None)
@@ -398,6 +400,7 @@ fn work_from_wire(
             previous: (plan.previous > 0).then_some(DatasetId(plan.previous)),
             may_combine: plan.may_combine,
             may_split_dialects: plan.may_split_dialects,
+            may_cut_anywhere: plan.may_cut_anywhere,
             slots: plan.slots,
         },
         Wire::Map(map) => {

@@ -32,6 +32,7 @@ impl From<PlanWork> for v1::PlanStagesWork {
                 .collect(),
             reasons: work.reasons,
             may_split_dialects: work.may_split_dialects,
+            may_cut_anywhere: work.may_cut_anywhere,
         }
     }
 }
@@ -52,6 +53,7 @@ impl From<v1::PlanStagesWork> for PlanWork {
             }),
             reasons: work.reasons,
             may_split_dialects: work.may_split_dialects,
+            may_cut_anywhere: work.may_cut_anywhere,
         }
     }
 }

@@ -13,6 +13,7 @@ const REASON_SEPARATOR: &str = "; ";
 const ALL_FAILED: &str = "all inputs failed, so the earlier result stays";
 const NOT_COMMITTED: &str = " while this job ran, so the job committed nothing";
 const FAILED_INPUTS_PREFIX: &str = "vivat: failed inputs: ";
+const WRONG_GUESS: &str = "guess: a record of CSV does not begin where a task has guessed";
 
 /// Returns the text of a reason for a new plan. Older members read its first word.
 #[must_use]
@@ -24,6 +25,7 @@ pub fn replan_text(reason: &ReplanReason) -> String {
         ReplanReason::LostStage => {
             "lost: every copy of an earlier stage's output is gone".to_owned()
         }
+        ReplanReason::WrongGuess => WRONG_GUESS.to_owned(),
         ReplanReason::Unknown(text) => text.clone(),
     };
     text.truncate(text.floor_char_boundary(STATUS_BYTES_MAX));
@@ -61,6 +63,11 @@ pub fn replan_reasons(
         .filter(|plan| plan.retries == retries && plan.step == u32::from(step));
     for (reason, plan) in reasons.iter_mut().rev().zip(newest_first) {
         *reason = plan.replan_reason();
+    }
+    for reason in &mut reasons {
+        if matches!(reason, ReplanReason::Unknown(text) if text == WRONG_GUESS) {
+            *reason = ReplanReason::WrongGuess;
+        }
     }
     reasons
 }

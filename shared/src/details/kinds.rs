@@ -400,6 +400,7 @@ impl DiscardedPlan {
             ReplanReason::WrongTypes(self.error.clone()),
             ReplanReason::OtherVersion,
             ReplanReason::LostStage,
+            ReplanReason::WrongGuess,
         ]
         .into_iter()
         .find(|reason| reason.kill_reason() == self.reason())

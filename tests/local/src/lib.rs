@@ -6,12 +6,11 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
-use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use vivat_engine::{
-    BlockEnds, CancelFlag, ClosePart, CloseTask, ColumnSearch, CutOptions, EngineError, Executable,
-    InputError, InputOptions, InputReader, LocalFiles, MapTask, Progress, ReduceTask,
+    BlockEnds, CancelFlag, ClosePart, CloseTask, ColumnSearch, CsvStarts, CutOptions, EngineError,
+    Executable, InputError, InputOptions, InputReader, LocalFiles, MapTask, Progress, ReduceTask,
     SegmentCompression, SegmentData, SegmentFile, SegmentSource, StorageUse, UnitedTables,
     find_cuts, find_json_columns, is_indivisible, table_header,
 };
@@ -262,7 +261,7 @@ fn unite(
     Ok(())
 }
 
-/// Cuts CSV files at the ends of records.
+/// Cuts CSV files as a plan does.
 fn cut_csv(
     files: &mut [InputFile],
     reading: &Reading,
@@ -278,7 +277,7 @@ fn cut_csv(
             split_bytes,
             multiline: true,
             splits_dialects: true,
-            threads: NonZeroUsize::MIN,
+            starts: Some(CsvStarts::Confirmed),
         };
         let blocks = BlockEnds::default();
         let cuts = find_cuts(described, &LocalFiles, options, blocks, &|| false)?;

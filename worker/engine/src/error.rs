@@ -49,6 +49,15 @@ pub enum EngineError {
         /// Which server or worker, and what was tried.
         detail: String,
     },
+    /// A split of CSV does not begin where its task has guessed. The results of all splits of the
+    /// file are void, and they must be read again without guesses.
+    #[error("input {display}: {}", InputProblem::WrongGuess { offset: *offset })]
+    WrongGuess {
+        /// The file as the user wrote it.
+        display: String,
+        /// Where the plan has cut it.
+        offset: u64,
+    },
     /// The program returned an error.
     #[error("the program failed")]
     Program {
@@ -192,6 +201,11 @@ pub enum InputProblem {
         /// The decoder's message.
         detail: String,
     },
+    /// What a reader says for [`EngineError::WrongGuess`].
+    WrongGuess {
+        /// Where the plan has cut the file.
+        offset: u64,
+    },
     /// A record is longer than a record may be.
     RecordTooLong {
         /// Where it begins.
@@ -255,6 +269,9 @@ impl std::fmt::Display for InputProblem {
                 write!(f, "it had {planned} bytes and has {found}")
             }
             Self::TimeChanged { .. } | Self::VersionChanged => f.write_str("it was modified"),
+            Self::WrongGuess { offset } => {
+                write!(f, "the record after byte {offset} was misplaced")
+            }
             Self::Truncated { compression } => {
                 write!(f, "its {compression} data end too early")
             }
@@ -330,6 +347,17 @@ impl EngineError {
         self
     }
 
+    /// Returns true if other records might not have led to it.
+    pub(crate) fn may_come_from_records(&self) -> bool {
+        !matches!(
+            self,
+            Self::Cancelled
+                | Self::WrongGuess { .. }
+                | Self::Input { .. }
+                | Self::InputUnreachable { .. }
+        )
+    }
+
     /// Returns the cause that is reported to the master.
     #[must_use]
     pub fn cause(&self) -> FailureCause {
@@ -338,6 +366,9 @@ impl EngineError {
             // does ask, that is a bug.
             Self::Cancelled => FailureCause::Internal {
                 detail: "a cancelled attempt was reported as failed".to_owned(),
+            },
+            Self::WrongGuess { .. } => FailureCause::Internal {
+                detail: self.to_string(),
             },
             Self::Reported(cause) => cause.clone(),
             Self::Input { display, source } => input_cause(display, source),
@@ -435,6 +466,7 @@ fn problem_cause(display: &str, problem: &InputProblem) -> FailureCause {
         | InputProblem::VersionChanged => FailureCause::InputChanged { path, detail },
         InputProblem::Truncated { .. }
         | InputProblem::Corrupt { .. }
+        | InputProblem::WrongGuess { .. }
         | InputProblem::RecordTooLong { .. }
         | InputProblem::RecordUnpacked { .. }
         | InputProblem::RecordCutShort { .. }

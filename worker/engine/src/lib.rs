@@ -41,13 +41,13 @@ pub use control::{CancelFlag, Progress};
 pub use error::{EngineError, InputProblem, StorageUse};
 pub use executable::Executable;
 pub use input::{
-    BlockEnds, CSV_HEADER_BYTES_MAX, ColumnDescription, ColumnSearch, Count, CutOptions, Cuts,
-    Description, FileRanges, FileSplit, INSPECTED_BYTES, InputError, InputOpener, InputOptions,
-    InputReader, JsonTable, KeptFile, LocalFiles, OVERSHOOT_BYTES, ResultKind, RowGroup, Rows,
-    TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind, WholeFile, WholeInput, check_log_pattern,
-    columns_of_table, csv_cuts, csv_cuts_behind, csv_header, csv_header_line, csv_line_of,
-    describe, find_cuts, find_json_columns, folders, header_of_another_file, is_indivisible,
-    is_on_web, json_object, knows_encoding, of_input, plan_table, rewritten_offset,
+    BlockEnds, CSV_HEADER_BYTES_MAX, ColumnDescription, ColumnSearch, Count, CsvStarts, CutOptions,
+    Cuts, Description, FileRanges, FileSplit, INSPECTED_BYTES, InputError, InputOpener,
+    InputOptions, InputReader, JsonTable, KeptFile, LocalFiles, OVERSHOOT_BYTES, ResultKind,
+    RowGroup, Rows, TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind, WholeFile, WholeInput,
+    check_log_pattern, columns_of_table, csv_header, csv_header_line, csv_line_of, describe,
+    find_cuts, find_json_columns, folders, header_of_another_file, is_indivisible, is_on_web,
+    json_object, knows_encoding, of_input, plan_table, reads_around_splits, rewritten_offset,
     table_format_of, table_header, typed, write_as_read, written_row,
 };
 pub use map::free_spare_memory;

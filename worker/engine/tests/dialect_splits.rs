@@ -2,7 +2,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
-use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use proptest::prelude::*;
@@ -41,12 +40,9 @@ fn read(text: &str, reading: &Reading, split_bytes: u64) -> (usize, Outcome) {
         opener: Arc::new(LocalFiles),
         result: None,
     };
-    let (how, threads) = (
-        (Some(TableFormat::Csv), reading),
-        NonZeroUsize::new(3).unwrap(),
-    );
+    let how = (Some(TableFormat::Csv), reading);
     let cuts = whole
-        .cuts(how, split_bytes, threads, &CancelFlag::default())
+        .cuts(how, split_bytes, &CancelFlag::default())
         .unwrap();
     // This is what stops a worker of release 0.3.0.
     assert!(CsvHeader::parse(&whole.file.header, true).is_err());
@@ -57,6 +53,7 @@ fn read(text: &str, reading: &Reading, split_bytes: u64) -> (usize, Outcome) {
             whole: whole.clone(),
             range: start..end,
             reading: reading.clone(),
+            may_guess: false,
         };
         match split.rows(&mut collected) {
             Ok(observed) => sums.merge(&observed),
@@ -98,11 +95,11 @@ fn tables_that_are_rewritten_are_divided_and_keep_their_rows_and_remarks() {
 }
 
 #[test]
-fn wrong_guess_within_a_field_that_looks_like_rows_is_corrected() {
+fn field_that_looks_like_rows_stays_one_field() {
     let rows = format!("1;{}\n", "2".repeat(97)).repeat(4_000);
     let text = format!("a;b\n{rows}x;\"{rows}\"\n{rows}");
     let (cuts, found) = read(&text, &Reading::default(), 256 << 10);
-    assert_eq!((cuts, found.unwrap().0.len()), (3, 8_001));
+    assert_eq!((cuts, found.unwrap().0.len()), (4, 8_001));
 }
 
 #[test]

@@ -6,7 +6,7 @@ mod combined;
 mod common;
 mod compressed;
 mod csv;
-mod csv_cuts;
+mod csv_splits;
 mod dialect_splits;
 mod logs;
 mod packing;

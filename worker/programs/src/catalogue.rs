@@ -190,6 +190,17 @@ pub fn may_use_offsets(name: &str) -> bool {
     ["k-means-seed", "sort-sample", "validate-sort"].contains(&name) || !is_built_in(name)
 }
 
+/// Returns true if a program hands its records to code of its user.
+#[must_use]
+pub fn runs_users_code(name: &str) -> bool {
+    let hosts = [
+        vivat_exec::ENTRY.name,
+        #[cfg(feature = "wasm")]
+        vivat_exec::MODULE_ENTRY.name,
+    ];
+    hosts.contains(&name) || !is_built_in(name)
+}
+
 /// Returns true if a program is not one that a binary has registered.
 #[must_use]
 pub fn is_built_in(name: &str) -> bool {

@@ -15,7 +15,8 @@ mod text;
 pub use self::catalogue::build;
 pub use catalogue::{
     RegisterError, asks_a_table, catalogue, expand, find, hidden, is_built_in, is_command,
-    may_use_offsets, register, validate_parameters, with_format, writes_a_model, writes_a_table,
+    may_use_offsets, register, runs_users_code, validate_parameters, with_format, writes_a_model,
+    writes_a_table,
 };
 pub use expanded::placed;
 pub use vivat_engine::program::entry::{

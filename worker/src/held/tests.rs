@@ -62,6 +62,7 @@ fn grant(text: &str) -> Arc<Grant> {
             previous: None,
             may_combine: false,
             may_split_dialects: true,
+            may_cut_anywhere: true,
             slots: 0,
         },
     };

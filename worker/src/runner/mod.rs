@@ -76,7 +76,7 @@ enum Fault {
     Cause(FailureCause),
     /// A segment of a reduce is damaged and must be fetched again.
     BadSegment { map: u32 },
-    /// A task of a stage needs another plan, for this reason.
+    /// A task needs another plan, for this reason.
     Outdated(ReplanReason),
 }
 

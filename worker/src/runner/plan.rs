@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use vivat_client::services::Tasks;
 use vivat_client::{ClientError, Refusal};
-use vivat_engine::InputOptions;
+use vivat_engine::{CsvStarts, InputOptions};
 use vivat_failpoint::point;
 use vivat_files::datasets::PlannedFile;
 use vivat_files::output::Prepared;
@@ -16,8 +16,10 @@ use vivat_proto::v1;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_shared::attempt::{Outcome, PlanChunk, PlanFindings, Work};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::details::DiscardedPlan;
 use vivat_shared::ids::{AttemptId, DatasetId};
-use vivat_shared::stage::PlanWork;
+use vivat_shared::job::StepSpec;
+use vivat_shared::stage::{PlanWork, ReplanReason};
 use vivat_shared::task_settings::{self, KEEP_GOING};
 
 use super::programs::reading_of;
@@ -176,7 +178,7 @@ pub(super) fn write_plan(
         multiline,
         splits_dialects: all_read_dialect_splits(&grant.work)
             && !vivat_programs::may_use_offsets(&step(grant)?.program),
-        threads: runner.threads_of_plan(),
+        starts: csv_starts(grant, step(grant)?),
     };
     runner.add_json_headers(grant, &mut files, options)?;
     let tables = runner.united(grant, &files, options.input)?;
@@ -213,6 +215,35 @@ fn all_read_dialect_splits(work: &Work) -> bool {
             ..
         })
     )
+}
+
+/// Returns how the tasks of a step find their first record of CSV, if all workers can.
+fn csv_starts(grant: &Grant, step: &StepSpec) -> Option<CsvStarts> {
+    let (Work::Plan {
+        may_cut_anywhere: true,
+        ..
+    }
+    | Work::PlanStages(PlanWork {
+        may_cut_anywhere: true,
+        ..
+    })) = grant.work
+    else {
+        return None;
+    };
+    let was_wrong = grant
+        .details
+        .all::<DiscardedPlan>()
+        .any(|plan| plan.replan_reason() == ReplanReason::WrongGuess);
+    // Nothing can take back what users' code has done with a record, or a failure for too many
+    // skipped ones. Tasks without a shuffle keep their results one by one.
+    let is_final = vivat_programs::runs_users_code(&step.program)
+        || grant.spec.skipped_max > 0
+        || step.has_stages();
+    Some(if was_wrong || is_final {
+        CsvStarts::Confirmed
+    } else {
+        CsvStarts::Guessed
+    })
 }
 
 fn is_temporary(error: &ClientError) -> bool {

@@ -4,7 +4,10 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::sync::Arc;
 
-use vivat_engine::{EngineError, InputOpener, MapTask, OVERSHOOT_BYTES, ReduceReport, ReduceTask};
+use vivat_engine::{
+    EngineError, InputOpener, MapTask, OVERSHOOT_BYTES, ReduceReport, ReduceTask,
+    reads_around_splits,
+};
 use vivat_failpoint::point;
 use vivat_shared::attempt::{
     Broadcast, CombinedFiles, Counters, InputFile, InputOrigin, Outcome, SplitRange, Work, counters,
@@ -14,6 +17,7 @@ use vivat_shared::dataset::{LocatedBlock, ReplicatedBlock};
 use vivat_shared::ids::DatasetId;
 use vivat_shared::job::StepSpec;
 use vivat_shared::size_code::SizeCode;
+use vivat_shared::stage::ReplanReason;
 
 use super::opener::Opener;
 use super::programs::reading_of;
@@ -53,7 +57,7 @@ impl Runner {
     ) -> Result<Outcome, Fault> {
         let opener = self.opener_of_map(grant, slice);
         let input: &dyn InputOpener = match &opener {
-            Some(opener) => opener,
+            Some(opener) => opener.as_ref(),
             None => &slot.kept.file,
         };
         let attempt = grant.attempt;
@@ -114,11 +118,15 @@ impl Runner {
 
     /// Returns an opener that knows what the map will read, or `None` for a local file, which the
     /// slot has checked and keeps open.
-    fn opener_of_map(&self, grant: &Arc<Grant>, slice: &Slice<'_>) -> Option<Opener> {
+    fn opener_of_map(&self, grant: &Arc<Grant>, slice: &Slice<'_>) -> Option<Arc<Opener>> {
         if matches!(slice.file.origin, InputOrigin::FileSystem { .. }) {
             return None;
         }
-        let opener = self.opener_with_blocks(grant, slice.blocks, slice.blocks_start);
+        let opener = if reads_around_splits(slice.file) {
+            self.opener(grant)
+        } else {
+            Arc::new(self.opener_with_blocks(grant, slice.blocks, slice.blocks_start))
+        };
         if !slice.combined.more.is_empty() {
             let files = slice.combined.after(slice.file);
             opener.announce(&mut files.map(|file| (file, 0..file.bytes)));
@@ -271,6 +279,7 @@ pub(super) fn fault_of(grant: &Grant, error: EngineError) -> Fault {
 pub(super) fn fault(error: EngineError) -> Fault {
     match error {
         EngineError::Cancelled => Fault::Stopped,
+        EngineError::WrongGuess { .. } => Fault::Outdated(ReplanReason::WrongGuess),
         EngineError::Segment { map, source } => {
             tracing::warn!(map, error = %source, "segment cannot be read");
             Fault::BadSegment { map }

@@ -15,6 +15,7 @@ async fn plan(leader: &FakeLeader, spec: &JobSpec) -> Vec<Assignment> {
         previous: None,
         may_combine: false,
         may_split_dialects: true,
+        may_cut_anywhere: true,
         slots: 0,
     };
     leader.grant(

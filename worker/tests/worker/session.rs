@@ -340,6 +340,7 @@ async fn unknown_program_and_missing_input_fail_the_plan_by_their_types() {
                 previous: None,
                 may_combine: false,
                 may_split_dialects: true,
+                may_cut_anywhere: true,
                 slots: 0,
             },
         };

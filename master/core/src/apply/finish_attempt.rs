@@ -23,7 +23,8 @@ use super::Context;
 use super::append_blocks::known_holders;
 use super::effects::{
     LogOf, Lost, accept, charge_loss, end_job, end_work, fail_job, has_lost_input, input_of,
-    keep_first, keep_log, note_run, plan_again, release, reset_reduces, supersedes,
+    is_wrong_guess, keep_first, keep_log, may_plan_maps_again, note_run, plan_again,
+    plan_maps_again, release, reset_reduces, supersedes,
 };
 use super::failed_inputs::{check_first_inputs, lists_failed_inputs};
 use super::finish_close::{CloseResult, check_blocks, finish_close};
@@ -404,7 +405,7 @@ fn fail(
     }
 }
 
-/// Ends a task of a stage that cannot go on, and plans its step again.
+/// Ends a task that cannot go on, and plans its step or its round again.
 fn outdate(
     context: &mut Context<'_>,
     attempt: AttemptId,
@@ -413,11 +414,15 @@ fn outdate(
     reason: &str,
 ) -> Result<(), FailureCause> {
     let active = context.state.job(attempt.job()).and_then(Job::active);
-    if active.and_then(Active::stage).is_none() {
+    let is_guess = is_wrong_guess(context.state, reason);
+    let is_of_maps = is_guess && may_plan_maps_again(context.state, attempt);
+    if active.and_then(Active::stage).is_none() && !is_of_maps {
         return Err(contradiction("only a stage can outdate its plan"));
     }
     let end = if end == AttemptEnd::Failed {
         SpanEnd::Failed
+    } else if is_guess {
+        SpanEnd::killed(KillReason::WrongGuess)
     } else {
         SpanEnd::killed(compat::replan_reason(reason).kill_reason())
     };
@@ -429,7 +434,11 @@ fn outdate(
             job.counts.failed += 1;
         }
     }
-    plan_again(context, attempt.job(), reason);
+    if is_of_maps {
+        plan_maps_again(context, attempt.job());
+    } else {
+        plan_again(context, attempt.job(), reason);
+    }
     Ok(())
 }
 

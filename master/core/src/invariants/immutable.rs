@@ -91,6 +91,7 @@ pub(super) fn check_step(before: &State, after: &State) -> Vec<Violation> {
                 (Some(old), Some(new)) => {
                     let (old, new) = (old.round(), new.round());
                     old.id != new.id
+                        || new.replaces(old)
                         || old.plan.is_none() && (old.reducers == new.reducers || has_stages)
                         || old.reducers == new.reducers && old.plan == new.plan
                 }

@@ -13,7 +13,7 @@ pub(super) fn check_step(before: &State, after: &State) -> Vec<Violation> {
 }
 
 fn check_round(old: &Round, new: &Round) -> Option<Violation> {
-    if old.id != new.id || old.repeats == new.repeats {
+    if old.id != new.id || new.replaces(old) || old.repeats == new.repeats {
         return None;
     }
     let has_changed = |map: &u32| {

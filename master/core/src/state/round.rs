@@ -195,6 +195,12 @@ impl Round {
         next
     }
 
+    /// Returns true if this round begins without anything of an earlier try, even its attempts'
+    /// numbers.
+    pub(crate) fn replaces(&self, earlier: &Self) -> bool {
+        self.plan.is_none() && self.numbers_from > earlier.numbers_from
+    }
+
     /// Takes over the plan and the finished tasks of the same round from before a retry.
     pub(crate) fn take_over(&mut self, before: Self, repeats: Repeats) {
         self.plan = before.plan;

@@ -12,14 +12,14 @@ use vivat_shared::attempt::SplitRange;
 use vivat_shared::job::InputFormat;
 use vivat_shared::limits::{RECORD_BYTES_MAX, may_unpack};
 
-use super::Input;
+use super::{Input, PlannedDialect};
 use crate::error::{EngineError, InputProblem};
 
 /// Maximum bytes of whole CSV records that are returned at a time.
 const CSV_BLOCK_BYTES: usize = 64 * 1024;
 /// Longest CSV record. An unmatched quote turns the rest of the file into one record, and this
 /// limit catches that before memory runs out.
-const CSV_RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(super) const CSV_RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Size of one read, and of the buffer unless a record is longer. The buffer must fit into a fast
 /// CPU cache together with the program's own data.
 const READ_BYTES: usize = 256 * 1024;
@@ -36,7 +36,7 @@ impl<'t> Input<'t> {
     ) -> Result<Blocks<'_, 't>, EngineError> {
         // If the reader holds only this split, its offsets start at 0.
         let offset = if self.is_split { 0 } else { range.offset };
-        // Of rewritten CSV, only the first split has the header.
+        // Of CSV, only the first split has the header.
         let header_bytes = if self.first_offset > 0 {
             0
         } else {
@@ -192,7 +192,7 @@ impl Blocks<'_, '_> {
     fn whole_csv(&mut self) -> Option<usize> {
         let base = self.read_at - self.filled as u64;
         let end_in_buffer = usize::try_from(self.end - base.min(self.end)).unwrap_or(usize::MAX);
-        // The plan cuts only at the ends of records, so quotes do not matter here.
+        // A split that is read in place ends with a line, so quotes do not matter here.
         let last = self.buffer.get(end_in_buffer.max(self.start)..self.filled);
         let last = last.and_then(|behind| memchr(b'\n', behind));
         let stop = last.map(|found| end_in_buffer.max(self.start) + found + 1);
@@ -339,8 +339,14 @@ impl Blocks<'_, '_> {
             Framing::Lines | Framing::Fixed(_) | Framing::Whole => RECORD_BYTES_MAX,
         };
         if left > bytes_max {
+            let is_rewritten = PlannedDialect::from_file(self.input.planned).is_some();
+            let before = if is_rewritten {
+                0
+            } else {
+                self.input.first_offset
+            };
             return Err(self.input.problem(InputProblem::RecordTooLong {
-                offset: self.read_at - left as u64,
+                offset: before + self.read_at - left as u64,
                 bytes_max,
             }));
         }

@@ -12,6 +12,7 @@ use vivat_shared::job::InputFormat;
 pub use vivat_shared::limits::CSV_HEADER_BYTES_MAX;
 use vivat_shared::reading::Reading;
 
+use super::csv_splits::unmarked_header;
 use super::{Input, InputError, InputOpener, InputOptions, PeekedReader, PlannedDialect};
 use crate::error::{EngineError, InputProblem};
 
@@ -29,7 +30,7 @@ pub fn csv_header(
     opener: &dyn InputOpener,
     reading: &Reading,
 ) -> Result<Option<CsvHeader>, EngineError> {
-    if file.header.is_empty() {
+    if unmarked_header(file).is_empty() {
         let header = read_header(file, opener, reading)?;
         return Ok(header.map(|(header, _)| header.read_as(reading)));
     }
@@ -58,7 +59,8 @@ pub fn header_of_another_file(line: &[u8]) -> Vec<u8> {
 
 /// Decodes such a header. Returns `None` if the file has its own header.
 pub(super) fn given_header(file: &InputFile) -> Option<Vec<u8>> {
-    let (mark, hidden) = file.header.split_first()?;
+    let header = unmarked_header(file);
+    let (mark, hidden) = header.split_first()?;
     let is_given = *mark == OF_ANOTHER_FILE && !hidden.contains(&b'"');
     let shown = hidden.iter().map(|byte| match *byte {
         QUOTE => b'"',
@@ -70,10 +72,8 @@ pub(super) fn given_header(file: &InputFile) -> Option<Vec<u8>> {
 fn planned_header(file: &InputFile) -> Result<CsvHeader, InputError> {
     let given = given_header(file);
     let rewritten = PlannedDialect::from_file(file).map(|planned| planned.header);
-    let line = given
-        .as_ref()
-        .or(rewritten.as_ref())
-        .unwrap_or(&file.header);
+    let own = unmarked_header(file);
+    let line = given.as_deref().or(rewritten.as_deref()).unwrap_or(&own);
     let parsed = CsvHeader::parse(line, true).ok().flatten();
     let parsed = parsed.map(|mut header| {
         if given.is_some() {

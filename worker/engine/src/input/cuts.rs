@@ -3,20 +3,17 @@
 //! A task can read its split without the rest of the file. What it must know of the file's
 //! beginning is stored in the plan, as the file's header.
 
-use std::num::NonZeroUsize;
-
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::job::InputFormat;
 
-use super::csv_cuts::{csv_cuts, csv_cuts_behind};
+use super::csv_splits::{CsvStarts, Division, exact_cuts};
 use super::{
-    INSPECTED_BYTES, InputOpener, InputOptions, csv_header_line, dialect_splits, is_indivisible,
-    plan_table,
+    INSPECTED_BYTES, InputOpener, InputOptions, csv_header, csv_header_line, dialect_splits,
+    is_indivisible, of_input, plan_table,
 };
 use crate::error::EngineError;
 
-/// A CSV block of up to this many times the split size becomes one split. Larger blocks are scanned
-/// for record ends, so that they can be divided.
+/// A CSV block of up to this many times the split size becomes one split. Larger ones are divided.
 const SPLITS_PER_BLOCK_MAX: u64 = 4;
 
 /// How to divide a job's input.
@@ -31,8 +28,9 @@ pub struct CutOptions<'t> {
     /// CSV that is rewritten while it is read may be divided. The offsets of its records then
     /// depend on the splits.
     pub splits_dialects: bool,
-    /// How many threads may read a CSV file.
-    pub threads: NonZeroUsize,
+    /// How tasks find their first record of CSV. `None` if some worker cannot, as those of release
+    /// 0.4.0: then the plan finds the records.
+    pub starts: Option<CsvStarts>,
 }
 
 /// Where the blocks of a dataset's file end. Other files have none.
@@ -102,7 +100,15 @@ pub fn find_cuts(
         match is_indivisible(file, opener, input) {
             Ok(false) => {}
             Ok(true) if is_csv && options.splits_dialects && !is_on_web(file) => {
-                return dialect_splits::plan(file, opener, options, stopped);
+                let Some(first) = dialect_splits::plan(file, opener, options)? else {
+                    return Ok(Cuts::Nowhere);
+                };
+                // The blocks were cut by the quotes of the usual dialect.
+                let blocks = BlockEnds {
+                    end_csv: false,
+                    ..blocks
+                };
+                return cut_records(file, opener, options, blocks, first, stopped);
             }
             // The tasks will wait for unreachable holders. One split is always correct.
             Ok(true) | Err(EngineError::InputUnreachable { .. }) => return Ok(Cuts::Nowhere),
@@ -119,8 +125,8 @@ pub fn find_cuts(
     }
 }
 
-/// Returns true for a file of a web server. A plan does not search it for the ends of records: it
-/// comes over one connection, so that would take as long as the whole job.
+/// Returns true for a file of a web server. Tasks do not search it for the ends of records,
+/// because the server may not take ranges.
 #[must_use]
 pub fn is_on_web(file: &InputFile) -> bool {
     let scheme = file.path.get(..4).unwrap_or_default();
@@ -139,21 +145,52 @@ fn cut_csv(
         return Ok(Cuts::Nowhere);
     }
 
-    let block_bytes = file.bytes / (blocks.offsets.len() as u64 + 1);
-    let cuts = if !options.multiline {
-        Cuts::Anywhere
-    } else if blocks.end_csv && block_bytes <= split_bytes.saturating_mul(SPLITS_PER_BLOCK_MAX) {
-        csv_cuts_behind(file, opener, reading, blocks.offsets, stopped).map(Cuts::At)?
-    } else {
-        csv_cuts(file, opener, reading, split_bytes, options.threads, stopped).map(Cuts::At)?
-    };
+    let is_one_split = file.bytes <= split_bytes && !blocks.end_csv;
+    if options.multiline && is_one_split {
+        return Ok(Cuts::At(Vec::new()));
+    }
 
-    let is_local = matches!(file.origin, InputOrigin::FileSystem { .. });
-    if !is_local && file.header.is_empty() && cuts != Cuts::At(Vec::new()) {
-        announce_front(file, opener);
+    let mut first = None;
+    if options.multiline {
+        let Some(header) = csv_header(file, opener, reading)? else {
+            return Ok(Cuts::At(Vec::new()));
+        };
+        first = Some(header.end);
+    }
+    if !file.origin.is_local() && file.header.is_empty() {
         file.header = csv_header_line(file, opener, reading)?;
     }
-    Ok(cuts)
+    match first {
+        Some(first) => cut_records(file, opener, options, blocks, first, stopped),
+        None => Ok(Cuts::Anywhere),
+    }
+}
+
+/// Cuts CSV whose fields may have line ends. A record behind the header begins at `first`.
+fn cut_records(
+    file: &mut InputFile,
+    opener: &dyn InputOpener,
+    options: CutOptions<'_>,
+    blocks: BlockEnds<'_>,
+    first: u64,
+    stopped: &dyn Fn() -> bool,
+) -> Result<Cuts, EngineError> {
+    let split_bytes = options.split_bytes;
+    let block_bytes = file.bytes / (blocks.offsets.len() as u64 + 1);
+    let (starts, offsets) =
+        if blocks.end_csv && block_bytes <= split_bytes.saturating_mul(SPLITS_PER_BLOCK_MAX) {
+            (CsvStarts::AtCuts, blocks.offsets.to_vec())
+        } else {
+            let offsets = Cuts::Anywhere.into_offsets(file.bytes, &[], split_bytes);
+            (options.starts.unwrap_or(CsvStarts::Confirmed), offsets)
+        };
+
+    let division = Division { starts, first };
+    if offsets.is_empty() || options.starts.is_some() && division.store(file) {
+        return Ok(Cuts::At(offsets));
+    }
+    exact_cuts(file, opener, division, &offsets, stopped)
+        .map_err(|error| of_input(&file.display, error))
 }
 
 /// Announces the bytes that show dialect and header. They are read several times.

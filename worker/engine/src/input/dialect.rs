@@ -37,7 +37,7 @@ pub(super) struct Dialect {
 }
 
 /// The dialect that every program reads.
-const USUAL: Dialect = Dialect {
+pub(super) const USUAL: Dialect = Dialect {
     delimiter: b',',
     quote: Some(b'"'),
     escape: None,

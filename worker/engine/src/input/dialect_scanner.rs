@@ -2,9 +2,8 @@
 //!
 //! It must agree with the module `table` on every text, also on a faulty one.
 
-use memchr::{memchr, memrchr};
+use memchr::{memchr, memchr2, memrchr};
 
-use super::csv_cuts::RecordEnds;
 use super::dialect::Dialect;
 
 /// The states of the module `table` that matter for the end of a record.
@@ -57,6 +56,7 @@ pub(super) struct DialectScanner {
     /// The next state, by byte and state.
     transitions: [[State; State::ALL.len()]; 256],
     quote: Option<u8>,
+    escape: Option<u8>,
     state: State,
 }
 
@@ -70,13 +70,24 @@ impl DialectScanner {
         Self {
             transitions,
             quote: dialect.quote,
+            escape: dialect.escape,
             state: State::Record,
         }
     }
-}
 
-impl RecordEnds for DialectScanner {
-    fn first_end(&mut self, piece: &[u8]) -> Option<usize> {
+    /// Goes on within quotes, if the dialect has any.
+    pub fn open_quote(&mut self) {
+        if self.quote.is_some() {
+            self.state = State::Quoted;
+        }
+    }
+
+    /// Reads a piece up to the first `\n` that ends a record. Returns the position after it.
+    pub fn first_end(&mut self, piece: &[u8]) -> Option<usize> {
+        if let (State::Quoted, Some(quote)) = (self.state, self.quote) {
+            // Nothing else changes this state.
+            memchr2(quote, self.escape.unwrap_or(quote), piece)?;
+        }
         let mut state = self.state;
         let found = piece.iter().position(|byte| {
             state = self.transitions[usize::from(*byte)][state as usize];
@@ -86,7 +97,8 @@ impl RecordEnds for DialectScanner {
         found.map(|found| found + 1)
     }
 
-    fn last_end(&mut self, piece: &[u8]) -> Option<usize> {
+    /// Reads a whole piece. Returns the position after its last end of a record.
+    pub fn last_end(&mut self, piece: &[u8]) -> Option<usize> {
         let mut end = self.first_end(piece)?;
         loop {
             // Up to the next quote, every line is a record.

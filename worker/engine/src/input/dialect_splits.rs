@@ -1,8 +1,7 @@
 //! Divides CSV that is rewritten while it is read, because it has another dialect, a title, or no
 //! header.
 //!
-//! The plan cuts it on the line ends of records, and stores the dialect with the header. Each task
-//! rewrites its own records.
+//! The plan stores the dialect with the header. Each task rewrites its own records.
 
 use std::ops::Range;
 
@@ -11,14 +10,15 @@ use vivat_mapreduce::BYTE_ORDER_MARK;
 use vivat_shared::attempt::InputFile;
 
 use super::csv::{CSV_HEADER_BYTES_MAX, read_header};
-use super::csv_cuts::{RecordEnds, record_cuts};
+use super::csv_splits::unmarked_header;
 use super::dialect::{Dialect, behind_lines};
 use super::dialect_scanner::DialectScanner;
 use super::report_lines::ReportLines;
 use super::split_lines::SplitLines;
 use super::united::{QUOTES, replaced};
 use super::{
-    CutOptions, Cuts, Input, InputOpener, PeekedReader, TABLE_FRONT_BYTES, layers, of_input, table,
+    CutOptions, Input, InputOpener, InputReader, PeekedReader, TABLE_FRONT_BYTES, layers, of_input,
+    table,
 };
 use crate::error::EngineError;
 
@@ -49,7 +49,8 @@ impl PlannedDialect {
 
     /// Returns `None` unless [`plan`] has divided the file.
     pub fn from_file(file: &InputFile) -> Option<Self> {
-        let text: Vec<u8> = replaced(file.header.strip_prefix(MARK)?, QUOTES[0], b'"').collect();
+        let header = unmarked_header(file);
+        let text: Vec<u8> = replaced(header.strip_prefix(MARK)?, QUOTES[0], b'"').collect();
         let (dialect, header) = text.split_at(memchr(b'\n', &text)? + 1);
         Some(Self {
             dialect: serde_json::from_slice(dialect).ok()?,
@@ -75,16 +76,16 @@ impl PlannedDialect {
     }
 }
 
-/// Finds the cuts of CSV that is not read in place. There are none if it is also compressed, has
+/// Gives CSV that is not read in place the header that its splits need, and returns the start of a
+/// record behind the header. Returns `None` if it cannot be divided: it is also compressed, has
 /// another encoding, or borrows its header.
 pub(super) fn plan(
     file: &mut InputFile,
     opener: &dyn InputOpener,
     options: CutOptions<'_>,
-    stopped: &dyn Fn() -> bool,
-) -> Result<Cuts, EngineError> {
+) -> Result<Option<u64>, EngineError> {
     if !file.header.is_empty() || file.bytes <= options.split_bytes {
-        return Ok(Cuts::Nowhere);
+        return Ok(None);
     }
     let inspect = || {
         let raw = PeekedReader::new(opener.open(file)?, TABLE_FRONT_BYTES)?;
@@ -93,26 +94,21 @@ pub(super) fn plan(
     };
     let (front, lead) = inspect().map_err(|error| of_input(&file.display, error))?;
     let Some(dialect) = lead.dialect else {
-        return Ok(Cuts::Nowhere);
+        return Ok(None);
     };
     // Its task reports what is wrong with a header.
     let Ok(Some((_, header))) = read_header(file, opener, options.input.reading) else {
-        return Ok(Cuts::Nowhere);
+        return Ok(None);
     };
     let planned = PlannedDialect { dialect, header };
     let Some((header, first)) = planned.encode().zip(planned.behind_header(&front)) else {
-        return Ok(Cuts::Nowhere);
+        return Ok(None);
     };
-
-    let scanner = DialectScanner::new(&dialect);
-    let cuts = record_cuts(file, opener, options, first, &scanner, stopped)?;
-    if !cuts.is_empty() {
-        file.header = header;
-    }
-    Ok(Cuts::At(cuts))
+    file.header = header;
+    Ok(Some(first))
 }
 
-/// Returns the offset that programs see for the first record of the split at `start`, if the file
+/// Returns the least offset that programs see for a record of the split at `start`, if the file
 /// is CSV that is rewritten split by split.
 ///
 /// Programs order rows by their offsets, but no task knows how long the earlier splits become. So
@@ -136,7 +132,7 @@ pub(crate) fn reported_offset(file: &InputFile, start: u64, offset: u64) -> u64 
 }
 
 impl<'t> Input<'t> {
-    /// Opens the records between two cuts of [`plan`].
+    /// Opens the records between two cuts that lie on their line ends.
     pub(super) fn open_rewritten(
         planned: &'t InputFile,
         opener: &dyn InputOpener,
@@ -147,21 +143,35 @@ impl<'t> Input<'t> {
         let mut reader = opener.open(planned).map_err(failed)?;
         reader.check().map_err(failed)?;
 
-        let (start, dialect) = match range.start {
-            0 => (0, dialect),
-            cut => (cut + 1, dialect.below_header()),
+        let bytes = range.start + u64::from(range.start > 0)..planned.bytes.min(range.end + 1);
+        let lines = Box::new(SplitLines::from_lines(reader, bytes.clone()));
+        Ok(Self::rewriting(planned, lines, dialect, range.start, bytes))
+    }
+
+    /// Rewrites the records of the split at `cut`, which are these `bytes` of the file.
+    pub(super) fn rewriting(
+        planned: &'t InputFile,
+        records: Box<dyn InputReader>,
+        dialect: Dialect,
+        cut: u64,
+        bytes: Range<u64>,
+    ) -> Self {
+        let dialect = if cut == 0 {
+            dialect
+        } else {
+            dialect.below_header()
         };
-        let lines = SplitLines::from_lines(reader, start..planned.bytes.min(range.end + 1));
-        let first_offset = rewritten_offset(planned, range.start).unwrap_or(0);
+        let first_offset =
+            rewritten_offset(planned, cut).unwrap_or(0) + bytes.start.saturating_sub(cut + 1);
         let mut report_lines = ReportLines::new(dialect.title_lines());
-        report_lines.reaches_end = range.end >= planned.bytes;
-        Ok(Self {
-            reader: Box::new(table::rewritten(Box::new(lines), dialect, first_offset)),
+        report_lines.reaches_end = bytes.end >= planned.bytes;
+        Self {
+            reader: Box::new(table::rewritten(records, dialect, first_offset)),
             planned,
             mark: 0,
             is_split: true,
             first_offset,
             report_lines: Some(report_lines),
-        })
+        }
     }
 }

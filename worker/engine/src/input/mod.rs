@@ -8,7 +8,7 @@
 
 mod blocks;
 mod csv;
-mod csv_cuts;
+mod csv_splits;
 mod cuts;
 mod describe;
 mod dialect;
@@ -47,6 +47,7 @@ use vivat_shared::attempt::{InputFile, InputOrigin, SkippedRecord};
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{Layout, Reading, TableFormat};
 
+use self::csv_splits::Division;
 use self::dialect::Dialect;
 use self::dialect_splits::PlannedDialect;
 use self::layer::{Layer, PeekedReader};
@@ -59,7 +60,8 @@ use crate::error::{EngineError, InputProblem};
 pub use crate::scalar::ValueKind;
 pub use blocks::OVERSHOOT_BYTES;
 pub use csv::{CSV_HEADER_BYTES_MAX, csv_header, csv_header_line, header_of_another_file};
-pub use csv_cuts::{csv_cuts, csv_cuts_behind};
+pub(crate) use csv_splits::confirmed_error;
+pub use csv_splits::{CsvStarts, reads_around_splits};
 pub use cuts::{BlockEnds, CutOptions, Cuts, find_cuts, is_on_web};
 pub use describe::{
     ColumnDescription, Count, Description, ResultKind, UNKNOWN_ENCODING, describe, table_format_of,
@@ -141,8 +143,7 @@ struct Lead {
 }
 
 impl<'t> Input<'t> {
-    /// Opens one split of the input. Nothing outside the split has to be read. The first split
-    /// may start with a byte order mark.
+    /// Opens one split of the input. The first split may start with a byte order mark.
     pub fn open_slice(
         planned: &'t InputFile,
         opener: &dyn InputOpener,
@@ -154,6 +155,9 @@ impl<'t> Input<'t> {
         }
         if options.is_converted() {
             return Self::open_converted(planned, opener, options.reading, range);
+        }
+        if let Some(division) = Division::from_file(planned) {
+            return Self::open_divided(planned, opener, options, division, range);
         }
         if let Some(PlannedDialect { dialect, .. }) = PlannedDialect::from_file(planned) {
             return Self::open_rewritten(planned, opener, dialect, range);
@@ -525,6 +529,9 @@ pub fn of_input(display: &str, error: InputError) -> EngineError {
     let display = display.to_owned();
     match error {
         InputError::Io(source) => EngineError::Input { display, source },
+        InputError::Problem(InputProblem::WrongGuess { offset }) => {
+            EngineError::WrongGuess { display, offset }
+        }
         InputError::Problem(problem) => EngineError::BadInput { display, problem },
         InputError::Unreachable { detail } => EngineError::InputUnreachable { display, detail },
         InputError::Stopped => EngineError::Cancelled,

@@ -9,6 +9,7 @@ use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{Layout, Reading};
 
 use super::csv::{CSV_HEADER_BYTES_MAX, READ_BYTES, csv_header, table};
+use super::csv_splits::confirmed_start;
 use super::typed::Opened;
 use super::united::own_and_table;
 use super::{Input, InputError, InputOpener, InputOptions, PlannedDialect, json, logs, of_input};
@@ -156,6 +157,8 @@ pub fn csv_line_of(
     if !options.is_converted() {
         let mut count = |text: &[u8]| memchr::memchr_iter(b'\n', text).count() as u64;
         if let Some(PlannedDialect { mut dialect, .. }) = PlannedDialect::from_file(file) {
+            let start = confirmed_start(file, opener, split.start).ok()?;
+            let split = start.saturating_sub(1)..file.bytes;
             let (before, within) = match split.start {
                 0 => (0, offset),
                 cut => (

@@ -1,6 +1,6 @@
 //! Reads files and their splits, for a program that divides its work itself.
 
-use std::num::NonZeroUsize;
+use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use vivat_shared::passed_over::PassedOver;
 use vivat_shared::reading::{Reading, TableFormat};
 
 use super::csv::open_table;
+use super::csv_splits::{CsvStarts, Division, check_guess, confirmed_error};
 use super::describe::{ResultKind, find_format};
 use super::reader::read_range;
 use super::table_plan::lines_before;
@@ -144,7 +145,6 @@ impl WholeFile {
         &mut self,
         (format, reading): (Option<TableFormat>, &Reading),
         split_bytes: u64,
-        threads: NonZeroUsize,
         cancel: &CancelFlag,
     ) -> Result<Vec<u64>, EngineError> {
         let input = match format {
@@ -156,7 +156,7 @@ impl WholeFile {
             split_bytes,
             multiline: true,
             splits_dialects: true,
-            threads,
+            starts: Some(CsvStarts::Confirmed),
         };
         let (file, opener) = (&mut self.file, self.opener.as_ref());
         let stopped = &|| cancel.is_cancelled();
@@ -179,6 +179,10 @@ pub struct FileSplit {
     pub range: Range<u64>,
     /// How the file is read.
     pub reading: Reading,
+    /// The first record of CSV may be a guess, which saves reads. All splits of the file must then
+    /// guess, and their rows count only when each was read to its end or has passed
+    /// [`Self::confirm_end`]. A wrong guess is [`EngineError::WrongGuess`].
+    pub may_guess: bool,
 }
 
 impl FileSplit {
@@ -216,9 +220,55 @@ impl FileSplit {
     ///
     /// The file cannot be read, a record is no row of the table, or `rows` returns an error.
     pub fn rows(&self, rows: &mut dyn Rows) -> Result<Observations, EngineError> {
+        let (file, opener) = (self.planned_file(), self.whole.opener.as_ref());
+        self.read_rows(&file, rows)
+            .map_err(|error| confirmed_error(&file, opener, self.range.start, error))
+    }
+
+    /// Checks the guess of the first record. Call it before an error about the rows counts.
+    ///
+    /// # Errors
+    ///
+    /// The guess is wrong, or the file cannot be read.
+    pub fn confirm_start(&self) -> Result<(), EngineError> {
+        check_guess(
+            &self.planned_file(),
+            self.whole.opener.as_ref(),
+            self.range.start,
+        )
+    }
+
+    /// Checks the guess of the next split, as reading this one to its end does.
+    ///
+    /// # Errors
+    ///
+    /// The guess is wrong, or the file cannot be read.
+    pub fn confirm_end(&self) -> Result<(), EngineError> {
+        check_guess(
+            &self.planned_file(),
+            self.whole.opener.as_ref(),
+            self.range.end,
+        )
+    }
+
+    /// Returns the file with the permission to guess in its header, where a map has it.
+    fn planned_file(&self) -> Cow<'_, InputFile> {
+        let mut file = Cow::Borrowed(&self.whole.file);
+        if let Some(division) = Division::from_file(&file).filter(|_| self.may_guess) {
+            let starts = CsvStarts::Guessed;
+            Division { starts, ..division }.store(file.to_mut());
+        }
+        file
+    }
+
+    fn read_rows(
+        &self,
+        file: &InputFile,
+        rows: &mut dyn Rows,
+    ) -> Result<Observations, EngineError> {
         let (options, opener) = (super::csv::table(&self.reading), self.whole.opener.as_ref());
-        let with_header = with_columns(&self.whole.file, opener, options, &|| false)?;
-        let file = with_header.as_ref().unwrap_or(&self.whole.file);
+        let with_header = with_columns(file, opener, options, &|| false)?;
+        let file = with_header.as_ref().unwrap_or(file);
         let opened = open_table(file, opener, &self.reading, self.range.clone())?;
         let Some((header, mut input)) = opened else {
             return Ok(Observations::default());
@@ -269,6 +319,10 @@ impl FileSplit {
     /// Returns the error for the row at an offset. It reads the file again to find the line.
     #[must_use]
     pub fn bad_row(&self, offset: u64, detail: String) -> EngineError {
+        // Counting lines reads all that comes before, which a wrong guess is not worth.
+        if let Err(error) = self.confirm_start() {
+            return error;
+        }
         let WholeFile { file, opener, .. } = &self.whole;
         let range = self.range.clone();
         let offset = super::reported_offset(file, range.start, offset);

@@ -26,8 +26,8 @@ use vivat_shared::reading::{Reading, TableFormat};
 
 use crate::error::{EngineError, InputProblem};
 use crate::input::{
-    Input, InputOptions, csv_header, csv_line_of, lacks, own_and_table, reported_offset,
-    with_columns,
+    Input, InputOptions, confirmed_error, csv_header, csv_line_of, lacks, own_and_table,
+    reported_offset, with_columns,
 };
 use crate::segment::Finished;
 use crate::task::{MapReport, MapTask};
@@ -117,7 +117,9 @@ pub(crate) fn run<P: Program>(
         0 => once(program, task, known, None),
         _ => careful::run(program, task, known),
     };
-    mapped.map_err(|error| in_csv(task, &reading, error))
+    mapped
+        .map_err(|error| confirmed_error(task.file, task.input, task.range.offset, error))
+        .map_err(|error| in_csv(task, &reading, error))
 }
 
 /// What is known about a file before it is read.

@@ -88,6 +88,7 @@ fn read_records(task: &FileTask<'_>, take: &mut TakeBytes<'_>) -> Result<(), Eng
             whole,
             range,
             reading,
+            may_guess: false,
         }
         .lines(&mut |line, _| {
             piece.extend_from_slice(line.bytes);

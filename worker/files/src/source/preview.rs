@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use tokio::task::spawn_blocking;
 use vivat_client::LeaderClient;
-use vivat_engine::{Cuts, InputOptions, LocalFiles, is_on_web};
+use vivat_engine::{CsvStarts, Cuts, InputOptions, LocalFiles, is_on_web};
 use vivat_shared::attempt::{InputOrigin, PlanChunk};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{InputFormat, InputPattern, is_url};
@@ -145,7 +145,7 @@ fn cut(listed: Vec<Vec<PlannedFile>>, cutting: Cutting) -> Result<InputPreview, 
         split_bytes,
         multiline,
         splits_dialects,
-        threads: std::num::NonZeroUsize::MIN,
+        starts: Some(CsvStarts::Confirmed),
     };
     let sizes: Vec<u64> = files.iter().map(|planned| planned.file.bytes).collect();
     // How many splits begin in each file.

@@ -3,8 +3,6 @@
 //! Each chunk is sent as soon as it is full, so a plan with millions of splits is never in memory
 //! as a whole.
 
-use std::num::NonZeroUsize;
-
 pub use vivat_engine::CutOptions;
 use vivat_engine::{BlockEnds, Cuts, InputOpener, find_cuts};
 use vivat_shared::attempt::{InputOrigin, PlanChunk, SplitRange};
@@ -28,7 +26,7 @@ const CHUNK_OVERHEAD_BYTES: usize = 20;
 /// See [`find_cuts`].
 pub fn divided(
     mut planned: PlannedFile,
-    mut options: CutOptions<'_>,
+    options: CutOptions<'_>,
     parts: &mut Parts<'_>,
     opener: &dyn InputOpener,
     stopped: &dyn Fn() -> bool,
@@ -39,10 +37,6 @@ pub fn divided(
     }
     if planned.is_whole {
         return Ok(planned);
-    }
-    if matches!(file.origin, InputOrigin::Dataset { .. }) {
-        // Each guess would be a request to another worker.
-        options.threads = NonZeroUsize::MIN;
     }
 
     let blocks = BlockEnds {
@@ -253,7 +247,6 @@ impl PlanWriter {
 /// Returns true if a split may end at this offset.
 fn may_end(format: InputFormat, at: u64) -> bool {
     match format {
-        // The cuts of a CSV file are ends of records, see [`find_cuts`].
         InputFormat::Text | InputFormat::Csv => true,
         InputFormat::WholeFile => false,
         InputFormat::Fixed(record) => at.is_multiple_of(u64::from(record).max(1)),

@@ -8,7 +8,7 @@ use super::list::{leave_empty_tables, list};
 use super::*;
 use crate::datasets::PlannedFile;
 use tempfile::TempDir;
-use vivat_engine::{InputOptions, LocalFiles};
+use vivat_engine::{CsvStarts, InputOptions, LocalFiles};
 use vivat_shared::attempt::{InputFile, InputOrigin, PlanChunk};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::DatasetId;
@@ -268,7 +268,7 @@ fn compressed_file_is_one_split_whatever_its_name_and_format() {
             split_bytes: 10,
             multiline: true,
             splits_dialects: true,
-            threads: std::num::NonZeroUsize::MIN,
+            starts: Some(CsvStarts::Confirmed),
         };
         let planned = PlannedFile::from_file(file);
         let parts = &mut Parts::default();

@@ -118,6 +118,7 @@ fn splits(parts: &[PathBuf]) -> Result<(Vec<FileSplit>, Vec<String>), EngineErro
         }
         splits.push(FileSplit {
             range: 0..file.bytes,
+            may_guess: false,
             whole: WholeFile {
                 file,
                 opener: Arc::new(LocalFiles),

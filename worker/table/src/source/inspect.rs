@@ -249,7 +249,7 @@ impl InspectedInput {
         for (file, cuts) in self.files.iter_mut().zip(&mut self.cuts) {
             let reading = self.settings.reading(file.result, self.format);
             let how = (self.format, &reading);
-            *cuts = file.cuts(how, split_bytes, inspection.threads, inspection.cancel)?;
+            *cuts = file.cuts(how, split_bytes, inspection.cancel)?;
         }
         Ok(())
     }
@@ -308,6 +308,7 @@ impl InspectedInput {
             sizes: sizes.map_err(|error| no_table(&self.name, error.to_string()))?,
             is_complete: self.is_complete(),
             kind: self.kind.clone(),
+            may_guess: false,
         })
     }
 
@@ -354,6 +355,7 @@ impl InspectedInput {
                 reading: self.settings.reading(whole.result, self.format),
                 whole: whole.clone(),
                 range,
+                may_guess: false,
             })
         });
         let read = |split: &FileSplit| {

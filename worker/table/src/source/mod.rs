@@ -7,6 +7,7 @@ mod csv;
 mod declared;
 mod delta;
 mod folders;
+mod guesses;
 mod inspect;
 mod json;
 mod lines;
@@ -78,6 +79,10 @@ pub(crate) struct PlannedTable {
     /// sample, and scans check them.
     pub(crate) is_complete: bool,
     kind: TableKind,
+    /// Scans of CSV may guess their first record. The plans of batches keep the encoding of release
+    /// 0.4.0, so the plan of a query stores this beside the table.
+    #[serde(skip)]
+    pub(crate) may_guess: bool,
 }
 
 /// Release 0.3.0 has a boolean in this place. So it decodes the first two kinds, and fails at a

@@ -7,9 +7,14 @@ use parking_lot::Mutex;
 use vivat_engine::EngineError;
 use vivat_shared::details::Observations;
 
+use super::guesses::Guesses;
+
 /// What the sources of one task have found.
 #[derive(Debug, Default)]
-pub(crate) struct Notes(Mutex<Known>);
+pub(crate) struct Notes {
+    known: Mutex<Known>,
+    pub(crate) guesses: Guesses,
+}
 
 #[derive(Debug, Default)]
 struct Known {
@@ -23,28 +28,28 @@ impl Notes {
     /// Keeps an error, and returns its text.
     pub(crate) fn keep(&self, error: EngineError) -> String {
         let text = error.to_string();
-        self.0.lock().first.get_or_insert(error);
+        self.known.lock().first.get_or_insert(error);
         text
     }
 
     /// Adds what a reader has counted and noticed.
     pub(super) fn add(&self, observed: &Observations) {
-        self.0.lock().observed.merge(observed);
+        self.known.lock().observed.merge(observed);
     }
 
     /// Returns that of all readers.
     pub(crate) fn observations(&self) -> Observations {
-        self.0.lock().observed.clone()
+        self.known.lock().observed.clone()
     }
 
     /// Notes that bytes of a Parquet file go to the decoder.
     pub(super) fn decoding(&self, display: &str) {
-        display.clone_into(&mut self.0.lock().decoded);
+        display.clone_into(&mut self.known.lock().decoded);
     }
 
     /// Returns the error of an input that has caused `error`, if one has.
     pub(crate) fn behind(&self, error: &DataFusionError) -> Option<EngineError> {
-        let mut known = self.0.lock();
+        let mut known = self.known.lock();
         let is_of_decoder = match error.find_root() {
             DataFusionError::ParquetError(_) => true,
             DataFusionError::ArrowError(error, _) => matches!(**error, ArrowError::ParquetError(_)),

@@ -155,7 +155,9 @@ impl<'p> Scan<'p> {
                 whole: whole(&planned.file, &access.opener),
                 range: named.range.clone(),
                 reading: named.settings.reading(planned.result(), named.table.format),
+                may_guess: named.table.may_guess,
             };
+            access.notes.guesses.add(&split);
             let (mut entry, mut failure) = (entry.clone(), None);
             if let Some(deletions) = named.deletions() {
                 match delta::remaining_rows(deletions, &split.whole) {

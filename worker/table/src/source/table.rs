@@ -153,6 +153,7 @@ impl Table {
         let split = FileSplit {
             whole: whole(&planned.file, opener),
             range: 0..planned.file.bytes,
+            may_guess: false,
             reading: self.settings.reading(planned.result(), self.planned.format),
         };
         let begins_before = |range: &Range<u64>| {

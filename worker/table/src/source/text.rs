@@ -170,7 +170,11 @@ impl FileOpener for TextSource {
                 let mut batches = Batches::new(schema, known, split, &mut send);
                 batches.rows_max = source.rows_max;
                 batches.options = opened.options.clone();
-                match (source.read)(split, &mut batches) {
+                let read = (source.read)(split, &mut batches);
+                if read.is_ok() {
+                    notes.guesses.note_read(split);
+                }
+                match read {
                     Ok(mut sums) if opened.is_counted => {
                         count_records(&mut sums.counters, batches.sent);
                         notes.add(&sums);

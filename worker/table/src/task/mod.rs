@@ -61,6 +61,13 @@ pub(crate) struct Task<'t> {
 
 impl Task<'_> {
     pub(crate) fn run(&self, runtime: &TaskRuntime<'_>) -> Result<Ended, EngineError> {
+        match self.run_operators(runtime) {
+            Err(EngineError::WrongGuess { .. }) => Ok(Ended::Outdated(ReplanReason::WrongGuess)),
+            ended => ended,
+        }
+    }
+
+    fn run_operators(&self, runtime: &TaskRuntime<'_>) -> Result<Ended, EngineError> {
         let access = Access {
             opener: self.given.opener.clone(),
             notes: Arc::default(),
@@ -68,6 +75,7 @@ impl Task<'_> {
         let monitor = Monitor::new(self.given, self.stages.tuning.strategy);
         let error = match runtime.wait(self.write(access.clone(), &monitor))? {
             Ok(rows) => {
+                access.notes.guesses.confirm_unread_ends()?;
                 let mut observed = access.notes.observations();
                 observed.merge(&take_remarks());
                 observed.count(&monitor.counters());
@@ -96,6 +104,7 @@ impl Task<'_> {
         if self.stages.tuning.strategy == MemoryStrategy::SpillingJoins && is_disk_full(&error) {
             return Ok(Ended::Outdated(ReplanReason::OutOfMemory));
         }
+        access.notes.guesses.confirm_starts()?;
         if let Some(refusal) = Refusal::behind(&error, Some(&access.opener)) {
             return Err(refusal);
         }

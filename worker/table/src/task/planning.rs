@@ -42,7 +42,7 @@ impl StoredPlan {
             .plan_inputs
             .tables
             .iter()
-            .map(|table| table.samples())
+            .map(|table| (table.samples(), table.may_guess))
             .collect();
         let bytes = postcard::to_stdvec(&(PLANNER, self, samples)).map_err(std::io::Error::other);
         bytes
@@ -58,8 +58,9 @@ impl StoredPlan {
             return None;
         }
         let (mut stored, samples): (Self, Vec<_>) = postcard::from_bytes(rest).ok()?;
-        for (table, samples) in stored.plan_inputs.tables.iter_mut().zip(samples) {
+        for (table, (samples, may_guess)) in stored.plan_inputs.tables.iter_mut().zip(samples) {
             table.set_samples(samples);
+            table.may_guess = may_guess;
         }
         Some(stored)
     }
@@ -134,7 +135,10 @@ pub(crate) fn plan(
                 table.complete(inspection)?;
             }
         }
-        let plan_inputs = plan_inputs(&tables)?;
+        let mut plan_inputs = plan_inputs(&tables)?;
+        for table in &mut plan_inputs.tables {
+            table.may_guess = !needs_all && !task.reasons.contains(&ReplanReason::WrongGuess);
+        }
         let planned = runtime.plan(Stages::plan(script, &plan_inputs, wanted.parts))?;
         let is_certain = tables.iter().all(InspectedInput::is_complete);
         // A table that was read to its end may have new tags, and so lead to uses of others.

@@ -1,5 +1,6 @@
 //! Runs queries over files in a temporary directory, stage by stage as a cluster would.
 
+mod guesses;
 mod kept;
 mod programs;
 mod queries;
@@ -90,6 +91,8 @@ struct Files {
     /// How many parts a result has, or 0 for one that is no file of its own.
     parts: u32,
     now_ns: i64,
+    /// The last task of each stage runs first.
+    runs_backwards: bool,
     cancel: CancelFlag,
     /// Why plans were discarded before the first one.
     reasons: Vec<ReplanReason>,
@@ -132,6 +135,7 @@ impl Files {
             parts: 0,
             now_ns: UNIX_EPOCH.elapsed().unwrap().as_nanos().try_into().unwrap(),
             reasons: Vec::new(),
+            runs_backwards: false,
             cancel: CancelFlag::default(),
             ran: RefCell::default(),
         };
@@ -262,7 +266,12 @@ impl Files {
             let (tasks, mut parts) = (spec.tasks(run.input_bytes), Vec::new());
             last.clear();
             ran.result_rows.clear();
-            for task in 0..tasks {
+            for turn in 0..tasks {
+                let task = if self.runs_backwards {
+                    tasks - 1 - turn
+                } else {
+                    turn
+                };
                 let read = spec
                     .inputs
                     .iter()

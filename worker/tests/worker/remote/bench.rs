@@ -52,6 +52,7 @@ impl Bench {
             previous: None,
             may_combine: false,
             may_split_dialects: true,
+            may_cut_anywhere: true,
             slots: 0,
         };
         match self.run(spec, attempt, work).await {

@@ -4,6 +4,7 @@
 mod attempts;
 mod credit;
 mod ending;
+mod guesses;
 mod history;
 mod kept_stages;
 mod logs;
@@ -20,6 +21,7 @@ pub(super) use attempts::{
     Lost, accept, charge_loss, crash_failure, input_of, lose_map, release, revoke,
 };
 pub(super) use ending::end_job;
+pub(super) use guesses::{is_wrong_guess, may_plan_maps_again, plan_maps_again};
 pub(super) use history::note_run;
 pub(super) use kept_stages::{drop_kept_stages, reuse_stages};
 pub(super) use logs::{LogOf, forget_kept, keep_log};
