@@ -195,10 +195,11 @@ fn seeded_table_cut_at_every_offset_gives_the_rows_of_a_plain_reader() {
         };
         let delimiter = [",", ";"][usize::from(seed % 2)];
         let mut table = Table::new(&format!("{before}{}", rows.trim_end()), delimiter);
-        let (cuts, expected) = (table.cut(1), table.plain_rows());
-        let cuts = &cuts[before.len()..];
+        table.cut(1);
+        let expected = table.plain_rows();
+        let cuts = Vec::from_iter(before.len() as u64 + 1..table.whole.file.bytes);
 
-        for cuts in cuts.chunks(1).chain([cuts]) {
+        for cuts in cuts.chunks(1).chain([cuts.as_slice()]) {
             assert_eq!(
                 table.read(cuts, false).unwrap(),
                 expected,
@@ -235,6 +236,12 @@ fn plan_reads_at_most_one_mib_however_many_splits_it_has() {
         assert!(table.take_read_bytes() <= MIB);
         assert_eq!(table.read(&cuts[..20], false).unwrap().len(), 4_000);
     }
+}
+
+#[test]
+fn tiny_split_size_gives_about_one_split_for_each_record() {
+    let cuts = Table::new(&plain(200), ",").cut(1);
+    assert!(cuts.len().abs_diff(200) < 5, "{}", cuts.len());
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::job::InputFormat;
 
-use super::csv_splits::{CsvStarts, Division, exact_cuts};
+use super::csv_splits::{CsvStarts, Division, exact_cuts, plain_offsets};
 use super::{
     INSPECTED_BYTES, InputOpener, InputOptions, csv_header, csv_header_line, dialect_splits,
     is_indivisible, of_input, plan_table,
@@ -177,15 +177,17 @@ fn cut_records(
 ) -> Result<Cuts, EngineError> {
     let split_bytes = options.split_bytes;
     let block_bytes = file.bytes / (blocks.offsets.len() as u64 + 1);
-    let (starts, offsets) =
+    let starts = options.starts.unwrap_or(CsvStarts::Confirmed);
+    let mut division = Division { starts, first };
+    let offsets =
         if blocks.end_csv && block_bytes <= split_bytes.saturating_mul(SPLITS_PER_BLOCK_MAX) {
-            (CsvStarts::AtCuts, blocks.offsets.to_vec())
+            division.starts = CsvStarts::AtCuts;
+            blocks.offsets.to_vec()
         } else {
-            let offsets = Cuts::Anywhere.into_offsets(file.bytes, &[], split_bytes);
-            (options.starts.unwrap_or(CsvStarts::Confirmed), offsets)
+            plain_offsets(file, opener, division, split_bytes)
+                .map_err(|error| of_input(&file.display, error))?
         };
 
-    let division = Division { starts, first };
     if offsets.is_empty() || options.starts.is_some() && division.store(file) {
         return Ok(Cuts::At(offsets));
     }

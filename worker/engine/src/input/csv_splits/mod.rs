@@ -39,6 +39,8 @@ use crate::error::EngineError;
 const MARK: &[u8] = b"anywhere,\"";
 /// Replaces quotes behind the mark. The other forms of planned headers use the bytes below it.
 const QUOTE: u8 = 4;
+/// So many bytes tell a plan how long records are.
+const SAMPLE_BYTES: u64 = 64 << 10;
 
 /// How a task finds the first record of a split of CSV.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,6 +106,21 @@ pub fn reads_around_splits(file: &InputFile) -> bool {
     let own = own_and_table(file).map(|(own, _)| own);
     Division::from_file(own.as_ref().unwrap_or(file))
         .is_some_and(|division| division.starts != CsvStarts::AtCuts)
+}
+
+/// Returns an offset every `split_bytes`. If the first records are longer, it takes their length,
+/// because most tasks would get no record.
+pub(super) fn plain_offsets(
+    file: &InputFile,
+    opener: &dyn InputOpener,
+    division: Division,
+    mut split_bytes: u64,
+) -> Result<Vec<u64>, InputError> {
+    if split_bytes < SAMPLE_BYTES {
+        let record_bytes = Search::new(file, opener, division)?.mean_record_bytes(SAMPLE_BYTES)?;
+        split_bytes = split_bytes.max(record_bytes);
+    }
+    Ok(Cuts::Anywhere.into_offsets(file.bytes, &[], split_bytes))
 }
 
 /// Moves each offset onto the line end before its boundary, for tasks that follow the rule for

@@ -71,6 +71,20 @@ impl<'t> Search<'t> {
         Scanner::new(self.dialect.as_ref(), at)
     }
 
+    /// Returns the mean length of the records that begin in so many bytes behind the header.
+    pub fn mean_record_bytes(&mut self, bytes: u64) -> Result<u64, InputError> {
+        let first = self.division.first.min(self.file.bytes);
+        let end = self.file.bytes.min(first + bytes);
+        let (mut scanner, mut records) = (self.scanner(first), 1);
+        self.read(first..end, |mut piece| {
+            while let Some(record_bytes) = scanner.find_boundary(piece, first) {
+                piece = &piece[record_bytes..];
+                records += 1;
+            }
+        })?;
+        Ok((end - first) / records)
+    }
+
     /// Returns the likely boundary. It depends only on the file and the offset.
     pub fn guess(&mut self, offset: u64) -> Result<Guess, InputError> {
         let first = self.division.first;
