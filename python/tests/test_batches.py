@@ -53,6 +53,14 @@ def test_every_form_of_a_batch_keeps_the_values(format: str) -> None:
     assert flow.collect() == TABLE.to_pylist()
 
 
+def test_tasks_find_the_types_of_a_large_text_table() -> None:
+    Path("t.csv").write_text("n,text\n" + f"3,{'x' * 500}\n" * 2_000 + "0.5,y\n")
+    flow = vivat.table("t.csv").filter(lambda row: row["text"] == "y")
+    result = flow.save("out", format="parquet")
+    assert list(result.records()) == [{"n": Decimal("0.5"), "text": "y"}]
+    assert "survey" in result.job["rounds"][0]["metrics"]
+
+
 def test_text_tables_get_the_types_of_all_their_files() -> None:
     Path("a.csv").write_text("n;code\n1;7\n")
     Path("b.csv").write_text("n;code\n2;007\n")

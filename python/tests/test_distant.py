@@ -72,6 +72,13 @@ def test_row_groups_are_fetched_ahead_without_other_columns(store: DistantStore)
     assert store.sent_bytes < len(data) / 3
 
 
+@pytest.mark.parametrize("query", ["explain select sum(n) from {}", "select s from {} limit 1"])
+def test_plan_and_limit_fetch_little_of_a_large_object(store: DistantStore, query: str) -> None:
+    store.put("large.csv", b"n,s,empty\n" + b"1,text,\n" * 3_000_000)
+    assert lines("sql", query.format("'s3://b/large.csv'"))
+    assert store.sent_bytes <= 1 << 20
+
+
 def test_each_reads_and_writes_several_objects_at_once(store: DistantStore) -> None:
     line = ["each", "s3://b/csv/", "--output=s3://b/out", "--reuse", "--", "cp", "{}", "{out}"]
     lines(*line)

@@ -49,10 +49,12 @@ pub enum Topic {
     Blanks = 11,
     /// Some files of a table lack a column that others have.
     MissingColumn = 12,
+    /// Columns and types come from the first records, and nothing has checked the others.
+    FirstRecords = 13,
 }
 
 impl Topic {
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Title,
         Self::TotalRow,
         Self::ReadAs,
@@ -65,6 +67,7 @@ impl Topic {
         Self::MissingWord,
         Self::Blanks,
         Self::MissingColumn,
+        Self::FirstRecords,
     ];
 
     /// Returns the word used in scripts.
@@ -84,6 +87,7 @@ impl Topic {
             Self::MissingWord => "missing-word",
             Self::Blanks => "blanks",
             Self::MissingColumn => "missing-column",
+            Self::FirstRecords => "first-records",
         }
     }
 }
@@ -249,6 +253,11 @@ impl fmt::Display for TableRemark {
                 f,
                 "column `{column}` has blanks around texts, like `{value}`; to ignore them, write \
                  trim({typed})"
+            ),
+            Topic::FirstRecords => write!(
+                f,
+                "columns and types are from the first records of each file; later records may \
+                 change them, and `describe` reads all"
             ),
             Topic::MissingColumn => write!(
                 f,

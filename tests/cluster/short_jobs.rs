@@ -5,7 +5,7 @@ use std::fs;
 use crate::each::write;
 use crate::each_cluster::{run, start};
 use crate::faults::await_true;
-use crate::harness::{Cluster, describe};
+use crate::harness::{Cluster, Terminal, describe};
 use crate::owners::write_identity;
 
 const SUM: &str = r#"sql "select sum(n) s from 't.csv'" --detach --parts-format csv"#;
@@ -65,6 +65,26 @@ fn short_jobs_of_every_kind_end_while_a_long_one_has_every_slot() {
     write(cluster.dir(), "open", "");
     cluster.await_success("job-1");
     assert_eq!(calls(&cluster, "long"), 4);
+}
+
+#[test]
+fn look_at_a_large_table_ends_while_a_long_job_has_every_slot() {
+    let cluster = busy(4, &[]);
+    let rows = format!("3,{}\n", "x".repeat(1 << 10)).repeat(17 << 10);
+    write(cluster.dir(), "large.csv", format!("n,text\n{rows}0.5,y\n"));
+    let flags = "--detach --parts-format csv --split-size 2MiB";
+    let described = result(&cluster, &format!("sql \"describe 'large.csv'\" {flags}"));
+    assert!(described.contains("Decimal128"), "{described}");
+
+    let query = "select n from 'large.csv' limit 1";
+    assert_eq!(
+        result(&cluster, &format!("sql \"{query}\" {flags}")),
+        "n\n3.0\n"
+    );
+    let terminal = Terminal::start(&cluster, &["sql", query]);
+    let shown = terminal.await_text(0, |text| text.lines().any(|line| line.trim() == "3"));
+    assert!(shown.contains("from the first records"), "{shown}");
+    assert_eq!(calls(&cluster, "long"), 1);
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use clap::ValueEnum;
 use rustix::fs::FileType;
+use vivat_shared::details::TerminalResult;
 use vivat_shared::query::{
     APPEND, DELTA, EXPLAIN_INTO, ONLY_NEW, PARTITION_BY, PARTITIONS, PARTS, PARTS_FORMAT, QUERY,
     TABLES,
@@ -167,6 +168,7 @@ impl Session<'_> {
         if let Some(result) = &result {
             draft.output = Some(local_output(result.clone())?);
             draft.is_interim = true;
+            draft.details.add(&TerminalResult {});
         }
         run_draft(app, draft, args.job.timeout, &check_success).await?;
         match (written, result) {

@@ -114,6 +114,16 @@ impl Detail for HiddenNames {
     }
 }
 
+/// The client shows the result of a query in a terminal, and does not keep it. This is no parameter
+/// of the step, because earlier releases would refuse it.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct TerminalResult {}
+
+impl Detail for TerminalResult {
+    const KIND: &'static str = "terminal-results";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
+}
+
 /// The output's object store has no conditional puts.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct UnguardedOutput {}

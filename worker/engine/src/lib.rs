@@ -57,8 +57,8 @@ pub use segment::{
     SegmentCompression, SegmentError, SegmentFile, SegmentReader, SegmentWriter, verify,
 };
 pub use staged::{
-    NewFiles, PlanReport, PlanTask, SpillSpace, StageEnd, StageSetting, StageTask, StagedProgram,
-    Target,
+    NewFiles, PlanReport, PlanTask, SURVEY_MARK, SpillSpace, StageEnd, StageSetting, StageTask,
+    StagedProgram, Target,
 };
 pub use task::{
     ClosePart, CloseReport, CloseTask, MapReport, MapTask, OpenPart, ReduceReport, ReduceTask,

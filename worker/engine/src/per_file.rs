@@ -6,9 +6,11 @@ use std::path::Path;
 use vivat_mapreduce::{Attempt, CounterSet, SideFiles};
 use vivat_shared::attempt::InputFile;
 
-use crate::PlanTask;
 use crate::input::of_input;
-use crate::{EngineError, InputError, InputOpener, StageSetting, WholeFile};
+use crate::{
+    EngineError, InputError, InputOpener, PlanReport, PlanTask, StageEnd, StageSetting, StageTask,
+    WholeFile,
+};
 
 const PIECE_BYTES: u64 = 256 * 1024;
 
@@ -37,6 +39,17 @@ pub trait FileProgram {
     /// See [`EngineError`].
     fn plan_table(&self, task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError>;
 
+    /// Runs a task of the survey that [`Self::plan_table`] has asked for.
+    ///
+    /// # Errors
+    ///
+    /// See [`EngineError`].
+    fn survey_table(
+        &self,
+        task: StageTask<'_>,
+        output: &mut dyn Write,
+    ) -> Result<StageEnd, EngineError>;
+
     /// Runs over one input.
     ///
     /// # Errors
@@ -57,6 +70,8 @@ pub struct TableFacts {
     pub plan: Vec<u8>,
     /// Its files, if a log names them. They replace the inputs that were listed.
     pub files: Option<Vec<InputFile>>,
+    /// A survey that must run before anything else is known.
+    pub survey: Option<PlanReport>,
 }
 
 /// One input of a task.

@@ -19,6 +19,9 @@ use crate::segment::SegmentCompression;
 use crate::table_files::TableDefinition;
 use crate::task::ReduceReport;
 
+/// The plan of a survey begins with this, and no other plan does.
+pub const SURVEY_MARK: &[u8] = b"vivat survey\n";
+
 /// A program that divides its work itself.
 pub trait StagedProgram {
     /// Plans the stages.

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use vivat_engine::typed::is_named_parquet;
 use vivat_files::datasets::PlannedFile;
 use vivat_files::output::delta::only_new_inputs;
 use vivat_files::reuse::input_stamp;
@@ -199,10 +200,12 @@ impl Runner {
                              metadata,
                          }| {
             let folder = Path::new(&file.path).parent().unwrap_or(directory);
-            if folder != open_folder && opens_late && self.rules.file(folder, "").is_ok() {
+            // A query takes the sample of Parquet together with its footer.
+            let is_late = opens_late || runs_as_query(step) && is_named_parquet(&file);
+            if folder != open_folder && is_late && self.rules.file(folder, "").is_ok() {
                 open_folder = folder.to_owned();
             }
-            if is_link || folder != open_folder {
+            if !is_late || is_link || folder != open_folder {
                 self.sample(&mut file)?;
             }
             Ok(PlannedFile {

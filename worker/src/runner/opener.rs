@@ -143,9 +143,15 @@ impl InputOpener for Opener {
         let reader = match file.origin {
             InputOrigin::FileSystem { .. } => {
                 // A link may lead elsewhere than it did when the files were listed.
-                let allowed = self.rules.file(Path::new(&file.path), &file.display);
-                allowed.map_err(|cause| InputError::Io(std::io::Error::other(cause)))?;
-                LocalFiles.open(file)
+                match self
+                    .rules
+                    .checked_file(Path::new(&file.path), &file.display)
+                {
+                    Ok(Some(open)) => LocalFiles::reader(open, file),
+                    // This finds out why it cannot be opened.
+                    Ok(None) => LocalFiles.open(file),
+                    Err(cause) => Err(InputError::Io(std::io::Error::other(cause))),
+                }
             }
             InputOrigin::Remote { .. } => self.remote().open(file),
             InputOrigin::Dataset { dataset, start } => {

@@ -8,8 +8,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use vivat_engine::{
-    EngineError, PlanTask, ReduceReport, SpillSpace, StageEnd, StageSetting, StageTask,
-    StagedProgram, Target, WholeFile,
+    EngineError, PlanTask, ReduceReport, SURVEY_MARK, SpillSpace, StageEnd, StageSetting,
+    StageTask, StagedProgram, Target, WholeFile,
 };
 use vivat_failpoint::point;
 use vivat_shared::attempt::counters::{MAP_CPU_US, MAP_INPUT_BYTES};
@@ -68,7 +68,7 @@ impl Runner {
         super::plan_progress::report(&grant.status, &mut inputs);
         let scratch = self.dir.slot_scratch(slot.cell);
         let scratch = scratch.map_err(self.storage("a plan"))?;
-        let basis = work.basis.unwrap_or_else(|| self.new_basis(grant, work));
+        let basis = self.basis(grant, work);
         let report = staged(&program)?.plan(PlanTask {
             setting: self.setting(grant, &program, &scratch)?,
             inputs,
@@ -80,12 +80,9 @@ impl Runner {
             target,
             surveys: self.surveys(grant, work)?,
         });
-        let mut report = report.map_err(|error| self.stage_fault(grant, error))?;
-        match load {
-            // The load begins with a later plan, which must not read older versions of tables.
-            Some(_) if report.is_survey => report.details = Details::default(),
-            Some(load) => prepared = self.begin_load(grant, load)?,
-            None => {}
+        let report = report.map_err(|error| self.stage_fault(grant, error))?;
+        if let Some(load) = load.filter(|_| !report.is_survey) {
+            prepared = self.begin_load(grant, load)?;
         }
         point("plan-done").map_err(self.storage("a plan"))?;
         grant.tell_all(&report.details);
@@ -110,18 +107,18 @@ impl Runner {
         })))
     }
 
-    /// Returns the time and the cluster as they are now.
-    fn new_basis(&self, grant: &Grant, work: &PlanWork) -> PlanBasis {
+    /// Returns the time and the cluster of the kept stages, or else as they are now.
+    pub(super) fn basis(&self, grant: &Grant, work: &PlanWork) -> PlanBasis {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        PlanBasis {
+        work.basis.unwrap_or(PlanBasis {
             now_ns: now.map_or(0, |now| now.as_nanos().try_into().unwrap_or(i64::MAX)),
             slots: work.slots,
             slot_bytes: self.memory_bytes(grant) as u64,
-        }
+        })
     }
 
     /// See [`PlanTask::surveys`].
-    fn surveys(
+    pub(super) fn surveys(
         &self,
         grant: &Arc<Grant>,
         work: &PlanWork,
@@ -152,11 +149,11 @@ impl Runner {
         work: &StageWork,
         slot: &SlotContext,
     ) -> Result<Result<ReduceReport, EngineError>, Fault> {
-        if is_map_only(step(grant)?) {
-            return self.map_only_into(output, grant, work, slot);
-        }
         let program = self.program(grant)?;
         let plan = self.given(grant, &work.plan)?.broadcast;
+        if is_map_only(step(grant)?) && !plan.starts_with(SURVEY_MARK) {
+            return self.map_only_into(output, grant, work, slot);
+        }
         let (opener, mut written) = (self.opener(grant), BTreeMap::new());
         for (stage, dataset) in &work.written {
             let display = format!("output of stage {}", u64::from(*stage) + 1);
@@ -179,7 +176,11 @@ impl Runner {
             progress: grant.progress.clone(),
             compression: self.segment_compression,
         };
-        match staged(&program)?.run(task, output) {
+        let ended = match program.executable.as_per_file() {
+            Some(program) => program.survey_table(task, output),
+            None => staged(&program)?.run(task, output),
+        };
+        match ended {
             Ok(StageEnd::Done(report)) => {
                 point("stage-done").map_err(self.storage("a stage"))?;
                 tell_reads(grant, &served);
@@ -213,7 +214,7 @@ impl Runner {
     }
 }
 
-fn identity(keys: Vec<u64>, is_survey: bool, basis: PlanBasis) -> Option<PlanIdentity> {
+pub(super) fn identity(keys: Vec<u64>, is_survey: bool, basis: PlanBasis) -> Option<PlanIdentity> {
     // Masters refuse a survey without a key. Without its identity, it would write the result.
     (is_survey || !keys.is_empty()).then_some(PlanIdentity {
         keys,
@@ -234,7 +235,7 @@ fn tell_reads(grant: &Grant, served: &Served) {
 }
 
 /// Returns why the earlier plans of the step were discarded.
-fn reasons(grant: &Grant, work: &PlanWork) -> Vec<ReplanReason> {
+pub(super) fn reasons(grant: &Grant, work: &PlanWork) -> Vec<ReplanReason> {
     compat::replan_reasons(
         &work.reasons,
         &grant.details,

@@ -93,7 +93,8 @@ pub(crate) fn passed_on(plan: &LogicalPlan, table: &Schema) -> Vec<(String, Fiel
     found
 }
 
-fn input_name(scan: &TableScan) -> Option<String> {
+/// Returns the name of the input that a scan reads, if it reads one.
+pub(crate) fn input_name(scan: &TableScan) -> Option<String> {
     let provider = source_as_provider(&scan.source).ok()?;
     Some(provider.downcast_ref::<Table>()?.name().to_owned())
 }

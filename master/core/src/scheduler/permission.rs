@@ -75,10 +75,11 @@ pub(crate) fn permits_for_job(worker: &Worker, job: &Job, task: TaskId) -> bool 
         && knows_plan(worker, job)
 }
 
-/// Returns false if another release has planned the job's query. All releases share the plans of
-/// steps without a shuffle.
+/// Returns false if another release has planned the job's query or survey. All releases share the
+/// other plans of steps without a shuffle.
 fn knows_plan(worker: &Worker, job: &Job) -> bool {
-    job.active()
-        .is_none_or(|active| active.stages.release.admits(worker))
-        || job.current_step().is_some_and(is_map_only)
+    job.active().is_none_or(|active| {
+        active.stages.release.admits(worker)
+            || job.current_step().is_some_and(is_map_only) && !active.stages.is_survey()
+    })
 }

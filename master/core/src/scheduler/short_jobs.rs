@@ -1,21 +1,23 @@
 //! Lets short jobs pass long ones.
 //!
 //! Each worker has a spare slot, in which an attempt may run for a few seconds. A job counts as
-//! short while it has little input and has used little time. That is a guess: a worker stops an
+//! short while it has little to do and has used little time. That is a guess: a worker stops an
 //! attempt that takes too long. Its task then has a loss, so the round waits for ordinary slots.
 
 use vivat_shared::commands::runs_commands;
 use vivat_shared::compat::{self, Figures};
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
+use vivat_shared::job::StepSpec;
 use vivat_shared::resources::Resources;
 use vivat_shared::stage::ReplanReason;
+use vivat_shared::task_settings::runs_as_query;
 
 use super::input_availability::{InputAvailability, input_availability, retry_availability};
 use super::turns::Turns;
 use super::{LastTurns, suits};
 use crate::command::Grant;
 use crate::limits::{SHORT_ELAPSED_US_MAX, SHORT_INPUT_BYTES_MAX, SHORT_TASKS_MAX};
-use crate::state::{Job, Lane, State, TaskTable, Worker};
+use crate::state::{Active, Job, Lane, State, Worker};
 
 /// For how many tasks one run searches the workers.
 const SEARCHES_MAX: u32 = 256;
@@ -41,10 +43,9 @@ pub struct SpareSlot {
 #[must_use]
 pub fn short_job(job: &Job) -> Option<ShortJob> {
     let (active, step) = (job.active()?, job.current_step()?);
-    let elapsed_us = |kind| Figures(&job.counters).elapsed_us(kind).unwrap_or(0);
-    let is_short = |table: &TaskTable| {
-        table.len() <= SHORT_TASKS_MAX && (0..table.len()).all(|index| table.losses(index) == 0)
-    };
+    let mut losses = [&active.round().maps, &active.round().reduces]
+        .into_iter()
+        .flat_map(|table| (0..table.len()).map(|index| table.losses(index)));
     let replans = compat::replan_reasons(
         &active.stages.reasons,
         &job.reported.lasting,
@@ -52,16 +53,34 @@ pub fn short_job(job: &Job) -> Option<ShortJob> {
         active.round().id.step,
     );
 
-    let qualifies = job.input_bytes <= SHORT_INPUT_BYTES_MAX
-        && elapsed_us(TaskKind::Map).saturating_add(elapsed_us(TaskKind::Reduce))
-            <= SHORT_ELAPSED_US_MAX
-        && is_short(&active.round().maps)
-        && is_short(&active.round().reduces)
+    let qualifies = (is_small(job, active, step) || looks_at_tables(active, step))
+        && losses.all(|count| count == 0)
         && !replans.contains(&ReplanReason::OutOfMemory)
         && Resources::from_step(step).is_empty();
     qualifies.then(|| ShortJob {
         may_repeat: job.spec.speculation || !runs_commands(step),
     })
+}
+
+/// Returns true if the job has few tasks, and has used little time.
+fn is_small(job: &Job, active: &Active, step: &StepSpec) -> bool {
+    let elapsed_us = [TaskKind::Map, TaskKind::Reduce]
+        .into_iter()
+        .filter_map(|kind| Figures(&job.counters).elapsed_us(kind))
+        .fold(0, u64::saturating_add);
+    let round = active.round();
+    // A query may skip most of its input, but maps read all of it.
+    (job.input_bytes <= SHORT_INPUT_BYTES_MAX || runs_as_query(step))
+        && elapsed_us <= SHORT_ELAPSED_US_MAX
+        && round.maps.len().max(round.reduces.len()) <= SHORT_TASKS_MAX
+}
+
+/// Returns true for a query's survey, which does the work of a plan, and for a query of one task.
+/// `describe` is the one and then the other, however long the survey takes.
+fn looks_at_tables(active: &Active, step: &StepSpec) -> bool {
+    let stages = &active.stages;
+    let is_one_task = matches!(&stages.planned[..], [only] if only.tasks_max == 1);
+    runs_as_query(step) && (stages.is_survey() || is_one_task)
 }
 
 /// Chooses grants for spare slots: one for each short job that has no attempt, in the usual turns.

@@ -75,13 +75,21 @@ impl LocalFiles {
             sample: None,
         }
     }
+
+    /// Returns the reader of a planned file that is open already.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read.
+    pub fn reader(open: File, planned: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
+        let found = open.metadata().map_err(InputError::Io)?;
+        Ok(Box::new(LocalFile::new(Arc::new(open), found, planned)?))
+    }
 }
 
 impl InputOpener for LocalFiles {
     fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
-        let open = File::open(&file.path).map_err(InputError::Io)?;
-        let found = open.metadata().map_err(InputError::Io)?;
-        Ok(Box::new(LocalFile::new(Arc::new(open), found, file)?))
+        Self::reader(File::open(&file.path).map_err(InputError::Io)?, file)
     }
 }
 
@@ -200,6 +208,10 @@ impl LocalFile {
 impl InputReader for LocalFile {
     fn length(&self) -> Option<u64> {
         Some(self.length)
+    }
+
+    fn local_file(&self) -> Option<&File> {
+        Some(&self.file)
     }
 
     fn check(&mut self) -> Result<(), InputError> {

@@ -1,6 +1,7 @@
 //! The interface between the engine and an input, wherever its bytes are.
 
 use std::fmt;
+use std::fs::File;
 use std::io;
 use std::ops::Range;
 
@@ -89,6 +90,11 @@ pub(super) fn read_range(
 pub trait InputReader: fmt::Debug + Send {
     /// Returns the length of the whole file, or `None` if it is not known in advance.
     fn length(&self) -> Option<u64>;
+
+    /// Returns the open file, if the input is a file of this machine that is read as it is stored.
+    fn local_file(&self) -> Option<&File> {
+        None
+    }
 
     /// Returns how many compressed bytes were read so far, or `None` if the file is not compressed.
     /// This limits how much of the decompressed text may be in memory at once.

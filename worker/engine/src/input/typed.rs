@@ -120,6 +120,14 @@ pub fn typed_format(front: &[u8]) -> Option<TableFormat> {
     next.any(is_binary).then_some(format)
 }
 
+/// Returns true if the name of a file says that it is Parquet. A query opens such a file only for
+/// its footer, unless it needs its rows.
+#[must_use]
+pub fn is_named_parquet(file: &vivat_shared::attempt::InputFile) -> bool {
+    let suffix = file.display.rsplit('.').next().unwrap_or_default();
+    ["parquet", "parq", "pq"].contains(&suffix)
+}
+
 /// Returns what kind of binary table begins with `front`, and advice for one who reads it as text.
 pub(super) fn binary_table(front: &[u8]) -> Option<(&'static str, &'static str)> {
     const CONVERT: &str = "write it as Parquet first";

@@ -10,6 +10,7 @@ use vivat_shared::details::Observations;
 use vivat_shared::job::InputFormat;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::reading::{Reading, TableFormat};
+use vivat_shared::table_remark::Topic;
 
 use super::csv::open_table;
 use super::csv_splits::{CsvStarts, Division, check_guess, confirmed_error};
@@ -58,6 +59,12 @@ pub trait Rows {
     ///
     /// Whatever ends the reading.
     fn row(&mut self, fields: CsvFields<'_>, offset: u64) -> Result<(), EngineError>;
+
+    /// Returns true if the error of the last row only says that no more are needed. The reading
+    /// then ends with what it has noticed so far.
+    fn has_enough(&self) -> bool {
+        false
+    }
 }
 
 impl WholeFile {
@@ -165,7 +172,9 @@ impl WholeFile {
         Ok(cuts.into_offsets(file.bytes, &[], split_bytes))
     }
 
-    fn error(&self, error: InputError) -> EngineError {
+    /// Returns the error of a reader, with the name of the file.
+    #[must_use]
+    pub fn error(&self, error: InputError) -> EngineError {
         of_input(&self.file.display, error)
     }
 }
@@ -292,6 +301,9 @@ impl FileSplit {
                     ProgramError::new("")
                 })
             });
+            if rows.has_enough() {
+                break;
+            }
             if let Err(error) = read {
                 let offset = error.offset.unwrap_or(block.offset);
                 return Err(failure.unwrap_or_else(|| self.bad_row(offset, error.detail)));
@@ -309,7 +321,8 @@ impl FileSplit {
         let remarks = input
             .report_lines
             .iter()
-            .flat_map(|lines| lines.remarks(&header));
+            .flat_map(|lines| lines.remarks(&header))
+            .filter(|remark| !rows.has_enough() || remark.topic() != Topic::TotalRow);
         Ok(Observations {
             counters: counters.collect(),
             details: remarks.collect(),

@@ -12,7 +12,7 @@ const DIGITS: [u8; 2] = [18, 38];
 /// Places of seconds that microseconds hold.
 const MICRO_PLACES: usize = 6;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Kind {
     Integer,
     /// Also integers beyond 64 bits.
@@ -94,7 +94,7 @@ impl ColumnType {
 }
 
 /// What some plain values have in common.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PlainValues {
     kind: Option<Kind>,
     /// The most digits before the point, and after it.

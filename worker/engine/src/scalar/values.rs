@@ -4,6 +4,7 @@
 //! text, but are tried in every [`Notation`]. If one notation reads them all, a query can use their
 //! values. A column of ordinary texts is given up after a few of them, so it costs nothing.
 
+use serde::{Deserialize, Serialize};
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::notation::{Amount, date_pattern};
@@ -40,7 +41,7 @@ pub enum TextColumn {
 }
 
 /// What the values of a column have been so far.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Values {
     plain: PlainValues,
     /// How many values look like numbers or dates.
@@ -53,7 +54,7 @@ pub struct Values {
 }
 
 /// The values that are not plain. Each text is the first of its kind.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct OtherValues {
     /// One for each of [`Notation::ALL`].
     readings: [Reading; 4],
@@ -69,7 +70,7 @@ struct OtherValues {
 }
 
 /// What one notation makes of the values.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Reading {
     values: PlainValues,
     /// A value that only other notations read.
@@ -149,6 +150,12 @@ impl Values {
     #[must_use]
     pub fn is_undecided(&self) -> bool {
         !self.plain.is_text() && self.others.is_none() && self.column_type() == ColumnType::Text
+    }
+
+    /// Returns true if the column is text, whatever values follow.
+    #[must_use]
+    pub fn stays_text(&self) -> bool {
+        self.plain.is_text() || self.others.is_some()
     }
 
     /// Returns the type that holds all values as they are.

@@ -16,7 +16,7 @@ use vivat_engine::program::entry::{Built, Format, ProgramEntry};
 use vivat_engine::program::parameters::{ParameterSpec, Parameters, flag, text};
 use vivat_engine::{
     CloseReport, CloseTask, EngineError, Executable, FileProgram, FileTask, MapReport, MapTask,
-    PlanTask, ReduceReport, ReduceTask, Results, StageSetting, TableFacts,
+    PlanTask, ReduceReport, ReduceTask, Results, StageEnd, StageSetting, StageTask, TableFacts,
 };
 use vivat_mapreduce::{Attempt, ProgramError};
 use vivat_shared::attempt::InputOrigin;
@@ -286,6 +286,14 @@ impl FileProgram for Each {
             Some(Source::Batches(_)) => (BatchReader::installed()?.plan)(task, keeps_going),
             None | Some(Source::Bytes | Source::Records) => Ok(TableFacts::default()),
         }
+    }
+
+    fn survey_table(
+        &self,
+        task: StageTask<'_>,
+        output: &mut dyn std::io::Write,
+    ) -> Result<StageEnd, EngineError> {
+        (BatchReader::installed()?.survey)(&task, output)
     }
 
     fn run(&self, task: &FileTask<'_>, results: &mut dyn Results) -> Result<(), EngineError> {

@@ -1,11 +1,12 @@
 //! The forms in which a process can get an input: bytes, records of text, or Arrow batches.
 
+use std::io::Write;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use vivat_engine::{
-    EngineError, FileSplit, FileTask, InputOptions, LocalFiles, PlanTask, StageSetting, TableFacts,
-    TakeBytes, read_stored, write_as_read,
+    EngineError, FileSplit, FileTask, InputOptions, LocalFiles, PlanTask, StageEnd, StageSetting,
+    StageTask, TableFacts, TakeBytes, read_stored, write_as_read,
 };
 use vivat_mapreduce::ProgramError;
 use vivat_shared::ids::RoundId;
@@ -24,6 +25,8 @@ pub type ReadBatches =
 pub struct BatchReader {
     /// See [`vivat_engine::FileProgram::plan_table`].
     pub plan: fn(PlanTask<'_>, bool) -> Result<TableFacts, EngineError>,
+    /// See [`vivat_engine::FileProgram::survey_table`].
+    pub survey: fn(&StageTask<'_>, &mut dyn Write) -> Result<StageEnd, EngineError>,
     /// Opens the table that was planned.
     pub open: fn(&[u8], StageSetting<'_>) -> Result<ReadBatches, EngineError>,
 }

@@ -6,6 +6,7 @@ use lz4_flex::compress_prepend_size;
 use vivat_engine::{FileProgram, PlanTask, StageSetting, TableFacts};
 use vivat_failpoint::point;
 use vivat_files::datasets::PlannedFile;
+use vivat_files::output::Prepared;
 use vivat_files::results::{Recipe, check_distinct};
 use vivat_files::reuse::{Input, named_inputs};
 use vivat_files::source::{Combining, OBJECT_TASKS_PER_SLOT, Sharing};
@@ -15,7 +16,7 @@ use vivat_shared::dataset::part_name;
 use vivat_shared::details::Inputs;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::limits::{BROADCAST_BYTES_MAX, REDUCERS_MAX};
-use vivat_shared::stage::{PlanBasis, PlanWork, StageSpec, StagedPlan};
+use vivat_shared::stage::{PlanWork, StageSpec, StagedPlan};
 use vivat_shared::task_settings::{self, AMEND, BY_NAME, KEEP_GOING, KNOWN_BY, names_results};
 
 use super::reuse::{choose, result_name};
@@ -25,6 +26,7 @@ use crate::runner::inputs::{LeftOut, Listed, all_files, is_of_the_input};
 use crate::runner::log::SlotContext;
 use crate::runner::plan::write_plan;
 use crate::runner::programs::reading_of;
+use crate::runner::stages::{identity, reasons};
 use crate::runner::work::step;
 use crate::runner::{Fault, Runner, delta};
 
@@ -66,6 +68,15 @@ impl Runner {
                 TableFacts::default(),
             ),
         };
+        if let Some(survey) = table.survey {
+            let prepared = prepared.unwrap_or_else(|| self.prepare_output(grant))?;
+            let staged = self.staged_plan(grant, work, survey.plan, &prepared)?;
+            return Ok(Outcome::Staged(Box::new(StagedPlan {
+                stages: survey.stages,
+                identity: identity(survey.keys, true, self.basis(grant, work)),
+                ..staged
+            })));
+        }
         let (mut recipe, amends) = (Recipe::default(), step.parameters.get(AMEND));
         if let Some(program) = per_file.filter(|_| names_results(step) && amends.is_none()) {
             check_names(program, &items)?;
@@ -75,8 +86,8 @@ impl Runner {
         let input_bytes = items.iter().map(Item::bytes).sum();
         let last_split = items.iter().flat_map(|it| &it.splits).next_back();
         let splits = last_split.map_or(0, |it| it.0 + 1);
-        let prepared = prepared.unwrap_or_else(|| self.prepare_output(grant))?;
-        let earlier = self.earlier(grant, work, prepared.contents)?;
+        let mut prepared = prepared.unwrap_or_else(|| self.prepare_output(grant))?;
+        let earlier = self.earlier(grant, work, std::mem::take(&mut prepared.contents))?;
         let (reused, details) = match amends {
             Some(schema) => amend::choose(&mut items, earlier, schema),
             None => choose(&mut items, left_out, earlier, &recipe, per_file),
@@ -101,26 +112,41 @@ impl Runner {
             reused: &compress_prepend_size(&reused.encode()),
             tasks: tasks.iter().map(Vec::as_slice).collect(),
         };
+        Ok(Outcome::Staged(Box::new(StagedPlan {
+            stages: stages(grant, work, tasks.len())?,
+            input_bytes,
+            ..self.staged_plan(grant, work, encode(&plan)?, &prepared)?
+        })))
+    }
+
+    /// Stores a plan, and returns its report without the stages.
+    fn staged_plan(
+        &self,
+        grant: &Arc<Grant>,
+        work: &PlanWork,
+        plan: Vec<u8>,
+        prepared: &Prepared,
+    ) -> Result<StagedPlan, Fault> {
         // A job of one step keeps nothing for a retry that its records do not cover.
         let has_steps = grant.spec.steps.len() > 1;
         let fingerprint = has_steps
             .then(|| self.fingerprint(grant, &work.datasets, None))
             .flatten();
         point("plan-done").map_err(self.storage("a plan"))?;
-        Ok(Outcome::Staged(Box::new(StagedPlan {
-            stages: stages(grant, work, tasks.len())?,
+        Ok(StagedPlan {
+            stages: Vec::new(),
             operators: Vec::new(),
             identity: None,
-            plan: self.store_broadcast(grant, (work.output, 0), encode(&plan)?)?,
-            input_bytes,
+            plan: self.store_broadcast(grant, (work.output, 0), plan)?,
+            input_bytes: 0,
             counters: Default::default(),
-            replaces: prepared.replaces,
+            replaces: prepared.replaces.clone(),
             findings: PlanFindings {
                 fingerprint,
                 staging_is_new: prepared.staging_is_new,
                 ..PlanFindings::default()
             },
-        })))
+        })
     }
 
     /// Samples the local files that the listing has not opened.
@@ -187,7 +213,8 @@ impl Runner {
                 input.forget_place(known_by != BY_NAME);
             }
         }
-        let table = reader.map(|it| self.plan_table(grant, (it, setting), &mut inputs));
+        let table =
+            reader.map(|reader| self.plan_table(grant, work, (reader, setting), &mut inputs));
         let mut table = table.transpose()?.unwrap_or_default();
         if let Some(((pattern, listed), files)) = log.zip(table.files.take()) {
             let files = delta::as_listed(files, listed);
@@ -201,6 +228,7 @@ impl Runner {
     fn plan_table(
         &self,
         grant: &Arc<Grant>,
+        work: &PlanWork,
         (program, setting): (&dyn FileProgram, StageSetting<'_>),
         inputs: &mut [Input],
     ) -> Result<TableFacts, Fault> {
@@ -229,14 +257,10 @@ impl Runner {
             setting,
             inputs: vec![table],
             split_bytes: grant.spec.split_bytes,
-            basis: PlanBasis {
-                slots: 1,
-                slot_bytes: setting.memory_bytes as u64,
-                ..PlanBasis::default()
-            },
-            surveys: None,
+            basis: self.basis(grant, work),
+            surveys: self.surveys(grant, work)?,
             threads: self.threads_of_plan(),
-            reasons: &[],
+            reasons: &reasons(grant, work),
             details: &grant.details,
             target: Default::default(),
         };

@@ -8,6 +8,7 @@ pub(crate) mod script;
 pub(crate) mod session;
 pub(crate) mod text_values;
 pub(crate) mod tuning;
+pub(crate) mod usage;
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};

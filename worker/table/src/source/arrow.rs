@@ -22,10 +22,10 @@ use vivat_engine::{EngineError, FileSplit, RowGroup, WholeFile};
 use vivat_shared::details::Observations;
 use vivat_shared::reading::TableFormat;
 
-use super::inspect::Inspection;
+use super::findings::{Footers, TypedFileFacts};
 use super::text::{self, Batches};
 use super::typed_rows::typed_file;
-use super::{Inspected, no_table, stated};
+use super::{Findings, Inspection, no_table};
 use crate::types::{FileColumns, conform, counterpart, decoded};
 
 const MAGIC: [u8; 6] = *b"ARROW1";
@@ -36,29 +36,28 @@ const MARKER: [u8; 4] = [0xFF; 4];
 /// Rows are turned into text in batches of this many.
 const TEXT_ROWS: usize = 8_192;
 
-/// Returns the columns, and for each file where its batches begin.
-pub(super) fn inspect(files: &[WholeFile], inspection: Inspection<'_>) -> Inspected {
-    let (mut columns, mut cuts, mut rows) = (FileColumns::default(), Vec::new(), 0_u64);
-    for file in files {
-        if inspection.cancel.is_cancelled() {
-            return Err(EngineError::Cancelled);
-        }
-        let opened =
-            ArrowFile::open(Source::Whole(file.clone())).map_err(|error| unread(file, error))?;
-        columns.add(decoded(opened.schema.fields()), &file.file.display);
-        rows = opened
-            .batches()
-            .fold(rows, |sum, (_, rows)| sum.saturating_add(rows));
+/// Finds the columns of a file, and where its batches begin.
+pub(super) fn inspect(file: &WholeFile, _: Inspection<'_>) -> Result<Findings, EngineError> {
+    let opened =
+        ArrowFile::open(Source::Whole(file.clone())).map_err(|error| unread(file, error))?;
+    let mut cuts: Vec<u64> = opened
+        .batches()
+        .map(|(bytes, _)| bytes.start)
+        .skip(1)
+        .collect();
+    cuts.sort_unstable();
 
-        let mut starts: Vec<u64> = opened
+    Ok(Findings {
+        rows: opened
             .batches()
-            .map(|(bytes, _)| bytes.start)
-            .skip(1)
-            .collect();
-        starts.sort_unstable();
-        cuts.push(starts);
-    }
-    Ok((stated(columns.unite()?, rows, files), cuts))
+            .fold(0, |sum, (_, rows)| sum.saturating_add(rows)),
+        footers: Footers {
+            columns: FileColumns::new(decoded(opened.schema.fields()), &file.file.display),
+            files: vec![TypedFileFacts { cuts, sample: None }],
+            ..Footers::default()
+        },
+        ..Findings::default()
+    })
 }
 
 /// Returns the scan of a table.

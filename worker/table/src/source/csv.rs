@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use datafusion::arrow::datatypes::Field;
+use serde::{Deserialize, Serialize};
 use vivat_engine::scalar::{Notation, TextColumn, Values};
 use vivat_engine::{EngineError, FileSplit, Rows};
 use vivat_mapreduce::CsvFields;
@@ -11,9 +12,10 @@ use vivat_shared::details::Observations;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
+use super::Selection;
 use super::column::Column;
 use super::declared::{DeclaredColumn, misfit};
-use super::inspect::{Columns, RecordCounter};
+use super::pass::RecordCounter;
 use super::tags::tagged;
 use super::text::{Batches, NO_UTF_8};
 use super::values::arrow_type;
@@ -25,7 +27,7 @@ fn names_of(header: &[Vec<u8>]) -> Vec<String> {
 }
 
 /// The columns of some rows.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Header {
     columns: Vec<(String, Values)>,
     /// Positions in `columns`, by names in lower case.
@@ -46,13 +48,14 @@ impl Header {
                 self.columns.len() - 1
             })
     }
-}
 
-impl Columns for Header {
-    fn read(
+    /// Adds the selected values of a split, and tells `seen` of each record. Returns what it has
+    /// passed over.
+    pub(super) fn read(
         &mut self,
         split: &FileSplit,
         options: &super::ColumnOptions,
+        selection: &Selection,
         seen: &mut RecordCounter<'_>,
     ) -> Result<Observations, EngineError> {
         let name = split.whole.file.display.rsplit('/').next();
@@ -61,13 +64,15 @@ impl Columns for Header {
             split,
             &mut HeaderInspector {
                 header: self,
+                selection,
                 of_file: Vec::new(),
                 seen,
             },
         )
     }
 
-    fn merge(&mut self, later: Self) {
+    /// Adds the records that follow.
+    pub(super) fn merge(&mut self, later: Self) {
         if self.columns.is_empty() {
             *self = later;
             return;
@@ -84,16 +89,33 @@ impl Columns for Header {
         }
 
         let known = self.columns.len();
-        for (name, values) in later.columns {
+        for (own, (name, values)) in later.columns.into_iter().enumerate() {
             let position = self.position(name);
             self.columns[position].1.merge(&values);
+            if let Some(file) = later.missing.get(&own) {
+                self.missing.entry(position).or_insert_with(|| file.clone());
+            }
         }
         let added = known..self.columns.len();
         self.missing
             .extend(added.map(|position| (position, self.file.clone())));
     }
 
-    fn missing(&self) -> Vec<TableRemark> {
+    /// Takes the values of the columns that were not `read` from a sample.
+    pub(super) fn add_unread(&mut self, sample: &Self, read: &Selection) {
+        for (name, values) in sample.columns.iter().filter(|(name, _)| !read.has(name)) {
+            let position = self.position(name.clone());
+            self.columns[position].1.clone_from(values);
+        }
+    }
+
+    /// Returns the names and the values of some columns.
+    pub(super) fn columns(&self, selection: &Selection) -> impl Iterator<Item = &(String, Values)> {
+        self.columns.iter().filter(|(name, _)| selection.has(name))
+    }
+
+    /// Returns remarks on the columns that only some of the files have.
+    pub(super) fn missing(&self) -> Vec<TableRemark> {
         self.missing
             .iter()
             .map(|(position, file)| {
@@ -102,14 +124,15 @@ impl Columns for Header {
             .collect()
     }
 
-    fn fields(&self) -> Vec<Field> {
+    pub(super) fn fields(&self) -> Vec<Field> {
         let columns = self.columns.iter();
         columns
             .map(|(name, values)| Field::new(name, arrow_type(values.column_type()), true))
             .collect()
     }
 
-    fn tagged_fields(&self) -> Vec<Field> {
+    /// Returns the fields, with a [`TextTag`](super::TextTag) where texts stand for more.
+    pub(super) fn tagged_fields(&self) -> Vec<Field> {
         self.fields()
             .into_iter()
             .zip(&self.columns)
@@ -117,7 +140,8 @@ impl Columns for Header {
             .collect()
     }
 
-    fn remark(&self) -> Option<TableRemark> {
+    /// Returns what the user should know, whatever the query does.
+    pub(super) fn remark(&self) -> Option<TableRemark> {
         let (with_points, _) = self
             .columns
             .iter()
@@ -137,33 +161,39 @@ impl Columns for Header {
             [with_commas, ""],
         ))
     }
-
-    fn is_undecided(&self) -> bool {
-        self.columns.iter().any(|(_, values)| values.is_undecided())
-    }
 }
 
 struct HeaderInspector<'l, 's> {
     header: &'l mut Header,
-    /// The positions of the file's columns.
-    of_file: Vec<usize>,
+    selection: &'l Selection,
+    /// The position of each selected column in the file, and in `header`.
+    of_file: Vec<(usize, usize)>,
     seen: &'l mut RecordCounter<'s>,
 }
 
 impl Rows for HeaderInspector<'_, '_> {
     fn header(&mut self, header: &[Vec<u8>]) -> Result<(), EngineError> {
-        let names = names_of(header).into_iter();
-        self.of_file = names.map(|name| self.header.position(name)).collect();
+        for (own, name) in names_of(header).into_iter().enumerate() {
+            let is_selected = self.selection.has(&name);
+            let position = self.header.position(name);
+            if is_selected {
+                self.of_file.push((own, position));
+            }
+        }
         Ok(())
     }
 
     fn row(&mut self, fields: CsvFields<'_>, offset: u64) -> Result<(), EngineError> {
-        for (field, position) in fields.iter().zip(&self.of_file) {
+        for (own, position) in &self.of_file {
             // Bytes that are not UTF-8 matter only if the query needs their column.
-            let text = str::from_utf8(field).unwrap_or("\u{FFFD}");
+            let text = str::from_utf8(fields.get(*own)).unwrap_or("\u{FFFD}");
             self.header.columns[*position].1.add(text);
         }
         self.seen.record(offset)
+    }
+
+    fn has_enough(&self) -> bool {
+        self.seen.has_enough()
     }
 }
 

@@ -18,8 +18,8 @@ use vivat_shared::details::{DeltaVersion, Details};
 use vivat_shared::threads;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::inspect::Inspection;
-use super::{Inspected, no_table, parquet, stated};
+use super::inspect::Inferred;
+use super::{Inspection, no_table, parquet, stated};
 use crate::delta::read::{Bounds, Deletions, DeltaTable};
 
 /// Of a table with more files, the statistics come from the log alone.
@@ -75,7 +75,11 @@ impl Versions {
 }
 
 /// Returns the columns and the statistics of a table, and where its files can be cut.
-pub(super) fn inspect(name: &str, table: &DeltaTable, inspection: Inspection<'_>) -> Inspected {
+pub(super) fn inspect(
+    name: &str,
+    table: &DeltaTable,
+    inspection: Inspection<'_>,
+) -> Result<(Inferred, Vec<Vec<u64>>), EngineError> {
     let DeltaTable {
         schema,
         files,
@@ -87,14 +91,14 @@ pub(super) fn inspect(name: &str, table: &DeltaTable, inspection: Inspection<'_>
     let are_large = bytes > FOOTER_FILE_BYTES_MIN * files.len() as u64;
     let reads_all = is_few && are_large;
     let needs_footer = |rows: &Option<u64>| reads_all || rows.is_none();
-    let needed = files
-        .iter()
-        .zip(rows)
-        .filter(|(_, rows)| needs_footer(rows));
-    super::announce(
-        &needed.map(|(whole, _)| whole.clone()).collect::<Vec<_>>(),
-        parquet::tail,
-    );
+    if let Some(first) = files.first() {
+        let mut footers = files
+            .iter()
+            .zip(rows)
+            .filter(|(_, rows)| needs_footer(rows))
+            .map(|(whole, _)| (&whole.file, parquet::tail(whole.file.bytes)));
+        first.opener.announce(&mut footers);
+    }
 
     let (mut all_rows, mut cuts, mut statistics) = (0_u64, Vec::new(), Vec::new());
     for (whole, rows) in files.iter().zip(rows) {

@@ -1,58 +1,41 @@
-//! Finds the format, the columns and the splits of an input, for a plan.
+//! What a plan knows of an input: its format, its columns and its splits.
+//!
+//! It begins with the names of the files, and learns from [passes](Pass) over them. The first pass
+//! takes a sample. Another reads all values of the columns whose types must be certain.
 
-use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::common::Statistics;
 use datafusion::common::stats::Precision;
-use tokio::runtime::Runtime;
-use vivat_engine::{CancelFlag, EngineError, FileSplit, ResultKind, WholeFile, WholeInput};
+use vivat_engine::{CancelFlag, EngineError, ResultKind, WholeFile, WholeInput};
 use vivat_shared::attempt::counters;
 use vivat_shared::details::{Observations, RetypedColumn};
 use vivat_shared::reading::TableFormat;
 use vivat_shared::table_remark::TableRemark;
-use vivat_shared::threads;
 
 use super::declared::{with_declared, with_declared_texts};
 use super::settings::Consumer;
 use super::tags::TextTag;
 use super::{
-    PlannedFile, PlannedTable, Settings, Sizes, TableKind, Versions, count_records, csv, json,
-    lines, no_table,
+    Depth, Findings, Inspection, Pass, Piece, PlannedFile, PlannedTable, Selection, Settings,
+    Sizes, TableKind, Versions, lines, no_table, splits, stated,
 };
 
-/// How many records of each file a sample has.
-const SAMPLE_RECORDS: u64 = 1_000;
-/// How many splits each thread looks at before their columns are united.
-const SPLITS_AT_ONCE: usize = 64;
 /// How many of the columns that some files lack get a remark. Files may differ in hundreds.
 const MISSING_MAX: usize = 3;
 
-/// What a plan has for looking at its inputs.
-#[derive(Clone, Copy)]
-pub(crate) struct Inspection<'t> {
-    pub(crate) runtime: &'t Runtime,
-    pub(crate) threads: NonZeroUsize,
-    pub(crate) cancel: &'t CancelFlag,
-}
-
-/// What a format has found out about its files.
+/// The columns of a table as a query sees them.
 #[derive(Debug)]
 pub(super) struct Inferred {
     pub(super) schema: SchemaRef,
     pub(super) statistics: Statistics,
-    /// The rows, and what the readers passed over.
+    /// The rows that files state, and the remarks on the columns of a text.
     pub(super) observed: Observations,
-    pub(super) is_complete: bool,
-    /// Some column has had no value that tells its type.
-    pub(super) is_undecided: bool,
 }
 
 impl Inferred {
-    /// Returns a complete table of about this many rows, by which joins choose their smaller side.
+    /// Returns a table of about this many rows, by which joins choose their smaller side.
     pub(super) fn new(columns: Vec<Field>, rows: u64, files: &[WholeFile]) -> Self {
         let schema = Arc::new(Schema::new(columns));
         let about = |count: u64| Precision::Inexact(count.try_into().unwrap_or(usize::MAX));
@@ -63,8 +46,6 @@ impl Inferred {
             schema,
             statistics,
             observed: Observations::default(),
-            is_complete: true,
-            is_undecided: false,
         }
     }
 
@@ -73,73 +54,12 @@ impl Inferred {
             _ if declared.is_empty() => {}
             Some(TableFormat::Csv | TableFormat::Log) => {
                 self.schema = Arc::new(with_declared(&self.schema, declared));
-                let fields = self.schema.fields().iter();
-                let mut tags = fields.flat_map(|field| TextTag::from_field(field));
-                self.is_undecided &= tags.any(|tag| tag.is_undecided());
             }
             Some(TableFormat::JsonLines) => {
                 let fields = with_declared_texts(self.schema.fields(), &declared.to_vec().into());
                 self.schema = Arc::new(Schema::new(fields));
             }
             Some(_) | None => {}
-        }
-    }
-}
-
-/// The columns of some records of a text.
-pub(super) trait Columns: Default + Send {
-    /// Adds the records of a split, and tells `seen` of each. Returns what it passed over.
-    fn read(
-        &mut self,
-        split: &FileSplit,
-        options: &super::ColumnOptions,
-        seen: &mut RecordCounter<'_>,
-    ) -> Result<Observations, EngineError>;
-    /// Adds the records that follow.
-    fn merge(&mut self, later: Self);
-    fn fields(&self) -> Vec<Field>;
-    /// Returns the fields, with a [`TextTag`] where texts stand for more.
-    fn tagged_fields(&self) -> Vec<Field> {
-        self.fields()
-    }
-    /// Returns what the user should know, whatever the query does.
-    fn remark(&self) -> Option<TableRemark> {
-        None
-    }
-    /// Returns remarks on the first columns that only some of the files have.
-    fn missing(&self) -> Vec<TableRemark> {
-        Vec::new()
-    }
-    /// See [`Inferred::is_undecided`].
-    fn is_undecided(&self) -> bool;
-}
-
-/// Counts the records of a split while its columns are looked for.
-pub(super) struct RecordCounter<'t> {
-    cancel: &'t CancelFlag,
-    records_max: u64,
-    records: u64,
-    /// Where the last one begins.
-    offset: u64,
-}
-
-impl<'t> RecordCounter<'t> {
-    pub(super) fn new(cancel: &'t CancelFlag, records_max: u64) -> Self {
-        Self {
-            cancel,
-            records_max,
-            records: 0,
-            offset: 0,
-        }
-    }
-
-    /// Counts a record. Fails if the sample is complete, or the task must stop.
-    pub(super) fn record(&mut self, offset: u64) -> Result<(), EngineError> {
-        (self.records, self.offset) = (self.records + 1, offset);
-        if self.records > self.records_max || self.cancel.is_cancelled() {
-            Err(EngineError::Cancelled)
-        } else {
-            Ok(())
         }
     }
 }
@@ -152,6 +72,11 @@ pub(crate) struct InspectedInput {
     files: Vec<WholeFile>,
     /// Where each file may be split.
     cuts: Vec<Vec<u64>>,
+    /// The headers that the splits of a text need. They are empty until it is cut.
+    split_headers: Vec<Vec<u8>>,
+    findings: Findings,
+    /// The columns whose types come from all values. `None` if there is only a sample.
+    certain: Option<Selection>,
     found: Inferred,
     /// The columns that have the types of the table into which they are written.
     declared: Vec<Field>,
@@ -161,8 +86,8 @@ pub(crate) struct InspectedInput {
 }
 
 impl InspectedInput {
-    /// Finds the format, and the columns of the first records of each file.
-    pub(crate) fn sample(
+    /// Reads the log of a Delta table. Other inputs have no columns before [`Self::first_pass`].
+    pub(crate) fn new(
         (name, input): (String, WholeInput),
         settings: Settings,
         versions: &mut Versions,
@@ -172,15 +97,12 @@ impl InspectedInput {
             let table = versions.open((folder, &input.files), settings.version, inspection)?;
             let (found, cuts) = super::delta::inspect(folder, &table, inspection)?;
             return Ok(Self {
-                name,
                 format: Some(TableFormat::Parquet),
-                settings,
-                files: table.files,
                 cuts,
+                certain: Some(Selection::All),
                 found,
-                declared: Vec::new(),
-                retyped: Vec::new(),
                 kind: TableKind::Delta(Box::new(table.facts)),
+                ..Self::from_files(name, settings, table.files)
             });
         }
         if settings.version.is_some() {
@@ -193,24 +115,131 @@ impl InspectedInput {
         // An empty file has no format, and no rows.
         let mut files = input.files;
         files.retain(|whole| !whole.is_empty());
-        let mut inspected = Self {
+        Ok(Self::from_files(name, settings, files))
+    }
+
+    fn from_files(name: String, settings: Settings, files: Vec<WholeFile>) -> Self {
+        Self {
             name,
-            format: settings.format_of(&files, inspection.cancel)?,
-            settings,
+            format: None,
             cuts: vec![Vec::new(); files.len()],
+            split_headers: Vec::new(),
+            findings: Findings::default(),
+            certain: settings.reads_lines().then_some(Selection::All),
             found: lines::found(&files),
             declared: Vec::new(),
             retyped: Vec::new(),
-            files,
             kind: TableKind::Files,
-        };
-        match super::decoder(inspected.format) {
-            Some(decoder) => {
-                (inspected.found, inspected.cuts) = (decoder.inspect)(&inspected.files, inspection)?
-            }
-            None => inspected.read(SAMPLE_RECORDS, inspection)?,
+            settings,
+            files,
         }
-        Ok(inspected)
+    }
+
+    /// Returns the pass that finds the format and takes a sample, unless the columns are known.
+    pub(crate) fn first_pass(&self) -> Option<Pass> {
+        let pieces = self.files.iter().map(|whole| Piece {
+            whole: whole.clone(),
+            range: 0..whole.file.bytes,
+        });
+        self.certain
+            .is_none()
+            .then(|| self.pass(Depth::Sample, pieces.collect()))
+    }
+
+    /// Returns the pass that makes the types of these columns certain, unless they are.
+    pub(crate) fn pass_over_values(
+        &self,
+        columns: &Selection,
+        piece_bytes: u64,
+        cancel: &CancelFlag,
+    ) -> Result<Option<Pass>, EngineError> {
+        let Some(format) = self.format.filter(|_| !self.is_certain(columns)) else {
+            return Ok(None);
+        };
+        let mut pieces = Vec::new();
+        for (whole, row_groups) in self.files.iter().zip(&self.cuts) {
+            let mut whole = whole.clone();
+            let cuts = if format.is_typed() {
+                let mut cuts = row_groups.clone();
+                cuts.dedup_by_key(|cut| *cut / piece_bytes);
+                cuts
+            } else {
+                let reading = self.settings.reading(whole.result, self.format);
+                whole.cuts((self.format, &reading), piece_bytes, cancel)?
+            };
+            pieces.extend(splits(&cuts, whole.file.bytes).map(|range| Piece {
+                whole: whole.clone(),
+                range,
+            }));
+        }
+
+        // JSON must be parsed for all keys anyway. And a table gets two passes at most.
+        let columns = if format == TableFormat::JsonLines || self.certain.is_some() {
+            Selection::All
+        } else {
+            columns.clone()
+        };
+        Ok(Some(self.pass(Depth::Values { format, columns }, pieces)))
+    }
+
+    fn pass(&self, depth: Depth, pieces: Vec<Piece>) -> Pass {
+        Pass {
+            table: self.name.clone(),
+            settings: self.settings.clone(),
+            depth,
+            pieces,
+        }
+    }
+
+    /// Runs one of its passes in this process.
+    pub(crate) fn read(
+        &mut self,
+        pass: Option<Pass>,
+        inspection: Inspection<'_>,
+    ) -> Result<(), EngineError> {
+        let Some(pass) = pass else {
+            return Ok(());
+        };
+        let findings = pass.read(&pass.pieces, inspection)?;
+        self.learn(pass.depth, findings)
+    }
+
+    /// Takes what one of its passes has found in all pieces.
+    pub(crate) fn learn(
+        &mut self,
+        depth: Depth,
+        mut findings: Findings,
+    ) -> Result<(), EngineError> {
+        match depth {
+            Depth::Sample => {
+                self.format = findings.first_file.as_ref().and_then(|file| file.format);
+                for (number, facts) in findings.footers.files.drain(..).enumerate() {
+                    let file = &mut self.files[number].file;
+                    file.sample = file.sample.or(facts.sample);
+                    self.cuts[number] = facts.cuts;
+                }
+                let is_certain = !findings.is_sample && findings.footers.undecided.is_empty();
+                self.certain = is_certain.then_some(Selection::All);
+                self.findings = findings;
+            }
+            Depth::Values { format, columns } => {
+                if format.is_typed() {
+                    self.findings.far_times = findings.far_times;
+                } else {
+                    findings.header.add_unread(&self.findings.header, &columns);
+                    self.findings = findings;
+                }
+                self.certain = Some(columns);
+            }
+        }
+
+        match self.format {
+            Some(format) if format.is_typed() => self.found = self.stated_columns()?,
+            Some(_) => self.found = self.inferred_columns(),
+            None => {}
+        }
+        self.found.declare(&self.declared, self.format);
+        Ok(())
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -237,48 +266,71 @@ impl InspectedInput {
         self.retyped = names.collect();
     }
 
-    /// Finds where the files of a text can be split.
-    pub(crate) fn cut(
-        &mut self,
-        split_bytes: u64,
-        inspection: Inspection<'_>,
-    ) -> Result<(), EngineError> {
-        if self.format.is_some_and(TableFormat::is_typed) {
+    /// Finds where the files of a text can be split, unless that is known.
+    pub(crate) fn cut(&mut self, split_bytes: u64, cancel: &CancelFlag) -> Result<(), EngineError> {
+        if !self.is_text() || !self.split_headers.is_empty() {
             return Ok(());
         }
-        for (file, cuts) in self.files.iter_mut().zip(&mut self.cuts) {
-            let reading = self.settings.reading(file.result, self.format);
-            let how = (self.format, &reading);
-            *cuts = file.cuts(how, split_bytes, inspection.cancel)?;
+        for (mut whole, cuts) in self.files.iter().cloned().zip(&mut self.cuts) {
+            let reading = self.settings.reading(whole.result, self.format);
+            *cuts = whole.cuts((self.format, &reading), split_bytes, cancel)?;
+            self.split_headers.push(whole.file.header);
         }
         Ok(())
-    }
-
-    /// Finds the types from all values, unless they are certain already.
-    pub(crate) fn complete(&mut self, inspection: Inspection<'_>) -> Result<(), EngineError> {
-        if self.found.is_complete {
-            Ok(())
-        } else {
-            self.read(u64::MAX, inspection)
-        }
     }
 
     pub(crate) fn bytes(&self) -> u64 {
         self.files.iter().map(|whole| whole.file.bytes).sum()
     }
 
+    pub(crate) fn files(&self) -> &[WholeFile] {
+        &self.files
+    }
+
+    /// Returns true if scans need neither count its records nor check its types.
     pub(crate) fn is_complete(&self) -> bool {
-        self.found.is_complete
+        !self.findings.is_sample
     }
 
-    /// Returns true if a scan could not tell whether the types of the sample hold.
-    pub(crate) fn is_undecided(&self) -> bool {
-        self.found.is_undecided
+    /// Returns true if no further pass can tell more about these columns.
+    pub(crate) fn is_certain(&self, columns: &Selection) -> bool {
+        let is_read = self
+            .certain
+            .as_ref()
+            .is_some_and(|certain| certain.includes(columns));
+        is_read || !self.is_text() && !self.is_undecided(columns)
     }
 
-    /// Returns true if some column has a [`TextTag`].
-    pub(crate) fn has_tags(&self) -> bool {
-        super::has_tags(self.found.schema.fields())
+    /// Returns true if a scan of these columns could not tell whether the sample's types hold.
+    pub(crate) fn is_undecided(&self, columns: &Selection) -> bool {
+        let findings = &self.findings;
+        match self.format {
+            Some(TableFormat::JsonLines) => findings.object.is_undecided(columns),
+            Some(TableFormat::Csv | TableFormat::Log) => {
+                let declared = Selection::from_names(self.declared.iter().map(Field::name));
+                findings
+                    .header
+                    .columns(columns)
+                    .any(|(name, values)| values.is_undecided() && !declared.has(name))
+            }
+            Some(TableFormat::Parquet | TableFormat::Arrow) | None => findings
+                .footers
+                .undecided
+                .iter()
+                .any(|name| columns.has(name)),
+        }
+    }
+
+    /// Returns true if these columns are texts, whatever values follow.
+    pub(crate) fn has_only_texts(&self, columns: &Selection) -> bool {
+        let mut columns = self.findings.header.columns(columns);
+        self.format == Some(TableFormat::Csv) && columns.all(|(_, values)| values.stays_text())
+    }
+
+    /// Returns true if one of these columns has a [`TextTag`].
+    pub(crate) fn has_tags(&self, columns: &Selection) -> bool {
+        let mut fields = self.found.schema.fields().iter();
+        fields.any(|field| columns.has(field.name()) && TextTag::from_field(field).is_some())
     }
 
     /// Returns true if no later record can add a column.
@@ -286,11 +338,12 @@ impl InspectedInput {
         self.is_complete() || self.format != Some(TableFormat::JsonLines)
     }
 
-    /// Returns what the plan reports of it. Unless it is complete, a scan counts the rows.
-    pub(crate) fn observations(&self) -> Observations {
+    /// Returns what the plan reports of it. Scans count the records behind a sample, except for the
+    /// scan of a look, which ends early.
+    pub(crate) fn observations(&self, is_look: bool) -> Observations {
         let mut observed = self.found.observed.clone();
-        if !self.is_complete() {
-            observed.counters.clear();
+        if self.is_complete() || is_look {
+            observed.merge(&self.findings.observed);
         }
         observed
             .counters
@@ -304,7 +357,9 @@ impl InspectedInput {
         Ok(PlannedTable {
             name: self.name.clone(),
             format: self.format,
-            files: self.planned_files().collect(),
+            files: (0..self.files.len())
+                .map(|number| self.planned_file(number))
+                .collect(),
             sizes: sizes.map_err(|error| no_table(&self.name, error.to_string()))?,
             is_complete: self.is_complete(),
             kind: self.kind.clone(),
@@ -312,104 +367,49 @@ impl InspectedInput {
         })
     }
 
-    fn planned_files(&self) -> impl Iterator<Item = PlannedFile> {
-        self.files
-            .iter()
-            .zip(&self.cuts)
-            .map(|(whole, cuts)| PlannedFile {
-                file: whole.file.clone(),
-                is_part: whole.result == Some(ResultKind::Table),
-                cuts: cuts.clone(),
-            })
-    }
-
-    fn read(&mut self, records_max: u64, inspection: Inspection<'_>) -> Result<(), EngineError> {
-        self.found = match self.format {
-            Some(TableFormat::JsonLines) => {
-                self.columns::<json::Object>(records_max, inspection)?
-            }
-            Some(_) => self.columns::<csv::Header>(records_max, inspection)?,
-            None => return Ok(()),
-        };
-        self.found.declare(&self.declared, self.format);
-        Ok(())
-    }
-
-    fn columns<C: Columns>(
-        &self,
-        records_max: u64,
-        inspection: Inspection<'_>,
-    ) -> Result<Inferred, EngineError> {
-        let is_sample = records_max == SAMPLE_RECORDS;
-        super::announce(&self.files, |bytes| {
-            0..if is_sample {
-                vivat_engine::INSPECTED_BYTES
-            } else {
-                bytes
-            }
-        });
-        let files = self.files.iter().zip(self.planned_files());
-        let mut splits = files.flat_map(|(whole, planned)| {
-            let ranges: Vec<_> = planned.splits().collect();
-            ranges.into_iter().map(|range| FileSplit {
-                reading: self.settings.reading(whole.result, self.format),
-                whole: whole.clone(),
-                range,
-                may_guess: false,
-            })
-        });
-        let read = |split: &FileSplit| {
-            let mut columns = C::default();
-            let mut seen = RecordCounter::new(inspection.cancel, records_max);
-            match columns.read(split, &self.settings.columns, &mut seen) {
-                Err(EngineError::Cancelled) if !inspection.cancel.is_cancelled() => {
-                    let record_bytes = (seen.offset / seen.records).max(1);
-                    let rows = seen.records.max(split.whole.file.bytes / record_bytes);
-                    Ok((columns, rows, None))
-                }
-                read => Ok((columns, seen.records, Some(read?))),
-            }
-        };
-        let (mut all, mut rows, mut sums) = (C::default(), 0, Some(Observations::default()));
-        loop {
-            let some: Vec<FileSplit> = splits
-                .by_ref()
-                .take(SPLITS_AT_ONCE * inspection.threads.get())
-                .collect();
-            if some.is_empty() {
-                break;
-            }
-            for (columns, records, passed_over) in in_parallel(&some, inspection.threads, &read)? {
-                all.merge(columns);
-                rows += records;
-                sums = sums.zip(passed_over).map(|(mut sums, more)| {
-                    sums.merge(&more);
-                    sums
-                });
-            }
+    fn planned_file(&self, number: usize) -> PlannedFile {
+        let whole = &self.files[number];
+        let mut file = whole.file.clone();
+        if let Some(header) = self.split_headers.get(number) {
+            file.header.clone_from(header);
         }
-        Ok(self.inferred(&all, rows, sums))
+        PlannedFile {
+            file,
+            is_part: whole.result == Some(ResultKind::Table),
+            cuts: self.cuts[number].clone(),
+        }
     }
 
-    /// `sums` has what the readers passed over, if they have read all records.
-    fn inferred(&self, all: &impl Columns, rows: u64, sums: Option<Observations>) -> Inferred {
-        let fields = match self.settings.consumer {
-            Consumer::Batches => all.fields(),
-            Consumer::Program => all.fields().into_iter().map(without_times).collect(),
-            Consumer::Sql => all.tagged_fields(),
+    fn stated_columns(&self) -> Result<Inferred, EngineError> {
+        let findings = &self.findings;
+        let united = findings.far_times.apply(findings.footers.columns.unite()?);
+        let mut found = stated(united, findings.rows, &self.files);
+        if self.format == Some(TableFormat::Parquet) {
+            let rows = found.statistics.num_rows;
+            found.statistics = findings.footers.statistics.finish(&found.schema, rows);
+        }
+        Ok(found)
+    }
+
+    fn inferred_columns(&self) -> Inferred {
+        let (findings, consumer) = (&self.findings, self.settings.consumer);
+        let mut fields = match consumer {
+            _ if self.format == Some(TableFormat::JsonLines) => findings.object.fields(),
+            Consumer::Sql => findings.header.tagged_fields(),
+            Consumer::Batches | Consumer::Program => findings.header.fields(),
         };
+        if consumer == Consumer::Program {
+            fields = fields.into_iter().map(without_times).collect();
+        }
         let fields = fields
             .into_iter()
             .map(|field| self.settings.columns.field(field));
-        let mut found = Inferred::new(fields.collect(), rows, &self.files);
-        (found.is_complete, found.is_undecided) = (sums.is_some(), all.is_undecided());
-        found.observed = sums.unwrap_or_default();
-        count_records(&mut found.observed.counters, rows);
 
+        let mut found = Inferred::new(fields.collect(), findings.rows, &self.files);
         let details = &mut found.observed.details;
-        details.extend(all.remark());
-        if self.settings.consumer == Consumer::Sql && self.format == Some(TableFormat::Csv) {
-            let missing = all.missing();
+        details.extend(findings.header.remark());
+        if consumer == Consumer::Sql && self.format == Some(TableFormat::Csv) {
+            let missing = findings.header.missing();
             if missing.len() > MISSING_MAX {
                 details.mark_overflow::<TableRemark>();
             }
@@ -431,45 +431,4 @@ pub(super) fn without_times(field: Field) -> Field {
         other => other.clone(),
     };
     field.with_data_type(data_type)
-}
-
-/// Returns what `each` makes of the splits, in their order, or the first of its errors.
-fn in_parallel<T: Send>(
-    splits: &[FileSplit],
-    threads: NonZeroUsize,
-    each: &(dyn Fn(&FileSplit) -> Result<T, EngineError> + Sync),
-) -> Result<Vec<T>, EngineError> {
-    let next = AtomicUsize::new(0);
-    let work = || {
-        let mut done = Vec::new();
-        loop {
-            let number = next.fetch_add(1, Ordering::Relaxed);
-            let Some(split) = splits.get(number) else {
-                return done;
-            };
-            let made = each(split);
-            if made.is_err() {
-                next.store(splits.len(), Ordering::Relaxed);
-            }
-            done.push((number, made));
-        }
-    };
-    let mut done = thread::scope(|scope| {
-        // This thread does the work of one that cannot start.
-        let start = |_| {
-            threads::named("inspect")
-                .spawn_scoped(scope, vivat_engine::cpu::delegated(work))
-                .ok()
-        };
-        let others: Vec<_> = (1..threads.get().min(splits.len()))
-            .filter_map(start)
-            .collect();
-        let mut done = work();
-        for other in others {
-            done.extend(other.join());
-        }
-        done
-    });
-    done.sort_by_key(|(number, _)| *number);
-    done.into_iter().map(|(_, made)| made).collect()
 }

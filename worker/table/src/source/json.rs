@@ -9,6 +9,7 @@ use datafusion::arrow::array::{ArrayRef, ListArray, NullBufferBuilder, StructArr
 use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use datafusion::arrow::error::ArrowError;
+use serde::{Deserialize, Serialize};
 use vivat_engine::json_object::{self, DEPTH_MAX, NoObject, elements, members, text as text_of};
 use vivat_engine::scalar::Values;
 use vivat_engine::{EngineError, FileSplit};
@@ -17,17 +18,17 @@ use vivat_shared::details::Observations;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::shown::shown;
 
-use super::HAS_JSON;
 use super::column::{Column, misfit};
-use super::inspect::{Columns, RecordCounter};
+use super::pass::RecordCounter;
 use super::text::Batches;
 use super::values::arrow_type;
+use super::{HAS_JSON, Selection};
 
 /// An object with more fields has ids as keys. If it is nested, it stays JSON.
 const FIELDS_MAX: usize = 2_000;
 
 /// What the values of a field have been so far.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 enum Shape {
     #[default]
     Null,
@@ -38,7 +39,7 @@ enum Shape {
 }
 
 /// The fields of some objects.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Object {
     fields: Vec<(String, Shape)>,
     positions: HashMap<String, usize>,
@@ -57,13 +58,11 @@ impl Object {
     fn add(&mut self, json: &str, depth: usize) -> Result<(), NoObject> {
         members(json, |key, value| self.field(key).add(value, depth + 1))
     }
-}
 
-impl Columns for Object {
-    fn read(
+    /// Adds the records of a split, and tells `seen` of each. Returns what it has passed over.
+    pub(super) fn read(
         &mut self,
         split: &FileSplit,
-        _: &super::ColumnOptions,
         seen: &mut RecordCounter<'_>,
     ) -> Result<Observations, EngineError> {
         each_object(split, |json, offset| {
@@ -78,13 +77,14 @@ impl Columns for Object {
         })
     }
 
-    fn merge(&mut self, later: Self) {
+    /// Adds the records that follow.
+    pub(super) fn merge(&mut self, later: Self) {
         for (key, shape) in later.fields {
             self.field(&key).merge(shape);
         }
     }
 
-    fn fields(&self) -> Vec<Field> {
+    pub(super) fn fields(&self) -> Vec<Field> {
         self.fields
             .iter()
             .map(|(name, shape)| {
@@ -97,8 +97,10 @@ impl Columns for Object {
             .collect()
     }
 
-    fn is_undecided(&self) -> bool {
-        self.fields.is_empty() || self.fields.iter().any(|(_, shape)| shape.is_undecided())
+    /// Returns true if a selected field has had no value that tells its type.
+    pub(super) fn is_undecided(&self, selection: &Selection) -> bool {
+        let mut selected = self.fields.iter().filter(|(key, _)| selection.has(key));
+        self.fields.is_empty() || selected.any(|(_, shape)| shape.is_undecided())
     }
 }
 
@@ -152,7 +154,7 @@ impl Shape {
         match self {
             Self::Null => true,
             Self::Plain(values) => values.is_undecided(),
-            Self::Object(object) => object.is_undecided(),
+            Self::Object(object) => object.is_undecided(&Selection::All),
             Self::List(item) => item.is_undecided(),
             Self::Mixed => false,
         }

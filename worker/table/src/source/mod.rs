@@ -6,6 +6,7 @@ mod column;
 mod csv;
 mod declared;
 mod delta;
+mod findings;
 mod folders;
 mod guesses;
 mod inspect;
@@ -16,8 +17,10 @@ mod notes;
 mod options;
 mod own;
 mod parquet;
+mod pass;
 mod refusal;
 mod scan;
+mod selection;
 mod settings;
 mod sizes;
 mod table;
@@ -47,13 +50,16 @@ use crate::delta::read::DeltaFacts;
 
 pub(crate) use self::declared::{DeclaredColumn, advice, misfit};
 pub(crate) use self::delta::Versions;
+pub(crate) use self::findings::Findings;
 pub(crate) use self::folders::Extra;
-pub(crate) use self::inspect::{InspectedInput, Inspection};
+pub(crate) use self::inspect::InspectedInput;
 pub(crate) use self::notes::Notes;
 pub(crate) use self::options::ColumnOptions;
 pub(crate) use self::own::OwnTable;
+pub(crate) use self::pass::{Depth, Inspection, Pass, Piece};
 pub(crate) use self::refusal::Refusal;
 pub(crate) use self::scan::{Access, Scan};
+pub(crate) use self::selection::Selection;
 pub(crate) use self::settings::Settings;
 pub(crate) use self::table::Table;
 pub(crate) use self::tags::{Conversion, TextTag, has_tags};
@@ -149,9 +155,7 @@ struct PlannedFile {
 
 impl PlannedFile {
     fn splits(&self) -> impl Iterator<Item = Range<u64>> {
-        let starts = std::iter::once(0).chain(self.cuts.iter().copied());
-        let ends = self.cuts.iter().copied().chain([self.file.bytes]);
-        starts.zip(ends).map(|(start, end)| start..end)
+        splits(&self.cuts, self.file.bytes)
     }
 
     fn result(&self) -> Option<ResultKind> {
@@ -159,22 +163,18 @@ impl PlannedFile {
     }
 }
 
+/// Returns the ranges between the cuts of a file of this size.
+fn splits(cuts: &[u64], bytes: u64) -> impl Iterator<Item = Range<u64>> {
+    let starts = std::iter::once(0).chain(cuts.iter().copied());
+    let ends = cuts.iter().copied().chain([bytes]);
+    starts.zip(ends).map(|(start, end)| start..end)
+}
+
 fn whole(file: &InputFile, opener: &Arc<dyn InputOpener + Send>) -> WholeFile {
     WholeFile {
         file: file.clone(),
         opener: opener.clone(),
         result: None,
-    }
-}
-
-/// Announces that a range of each file will be read. `range` gets the file's size.
-fn announce(files: &[WholeFile], range: impl Fn(u64) -> Range<u64>) {
-    if let Some(first) = files.first() {
-        first.opener.announce(
-            &mut files
-                .iter()
-                .map(|whole| (&whole.file, range(whole.file.bytes))),
-        );
     }
 }
 
@@ -188,9 +188,6 @@ fn count_records(sums: &mut Counters, rows: u64) {
     sums.insert(counters::MAP_INPUT_RECORDS.to_owned(), rows + others);
 }
 
-/// The columns of some files, and where each of them can be cut.
-type Inspected = Result<(inspect::Inferred, Vec<Vec<u64>>), EngineError>;
-
 /// Returns what is known of files that state their columns and the number of their rows.
 fn stated(united: Schema, rows: u64, files: &[WholeFile]) -> inspect::Inferred {
     let columns = united.fields().iter().map(|field| Field::clone(field));
@@ -202,8 +199,8 @@ fn stated(united: Schema, rows: u64, files: &[WholeFile]) -> inspect::Inferred {
 
 /// The readers of a binary format.
 struct Decoder {
-    inspect: fn(&[WholeFile], Inspection<'_>) -> Inspected,
-    /// Scans it for a query. It also gets the columns as `inspect` has united them.
+    inspect: fn(&WholeFile, Inspection<'_>) -> Result<Findings, EngineError>,
+    /// Scans it for a query. It also gets the united columns of all files.
     source: fn(TableSchema, SchemaRef) -> Arc<dyn FileSource>,
     /// Opens it for a program that reads rows of text.
     open: fn(StoredBytes) -> io::Result<TypedFile>,

@@ -151,4 +151,8 @@ impl Rows for Adapter<'_> {
         let values: Vec<_> = fields.iter().map(|field| self.plain(field)).collect();
         self.pass_on(&values, offset)
     }
+
+    fn has_enough(&self) -> bool {
+        self.rows.has_enough()
+    }
 }

@@ -8,7 +8,8 @@ use vivat_engine::{CancelFlag, EngineError, FileSplit};
 use vivat_shared::details::Observations;
 
 use super::csv;
-use super::inspect::{Columns, RecordCounter, without_times};
+use super::inspect::without_times;
+use super::pass::RecordCounter;
 use super::text::Batches;
 use crate::types::texts::NUMBERS;
 
@@ -26,6 +27,7 @@ impl OwnTable {
             header.read(
                 split,
                 &super::ColumnOptions::default(),
+                &super::Selection::All,
                 &mut RecordCounter::new(&cancel, u64::MAX),
             )?;
         }

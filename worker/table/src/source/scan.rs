@@ -11,7 +11,7 @@ use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfig, FileScanConfigBuilder};
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::physical_plan::{ExecutionPlan, PhysicalExpr};
-use vivat_engine::{FileSplit, InputOpener, OVERSHOOT_BYTES};
+use vivat_engine::{FileSplit, INSPECTED_BYTES, InputOpener, OVERSHOOT_BYTES};
 use vivat_shared::reading::TableFormat;
 
 use super::{Notes, PlannedTable, Settings, delta, whole};
@@ -32,13 +32,17 @@ impl Named {
         self.table.delta()?.deletions.get(&self.number)
     }
 
-    /// Returns the bytes that its scan begins with.
-    fn first_read(&self) -> (&vivat_shared::attempt::InputFile, Range<u64>) {
+    /// Returns the bytes that its scan begins with. Of a text, these are at most `bytes_max`.
+    fn first_read(&self, bytes_max: u64) -> (&vivat_shared::attempt::InputFile, Range<u64>) {
         let file = &self.table.files[self.number].file;
         if self.table.format == Some(TableFormat::Parquet) {
             (file, super::parquet::first_read(file.bytes))
         } else {
-            (file, self.range.start..self.range.end + OVERSHOOT_BYTES)
+            let Range { start, end } = self.range;
+            (
+                file,
+                start..start.saturating_add(bytes_max).min(end + OVERSHOOT_BYTES),
+            )
         }
     }
 }
@@ -171,7 +175,7 @@ impl<'p> Scan<'p> {
                 split,
                 options: named.settings.columns.clone(),
                 notes: access.notes.clone(),
-                is_counted: is_counted && !named.table.is_complete,
+                is_counted: is_counted && !named.table.is_complete && self.0.limit.is_none(),
             })
         };
         let groups = self.0.file_groups.get(partitions).unwrap_or_default();
@@ -183,9 +187,16 @@ impl<'p> Scan<'p> {
         let vectors = splits
             .iter()
             .filter_map(|named| named.deletions()?.stored());
-        access
-            .opener
-            .announce(&mut vectors.chain(splits.iter().map(|named| named.first_read())));
+        // A limit may need only the first records.
+        let (splits_max, bytes_max) = match self.0.limit {
+            Some(rows) => (rows, INSPECTED_BYTES),
+            None => (usize::MAX, u64::MAX),
+        };
+        let reads = splits
+            .iter()
+            .take(splits_max)
+            .map(|named| named.first_read(bytes_max));
+        access.opener.announce(&mut vectors.chain(reads));
         let entries = groups.iter().flat_map(FileGroup::iter).map(open);
         let scan = FileScanConfigBuilder::from(self.0.clone())
             .with_file_groups(vec![FileGroup::new(entries.collect())]);

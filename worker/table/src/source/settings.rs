@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use vivat_engine::{CancelFlag, Compression, EngineError, ResultKind, WholeFile};
+use vivat_engine::{Compression, EngineError, ResultKind, WholeFile};
 use vivat_engine::{check_log_pattern, knows_encoding};
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{PREFIX, Reading, TableFormat};
 
-use super::{ColumnOptions, no_table};
+use super::ColumnOptions;
 
 /// The flags that `read` takes beside `format`.
 const FLAGS: [&str; 9] = [
@@ -148,33 +148,24 @@ impl Settings {
         })
     }
 
-    /// Returns the format that all files have; `None` for plain lines.
-    pub(super) fn format_of(
-        &self,
-        files: &[WholeFile],
-        cancel: &CancelFlag,
-    ) -> Result<Option<TableFormat>, EngineError> {
-        let mut first: Option<(&str, Option<TableFormat>)> = None;
-        if matches!(self.format, Named::Nothing | Named::AnyTable(_)) {
-            super::announce(files, |_| 0..vivat_engine::INSPECTED_BYTES);
-        }
-        for file in files {
-            if cancel.is_cancelled() {
-                return Err(EngineError::Cancelled);
-            }
-            let (display, format) = (&file.file.display, self.format_of_one(file)?);
-            let (other, known) = *first.get_or_insert((display, format));
-            if known != format {
-                let name = |format: Option<TableFormat>| format.map_or("text", TableFormat::name);
-                let (format, known) = (name(format), name(known));
-                let detail = format!("it is {format}, but {other} of the same table is {known}");
-                return Err(no_table(display, detail));
-            }
-        }
-        Ok(first.and_then(|(_, format)| format))
+    /// Returns true if the user has said that the files are plain lines.
+    pub(super) fn reads_lines(&self) -> bool {
+        self.format == Named::Lines
     }
 
-    fn format_of_one(&self, file: &WholeFile) -> Result<Option<TableFormat>, EngineError> {
+    /// Returns true if the user or the file's name says that it is Parquet.
+    pub(super) fn expects_parquet(&self, file: &WholeFile) -> bool {
+        match self.format {
+            Named::Lines => false,
+            Named::Table(format) => format == TableFormat::Parquet,
+            Named::Nothing | Named::AnyTable(_) => {
+                vivat_engine::typed::is_named_parquet(&file.file)
+            }
+        }
+    }
+
+    /// Returns the format of a file; `None` for plain lines.
+    pub(super) fn format_of(&self, file: &WholeFile) -> Result<Option<TableFormat>, EngineError> {
         let says_csv = self.reading.says_csv();
         Ok(match self.format {
             Named::Lines => None,

@@ -50,6 +50,8 @@ pub(super) struct Batches<'b> {
     display: &'b str,
     take: &'b mut dyn FnMut(RecordBatch) -> Result<(), EngineError>,
     rows_max: usize,
+    /// The query needs no more rows than these. Later ones must not fail it.
+    limit: u64,
     rows: usize,
     bytes: usize,
     /// The rows of earlier batches.
@@ -74,6 +76,7 @@ impl<'b> Batches<'b> {
             display: &split.whole.file.display,
             take,
             rows_max: BATCH_ROWS,
+            limit: u64::MAX,
             rows: 0,
             bytes: 0,
             sent: 0,
@@ -87,7 +90,11 @@ impl<'b> Batches<'b> {
         }
         self.rows += 1;
         self.bytes += bytes;
-        self.rows >= self.rows_max || self.bytes >= BATCH_BYTES
+        self.rows >= self.rows_max || self.bytes >= BATCH_BYTES || self.has_enough()
+    }
+
+    fn has_enough(&self) -> bool {
+        self.sent + self.rows as u64 >= self.limit
     }
 
     /// Sends the records that were counted. Fails if the query needs no more.
@@ -108,7 +115,11 @@ impl<'b> Batches<'b> {
                 RecordBatch::try_new_with_options(self.sent_schema.clone(), columns, &rows)
             })
             .map_err(|error| self.unexpected(&error))?;
-        (self.take)(batch)
+        (self.take)(batch)?;
+        if self.has_enough() {
+            return Err(EngineError::Cancelled);
+        }
+        Ok(())
     }
 
     /// Returns the error for values that do not have the planned types. If these came from a
@@ -137,6 +148,7 @@ pub(super) fn source(
         format,
         read,
         rows_max: BATCH_ROWS,
+        limit: u64::MAX,
         metrics: ExecutionPlanMetricsSet::new(),
     })
 }
@@ -148,6 +160,7 @@ struct TextSource {
     format: Option<TableFormat>,
     read: Read,
     rows_max: usize,
+    limit: u64,
     metrics: ExecutionPlanMetricsSet,
 }
 
@@ -169,6 +182,7 @@ impl FileOpener for TextSource {
                 };
                 let mut batches = Batches::new(schema, known, split, &mut send);
                 batches.rows_max = source.rows_max;
+                batches.limit = source.limit;
                 batches.options = opened.options.clone();
                 let read = (source.read)(split, &mut batches);
                 if read.is_ok() {
@@ -180,6 +194,7 @@ impl FileOpener for TextSource {
                         notes.add(&sums);
                         Ok(())
                     }
+                    Err(EngineError::Cancelled) if batches.has_enough() => Ok(()),
                     // Whatever is wrong with the rest of the file, the query does not need it.
                     Err(error) if !sender.is_closed() => {
                         Err(DataFusionError::Execution(notes.keep(error)))
@@ -198,11 +213,14 @@ impl FileSource for TextSource {
     fn create_file_opener(
         &self,
         _: Arc<dyn ObjectStore>,
-        _: &FileScanConfig,
+        scan: &FileScanConfig,
         _: usize,
     ) -> Result<Arc<dyn FileOpener>> {
-        let (projection, opener) = (self.projection.clone(), Arc::new(self.clone()));
-        ProjectionOpener::try_new(projection, opener, self.schema.file_schema())
+        let opener = Arc::new(Self {
+            limit: scan.limit.map_or(u64::MAX, |rows| rows as u64),
+            ..self.clone()
+        });
+        ProjectionOpener::try_new(self.projection.clone(), opener, self.schema.file_schema())
     }
 
     fn table_schema(&self) -> &TableSchema {

@@ -42,6 +42,7 @@ use crate::plan::has_expression;
 use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
 use crate::plan::tuning::Tuning;
+use crate::plan::usage::is_look;
 use crate::sink::{Layout, TableLayout};
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -212,6 +213,10 @@ impl Stages {
             return Ok(None);
         }
         let logical = script.logical(plan_inputs).await?;
+        // Each task would read the first rows of its own split, and only one has the wanted ones.
+        if is_look(logical.query()) {
+            return Ok(None);
+        }
         let mut stages = Self::new(script, &logical, plan_inputs).await?;
         let cutter = Cutter::new(plan_inputs.tuning, stages.is_volatile);
         let cut = cutter.cut(&stages.whole, parts);

@@ -2,6 +2,7 @@
 //! columns and types that a query would see.
 
 use std::collections::HashMap;
+use std::io::Write;
 use std::num::NonZeroUsize;
 use std::sync::{Arc, mpsc};
 use std::thread;
@@ -15,7 +16,8 @@ use datafusion::execution::TaskContext;
 use datafusion::prelude::SessionConfig;
 use futures_util::TryStreamExt;
 use vivat_engine::{
-    EngineError, FileTask, PlanTask, StageSetting, TableFacts, TakeBytes, WholeFile, WholeInput,
+    EngineError, FileTask, PlanTask, StageEnd, StageSetting, StageTask, TableFacts, TakeBytes,
+    WholeFile, WholeInput,
 };
 use vivat_exec::{BatchReader, ReadBatches};
 use vivat_shared::reading::Reading;
@@ -23,12 +25,13 @@ use vivat_shared::reading::Reading;
 use crate::errors::failed;
 use crate::source::Refusal;
 use crate::source::{
-    Access, Extra, InspectedInput, Inspection, PlannedTable, Settings, Table, Versions, no_table,
+    Access, Extra, InspectedInput, PlannedTable, Selection, Settings, Table, Versions, no_table,
 };
 use crate::task::runtime::TaskRuntime;
+use crate::task::survey::{Surveyor, Unplanned};
 use crate::types::map_field;
 
-pub(crate) const READER: BatchReader = BatchReader { plan, open };
+pub(crate) const READER: BatchReader = BatchReader { plan, survey, open };
 
 /// Rows may hold images or whole documents.
 const BATCH_ROWS: usize = 4_096;
@@ -42,61 +45,100 @@ fn internal(error: impl std::fmt::Display) -> EngineError {
     failed(format!("a table cannot be read as batches: {error}"))
 }
 
-/// Reads all of a table of text, because no sample may decide on a type.
+fn listed(files: Vec<WholeFile>, runtime: &TaskRuntime<'_>) -> Result<InspectedInput, EngineError> {
+    let display = "the input".to_owned();
+    InspectedInput::new(
+        (display.clone(), WholeInput { display, files }),
+        settings(runtime.setting)?,
+        &mut Versions::default(),
+        runtime.inspection(NonZeroUsize::MIN),
+    )
+}
+
+/// Reads all of a table of text in this process, because no sample may decide on a type.
 pub(super) fn inspect(
     files: Vec<WholeFile>,
     threads: NonZeroUsize,
     runtime: &TaskRuntime<'_>,
 ) -> Result<InspectedInput, EngineError> {
-    let inspection = Inspection {
-        runtime: &runtime.tokio,
-        threads,
-        cancel: runtime.setting.cancel,
-    };
-    let display = "the input".to_owned();
-    let mut inspected = InspectedInput::sample(
-        (display.clone(), WholeInput { display, files }),
-        settings(runtime.setting)?,
-        &mut Versions::default(),
-        inspection,
-    )?;
-    inspected.complete(inspection)?;
-    Ok(inspected)
+    let (mut table, inspection) = (listed(files, runtime)?, runtime.inspection(threads));
+    table.read(table.first_pass(), inspection)?;
+    let values = table.pass_over_values(&Selection::All, u64::MAX, inspection.cancel)?;
+    table.read(values, inspection)?;
+    Ok(table)
 }
 
-fn plan(task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError> {
-    let mut files: Vec<WholeFile> = task
+/// Does the same on all workers.
+fn inspect_by_surveys(
+    files: Vec<WholeFile>,
+    task: &PlanTask<'_>,
+    runtime: &TaskRuntime<'_>,
+) -> Result<InspectedInput, Unplanned> {
+    let (mut table, mut surveyor) = (listed(files, runtime)?, Surveyor::new(task, runtime)?);
+    surveyor.sample(std::slice::from_mut(&mut table))?;
+    surveyor.read_values(vec![(&mut table, Selection::All)])?;
+    Ok(table)
+}
+
+/// Does the same without the faulty files. A survey would fail at the first of them.
+fn inspect_sound_files(
+    mut files: Vec<WholeFile>,
+    threads: NonZeroUsize,
+    runtime: &TaskRuntime<'_>,
+) -> Result<InspectedInput, EngineError> {
+    let mut has_sifted = false;
+    // Each turn but the first leaves a file out, or is the last.
+    loop {
+        let inspected = inspect(files.clone(), threads, runtime);
+        let Err(EngineError::BadInput { display, .. }) = &inspected else {
+            return inspected;
+        };
+        if !std::mem::replace(&mut has_sifted, true) {
+            files.retain(|file| inspect(vec![file.clone()], threads, runtime).is_ok());
+        } else if files
+            .extract_if(.., |whole| whole.file.display == *display)
+            .count()
+            == 0
+        {
+            return inspected;
+        }
+    }
+}
+
+fn survey(given: &StageTask<'_>, output: &mut dyn Write) -> Result<StageEnd, EngineError> {
+    super::survey::run(given, |_| settings(given.setting), output)
+}
+
+fn plan(mut task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError> {
+    let files: Vec<WholeFile> = task
         .inputs
-        .into_iter()
+        .drain(..)
         .flat_map(|input| input.files)
         .collect();
     // No file of a log can be left out.
     let keeps_going = keeps_going && crate::delta::read::name_of(&files).is_none();
     let work = |runtime: &TaskRuntime<'_>| {
-        let mut has_sifted = false;
-        // Each turn but the first leaves a file out, or is the last.
-        loop {
-            let inspected = inspect(files.clone(), task.threads, runtime);
-            let (Err(EngineError::BadInput { display, .. }), true) = (&inspected, keeps_going)
-            else {
-                return inspected;
-            };
-            if !std::mem::replace(&mut has_sifted, true) {
-                files.retain(|file| inspect(vec![file.clone()], task.threads, runtime).is_ok());
-            } else if files
-                .extract_if(.., |whole| whole.file.display == *display)
-                .count()
-                == 0
-            {
-                return inspected;
-            }
+        if keeps_going {
+            return facts(
+                &inspect_sound_files(files, task.threads, runtime)?,
+                task.setting,
+            );
+        }
+        match inspect_by_surveys(files, &task, runtime) {
+            Ok(table) => facts(&table, task.setting),
+            Err(unplanned) => Ok(TableFacts {
+                survey: Some(unplanned.into_survey()?),
+                ..TableFacts::default()
+            }),
         }
     };
-    let planned =
-        thread::scope(|scope| TaskRuntime::start(scope, (task.setting, ""), work)?.join())?
-            .planned()?;
+    thread::scope(|scope| TaskRuntime::start(scope, (task.setting, ""), work)?.join())
+}
+
+fn facts(inspected: &InspectedInput, setting: StageSetting<'_>) -> Result<TableFacts, EngineError> {
+    let planned = inspected.planned()?;
     let plan = postcard::to_stdvec(&(&planned, planned.samples())).map_err(internal)?;
-    let table = table(&plan, task.setting)?;
+    let table = table(&plan, setting)?;
     let columns = table
         .columns()
         .iter()
@@ -107,6 +149,7 @@ fn plan(task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineError
             .collect(),
         files: planned.delta().map(|_| planned.files().cloned().collect()),
         plan,
+        survey: None,
     })
 }
 

@@ -21,7 +21,7 @@ use super::{batches, planning};
 use crate::plan::script::{Request, Script};
 use crate::plan::tuning::{PlanContext, Tuning};
 use crate::sink::convert::{query_sink, unwritten};
-use crate::source::{Access, Extra, InspectedInput, Inspection, Settings, Table, Versions};
+use crate::source::{Access, Extra, InspectedInput, Settings, Table, Versions};
 use crate::sql::SqlError;
 
 /// A column of a query, or a field of a struct.
@@ -62,11 +62,7 @@ pub fn column_names(
 ) -> Result<Vec<ColumnName>, EngineError> {
     with_runtime(format, reading, |runtime| {
         let script = Script::new(&Request::Sql(query.to_owned()), runtime.setting)?;
-        let inspection = Inspection {
-            runtime: &runtime.tokio,
-            threads: NonZeroUsize::MIN,
-            cancel: runtime.setting.cancel,
-        };
+        let inspection = runtime.inspection(NonZeroUsize::MIN);
         let (mut sampled, mut versions) = (Vec::new(), Versions::default());
         for (name, files) in tables {
             let settings = script
@@ -74,12 +70,9 @@ pub fn column_names(
                 .map_err(|problem| SqlError::new(&problem))?;
             let display = name.clone();
             let table = (name, WholeInput { display, files });
-            sampled.push(InspectedInput::sample(
-                table,
-                settings,
-                &mut versions,
-                inspection,
-            )?);
+            let mut table = InspectedInput::new(table, settings, &mut versions, inspection)?;
+            table.read(table.first_pass(), inspection)?;
+            sampled.push(table);
         }
 
         let tuning = Tuning::new(PlanContext {
@@ -90,7 +83,7 @@ pub fn column_names(
             partitions: None,
             reasons: &[],
         });
-        let inputs = planning::plan_inputs(&sampled, tuning, &Target::default())?;
+        let inputs = planning::plan_inputs(&sampled, tuning, &Target::default(), 0)?;
         let logical = runtime
             .wait(script.logical(&inputs))?
             .map_err(|error| runtime.error(&error))?;

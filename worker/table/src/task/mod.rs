@@ -1,6 +1,7 @@
 //! Runs one task of a stage, and says when only another plan can help.
 
 mod batches;
+mod doubts;
 pub(crate) mod local;
 mod monitor;
 mod planning;
@@ -8,6 +9,8 @@ pub(crate) mod process;
 pub(crate) mod program;
 mod runtime;
 pub(crate) mod sample;
+mod stored;
+mod survey;
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -24,7 +27,7 @@ use vivat_shared::details::Observations;
 use vivat_shared::stage::ReplanReason;
 
 use self::monitor::{Activity, Consumer, Monitor};
-pub(crate) use self::planning::PLANNER;
+pub(crate) use self::stored::PLANNER;
 use crate::plan::question::take_remarks;
 use crate::plan::session;
 use crate::plan::tuning::MemoryStrategy;

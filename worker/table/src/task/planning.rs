@@ -1,32 +1,25 @@
 //! The plan attempt of a query, and the plan that it stores.
 
-use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
-
-use datafusion::common::{DataFusionError, Result, SchemaError};
-use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::aggregates::AggregateExec;
-use datafusion::physical_plan::sorts::sort::SortExec;
 use serde::{Deserialize, Serialize};
 use vivat_engine::{EngineError, PlanReport, PlanTask, Target, WholeInput};
-use vivat_shared::details::Observations;
+use vivat_shared::details::{Observations, TerminalResult};
 use vivat_shared::stage::ReplanReason;
-use vivat_shared::table_remark::Topic;
+use vivat_shared::table_remark::{TableRemark, Topic};
 
+use super::doubts::{Doubts, is_wrong_name, limited_tables};
+use super::stored;
+use super::survey::{Surveyor, Unplanned};
 use crate::delta;
-use crate::errors::failed;
 use crate::lineage::passed_on;
 use crate::plan::script::{PlanInputs, Script};
 use crate::plan::text_values::TextUses;
 use crate::plan::tuning::{PlanContext, Tuning};
+use crate::plan::usage::{UsedColumns, is_look};
 use crate::sink::Unwritable;
-use crate::source::{InspectedInput, Inspection, Scan, Versions};
+use crate::source::{InspectedInput, Selection, Versions};
 use crate::sql::SqlError;
 use crate::stages::{Parts, Stages};
 use crate::task::runtime::TaskRuntime;
-
-/// A stored plan begins with this. Other versions may plan otherwise, or encode batches otherwise.
-pub(crate) const PLANNER: [&str; 2] = [env!("CARGO_PKG_VERSION"), datafusion::DATAFUSION_VERSION];
 
 /// What every task gets.
 #[derive(Debug, Serialize, Deserialize)]
@@ -38,27 +31,19 @@ pub(crate) struct StoredPlan {
 
 impl StoredPlan {
     fn encode(&self) -> Result<Vec<u8>, EngineError> {
-        let samples: Vec<_> = self
+        let added: Vec<_> = self
             .plan_inputs
             .tables
             .iter()
             .map(|table| (table.samples(), table.may_guess))
             .collect();
-        let bytes = postcard::to_stdvec(&(PLANNER, self, samples)).map_err(std::io::Error::other);
-        bytes
-            .and_then(|bytes| zstd::encode_all(bytes.as_slice(), 1))
-            .map_err(|error| failed(format!("the plan cannot be stored: {error}")))
+        stored::encode(&(self, added))
     }
 
     /// Returns `None` if another version has stored it.
     pub(crate) fn decode(packed: &[u8]) -> Option<Self> {
-        let bytes = zstd::decode_all(packed).ok()?;
-        let (planner, rest) = postcard::take_from_bytes::<[&str; 2]>(&bytes).ok()?;
-        if planner != PLANNER {
-            return None;
-        }
-        let (mut stored, samples): (Self, Vec<_>) = postcard::from_bytes(rest).ok()?;
-        for (table, (samples, may_guess)) in stored.plan_inputs.tables.iter_mut().zip(samples) {
+        let (mut stored, added): (Self, Vec<_>) = stored::decode(packed)?;
+        for (table, (samples, may_guess)) in stored.plan_inputs.tables.iter_mut().zip(added) {
             table.set_samples(samples);
             table.may_guess = may_guess;
         }
@@ -75,29 +60,26 @@ pub(crate) struct PlanRequest {
 }
 
 /// Plans a query. Also returns the stages, which the tasks of this worker need not plan again.
-pub(crate) fn plan(
+pub(super) fn plan(
     script: &Script,
     wanted: PlanRequest,
     task: &PlanTask<'_>,
     runtime: &TaskRuntime<'_>,
-) -> Result<(PlanReport, Stages), EngineError> {
-    let inspection = Inspection {
-        runtime: &runtime.tokio,
-        threads: task.threads,
-        cancel: task.setting.cancel,
-    };
-    let mut versions = Versions::from_details(task.details);
-    let sample = |table: (String, WholeInput)| {
+) -> Result<(PlanReport, Stages), Unplanned> {
+    let mut surveyor = Surveyor::new(task, runtime)?;
+    let (mut tables, mut versions) = (Vec::new(), Versions::from_details(task.details));
+    for table in wanted.tables {
         let settings = script
             .settings(&table.0)
             .map_err(|problem| SqlError::new(&problem))?;
-        InspectedInput::sample(table, settings, &mut versions, inspection)
-    };
-    let mut tables = wanted
-        .tables
-        .into_iter()
-        .map(sample)
-        .collect::<Result<Vec<_>, _>>()?;
+        let inspection = runtime.inspection(task.threads);
+        tables.push(InspectedInput::new(
+            table,
+            settings,
+            &mut versions,
+            inspection,
+        )?);
+    }
     let tuning = Tuning::new(PlanContext {
         input_bytes: tables.iter().map(InspectedInput::bytes).sum(),
         split_bytes: task.split_bytes,
@@ -106,57 +88,184 @@ pub(crate) fn plan(
         partitions: wanted.partitions,
         reasons: task.reasons,
     });
-    let is_doubted = task
-        .reasons
-        .iter()
-        .any(|reason| matches!(reason, ReplanReason::WrongTypes(_)));
-    let plan_inputs = |tables: &[InspectedInput]| {
-        let now_ns = task.basis.now_ns;
-        plan_inputs(tables, tuning, &task.target).map(|inputs| PlanInputs { now_ns, ..inputs })
-    };
     if task.target.files.is_some_and(|files| files.new == 0) {
         tables.clear();
     }
-    if task.target.definition.is_some() && tables.iter().any(InspectedInput::is_text) {
-        let guessed = plan_inputs(&tables)?;
-        declare_types(script, &mut tables, &guessed, runtime)?;
+    surveyor.sample(&mut tables)?;
+
+    let mut planner = Planner {
+        doubts: Doubts::new(task.reasons, &tables),
+        script,
+        task,
+        runtime,
+        tuning,
+        surveyor,
+        tables,
+    };
+    if task.target.definition.is_some() && planner.tables.iter().any(InspectedInput::is_text) {
+        let guessed = planner.inputs()?;
+        declare_types(script, &mut planner.tables, &guessed, runtime)?;
     }
-    let is_trusted = tables.iter().all(InspectedInput::is_complete)
-        || may_trust_samples(script, &tables, &plan_inputs(&tables)?, runtime)?;
-    let mut needs_all = !is_trusted || is_doubted;
-    for table in &mut tables {
-        table.cut(tuning.split_bytes(table.bytes()), inspection)?;
-    }
-    loop {
-        let needs_values = script.text_values.uses().needs_all_values;
-        for table in &mut tables {
-            let is_needed = needs_all || needs_values && table.has_tags();
-            if is_needed || table.is_undecided() || tuning.is_small(table.bytes()) {
-                table.complete(inspection)?;
+    let (plan_inputs, stages) = planner.plan(wanted.parts)?;
+    let mut report = planner.report(plan_inputs, &stages)?;
+    report.details.extend(versions.chosen);
+    Ok((report, stages))
+}
+
+/// A plan attempt, once it has the samples of its tables.
+struct Planner<'p> {
+    script: &'p Script,
+    task: &'p PlanTask<'p>,
+    runtime: &'p TaskRuntime<'p>,
+    tuning: Tuning,
+    surveyor: Surveyor<'p>,
+    tables: Vec<InspectedInput>,
+    doubts: Doubts,
+}
+
+impl Planner<'_> {
+    /// Each turn but the last adds a doubt or makes columns certain, so the loop ends.
+    fn plan(&mut self, parts: Parts) -> Result<(PlanInputs, Stages), Unplanned> {
+        loop {
+            // Other types may lead to uses of further columns by value.
+            if self.read_doubted_columns()? {
+                continue;
+            }
+            for table in self.tables.iter_mut().filter(|_| !self.doubts.is_look) {
+                table.cut(
+                    self.tuning.split_bytes(table.bytes()),
+                    self.task.setting.cancel,
+                )?;
+            }
+
+            let inputs = self.inputs()?;
+            match self
+                .runtime
+                .plan(Stages::plan(self.script, &inputs, parts))?
+            {
+                Ok(stages) if !self.doubts.is_look && self.note_limits(&stages) => {}
+                Ok(stages) => return Ok((inputs, stages)),
+                Err(error) if Unwritable::behind(&error).is_some() => {
+                    return Err(self.runtime.error(&error).into());
+                }
+                Err(error) if self.doubts.doubts_all || self.is_certain() => {
+                    let uses = self.script.text_values.uses();
+                    return Err(explained(self.runtime.error(&error), &uses).into());
+                }
+                Err(_) => self.doubts.doubts_all = true,
             }
         }
-        let mut plan_inputs = plan_inputs(&tables)?;
-        for table in &mut plan_inputs.tables {
-            table.may_guess = !needs_all && !task.reasons.contains(&ReplanReason::WrongGuess);
+    }
+
+    fn is_certain(&self) -> bool {
+        let mut tables = self.tables.iter();
+        tables.all(|table| table.is_certain(&Selection::All))
+    }
+
+    /// Returns false if the types that are known will do.
+    fn read_doubted_columns(&mut self) -> Result<bool, Unplanned> {
+        if self.is_certain() {
+            return Ok(false);
         }
-        let planned = runtime.plan(Stages::plan(script, &plan_inputs, wanted.parts))?;
-        let is_certain = tables.iter().all(InspectedInput::is_complete);
-        // A table that was read to its end may have new tags, and so lead to uses of others.
-        let uses = script.text_values.uses();
-        let is_guess = uses.needs_all_values
-            && tables
-                .iter()
-                .any(|table| table.has_tags() && !table.is_complete());
-        match planned {
-            Ok(stages) if is_certain || !is_guess && !stops_early(stages.whole(), false) => {
-                let mut report = report(&tables, plan_inputs, &stages, &uses)?;
-                report.details.extend(versions.chosen);
-                return Ok((report, stages));
+        self.note_uses()?;
+        let wanted = self.tables.iter_mut().filter_map(|table| {
+            let columns = if self.surveyor.is_tiny(table) {
+                Selection::All
+            } else {
+                self.doubts
+                    .columns(table, self.tuning.is_small(table.bytes()))?
+            };
+            Some((table, columns))
+        });
+        let wanted = wanted.collect();
+        self.surveyor.read_values(wanted)
+    }
+
+    /// Finds how the query uses its tables. It reports a wrong name before more of them is read.
+    fn note_uses(&mut self) -> Result<(), EngineError> {
+        let logical = self.runtime.plan(self.script.logical(&self.inputs()?))?;
+        let doubts = &mut self.doubts;
+        match logical {
+            Ok(logical) if !self.script.describes() => {
+                doubts.used = UsedColumns::from_plan(logical.query());
+                doubts.uses_tags = self.script.text_values.uses().needs_all_values;
+                doubts.is_look = is_look(logical.query());
+                doubts.is_for_terminal = self.task.details.all::<TerminalResult>().next().is_some();
             }
-            Err(error) if Unwritable::behind(&error).is_some() => return Err(runtime.error(&error)),
-            Err(error) if is_certain => return Err(explained(runtime.error(&error), &uses)),
-            Ok(_) | Err(_) => needs_all = true,
+            Err(error) if is_wrong_name(&error, &self.tables) => {
+                return Err(self.runtime.error(&error));
+            }
+            Ok(_) | Err(_) => {
+                doubts.used = UsedColumns::default();
+                doubts.doubts_all = true;
+            }
         }
+        Ok(())
+    }
+
+    /// Returns true if a limit may end the scan of a large text, and the stages did not know that.
+    fn note_limits(&mut self, stages: &Stages) -> bool {
+        let (limited, known) = (
+            limited_tables(stages.whole(), false),
+            self.doubts.limited.len(),
+        );
+        let names = self
+            .tables
+            .iter()
+            .filter(|table| table.is_text() && !self.tuning.is_small(table.bytes()))
+            .filter_map(|table| limited.get(table.name()).cloned());
+        self.doubts.limited.extend(names);
+        self.doubts.limited.len() > known
+    }
+
+    fn inputs(&self) -> Result<PlanInputs, EngineError> {
+        let task = self.task;
+        let mut inputs = plan_inputs(&self.tables, self.tuning, &task.target, task.basis.now_ns)?;
+        for table in &mut inputs.tables {
+            table.may_guess = !task.reasons.contains(&ReplanReason::WrongGuess)
+                && !self.doubts.limited.contains(&table.name);
+        }
+        Ok(inputs)
+    }
+
+    fn report(&self, plan_inputs: PlanInputs, stages: &Stages) -> Result<PlanReport, EngineError> {
+        let mut observed = Observations::default();
+        for table in &self.tables {
+            observed.merge(&table.observations(self.doubts.is_look));
+        }
+        let details = &mut observed.details;
+        details.extend(self.script.text_values.uses().remarks);
+        if self
+            .tables
+            .iter()
+            .any(|table| self.doubts.stays_unchecked(table))
+        {
+            details.add(&TableRemark::new(Topic::FirstRecords, "", ["", ""]));
+        }
+
+        if let Some(table) = &stages.table {
+            let is_guessed = plan_inputs.target.definition.is_none()
+                && self
+                    .tables
+                    .iter()
+                    .any(|table| table.is_text() && table.bytes() > 0);
+            details.merge(&table.details(is_guessed));
+        }
+
+        let digest = stages.digest();
+        Ok(PlanReport {
+            stages: stages.specs(),
+            operators: stages.operators(),
+            keys: stages.keys(&plan_inputs),
+            is_survey: false,
+            plan: StoredPlan {
+                plan_inputs,
+                digest,
+            }
+            .encode()?,
+            counters: observed.counters,
+            details: observed.details,
+        })
     }
 }
 
@@ -211,10 +320,10 @@ pub(super) fn plan_inputs(
     tables: &[InspectedInput],
     tuning: Tuning,
     target: &Target,
+    now_ns: i64,
 ) -> Result<PlanInputs, EngineError> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
     Ok(PlanInputs {
-        now_ns: now.map_or(0, |now| now.as_nanos().try_into().unwrap_or(i64::MAX)),
+        now_ns,
         tuning,
         target: target.clone(),
         tables: tables
@@ -222,81 +331,4 @@ pub(super) fn plan_inputs(
             .map(InspectedInput::planned)
             .collect::<Result<_, _>>()?,
     })
-}
-
-fn report(
-    tables: &[InspectedInput],
-    plan_inputs: PlanInputs,
-    stages: &Stages,
-    uses: &TextUses,
-) -> Result<PlanReport, EngineError> {
-    let mut observed = Observations::default();
-    for table in tables {
-        observed.merge(&table.observations());
-    }
-    observed.details.extend(uses.remarks.iter().cloned());
-
-    if let Some(table) = &stages.table {
-        let is_guessed = plan_inputs.target.definition.is_none()
-            && tables
-                .iter()
-                .any(|table| table.is_text() && table.bytes() > 0);
-        observed.details.merge(&table.details(is_guessed));
-    }
-
-    let digest = stages.digest();
-    Ok(PlanReport {
-        stages: stages.specs(),
-        operators: stages.operators(),
-        keys: stages.keys(&plan_inputs),
-        is_survey: false,
-        plan: StoredPlan {
-            plan_inputs,
-            digest,
-        }
-        .encode()?,
-        counters: observed.counters,
-        details: observed.details,
-    })
-}
-
-/// Returns false if the query needs the types of all values before it runs. Reports a wrong name
-/// before more than the samples is read.
-fn may_trust_samples(
-    script: &Script,
-    tables: &[InspectedInput],
-    sampled: &PlanInputs,
-    runtime: &TaskRuntime<'_>,
-) -> Result<bool, EngineError> {
-    match runtime.plan(script.logical(sampled))? {
-        Ok(_) => Ok(!script.describes()),
-        Err(error) if is_wrong_name(&error, tables.iter().all(InspectedInput::has_all_columns)) => {
-            Err(runtime.error(&error))
-        }
-        Err(_) => Ok(false),
-    }
-}
-
-/// Returns true for mistakes that other types of the columns would not mend.
-fn is_wrong_name(error: &DataFusionError, has_all_columns: bool) -> bool {
-    match error.iter().next().unwrap_or(error).find_root() {
-        DataFusionError::SchemaError(problem, _) => {
-            has_all_columns || !matches!(**problem, SchemaError::FieldNotFound { .. })
-        }
-        DataFusionError::Plan(problem) => problem.starts_with("Invalid function"),
-        _ => false,
-    }
-}
-
-/// Returns true if a limit may end a scan before it has checked the types of a sample.
-fn stops_early(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) -> bool {
-    let reads_all = plan.is::<SortExec>() || plan.is::<AggregateExec>();
-    let is_limited = !reads_all && (is_limited || plan.fetch().is_some());
-    match Scan::from_plan(plan).and_then(Scan::table) {
-        Some(table) => is_limited && !table.is_complete,
-        None => plan
-            .children()
-            .iter()
-            .any(|child| stops_early(child, is_limited)),
-    }
 }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use vivat_engine::program::parameters::{flag, integer, text};
 use vivat_engine::{
     CloseReport, CloseTask, EngineError, Executable, MapReport, MapTask, PlanReport, PlanTask,
-    ReduceReport, ReduceTask, StageEnd, StageTask, StagedProgram, WholeInput,
+    ReduceReport, ReduceTask, SURVEY_MARK, StageEnd, StageTask, StagedProgram, WholeInput,
 };
 use vivat_programs::tables::question::Question;
 use vivat_programs::{
@@ -35,7 +35,7 @@ use crate::stages::{Parts, Stages};
 use crate::task::planning::{self, PlanRequest, StoredPlan};
 use crate::task::process::Isolated;
 use crate::task::runtime::TaskRuntime;
-use crate::task::{Ended, Task};
+use crate::task::{Ended, Task, survey};
 
 /// How many pieces of a part may wait for the slot's thread.
 const PIECES_AHEAD: usize = 2;
@@ -363,7 +363,10 @@ impl StagedProgram for Sql {
         };
         let work = |runtime: &TaskRuntime<'_>| {
             let script = Script::new(&self.request, task.setting)?;
-            let (report, stages) = planning::plan(&script, wanted, &task, runtime)?;
+            let (report, stages) = match planning::plan(&script, wanted, &task, runtime) {
+                Ok(planned) => planned,
+                Err(unplanned) => return unplanned.into_survey(),
+            };
             *self.planned.lock() = Some((xxh3_64(&report.plan), Arc::new(stages)));
             Ok(report)
         };
@@ -373,6 +376,16 @@ impl StagedProgram for Sql {
     }
 
     fn run(&self, given: StageTask<'_>, output: &mut dyn Write) -> Result<StageEnd, EngineError> {
+        if given.plan.starts_with(SURVEY_MARK) {
+            let settings = |table: &str| {
+                let script = Script::new(&self.request, given.setting)?;
+                script
+                    .settings(table)
+                    .map_err(|problem| wrong(QUERY, problem))
+            };
+            return survey::run(&given, settings, output);
+        }
+
         let (sender, pieces) = mpsc::sync_channel::<Vec<u8>>(PIECES_AHEAD);
         let work = |runtime: &TaskRuntime<'_>| {
             let Some(stages) = self.stages(given.plan, runtime)? else {

@@ -1,6 +1,7 @@
 //! Runs DataFusion on the thread of one attempt, and says what its errors mean.
 
 use std::io;
+use std::num::NonZeroUsize;
 use std::thread::Scope;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use vivat_shared::threads::ScopedThread;
 
 use super::monitor::{self, Activity, Consumer};
 use crate::sink::Unwritable;
-use crate::source::Refusal;
+use crate::source::{Inspection, Refusal};
 use crate::sql::{self, SqlError};
 
 /// How often an attempt checks whether it must stop.
@@ -46,6 +47,16 @@ impl<'t> TaskRuntime<'t> {
         sql::deep_thread()
             .spawn_scoped(scope, cpu::delegated(run))
             .map_err(|error| spill_error(setting, error))
+    }
+
+    /// Returns what the attempt has for looking at its inputs.
+    pub(crate) fn inspection(&self, threads: NonZeroUsize) -> Inspection<'_> {
+        Inspection {
+            runtime: &self.tokio,
+            threads,
+            cancel: self.setting.cancel,
+            may_guess: false,
+        }
     }
 
     /// Runs a future to its end, unless the attempt is told to stop.

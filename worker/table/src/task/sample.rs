@@ -63,7 +63,7 @@ pub fn sample_delta(listed: Vec<WholeFile>, path: &Path) -> Result<DeltaTotals, 
             version: planned.delta().map_or(0, |facts| facts.version),
             files: planned.files().count() as u64,
             bytes: planned.bytes(),
-            rows: Figures(&inspected.observations().counters).records_read(),
+            rows: Figures(&inspected.observations(false).counters).records_read(),
         };
         let written = async {
             let table = Table::new(planned, Settings::default(), Extra::None, Arc::new(|_| 1))?;

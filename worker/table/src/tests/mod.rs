@@ -8,6 +8,7 @@ mod random;
 mod shortcuts;
 mod sqllogic;
 mod stages;
+mod surveys;
 mod text_rows;
 mod text_values;
 mod wide;
@@ -36,6 +37,7 @@ use vivat_shared::job::InputFormat;
 use vivat_shared::query::{PARTS, PARTS_FORMAT, QUERY, TABLES};
 use vivat_shared::stage::{PART_SUFFIX, PlanBasis, ReplanReason};
 
+use self::surveys::{FileUse, Meter};
 use crate::ENTRY;
 use crate::sql::{Action, Catalog, Query, statements};
 
@@ -58,11 +60,12 @@ impl vivat_engine::SpillSpace for AnySize {
 struct Counting {
     bytes: AtomicU64,
     gathers: AtomicU64,
+    inputs: Meter,
 }
 
 impl InputOpener for Counting {
     fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
-        LocalFiles.open(file)
+        self.inputs.open(file)
     }
 
     fn gather(&self, reads: &[FileRanges]) -> Result<Vec<u8>, InputError> {
@@ -96,6 +99,11 @@ struct Files {
     cancel: CancelFlag,
     /// Why plans were discarded before the first one.
     reasons: Vec<ReplanReason>,
+    /// The details with which the job was submitted.
+    details: Details,
+    runs_surveys: bool,
+    after_survey: fn(&Self),
+    meter: Meter,
     /// What the last query did.
     ran: RefCell<Ran>,
 }
@@ -106,6 +114,11 @@ struct Ran {
     reasons: Vec<ReplanReason>,
     /// The keys of the stages of each plan.
     keys: Vec<Vec<u64>>,
+    /// The tasks of each survey.
+    surveys: Vec<u32>,
+    /// What each plan has read of the files, and what its tasks have.
+    plan_reads: Vec<BTreeMap<String, FileUse>>,
+    task_reads: Vec<BTreeMap<String, FileUse>>,
     /// The tasks of each stage of the last plan.
     tasks: Vec<u32>,
     stages: Vec<StageRun>,
@@ -137,6 +150,10 @@ impl Files {
             reasons: Vec::new(),
             runs_backwards: false,
             cancel: CancelFlag::default(),
+            details: Details::default(),
+            runs_surveys: true,
+            after_survey: |_| {},
+            meter: Meter::default(),
             ran: RefCell::default(),
         };
         files.iter().for_each(|(name, text)| made.put(name, text));
@@ -159,7 +176,7 @@ impl Files {
         let Ok(entries) = fs::read_dir(&path) else {
             return vec![WholeFile {
                 file: LocalFiles::describe(&path, name).unwrap(),
-                opener: Arc::new(LocalFiles),
+                opener: Arc::new(self.meter.clone()),
                 result: None,
             }];
         };
@@ -209,6 +226,8 @@ impl Files {
         };
         self.ran.take();
         self.ran.borrow_mut().reasons.clone_from(&self.reasons);
+        self.meter.take();
+        let mut surveys = BTreeMap::new();
         loop {
             let inputs = inputs.iter().map(|display| WholeInput {
                 files: self.list(display),
@@ -223,13 +242,24 @@ impl Files {
                     slots: self.slots,
                     slot_bytes: self.memory_bytes as u64,
                 },
-                surveys: None,
+                surveys: self.runs_surveys.then(|| surveys.clone()),
                 threads: NonZeroUsize::new(2).unwrap(),
                 reasons: &self.ran.borrow().reasons,
                 target: Default::default(),
-                details: &Details::default(),
+                details: &self.details,
             })?;
-            match self.run_stages(runner.as_staged().unwrap(), &plan, setting)? {
+            self.ran.borrow_mut().plan_reads.push(self.meter.take());
+            let ended = self.run_stages(runner.as_staged().unwrap(), &plan, setting)?;
+            self.ran.borrow_mut().task_reads.push(self.meter.take());
+            match ended {
+                Ok(_) if plan.is_survey => {
+                    let parts = self.keep_survey(&plan);
+                    assert!(
+                        surveys.insert(plan.keys[0], parts).is_none(),
+                        "it was repeated"
+                    );
+                    (self.after_survey)(self);
+                }
                 Ok(result) => return Ok(result),
                 Err(reason) => self.ran.borrow_mut().reasons.push(reason),
             }
@@ -242,6 +272,19 @@ impl Files {
         }
     }
 
+    /// Returns the parts of the survey that has just run, where no later stage overwrites them.
+    fn keep_survey(&self, plan: &PlanReport) -> Vec<WholeFile> {
+        let (tasks, dir) = (plan.stages[0].tasks_max, self.dir.path());
+        self.ran.borrow_mut().surveys.push(tasks);
+        (0..tasks)
+            .flat_map(|task| {
+                let name = format!("stages/{:x}-{task}", plan.keys[0]);
+                fs::rename(dir.join(format!("stages/0-{task}")), dir.join(&name)).unwrap();
+                self.list(&name)
+            })
+            .collect()
+    }
+
     /// Returns the result, or the reason for another plan.
     fn run_stages(
         &self,
@@ -252,7 +295,9 @@ impl Files {
         let (mut ran, mut last) = (self.ran.borrow_mut(), Vec::new());
         (ran.tasks, ran.counters) = (Vec::new(), plan.counters.clone());
         (ran.details, ran.stages) = (plan.details.clone(), Vec::new());
-        ran.keys.push(plan.keys.clone());
+        if !plan.is_survey {
+            ran.keys.push(plan.keys.clone());
+        }
         let mut written: BTreeMap<u32, Vec<InputFile>> = BTreeMap::new();
         for (stage, spec) in (0..).zip(&plan.stages) {
             let divided = spec.inputs.iter().filter(|it| !it.is_whole);
@@ -261,6 +306,10 @@ impl Files {
                 .map(|it| it.bytes);
             let mut run = StageRun {
                 input_bytes: bytes.sum(),
+                read: Arc::new(Counting {
+                    inputs: self.meter.clone(),
+                    ..Counting::default()
+                }),
                 ..StageRun::default()
             };
             let (tasks, mut parts) = (spec.tasks(run.input_bytes), Vec::new());

@@ -13,24 +13,37 @@ use datafusion::arrow::datatypes::{
 };
 use datafusion::datasource::file_format::parquet::transform_schema_to_view;
 use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
+use serde::{Deserialize, Serialize};
 use vivat_engine::EngineError;
 
+use super::ipc::StoredFields;
 use super::{item_of, path_to};
 use crate::errors::no_table;
 
 /// The columns of the files of a table.
-#[derive(Debug, Default)]
-pub(crate) struct FileColumns<'f> {
-    seen: HashSet<Fields>,
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct FileColumns {
+    seen: HashSet<StoredFields>,
     /// Each different list of columns, with the first file that has it.
-    distinct: Vec<(Fields, &'f str)>,
+    distinct: Vec<(StoredFields, String)>,
 }
 
-impl<'f> FileColumns<'f> {
-    /// Adds the columns of a file, which must be [`decoded`](super::decoded).
-    pub(crate) fn add(&mut self, columns: Fields, file: &'f str) {
-        if self.seen.insert(columns.clone()) {
-            self.distinct.push((columns, file));
+impl FileColumns {
+    /// Returns the columns of one file, which must be [`decoded`](super::decoded).
+    pub(crate) fn new(columns: Fields, file: &str) -> Self {
+        let columns = StoredFields(columns);
+        Self {
+            seen: HashSet::from([columns.clone()]),
+            distinct: vec![(columns, file.to_owned())],
+        }
+    }
+
+    /// Adds the columns of later files.
+    pub(crate) fn merge(&mut self, later: Self) {
+        for (columns, file) in later.distinct {
+            if self.seen.insert(columns.clone()) {
+                self.distinct.push((columns, file));
+            }
         }
     }
 
@@ -38,7 +51,12 @@ impl<'f> FileColumns<'f> {
     /// metadata names the file that has decided on its type.
     pub(crate) fn unite(&self) -> Result<Schema, EngineError> {
         let mut uniter = Uniter::default();
-        let schema = Schema::new(uniter.fields(&self.distinct, "")?);
+        let files: Vec<_> = self
+            .distinct
+            .iter()
+            .map(|(columns, file)| (columns.0.clone(), file.as_str()))
+            .collect();
+        let schema = Schema::new(uniter.fields(&files, "")?);
         Ok(transform_schema_to_view(&schema).with_metadata(uniter.deciding_files))
     }
 }

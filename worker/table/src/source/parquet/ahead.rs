@@ -72,7 +72,7 @@ impl LaterGroups {
 }
 
 /// The library's own method panics for a damaged footer.
-fn bytes_of(chunk: &ColumnChunkMetaData) -> Range<u64> {
+pub(super) fn bytes_of(chunk: &ColumnChunkMetaData) -> Range<u64> {
     let start = chunk
         .dictionary_page_offset()
         .unwrap_or(chunk.data_page_offset())

@@ -25,14 +25,12 @@ use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
 use parquet::arrow::{arrow_reader::ArrowReaderOptions, async_reader::AsyncFileReader};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
-use vivat_engine::{EngineError, InputReader, WholeFile};
+use vivat_engine::{EngineError, InputReader, LocalFiles, WholeFile};
 
 use self::footer::{columns_of, for_decoder, rows_of};
-use self::int96::FarTimes;
-use self::statistics::MergedStatistics;
-use super::inspect::Inspection;
+use super::findings::{Footers, TypedFileFacts};
 use super::scan::Opened;
-use super::{Inspected, Notes, no_table, on_thread, stated};
+use super::{Findings, Inspection, Notes, Piece, Selection, no_table, on_thread};
 use crate::delta::read::Mapping;
 use crate::types::FileColumns;
 
@@ -40,38 +38,51 @@ pub(super) use self::adapter::Adapters;
 use self::ahead::LaterGroups;
 pub(super) use self::ahead::{first_read, tail};
 pub(super) use self::filters::with_hints;
+pub(super) use self::int96::FarTimes;
 pub(super) use self::rows::open;
+pub(super) use self::statistics::MergedStatistics;
 
 /// Most footers fit, so that one request is enough.
 const FOOTER_BYTES: usize = 64 << 10;
 
-/// Returns the columns, and for each file where its row groups begin.
-pub(super) fn inspect(files: &[WholeFile], inspection: Inspection<'_>) -> Inspected {
-    let (mut columns, mut far_times) = (FileColumns::default(), FarTimes::default());
-    let (mut statistics, mut cuts, mut rows) = (MergedStatistics::default(), Vec::new(), 0_u64);
-    let notes = Arc::<Notes>::default();
-    super::announce(files, tail);
-    for file in files {
-        if inspection.cancel.is_cancelled() {
-            return Err(EngineError::Cancelled);
-        }
-        let display = file.file.display.as_str();
-        let (footer, own) = footer(file, None, &notes, inspection).map_err(|error| {
-            let error = DataFusionError::from(error);
-            notes
-                .behind(&error)
-                .unwrap_or_else(|| no_table(display, error.to_string()))
-        })?;
-        far_times.add(file, &footer, &own, inspection.cancel)?;
-        statistics.add(&footer, &own);
-        columns.add(own, display);
-        rows = rows.saturating_add(rows_of(&footer).try_into().unwrap_or(0));
-        cuts.push(cuts_of(&footer, file.file.bytes));
-    }
+/// Finds the columns of a file, and where its row groups begin. It opens the file once.
+pub(super) fn inspect(
+    file: &WholeFile,
+    inspection: Inspection<'_>,
+) -> Result<Findings, EngineError> {
+    let mut reader = Reader::new(file, None);
+    let (footer, columns) = reader.footer(inspection)?;
+    let sample = reader
+        .local
+        .as_ref()
+        .and_then(|local| LocalFiles::sample(local.local_file()?, file.file.bytes).ok());
 
-    let mut found = stated(far_times.apply(columns.unite()?), rows, files);
-    found.statistics = statistics.finish(&found.schema, found.statistics.num_rows);
-    Ok((found, cuts))
+    Ok(Findings {
+        rows: rows_of(&footer).try_into().unwrap_or(0),
+        footers: Footers {
+            statistics: MergedStatistics::from_footer(&footer, &columns),
+            undecided: int96::undecided_columns(&footer, &columns),
+            columns: FileColumns::new(columns, &file.file.display),
+            files: vec![TypedFileFacts {
+                cuts: cuts_of(&footer, file.file.bytes),
+                sample,
+            }],
+        },
+        ..Findings::default()
+    })
+}
+
+/// Reads those of the selected columns whose unit depends on their values.
+pub(super) fn read_times(
+    piece: &Piece,
+    selection: &Selection,
+    inspection: Inspection<'_>,
+) -> Result<Findings, EngineError> {
+    let (footer, columns) = Reader::new(&piece.whole, None).footer(inspection)?;
+    Ok(Findings {
+        far_times: FarTimes::read(piece, &footer, &columns, selection, inspection.cancel)?,
+        ..Findings::default()
+    })
 }
 
 /// What the footer of a file says.
@@ -88,7 +99,7 @@ pub(super) fn summary(
     schema: &SchemaRef,
     inspection: Inspection<'_>,
 ) -> Option<Summary> {
-    let (footer, _) = footer(file, mapping, &Arc::default(), inspection).ok()?;
+    let (footer, _) = Reader::new(file, mapping).footer(inspection).ok()?;
     Some(Summary {
         rows: rows_of(&footer).try_into().ok()?,
         cuts: cuts_of(&footer, file.file.bytes),
@@ -112,24 +123,6 @@ fn cuts_of(footer: &ParquetMetaData, bytes: u64) -> Vec<u64> {
         .filter(|start| (1..bytes).contains(start))
         .collect();
     starts.into_iter().skip(1).collect()
-}
-
-fn footer(
-    file: &WholeFile,
-    mapping: Option<&Mapping>,
-    notes: &Arc<Notes>,
-    inspection: Inspection<'_>,
-) -> Result<(ParquetMetaData, Fields), ParquetError> {
-    let mut reader = Reader {
-        file: file.clone(),
-        notes: notes.clone(),
-        mapping: mapping.cloned().map(Arc::new),
-        later: None,
-        local: None,
-    };
-    let footer = inspection.runtime.block_on(reader.stored_footer(None))?;
-    let columns = columns_of(&footer)?;
-    Ok((footer, columns))
 }
 
 /// Returns the scan of a table. It needs [`Adapters`].
@@ -180,6 +173,33 @@ struct Reader {
 }
 
 impl Reader {
+    fn new(file: &WholeFile, mapping: Option<&Mapping>) -> Self {
+        Self {
+            file: file.clone(),
+            notes: Arc::default(),
+            mapping: mapping.cloned().map(Arc::new),
+            later: None,
+            local: None,
+        }
+    }
+
+    /// Returns the footer as it is stored, and the columns of the file.
+    fn footer(
+        &mut self,
+        inspection: Inspection<'_>,
+    ) -> Result<(ParquetMetaData, Fields), EngineError> {
+        inspection
+            .runtime
+            .block_on(self.stored_footer(None))
+            .and_then(|footer| columns_of(&footer).map(|columns| (footer, columns)))
+            .map_err(|error| {
+                let error = DataFusionError::from(error);
+                self.notes
+                    .behind(&error)
+                    .unwrap_or_else(|| no_table(&self.file.file.display, error.to_string()))
+            })
+    }
+
     fn read_local(&mut self, ranges: Vec<Range<u64>>) -> Result<Vec<Bytes>, EngineError> {
         let reader = match &mut self.local {
             Some(reader) => reader,

@@ -255,7 +255,7 @@ impl Channel {
     fn connect(&self) -> io::Result<UnixStream> {
         self.with(|socket| {
             wire::send(socket, &Event::Connect)?;
-            wire::receive_socket(socket)
+            wire::receive_descriptor(socket).map(UnixStream::from)
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Lets a query process read its inputs, and count its spills, through the worker.
 //!
 //! Each open input has a socket, and a thread of the worker that answers on it. The process reads
-//! a local file by itself, once the worker has agreed to open it.
+//! a local file by itself, with the descriptor that the worker has opened.
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use vivat_engine::{FileRanges, InputError, InputOpener, InputReader, LocalFiles, SpillSpace};
 use vivat_shared::attempt::InputFile;
 
-use super::wire::{SentFile, receive, send};
+use super::wire::{SentFile, receive, receive_descriptor, send, send_descriptor};
 
 /// The worker's buffer for each socket.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -24,6 +24,8 @@ const IDLE_SOCKETS_MAX: usize = 8;
 #[derive(Debug, Serialize, Deserialize)]
 enum Request {
     Open(SentFile),
+    /// Its answer is the descriptor of the open local file. The worker then closes its own.
+    TakeFile,
     /// It gets no answer.
     Expect(Range<u64>),
     /// The bytes follow the answer.
@@ -62,6 +64,12 @@ impl Server {
                 (Request::Open(file), reader, Some(opener)) => opener
                     .open(&file.into())
                     .map(|opened| reader.insert(opened).length()),
+                (Request::TakeFile, reader, _) => {
+                    let opened = reader.take();
+                    let file = opened.as_ref().and_then(|opened| opened.local_file());
+                    send_descriptor(socket, file.ok_or(io::ErrorKind::InvalidInput)?)?;
+                    continue;
+                }
                 (Request::Expect(range), Some(reader), _) => {
                     reader.expect(range);
                     continue;
@@ -169,7 +177,10 @@ impl InputOpener for Client {
         let mut connection = self.connection()?;
         connection.length = connection.ask(&Request::Open(file.into()))?;
         if file.origin.is_local() {
-            return LocalFiles.open(file);
+            let open = send(&connection.socket, &Request::TakeFile)
+                .and_then(|()| receive_descriptor(&connection.socket))
+                .map_err(InputError::Io)?;
+            return LocalFiles::reader(open.into(), file);
         }
         connection.is_open = true;
         Ok(Box::new(connection))

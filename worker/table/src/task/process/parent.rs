@@ -112,7 +112,7 @@ impl Attempt<'_> {
                     // The thread ends with its socket, or with the attempt's wait for an input.
                     threads::named("query-input")
                         .spawn(cpu::delegated(move || server.serve(&socket)))?;
-                    wire::send_socket(self.socket, &other_end)?;
+                    wire::send_descriptor(self.socket, &other_end)?;
                 }
                 Event::Output(bytes) => {
                     piece.resize(bytes, 0);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSlice, IoSliceMut, Read, Write};
 use std::mem::MaybeUninit;
 use std::num::NonZeroUsize;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -131,8 +131,9 @@ pub(super) fn receive<T: DeserializeOwned>(mut socket: &UnixStream) -> io::Resul
     postcard::from_bytes(&encoded).map_err(io::Error::other)
 }
 
-pub(super) fn send_socket(over: &UnixStream, socket: &UnixStream) -> io::Result<()> {
-    let descriptors = [socket.as_fd()];
+/// Sends an open file or socket.
+pub(super) fn send_descriptor(over: &UnixStream, open: impl AsFd) -> io::Result<()> {
+    let descriptors = [open.as_fd()];
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(&descriptors));
@@ -147,7 +148,7 @@ pub(super) fn send_socket(over: &UnixStream, socket: &UnixStream) -> io::Result<
     Ok(())
 }
 
-pub(super) fn receive_socket(over: &UnixStream) -> io::Result<UnixStream> {
+pub(super) fn receive_descriptor(over: &UnixStream) -> io::Result<OwnedFd> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     rustix::io::retry_on_intr(|| {
@@ -162,7 +163,5 @@ pub(super) fn receive_socket(over: &UnixStream) -> io::Result<UnixStream> {
         RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
         _ => None,
     });
-    received
-        .map(UnixStream::from)
-        .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    received.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }

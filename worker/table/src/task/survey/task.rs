@@ -1,0 +1,199 @@
+//! One task of a survey: what it gets, and what it reports.
+
+use std::io::Write;
+use std::num::NonZeroUsize;
+use std::ops::Range;
+use std::thread;
+
+use serde::{Deserialize, Serialize};
+use vivat_engine::{
+    EngineError, ReduceReport, ResultKind, SURVEY_MARK, StageEnd, StageTask, WholeFile,
+};
+use vivat_shared::attempt::counters::REDUCE_INPUT_RECORDS;
+use vivat_shared::attempt::{InputFile, PartOutput};
+use vivat_shared::compat::Figures;
+use vivat_shared::details::Details;
+use vivat_shared::stage::ReplanReason;
+
+use crate::errors::failed;
+use crate::source::{Depth, Findings, Inspection, Pass, Piece, Settings};
+use crate::task::runtime::TaskRuntime;
+use crate::task::stored;
+
+/// The neighbouring pieces of a pass that one task reads.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Share {
+    table: String,
+    depth: Depth,
+    pieces: Vec<StoredPiece>,
+    may_guess: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct StoredPiece {
+    file: InputFile,
+    /// The file's own encoding lacks it.
+    sample: Option<u32>,
+    result: Option<ResultKind>,
+    range: Range<u64>,
+}
+
+/// The part that a task writes.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) share: Share,
+    pub(super) findings: Findings,
+}
+
+impl Share {
+    pub(super) fn new(pass: &Pass, pieces: &[Piece], may_guess: bool) -> Self {
+        let pieces = pieces.iter().map(|Piece { whole, range }| StoredPiece {
+            file: whole.file.clone(),
+            sample: whole.file.sample,
+            result: whole.result,
+            range: range.clone(),
+        });
+        Self {
+            table: pass.table.clone(),
+            depth: pass.depth.clone(),
+            pieces: pieces.collect(),
+            may_guess,
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.pieces.len()
+    }
+
+    pub(super) fn is_of(&self, pass: &Pass) -> bool {
+        self.table == pass.table && self.depth == pass.depth
+    }
+
+    /// Returns the path and the offset at which it begins.
+    pub(super) fn start(&self) -> (String, u64) {
+        self.pieces
+            .first()
+            .map(|first| (first.file.path.clone(), first.range.start))
+            .unwrap_or_default()
+    }
+
+    /// Returns true if its pieces have the same records as the first ones of these.
+    pub(super) fn begins(&self, pieces: &[Piece]) -> bool {
+        let mut pairs = self.pieces.iter().zip(pieces);
+        self.len() <= pieces.len() && pairs.all(|(read, piece)| read.has_records_of(piece))
+    }
+
+    fn read(
+        &self,
+        settings: Settings,
+        given: &StageTask<'_>,
+        runtime: &TaskRuntime<'_>,
+    ) -> Result<Findings, EngineError> {
+        let pieces = self.pieces.iter().map(|piece| Piece {
+            whole: WholeFile {
+                file: piece.file(),
+                opener: given.opener.clone(),
+                result: piece.result,
+            },
+            range: piece.range.clone(),
+        });
+        let pass = Pass {
+            table: self.table.clone(),
+            settings,
+            depth: self.depth.clone(),
+            pieces: pieces.collect(),
+        };
+        let inspection = Inspection {
+            may_guess: self.may_guess,
+            ..runtime.inspection(NonZeroUsize::MIN)
+        };
+        pass.read(&pass.pieces, inspection)
+    }
+
+    /// Says what the task does, for people.
+    pub(super) fn outline(&self) -> String {
+        match self.depth {
+            Depth::Sample => format!("find the columns of {}", self.table),
+            Depth::Values { .. } => format!("find the types of {}", self.table),
+        }
+    }
+}
+
+impl StoredPiece {
+    fn file(&self) -> InputFile {
+        InputFile {
+            sample: self.sample,
+            ..self.file.clone()
+        }
+    }
+
+    fn has_records_of(&self, Piece { whole, range }: &Piece) -> bool {
+        let (read, now) = (self.file(), &whole.file);
+        if (&read.path, &read.header, &self.range) != (&now.path, &now.header, range) {
+            return false;
+        }
+        if read == *now {
+            return true;
+        }
+        // A log may have grown. Its reader tells that from a file that was written anew.
+        let is_before_end = read.origin.is_local() && range.end < read.bytes;
+        is_before_end
+            && read.bytes < now.bytes
+            && whole
+                .opener
+                .open(&read)
+                .and_then(|mut reader| reader.check())
+                .is_ok()
+    }
+}
+
+/// Each share is compressed apart, so a task unpacks only its own.
+pub(super) fn encode(shares: &[Share]) -> Result<Vec<u8>, EngineError> {
+    let packed: Vec<Vec<u8>> = shares
+        .iter()
+        .map(stored::encode)
+        .collect::<Result<_, _>>()?;
+    postcard::to_extend(&packed, SURVEY_MARK.to_vec())
+        .map_err(|error| failed(format!("the survey cannot be stored: {error}")))
+}
+
+/// Returns `None` if another release has stored the plan.
+fn decode(plan: &[u8], task: u32) -> Option<Share> {
+    let packed: Vec<&[u8]> = postcard::from_bytes(plan.strip_prefix(SURVEY_MARK)?).ok()?;
+    stored::decode(packed.get(task as usize)?)
+}
+
+/// Runs a task of a survey. `settings` gets the name of its table.
+pub(in crate::task) fn run(
+    given: &StageTask<'_>,
+    settings: impl FnOnce(&str) -> Result<Settings, EngineError> + Send,
+    output: &mut dyn Write,
+) -> Result<StageEnd, EngineError> {
+    let Some(share) = decode(given.plan, given.task) else {
+        return Ok(StageEnd::Outdated(ReplanReason::OtherVersion));
+    };
+    let work = |runtime: &TaskRuntime<'_>| share.read(settings(&share.table)?, given, runtime);
+    let read = thread::scope(|scope| TaskRuntime::start(scope, (given.setting, ""), work)?.join());
+    let findings = match read {
+        Err(EngineError::WrongGuess { .. }) => {
+            return Ok(StageEnd::Outdated(ReplanReason::WrongGuess));
+        }
+        read => read?,
+    };
+
+    let rows_read = Figures(&findings.observed.counters).records_read();
+    let part = stored::encode(&Report { share, findings })?;
+    output
+        .write_all(&part)
+        .and_then(|()| output.flush())
+        .map_err(|source| EngineError::Output { source })?;
+    Ok(StageEnd::Done(ReduceReport {
+        output: PartOutput {
+            records: 1,
+            bytes: part.len() as u64,
+            crc32c: crc32c::crc32c(&part),
+        },
+        counters: [(REDUCE_INPUT_RECORDS.to_owned(), rows_read)].into(),
+        details: Details::default(),
+    }))
+}
