@@ -1,6 +1,6 @@
 //! Makes sure that no result or error of a task rests on a guess that nobody checks.
 //!
-//! A scan of CSV checks the guess of the next split when it reaches its own end. But an operator may
+//! A scan of CSV checks the guess of the next split at its own end. But an operator may
 //! drop its scan earlier, or never begin it, as a join with an empty side does.
 
 use parking_lot::Mutex;

@@ -5,13 +5,13 @@
 //! records between the boundaries of its two ends. Its task searches for the first boundary, and
 //! meets the second while it reads.
 //!
-//! The quotes just before an offset usually prove its boundary. If they do not, a task has two ways:
+//! The quotes just before an offset usually prove its boundary. Otherwise a task has two ways:
 //!
 //! - It *confirms* the boundary by reading further back. Without quotes that can take as many bytes
 //!   as the longest record may have.
-//! - It *guesses*. The task before it makes the same guess, and compares it with the boundary that it
-//!   meets. The first split needs no guess, so all guesses are right if no task objects. This holds
-//!   only if all splits of the file guess, and no result counts before all have ended.
+//! - It *guesses*. The task before it makes the same guess, and compares it with the boundary that
+//!   it meets. The first split needs no guess, so all guesses are right if no task objects. This
+//!   holds only if all splits of the file guess, and no result counts before all have ended.
 
 mod confirmed;
 mod records;
