@@ -35,7 +35,8 @@ fn submit_join(cluster: &Cluster, text_bytes: usize) -> String {
         )
     };
     let query = format!(
-        "select count(*) filter (a.text = b.text and a.began = b.began) n from {} full join {} using (id)",
+        "select count(*) filter (where a.text = b.text and a.began = b.began) n \
+         from {} full join {} using (id)",
         side("a"),
         side("b")
     );
@@ -127,4 +128,21 @@ fn retry_keeps_a_finished_scan_and_the_time_unless_a_table_has_changed() {
     write_ids(&cluster, "a.csv", 7);
     cluster.run(&["job", "retry", &id, "--wait"]);
     assert_eq!(printed(&cluster, &["job", "output", &id]), "n\n7\n");
+}
+
+#[test]
+fn retry_keeps_the_scan_of_a_table_with_a_late_type() {
+    let cluster = start();
+    let ids: String = (0..ROWS).map(|id| format!("{id}\n")).collect();
+    fs::write(cluster.path("a.csv"), format!("id\n{ids}0.5\n")).unwrap();
+    // Only the last stage divides, so the scan has finished when the job fails.
+    let query = format!("select max(id), 1 / (count(*) - {ROWS} - 1) from 'a.csv'");
+    let id = cluster.submit_line(&["sql", &query, "--detach", "--split-size=128KiB"]);
+    let failed = cluster.await_job_end(&id);
+    assert_eq!(failed.0["replans"][0]["reason"], "types", "{}", failed.0);
+
+    cluster.vivat(&["job", "retry", &id, "--wait"]);
+    let retried = cluster.await_job_end(&id);
+    assert_eq!(stages_in(&retried, "kept").len(), 1, "{}", retried.0);
+    assert_eq!(retried.0["replans"], failed.0["replans"]);
 }
