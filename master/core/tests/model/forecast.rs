@@ -34,6 +34,10 @@ pub fn check(
     if !applied.events.iter().any(is_accepted) || has_failed || applied.events.iter().any(skips) {
         return None;
     }
+    // The next stage may find its input lost. The scheduler finds that plan, too.
+    if discarded_plans(after, attempt.job()) > discarded_plans(before, attempt.job()) {
+        return None;
+    }
     let reported = BTreeSet::from([attempt.task]);
     let foreseen = vivat_core::next_control(before, attempt.task, outcome, &reported);
     assert_eq!(
@@ -47,6 +51,13 @@ pub fn check(
         TaskKind::Commit => "commit foreseen",
         TaskKind::Map | TaskKind::Reduce | TaskKind::Notify => unreachable!("see `control_of`"),
     })
+}
+
+fn discarded_plans(state: &State, job: JobId) -> usize {
+    state
+        .job(job)
+        .and_then(Job::active)
+        .map_or(0, |active| active.stages.reasons.len())
 }
 
 /// Returns the control task that a job waits for.

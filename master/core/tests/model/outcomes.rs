@@ -45,6 +45,9 @@ impl World {
         assert_eq!(taken, usize::from(live), "{replies:?}");
         if live {
             self.note_rounds(attempt);
+            if well && attempt.task.kind == TaskKind::Plan && dice[1].is_multiple_of(2) {
+                self.plan_again_amid_stages(attempt.job(), worker, dice);
+            }
         }
     }
 

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use vivat_core::command::{Command, Reply};
+use vivat_core::command::{Command, Grant, Reply};
 use vivat_core::state::Job;
 use vivat_core::{drain, placement};
+use vivat_shared::attempt::Outcome;
+use vivat_shared::ids::{JobId, TaskId, TaskKind, WorkerEpoch};
 
 use super::world::{World, pick};
 
@@ -32,6 +34,59 @@ impl World {
             1..=3 => Command::CancelJob { job },
             _ => Command::RetryJob { key, job },
         });
+    }
+
+    /// Runs the inner stages of a query, and then replaces its plan. Few would get so far by
+    /// chance. Returns `None` if the job has no stages, or the worker gets no task.
+    pub fn plan_again_amid_stages(
+        &mut self,
+        job: JobId,
+        worker: WorkerEpoch,
+        dice: [u16; 4],
+    ) -> Option<()> {
+        self.state().job(job)?.active()?.stage()?;
+        loop {
+            let active = self.state().job(job)?.active()?;
+            let (round, is_inner) = (active.round(), active.is_inner_stage());
+            let (kind, index) = match active.stage() {
+                Some(_) => (TaskKind::Reduce, round.reduces.next_idle(0)?),
+                None => (TaskKind::Plan, 0),
+            };
+            let task = TaskId {
+                round: round.id,
+                kind,
+                index,
+            };
+            let term = self.state().term();
+            let grants = vec![Grant {
+                task,
+                worker,
+                backup: false,
+            }];
+            self.one(Command::AssignAttempts { term, grants });
+            let (attempt, _) = self
+                .live()
+                .into_iter()
+                .find(|(attempt, _)| attempt.task == task)?;
+
+            let outcome = if is_inner || kind == TaskKind::Plan {
+                self.success(attempt, worker, 1 + dice[2] % 3)
+            } else {
+                Outcome::Outdated {
+                    reason: "a guess".to_owned(),
+                }
+            };
+            self.one(Command::FinishAttempt {
+                attempt,
+                worker,
+                outcome,
+                run: Default::default(),
+            });
+            self.note_rounds(attempt);
+            if kind == TaskKind::Plan {
+                return Some(());
+            }
+        }
     }
 
     /// Moves the segments that the leader would, and checks that their workers need them no more.

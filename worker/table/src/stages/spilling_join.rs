@@ -14,9 +14,12 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::compute::SortOptions;
-use datafusion::common::utils::memory::RecordBatchMemoryCounter;
+use datafusion::common::utils::memory::{RecordBatchMemoryCounter, get_record_batch_memory_size};
 use datafusion::common::{Result, internal_datafusion_err, resources_err};
+use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryConsumer};
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{LexOrdering, PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
@@ -27,12 +30,20 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::leaf::{Leaf, chained, no_rows, resumed};
+use super::leaf::{Leaf, no_rows, resumed};
 use super::{Local, Node, Plan, Role};
+use crate::plan::session::SMALL_BATCH_ROWS;
 
 /// The fraction of a task's memory for one hash table. Its rows are copied once, and the stage may
 /// have further joins.
 const MEMORY_DIVISOR: usize = 8;
+/// The fraction for the sort of one side.
+const SORT_DIVISOR: usize = 4;
+/// The fraction of that which the sort keeps for merging.
+const MERGE_DIVISOR: usize = 4;
+/// So many batches fit the memory of a sort, so that it can merge many spills at once.
+const POOL_BATCHES: usize = 64;
+const BATCH_ROWS_MIN: usize = 16;
 /// About what a hash table adds to each row.
 const ENTRY_BYTES: usize = 32;
 /// Every task sorts all of a broadcast. Above this many times its memory, a shuffle costs less.
@@ -57,16 +68,13 @@ impl Local<'_> {
             return resources_err!("the broadcast of a {} is too large", join.name());
         }
 
-        let (join, bytes_max) = (
-            Arc::new(join.builder().build()?),
-            self.memory_bytes / MEMORY_DIVISOR,
-        );
+        let (join, memory_bytes) = (Arc::new(join.builder().build()?), self.memory_bytes);
         Ok(Leaf::named(
             operator.name(),
             &operator,
             1,
             move |_, task| {
-                let batches = stream::once(joined(join.clone(), bytes_max, task)).try_flatten();
+                let batches = stream::once(joined(join.clone(), memory_bytes, task)).try_flatten();
                 Ok(Box::pin(RecordBatchStreamAdapter::new(
                     join.schema(),
                     batches,
@@ -90,9 +98,10 @@ fn can_merge(join: &HashJoinExec) -> bool {
 
 async fn joined(
     join: Arc<HashJoinExec>,
-    bytes_max: usize,
+    memory_bytes: usize,
     task: Arc<TaskContext>,
 ) -> Result<SendableRecordBatchStream> {
+    let bytes_max = memory_bytes / MEMORY_DIVISOR;
     let mut build = join.left().execute(0, task.clone())?.fuse();
     let (mut taken, mut bytes) = (Vec::new(), 0);
     let mut buffers = RecordBatchMemoryCounter::new();
@@ -109,16 +118,16 @@ async fn joined(
             .with_new_children(vec![build, join.right().clone()])?
             .build_exec()?
     } else {
-        merging(&join, build)?
+        merging(&join, build, memory_bytes / SORT_DIVISOR)?
     };
     operator.execute(0, task)
 }
 
-fn merging(join: &HashJoinExec, build: Plan) -> Result<Plan> {
+fn merging(join: &HashJoinExec, build: Plan, pool_bytes: usize) -> Result<Plan> {
     let (left_keys, right_keys) = join.on().iter().cloned().unzip();
     let merge = SortMergeJoinExec::try_new(
-        sorted(build, left_keys)?,
-        sorted(join.right().clone(), right_keys)?,
+        sorted(build, left_keys, pool_bytes)?,
+        sorted(join.right().clone(), right_keys, pool_bytes)?,
         join.on().to_vec(),
         join.filter().cloned(),
         *join.join_type(),
@@ -133,10 +142,55 @@ fn merging(join: &HashJoinExec, build: Plan) -> Result<Plan> {
     )))
 }
 
-fn sorted(side: Plan, keys: Vec<Arc<dyn PhysicalExpr>>) -> Result<Plan> {
+fn sorted(side: Plan, keys: Vec<Arc<dyn PhysicalExpr>>, pool_bytes: usize) -> Result<Plan> {
     let order = LexOrdering::new(keys.into_iter().map(PhysicalSortExpr::new_default))
         .ok_or_else(|| internal_datafusion_err!("a hash join has no keys"))?;
+    Ok(Leaf::replace(&no_rows(side.schema()), 1, move |_, task| {
+        let batches = stream::once(sort(side.clone(), order.clone(), pool_bytes, task));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            side.schema(),
+            batches.try_flatten(),
+        )))
+    }))
+}
+
+/// Sorts a side in a memory pool of its own. The merge of a sort's spills takes all that its pool
+/// has, and would leave nothing for the other side.
+async fn sort(
+    side: Plan,
+    order: LexOrdering,
+    pool_bytes: usize,
+    task: Arc<TaskContext>,
+) -> Result<SendableRecordBatchStream> {
+    let mut rest = side.execute(0, task.clone())?.fuse();
+    let first: Option<RecordBatch> = rest.try_next().await?;
+    let row_bytes = first.as_ref().map_or(0, |batch| {
+        get_record_batch_memory_size(batch) / batch.num_rows().max(1)
+    });
+    let batch_rows =
+        (pool_bytes / POOL_BATCHES / row_bytes.max(1)).clamp(BATCH_ROWS_MIN, SMALL_BATCH_ROWS);
+
+    let mut config = task.session_config().clone().with_batch_size(batch_rows);
+    config.options_mut().execution.sort_spill_reservation_bytes = pool_bytes / MERGE_DIVISOR;
+    let runtime = RuntimeEnvBuilder::from_runtime_env(&task.runtime_env())
+        .with_memory_pool(Arc::new(GreedyMemoryPool::new(pool_bytes)))
+        .build_arc()?;
+    let own = TaskContext::default()
+        .with_session_config(config)
+        .with_runtime(runtime);
+
     // The order that the plan knows is that of one partition, and the task may have several.
-    let unordered = chained(&no_rows(side.schema()), vec![(side, 0)]);
-    Ok(Arc::new(SortExec::new(order, unordered)))
+    let unordered = resumed(&no_rows(side.schema()), Vec::from_iter(first), rest);
+    let sorted = SortExec::new(order, unordered).execute(0, Arc::new(own))?;
+    // The task's other operators get smaller shares of its pool while this is registered.
+    let share = MemoryConsumer::new("Sort")
+        .with_can_spill(true)
+        .register(task.memory_pool());
+    let batches = sorted.inspect(move |_| {
+        let _is_held_until_the_end = &share;
+    });
+    Ok(Box::pin(RecordBatchStreamAdapter::new(
+        side.schema(),
+        batches,
+    )))
 }
