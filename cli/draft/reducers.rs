@@ -70,22 +70,28 @@ impl Draft {
         with_count(reducers(&sizes, first.settings.split_size.0))
     }
 
-    /// Returns the reducers of each step of the job that has this draft's key, if there is one.
+    /// Returns the reducers of each step of the job that has this draft's key and inputs.
     async fn reducers_of_key(&self, app: &App) -> Result<Vec<u32>, Failure> {
         let Some(key) = self.key.as_ref().filter(|_| app.cluster.is_some()) else {
             return Ok(Vec::new());
         };
         let client = app.client()?;
         let jobs = client.list_jobs(SEARCHED_JOBS_MAX).await?;
-        let Some(job) = jobs.iter().find(|job| job.key == *key) else {
-            return Ok(Vec::new());
-        };
-        let (_, spec) = client.get_submitted_job(job.job_id).await?;
-        Ok(spec
-            .iter()
-            .flat_map(|spec| &spec.steps)
-            .map(|step| step.reducers)
-            .collect())
+        for job in jobs.iter().filter(|job| job.key == *key) {
+            // An admin also sees other owners' jobs, which may have the same key.
+            let (_, spec) = client.get_submitted_job(job.job_id).await?;
+            let own_inputs = self.inputs.iter().map(|input| &input.display);
+            if let Some(spec) = spec
+                && spec
+                    .inputs
+                    .iter()
+                    .map(|input| &input.display)
+                    .eq(own_inputs)
+            {
+                return Ok(spec.steps.iter().map(|step| step.reducers).collect());
+            }
+        }
+        Ok(Vec::new())
     }
 
     async fn file_sizes(&self, app: &App) -> Result<Vec<u64>, Failure> {

@@ -16,7 +16,7 @@ use vivat_shared::attempt::counters::{MAP_CPU_US, MAP_INPUT_BYTES};
 use vivat_shared::attempt::{Outcome, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::compat;
-use vivat_shared::details::{Details, StageReads};
+use vivat_shared::details::{Details, DiscardedPlan, StageReads};
 use vivat_shared::stage::{PlanBasis, PlanIdentity, PlanWork, ReplanReason, StageWork, StagedPlan};
 use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::is_map_only;
@@ -110,7 +110,8 @@ impl Runner {
     /// Returns the time and the cluster of the kept stages, or else as they are now.
     pub(super) fn basis(&self, grant: &Grant, work: &PlanWork) -> PlanBasis {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        work.basis.unwrap_or(PlanBasis {
+        let kept = work.basis.filter(|_| !outgrows_kept_stages(grant));
+        kept.unwrap_or(PlanBasis {
             now_ns: now.map_or(0, |now| now.as_nanos().try_into().unwrap_or(i64::MAX)),
             slots: work.slots,
             slot_bytes: self.memory_bytes(grant) as u64,
@@ -234,14 +235,45 @@ fn tell_reads(grant: &Grant, served: &Served) {
     }
 }
 
-/// Returns why the earlier plans of the step were discarded.
+/// Returns why the earlier plans of the step were discarded. What they have found out about the
+/// inputs also holds for a retry, which would otherwise plan other stages than the kept ones.
 pub(super) fn reasons(grant: &Grant, work: &PlanWork) -> Vec<ReplanReason> {
-    compat::replan_reasons(
+    let mut reasons: Vec<ReplanReason> = plans_before_retry(grant)
+        .map(|plan| plan.replan_reason())
+        .filter(|reason| {
+            matches!(
+                reason,
+                ReplanReason::WrongTypes(_) | ReplanReason::WrongGuess
+            )
+        })
+        .collect();
+    reasons.reverse();
+    reasons.extend(compat::replan_reasons(
         &work.reasons,
         &grant.details,
         grant.retries,
         grant.attempt.task.round.step,
-    )
+    ));
+    reasons
+}
+
+/// Returns the plans of the step that were discarded before the latest retry, the newest first.
+fn plans_before_retry(grant: &Grant) -> impl Iterator<Item = DiscardedPlan> {
+    let step = u32::from(grant.attempt.task.round.step);
+    grant
+        .details
+        .all::<DiscardedPlan>()
+        .filter(move |plan| plan.step == step && plan.retries < grant.retries)
+}
+
+/// Returns true for the first plan of a retry, if the kept stages are those of a plan after several
+/// shortages of memory. The retry may have more memory, so it does not divide its work as they do.
+fn outgrows_kept_stages(grant: &Grant) -> bool {
+    let mut discarded = grant.details.all::<DiscardedPlan>();
+    let shortages = plans_before_retry(grant).filter(|plan| {
+        plan.retries + 1 == grant.retries && plan.replan_reason() == ReplanReason::OutOfMemory
+    });
+    discarded.all(|plan| plan.retries < grant.retries) && shortages.count() > 1
 }
 
 /// Returns the job's details, also from an older leader.

@@ -120,7 +120,8 @@ pub fn fill_spare_slots(
     grants
 }
 
-/// Returns the task that could run at once, unless the job has such an attempt already.
+/// Returns the task that could run at once, unless the job has such an attempt already. A survey
+/// may use the spare slots of all workers.
 fn next_task(state: &State, job: &Job, age_ms: u64) -> Option<TaskId> {
     let round = job.active()?.round();
     let (kind, table) = if round.maps.all_completed() {
@@ -128,7 +129,7 @@ fn next_task(state: &State, job: &Job, age_ms: u64) -> Option<TaskId> {
     } else {
         (TaskKind::Map, &round.maps)
     };
-    if table.counts().running > 0 {
+    if table.counts().running > 0 && !job.active()?.stages.is_survey() {
         return None;
     }
 

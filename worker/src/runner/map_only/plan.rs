@@ -258,7 +258,8 @@ impl Runner {
             inputs: vec![table],
             split_bytes: grant.spec.split_bytes,
             basis: self.basis(grant, work),
-            surveys: self.surveys(grant, work)?,
+            // Any release may get the tasks of this step. Those that cut anywhere know surveys.
+            surveys: self.surveys(grant, work)?.filter(|_| work.may_cut_anywhere),
             threads: self.threads_of_plan(),
             reasons: &reasons(grant, work),
             details: &grant.details,

@@ -6,7 +6,7 @@ use vivat_shared::query::TASKS_MAX;
 use vivat_shared::stage::{Merging, ReplanReason};
 
 /// A task scans at least this part of a split, and at most this many splits.
-const SPLIT_FACTOR: u64 = 8;
+pub(crate) const SPLIT_FACTOR: u64 = 8;
 /// The rows between stages have no unused columns, so a smaller input is worth a task.
 const EXCHANGE_PART: u64 = 32;
 /// A task asks for a piece of every part. These have at least this part of a split on average.

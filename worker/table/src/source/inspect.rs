@@ -8,7 +8,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::common::Statistics;
 use datafusion::common::stats::Precision;
-use vivat_engine::{CancelFlag, EngineError, ResultKind, WholeFile, WholeInput};
+use vivat_engine::{CancelFlag, EngineError, INSPECTED_BYTES, ResultKind, WholeFile, WholeInput};
 use vivat_shared::attempt::counters;
 use vivat_shared::details::{Observations, RetypedColumn};
 use vivat_shared::reading::TableFormat;
@@ -24,6 +24,10 @@ use super::{
 
 /// How many of the columns that some files lack get a remark. Files may differ in hundreds.
 const MISSING_MAX: usize = 3;
+/// The plan opens each file that it cuts. For a pass, it cuts only so many of the largest.
+const CUT_FILES_MAX: u64 = 256;
+/// The first bytes of so many objects are fetched together.
+const FRONTS_AT_ONCE: usize = 32;
 
 /// The columns of a table as a query sees them.
 #[derive(Debug)]
@@ -156,17 +160,19 @@ impl InspectedInput {
         let Some(format) = self.format.filter(|_| !self.is_certain(columns)) else {
             return Ok(None);
         };
-        let mut pieces = Vec::new();
-        for (whole, row_groups) in self.files.iter().zip(&self.cuts) {
-            let mut whole = whole.clone();
-            let cuts = if format.is_typed() {
-                let mut cuts = row_groups.clone();
+        let files = if format.is_typed() {
+            let mut row_groups = self.cuts.clone();
+            for cuts in &mut row_groups {
                 cuts.dedup_by_key(|cut| *cut / piece_bytes);
-                cuts
-            } else {
-                let reading = self.settings.reading(whole.result, self.format);
-                whole.cuts((self.format, &reading), piece_bytes, cancel)?
-            };
+            }
+            self.files.iter().cloned().zip(row_groups).collect()
+        } else {
+            // This bound seldom changes when the table grows, so the next plan has the same pieces.
+            let uncut_bytes = (self.bytes() / CUT_FILES_MAX).next_power_of_two();
+            self.cut_texts(piece_bytes, uncut_bytes.max(piece_bytes), cancel)?
+        };
+        let mut pieces = Vec::new();
+        for (whole, cuts) in files {
             pieces.extend(splits(&cuts, whole.file.bytes).map(|range| Piece {
                 whole: whole.clone(),
                 range,
@@ -271,12 +277,42 @@ impl InspectedInput {
         if !self.is_text() || !self.split_headers.is_empty() {
             return Ok(());
         }
-        for (mut whole, cuts) in self.files.iter().cloned().zip(&mut self.cuts) {
-            let reading = self.settings.reading(whole.result, self.format);
-            *cuts = whole.cuts((self.format, &reading), split_bytes, cancel)?;
-            self.split_headers.push(whole.file.header);
-        }
+        (self.split_headers, self.cuts) = self
+            .cut_texts(split_bytes, split_bytes, cancel)?
+            .into_iter()
+            .map(|(whole, cuts)| (whole.file.header, cuts))
+            .unzip();
         Ok(())
+    }
+
+    /// Returns each file with its cuts, and with the header that its splits need. It opens only the
+    /// files that exceed `uncut_bytes`.
+    fn cut_texts(
+        &self,
+        split_bytes: u64,
+        uncut_bytes: u64,
+        cancel: &CancelFlag,
+    ) -> Result<Vec<(WholeFile, Vec<u64>)>, EngineError> {
+        let mut files: Vec<_> = self
+            .files
+            .iter()
+            .map(|whole| (whole.clone(), Vec::new()))
+            .collect();
+        let mut large: Vec<_> = files
+            .iter_mut()
+            .filter(|(whole, _)| whole.file.bytes > uncut_bytes)
+            .collect();
+        for some in large.chunks_mut(FRONTS_AT_ONCE) {
+            let mut fronts = some
+                .iter()
+                .map(|(whole, _)| (&whole.file, 0..INSPECTED_BYTES));
+            some[0].0.opener.announce(&mut fronts);
+            for (whole, cuts) in some {
+                let reading = self.settings.reading(whole.result, self.format);
+                *cuts = whole.cuts((self.format, &reading), split_bytes, cancel)?;
+            }
+        }
+        Ok(files)
     }
 
     pub(crate) fn bytes(&self) -> u64 {

@@ -28,6 +28,8 @@ pub(super) struct Doubts {
     misfits: BTreeSet<String>,
     /// The tables whose scans a limit may end before they have checked all values.
     pub(super) limited: BTreeSet<String>,
+    /// The tables of which the query skips files, and whose samples are in doubt.
+    skipping: BTreeSet<String>,
     /// See [`TextUses::needs_all_values`](crate::plan::text_values::TextUses::needs_all_values).
     pub(super) uses_tags: bool,
     /// See [`is_look`](crate::plan::usage::is_look).
@@ -80,8 +82,39 @@ impl Doubts {
 
         let is_unchecked = table.is_undecided(&used)
             || self.uses_tags && table.has_tags(&used)
-            || self.limited.contains(table.name());
+            || self.limited.contains(table.name())
+            || self.skipping.contains(table.name());
         is_unchecked.then_some(used)
+    }
+
+    /// Notes the large texts that the scans of a plan may not read whole. Returns true if that is
+    /// news, so that the query must be planned again.
+    pub(super) fn note_scans<'t>(
+        &mut self,
+        plan: &Arc<dyn ExecutionPlan>,
+        texts: impl Iterator<Item = &'t InspectedInput> + Clone,
+    ) -> bool {
+        let known = self.limited.len() + self.skipping.len();
+        let limited = limited_tables(plan, false);
+        self.limited.extend(
+            texts
+                .clone()
+                .filter_map(|table| limited.get(table.name()).cloned()),
+        );
+
+        // Skipped files usually count only with their samples. But earlier releases read them whole
+        // at any doubt, also about a column that is not in use, and their answers must stay.
+        let has_doubts = !self.limited.is_empty() || !self.misfits.is_empty();
+        for table in texts.filter(|table| !table.is_complete()) {
+            let is_doubted = has_doubts
+                || table.is_undecided(&Selection::All)
+                || self.uses_tags && table.has_tags(&Selection::All);
+            let may_change = !table.has_only_texts(&self.used.in_table(table.name()));
+            if is_doubted && may_change && !scans_whole(plan, table) {
+                self.skipping.insert(table.name().to_owned());
+            }
+        }
+        self.limited.len() + self.skipping.len() > known
     }
 
     /// Returns true if the result has types of a table's sample that no scan checks.
@@ -103,7 +136,7 @@ pub(super) fn is_wrong_name(error: &DataFusionError, tables: &[InspectedInput]) 
 }
 
 /// Returns the tables whose scans a limit may end early.
-pub(super) fn limited_tables(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) -> BTreeSet<String> {
+fn limited_tables(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) -> BTreeSet<String> {
     let reads_all = plan.is::<SortExec>() || plan.is::<AggregateExec>();
     let is_limited = !reads_all && (is_limited || plan.fetch().is_some());
     match Scan::from_plan(plan).and_then(Scan::table) {
@@ -113,5 +146,20 @@ pub(super) fn limited_tables(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) ->
             .iter()
             .flat_map(|child| limited_tables(child, is_limited))
             .collect(),
+    }
+}
+
+/// Returns true if some scan of a plan has all files of a table.
+fn scans_whole(plan: &Arc<dyn ExecutionPlan>, table: &InspectedInput) -> bool {
+    match Scan::from_plan(plan) {
+        Some(scan) => {
+            scan.table()
+                .is_some_and(|scanned| scanned.name == table.name())
+                && scan.bytes() == table.bytes()
+        }
+        None => plan
+            .children()
+            .iter()
+            .any(|child| scans_whole(child, table)),
     }
 }

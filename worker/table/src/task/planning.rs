@@ -6,7 +6,7 @@ use vivat_shared::details::{Observations, TerminalResult};
 use vivat_shared::stage::ReplanReason;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
-use super::doubts::{Doubts, is_wrong_name, limited_tables};
+use super::doubts::{Doubts, is_wrong_name};
 use super::stored;
 use super::survey::{Surveyor, Unplanned};
 use crate::delta;
@@ -131,20 +131,22 @@ impl Planner<'_> {
             if self.read_doubted_columns()? {
                 continue;
             }
-            for table in self.tables.iter_mut().filter(|_| !self.doubts.is_look) {
-                table.cut(
-                    self.tuning.split_bytes(table.bytes()),
-                    self.task.setting.cancel,
-                )?;
-            }
+            self.cut()?;
 
             let inputs = self.inputs()?;
             match self
                 .runtime
                 .plan(Stages::plan(self.script, &inputs, parts))?
             {
-                Ok(stages) if !self.doubts.is_look && self.note_limits(&stages) => {}
-                Ok(stages) => return Ok((inputs, stages)),
+                Ok(stages) => {
+                    let texts = self
+                        .tables
+                        .iter()
+                        .filter(|table| table.is_text() && !self.tuning.is_small(table.bytes()));
+                    if self.doubts.is_look || !self.doubts.note_scans(stages.whole(), texts) {
+                        return Ok((inputs, stages));
+                    }
+                }
                 Err(error) if Unwritable::behind(&error).is_some() => {
                     return Err(self.runtime.error(&error).into());
                 }
@@ -203,19 +205,18 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Returns true if a limit may end the scan of a large text, and the stages did not know that.
-    fn note_limits(&mut self, stages: &Stages) -> bool {
-        let (limited, known) = (
-            limited_tables(stages.whole(), false),
-            self.doubts.limited.len(),
-        );
-        let names = self
-            .tables
-            .iter()
-            .filter(|table| table.is_text() && !self.tuning.is_small(table.bytes()))
-            .filter_map(|table| limited.get(table.name()).cloned());
-        self.doubts.limited.extend(names);
-        self.doubts.limited.len() > known
+    /// Finds the splits of texts. A look reads its table from the start, and needs none.
+    fn cut(&mut self) -> Result<(), EngineError> {
+        if self.doubts.is_look {
+            return Ok(());
+        }
+        for table in &mut self.tables {
+            table.cut(
+                self.tuning.split_bytes(table.bytes()),
+                self.task.setting.cancel,
+            )?;
+        }
+        Ok(())
     }
 
     fn inputs(&self) -> Result<PlanInputs, EngineError> {

@@ -31,3 +31,13 @@ fn scan_that_a_join_drops_still_checks_the_next_guess() {
     assert_eq!(files.run_in(30_000, query, "csv").unwrap(), b"n\n0\n");
     assert_eq!(files.ran.borrow().reasons, [ReplanReason::WrongGuess]);
 }
+
+#[test]
+fn survey_and_limit_get_no_rows_of_a_wrong_guess() {
+    let mut files = table("x,x\n");
+    files.runs_backwards = true;
+    let query = "select sum(a) s from (from 't.csv' where b <> '' limit 9000)";
+    assert_eq!(files.answer(30_000, query), "s|2001");
+    assert_eq!(files.ran.borrow().reasons, [ReplanReason::WrongGuess]);
+    assert_eq!(files.ran.borrow().surveys.len(), 1);
+}

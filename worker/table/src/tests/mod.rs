@@ -174,8 +174,10 @@ impl Files {
     fn list(&self, name: &str) -> Vec<WholeFile> {
         let path = self.dir.path().join(name);
         let Ok(entries) = fs::read_dir(&path) else {
+            let mut file = LocalFiles::describe(&path, name).unwrap();
+            file.sample = LocalFiles::sample(&fs::File::open(&path).unwrap(), file.bytes).ok();
             return vec![WholeFile {
-                file: LocalFiles::describe(&path, name).unwrap(),
+                file,
                 opener: Arc::new(self.meter.clone()),
                 result: None,
             }];

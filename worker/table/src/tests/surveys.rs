@@ -214,6 +214,18 @@ fn look_says_that_it_has_skipped_a_title() {
     assert!(files.ran.borrow().surveys.is_empty() && files.has_remark(Topic::Title));
 }
 
+/// The answers are those of release 0.4.0.
+#[test]
+fn skipped_files_of_a_table_with_an_empty_column_still_decide_the_types() {
+    let rows = format!("n,empty\n{}", "3,\n".repeat(2_000));
+    let files = Files::new(&[
+        ("t/day=1/a.csv", &rows),
+        ("t/day=2/a.csv", &format!("{rows}0.5,\n")),
+    ]);
+    files.gives("select max(n) / 2 m from 't' where day = 1", "m|1.50000");
+    files.gives("select coalesce(max(n), 1) m from 't' where false", "m|1.0");
+}
+
 #[test]
 fn late_type_in_one_table_has_no_other_table_read_again() {
     let files = large_tables();

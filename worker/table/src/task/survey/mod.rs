@@ -18,18 +18,18 @@ pub(super) use self::task::run;
 use self::task::{Report, Share};
 use super::runtime::TaskRuntime;
 use super::stored;
+use crate::plan::tuning::SPLIT_FACTOR;
 use crate::source::{Depth, Findings, InspectedInput, Inspection, Pass, Piece, Selection};
 
 /// A plan samples so many files of a table itself. That takes less time than another plan.
 const OWN_FILES_MAX: usize = 256;
-/// A task samples this many files, if they are not too many for one stage.
-const TASK_FILES: Range<usize> = 64..512;
+/// How many files a task samples, unless they are too many for one stage.
+const TASK_FILES_MIN: usize = 64;
+const TASK_FILES_MAX: usize = 512;
 /// A plan reads a file of this size to its end, if its table is small.
 const OWN_FILE_BYTES_MAX: u64 = 512 << 10;
-/// A table is small, and a piece is large enough, with this part of a split.
-const SPLIT_PART: u64 = 8;
 /// If files still change after so many surveys of one pass, the plan reads the changes itself.
-const SURVEYS_MAX: usize = 2;
+const SURVEYS_PER_PASS: usize = 2;
 
 /// Why a plan ends before it has its stages.
 pub(super) enum Unplanned {
@@ -118,7 +118,7 @@ impl<'t> Surveyor<'t> {
     }
 
     fn are_tiny(&self, mut file_bytes: impl Iterator<Item = u64> + Clone) -> bool {
-        file_bytes.clone().sum::<u64>() <= self.split_bytes / SPLIT_PART
+        file_bytes.clone().sum::<u64>() <= self.split_bytes / SPLIT_FACTOR
             && file_bytes.all(|bytes| bytes <= OWN_FILE_BYTES_MAX)
     }
 
@@ -126,7 +126,7 @@ impl<'t> Surveyor<'t> {
     /// seldom changes when a table grows.
     fn piece_bytes(&self, table_bytes: u64) -> u64 {
         let needed = table_bytes.div_ceil(TASKS_MAX.into()).next_power_of_two();
-        needed.max(self.split_bytes / SPLIT_PART)
+        needed.max(self.split_bytes / SPLIT_FACTOR)
     }
 
     fn run(&mut self, passes: Vec<(&mut InspectedInput, Pass)>) -> Result<(), Unplanned> {
@@ -164,7 +164,7 @@ impl<'t> Surveyor<'t> {
             let earlier = surveys
                 .iter()
                 .filter(|reports| reports.iter().any(|report| report.share.is_of(pass)));
-            earlier.count() < SURVEYS_MAX
+            earlier.count() < SURVEYS_PER_PASS
         })
     }
 
@@ -221,7 +221,7 @@ impl<'t> Surveyor<'t> {
                 }
                 let task_files = files
                     .div_ceil(self.slots)
-                    .clamp(TASK_FILES.start, TASK_FILES.end)
+                    .clamp(TASK_FILES_MIN, TASK_FILES_MAX)
                     .max(files.div_ceil(tasks_max));
                 unread
                     .flat_map(|pieces| pieces.chunks(task_files))
@@ -235,7 +235,7 @@ impl<'t> Surveyor<'t> {
                 let bytes: u64 = pieces.map(Piece::bytes).sum();
                 let task_bytes = bytes
                     .div_ceil(self.slots as u64)
-                    .clamp(self.split_bytes / SPLIT_PART, self.split_bytes)
+                    .clamp(self.split_bytes / SPLIT_FACTOR, self.split_bytes)
                     .max(bytes.div_ceil(tasks_max as u64));
                 unread
                     .flat_map(|pieces| by_size(pieces, task_bytes))
@@ -302,6 +302,8 @@ fn survey(shares: &[Share]) -> Result<PlanReport, EngineError> {
         is_survey: true,
         plan,
         counters: Default::default(),
+        // It fixes no version of a Delta table: the load begins with a later plan, and must not
+        // read an older version than the one that it replaces.
         details: Default::default(),
     })
 }

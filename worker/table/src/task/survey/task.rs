@@ -135,8 +135,8 @@ impl StoredPiece {
         if read == *now {
             return true;
         }
-        // A log may have grown. Its reader tells that from a file that was written anew.
-        let is_before_end = read.origin.is_local() && range.end < read.bytes;
+        // A log may have grown. Its sample tells that from a file that was written anew.
+        let is_before_end = read.sample.is_some() && range.end < read.bytes;
         is_before_end
             && read.bytes < now.bytes
             && whole
