@@ -196,3 +196,32 @@ fn each_row_is_there_once_after_fifty_loads_with_all_kills_and_rivals() {
     let victims = [Victim::Worker, Victim::Leader, Victim::Client];
     survive((0..50).map(|load| (load, victims[load / 6 % 3], load / 18 % 2 == 0)));
 }
+
+#[test]
+fn rival_during_a_survey_leaves_a_load_nothing_to_do_and_defeats_an_overwrite() {
+    let cluster = Cluster::start(Shape {
+        masters: 1,
+        workers: 1,
+        slots: 1,
+    });
+    let (orders, point) = (cluster.worker_orders(0), crate::sql_stages::POINT);
+    let query = "select count(empty) n from raw";
+    let load = [&["sql", query], &LOAD[2..6], &["--split-size=16KiB"]].concat();
+    for (mode, exit) in [("--append", 0), ("--overwrite", EXIT_CONFLICT)] {
+        let rows = format!("id,empty\n{}", format!("{exit},\n").repeat(1_500));
+        crate::each::write(cluster.dir(), &format!("raw/{exit}.csv"), rows);
+        orders.clear();
+        orders.give(&[format!("{point} wait")]);
+        let job = cluster.submit_line(&[&load[..], &[mode, "--detach"]].concat());
+        await_true("a task of the survey waits", || orders.is_struck(point));
+        let rival = vivat(cluster.dir(), None, &[&load[..], &["--append"]].concat());
+        assert!(rival.status.success(), "{}", describe(&rival));
+        orders.withdraw();
+
+        let view = cluster.await_job_end(&job);
+        assert_eq!(view.0["stages"][0]["survey"], true, "{}", view.0);
+        let ended = cluster.vivat(&["job", "wait", &job]);
+        assert_eq!(ended.status.code(), Some(exit), "{}", describe(&ended));
+    }
+    assert_eq!(cluster.run(&["sql", "from 'lake'"]), b"n\n0\n0\n");
+}

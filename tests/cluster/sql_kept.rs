@@ -31,7 +31,8 @@ fn write_ids(cluster: &Cluster, name: &str, rows: u64) {
 fn submit_join(cluster: &Cluster, text_bytes: usize) -> String {
     let side = |name: &str| {
         format!(
-            "(select id, now() began, repeat('x', {text_bytes}) || id as text from '{name}.csv') {name}"
+            "(select id, now() began, repeat('x', {text_bytes}) || id as text \
+             from '{name}.csv') {name}"
         )
     };
     let query = format!(
@@ -137,7 +138,13 @@ fn retry_keeps_the_scan_of_a_table_with_a_late_type() {
     fs::write(cluster.path("a.csv"), format!("id\n{ids}0.5\n")).unwrap();
     // Only the last stage divides, so the scan has finished when the job fails.
     let query = format!("select max(id), 1 / (count(*) - {ROWS} - 1) from 'a.csv'");
-    let id = cluster.submit_line(&["sql", &query, "--detach", "--split-size=128KiB"]);
+    let id = cluster.submit_line(&[
+        "sql",
+        &query,
+        "--detach",
+        "--split-size=128KiB",
+        "--reducers=2",
+    ]);
     let failed = cluster.await_job_end(&id);
     assert_eq!(failed.0["replans"][0]["reason"], "types", "{}", failed.0);
 

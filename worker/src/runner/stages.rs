@@ -23,6 +23,7 @@ use vivat_shared::task_settings::is_map_only;
 use vivat_store::Spills;
 
 use super::inputs::{LeftOut, all_files};
+use super::output::unless_stopped;
 use super::programs::BuiltProgram;
 use super::times::Times;
 use super::work::{fault_of, step};
@@ -81,8 +82,12 @@ impl Runner {
             surveys: self.surveys(grant, work)?,
         });
         let report = report.map_err(|error| self.stage_fault(grant, error))?;
-        if let Some(load) = load.filter(|_| !report.is_survey) {
-            prepared = self.begin_load(grant, load)?;
+        match load {
+            Some(load) if report.is_survey => load
+                .postpone()
+                .map_err(|cause| unless_stopped(grant, cause))?,
+            Some(load) => prepared = self.begin_load(grant, load)?,
+            None => {}
         }
         point("plan-done").map_err(self.storage("a plan"))?;
         grant.tell_all(&report.details);

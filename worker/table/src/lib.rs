@@ -15,6 +15,7 @@
 //! - `lineage.rs` follows the columns of such a plan to their sources.
 //! - `stages/` cuts that plan, and carries batches from one stage to the next.
 //! - `task/` makes a step of it all, and runs its plan attempt and its tasks.
+//! - `stored.rs` encodes what these hand to one another.
 //! - `sink/` encodes the result.
 
 mod delta;
@@ -26,6 +27,7 @@ mod sink;
 mod source;
 mod sql;
 mod stages;
+mod stored;
 mod task;
 #[cfg(test)]
 mod tests;

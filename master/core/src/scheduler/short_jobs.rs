@@ -21,6 +21,8 @@ use crate::state::{Active, Job, Lane, State, Worker};
 
 /// For how many tasks one run searches the workers.
 const SEARCHES_MAX: u32 = 256;
+/// A survey has many tasks. One that meets a slow moment must not make all of them wait.
+const SURVEY_LOSSES_MAX: u8 = 2;
 
 /// A job that is expected to end soon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +48,11 @@ pub fn short_job(job: &Job) -> Option<ShortJob> {
     let mut losses = [&active.round().maps, &active.round().reduces]
         .into_iter()
         .flat_map(|table| (0..table.len()).map(|index| table.losses(index)));
+    let losses_max = if active.stages.is_survey() {
+        SURVEY_LOSSES_MAX
+    } else {
+        0
+    };
     let replans = compat::replan_reasons(
         &active.stages.reasons,
         &job.reported.lasting,
@@ -54,7 +61,7 @@ pub fn short_job(job: &Job) -> Option<ShortJob> {
     );
 
     let qualifies = (is_small(job, active, step) || looks_at_tables(active, step))
-        && losses.all(|count| count == 0)
+        && losses.all(|count| count <= losses_max)
         && !replans.contains(&ReplanReason::OutOfMemory)
         && Resources::from_step(step).is_empty();
     qualifies.then(|| ShortJob {

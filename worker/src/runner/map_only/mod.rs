@@ -7,6 +7,7 @@
 
 mod amend;
 mod dataset;
+mod files;
 mod plan;
 mod records;
 mod reuse;

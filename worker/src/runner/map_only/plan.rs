@@ -3,21 +3,19 @@
 use std::sync::Arc;
 
 use lz4_flex::compress_prepend_size;
-use vivat_engine::{FileProgram, PlanTask, StageSetting, TableFacts};
+use vivat_engine::{FileProgram, TableFacts};
 use vivat_failpoint::point;
-use vivat_files::datasets::PlannedFile;
 use vivat_files::output::Prepared;
 use vivat_files::results::{Recipe, check_distinct};
-use vivat_files::reuse::{Input, named_inputs};
+use vivat_files::reuse::Input;
 use vivat_files::source::{Combining, OBJECT_TASKS_PER_SLOT, Sharing};
 use vivat_shared::attempt::{InputOrigin, Outcome, PlanChunk, PlanFindings};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::dataset::part_name;
 use vivat_shared::details::Inputs;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::limits::{BROADCAST_BYTES_MAX, REDUCERS_MAX};
 use vivat_shared::stage::{PlanWork, StageSpec, StagedPlan};
-use vivat_shared::task_settings::{self, AMEND, BY_NAME, KEEP_GOING, KNOWN_BY, names_results};
+use vivat_shared::task_settings::{self, AMEND, KEEP_GOING, names_results};
 
 use super::reuse::{choose, result_name};
 use super::{Item, Plan, amend, dataset, unreadable};
@@ -26,9 +24,9 @@ use crate::runner::inputs::{LeftOut, Listed, all_files, is_of_the_input};
 use crate::runner::log::SlotContext;
 use crate::runner::plan::write_plan;
 use crate::runner::programs::reading_of;
-use crate::runner::stages::{identity, reasons};
+use crate::runner::stages::identity;
 use crate::runner::work::step;
-use crate::runner::{Fault, Runner, delta};
+use crate::runner::{Fault, Runner};
 
 /// A lost worker costs the work on this many files for each slot, unless tasks would be too many.
 const FILES_PER_TASK: usize = 64;
@@ -161,112 +159,6 @@ impl Runner {
             }
         }
         Ok(())
-    }
-
-    fn file_items(
-        &self,
-        grant: &Arc<Grant>,
-        work: &PlanWork,
-        listed: Vec<Listed>,
-        slot: &SlotContext,
-    ) -> Result<(Vec<Item>, TableFacts), Fault> {
-        let program = self.program(grant)?;
-        let scratch = self
-            .dir
-            .slot_scratch(slot.cell)
-            .map_err(self.storage("a plan"))?;
-        let setting = self.setting(grant, &program, &scratch)?;
-        let reader = program
-            .executable
-            .as_per_file()
-            .filter(|it| it.reads_table(setting));
-        let mut log = None;
-        let mut inputs = match work.previous {
-            None => {
-                for input in listed.iter().filter(|_| reader.is_some()) {
-                    if let Some(pattern) = &input.pattern {
-                        self.refuse_history(grant, pattern, &input.files, &input.left_out.logs)?;
-                    }
-                }
-                let listed: Vec<_> = listed
-                    .into_iter()
-                    .filter_map(|it| Some((it.pattern?, it.files)))
-                    .collect();
-                log = listed
-                    .iter()
-                    .find(|(_, files)| delta::is_log(files))
-                    .cloned();
-                named_inputs(listed, &grant.spec.output)
-            }
-            Some(written) => {
-                let parts = self
-                    .opener(grant)
-                    .parts(written, "output of an earlier step")?;
-                (0..)
-                    .zip(parts)
-                    .map(|(number, part)| Input::new(part, part_name(number)))
-                    .collect()
-            }
-        };
-        if let Some(known_by) = step(grant)?.parameters.get(KNOWN_BY) {
-            for input in &mut inputs {
-                input.forget_place(known_by != BY_NAME);
-            }
-        }
-        let table =
-            reader.map(|reader| self.plan_table(grant, work, (reader, setting), &mut inputs));
-        let mut table = table.transpose()?.unwrap_or_default();
-        if let Some(((pattern, listed), files)) = log.zip(table.files.take()) {
-            let files = delta::as_listed(files, listed);
-            inputs = named_inputs([(pattern, files)], &grant.spec.output);
-        }
-        let item = |(number, input)| Item::new(number, input, Vec::new());
-        Ok(((0..).zip(inputs).map(item).collect(), table))
-    }
-
-    /// Finds the columns of the inputs, and gives the later parts of a job's result their header.
-    fn plan_table(
-        &self,
-        grant: &Arc<Grant>,
-        work: &PlanWork,
-        (program, setting): (&dyn FileProgram, StageSetting<'_>),
-        inputs: &mut [Input],
-    ) -> Result<TableFacts, Fault> {
-        let pattern = grant.spec.inputs.first().cloned();
-        let display = pattern
-            .as_ref()
-            .map(|it| it.display.clone())
-            .unwrap_or_default();
-        let files = inputs
-            .iter()
-            .map(|it| PlannedFile::from_file(it.file.clone()))
-            .collect();
-        let table = self.whole_input(
-            grant,
-            Listed {
-                pattern,
-                display,
-                files,
-                left_out: LeftOut::default(),
-            },
-        )?;
-        for (input, whole) in inputs.iter_mut().zip(&table.files) {
-            input.file.header.clone_from(&whole.file.header);
-        }
-        let task = PlanTask {
-            setting,
-            inputs: vec![table],
-            split_bytes: grant.spec.split_bytes,
-            basis: self.basis(grant, work),
-            // Any release may get the tasks of this step. Those that cut anywhere know surveys.
-            surveys: self.surveys(grant, work)?.filter(|_| work.may_cut_anywhere),
-            threads: self.threads_of_plan(),
-            reasons: &reasons(grant, work),
-            details: &grant.details,
-            target: Default::default(),
-        };
-        let planned = program.plan_table(task, task_settings::has(step(grant)?, KEEP_GOING));
-        planned.map_err(|error| self.stage_fault(grant, error))
     }
 
     /// Splits the input as the plan of maps does.

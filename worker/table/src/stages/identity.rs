@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 use super::{Division, Node, Role, Stage, Stages};
 use crate::plan::script::PlanInputs;
 use crate::source::Scan;
-use crate::task::PLANNER;
+use crate::stored::PLANNER;
 
 impl Stages {
     /// Returns a key for each stage. Returns none if no stage could be kept.

@@ -9,7 +9,6 @@ pub(crate) mod process;
 pub(crate) mod program;
 mod runtime;
 pub(crate) mod sample;
-mod stored;
 mod survey;
 
 use std::io::ErrorKind;
@@ -27,7 +26,6 @@ use vivat_shared::details::Observations;
 use vivat_shared::stage::ReplanReason;
 
 use self::monitor::{Activity, Consumer, Monitor};
-pub(crate) use self::stored::PLANNER;
 use crate::plan::question::take_remarks;
 use crate::plan::session;
 use crate::plan::tuning::MemoryStrategy;
@@ -241,7 +239,8 @@ impl Task<'_> {
 }
 
 fn is_disk_full(error: &DataFusionError) -> bool {
-    matches!(error.find_root(), DataFusionError::IoError(source) if source.kind() == ErrorKind::StorageFull)
+    let root = error.find_root();
+    matches!(root, DataFusionError::IoError(source) if source.kind() == ErrorKind::StorageFull)
 }
 
 /// Passes the batches to `take`, and returns the number of their rows.

@@ -7,7 +7,6 @@ use vivat_shared::stage::ReplanReason;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::doubts::{Doubts, is_wrong_name};
-use super::stored;
 use super::survey::{Surveyor, Unplanned};
 use crate::delta;
 use crate::lineage::passed_on;
@@ -19,6 +18,7 @@ use crate::sink::Unwritable;
 use crate::source::{InspectedInput, Selection, Versions};
 use crate::sql::SqlError;
 use crate::stages::{Parts, Stages};
+use crate::stored;
 use crate::task::runtime::TaskRuntime;
 
 /// What every task gets.

@@ -43,8 +43,10 @@ fn first_shortage_of_memory_changes_no_key() {
     files.parts = 2;
     for query in [
         JOIN,
-        "select k, a.price, now() from 'a.csv' a join 'c.parquet' c using (k) where c.v = 1 order by 1",
-        "select upper(price), count(*) from 'a.csv' where v > (select avg(v) from 'b.csv') group by 1",
+        "select k, a.price, now() from 'a.csv' a join 'c.parquet' c using (k) \
+         where c.v = 1 order by 1",
+        "select upper(price), count(*) from 'a.csv' \
+         where v > (select avg(v) from 'b.csv') group by 1",
         "select sum(price) from 'a.csv' join (values (1), (2)) t(v) using (v)",
         "select max(r) from (select random() r from 'c.parquet') union all \
          select max(r) from (select random() r from 'c.parquet') union all \

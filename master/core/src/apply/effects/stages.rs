@@ -205,12 +205,12 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason:
 
     // A worker of this release has told of the plan already, and its detail stays.
     let stage = active.stage().map_or(0, |(number, _)| number);
-    let plan = DiscardedPlan::new(
-        job.retries,
-        job.round_id(),
-        stage,
-        &compat::replan_reason(reason),
-    );
+    let known = if super::is_wrong_guess(context.state, reason) {
+        ReplanReason::WrongGuess
+    } else {
+        compat::replan_reason(reason)
+    };
+    let plan = DiscardedPlan::new(job.retries, job.round_id(), stage, &known);
     if let Some(reported) = context.state.reported_mut(id) {
         reported.lasting.add(&plan);
         reported.discard_plan();

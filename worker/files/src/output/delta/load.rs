@@ -317,6 +317,27 @@ impl Load {
         let failed = |error: io::Error| table.cause(&error);
         let folder: &dyn TableFolder = table.store.as_ref();
 
+        self.note_first_plan()?;
+        let commits = self.first_plan.commits;
+        let ledger = self.into_ledger().map(|ledger| ledger.write(folder));
+        let ledger = ledger.transpose().map_err(failed)?;
+        point("ledger-written").map_err(failed)?;
+        let ledger_id = ledger.unwrap_or(0);
+        Ok(Some(LoadStart { commits, ledger_id }))
+    }
+
+    /// Ends a plan that is a survey. An overwrite must notice the rows that come during it.
+    pub fn postpone(self) -> Result<(), FailureCause> {
+        match self.table.if_exists {
+            IfExists::Overwrite => self.note_first_plan(),
+            IfExists::Append | IfExists::Refuse => Ok(()),
+        }
+    }
+
+    fn note_first_plan(&self) -> Result<(), FailureCause> {
+        let table = &self.table;
+        let failed = |error: io::Error| table.cause(&error);
+        let folder: &dyn TableFolder = table.store.as_ref();
         if !has_conditional_puts(folder).map_err(failed)? {
             return Err(table.conflict(
                 "its store has no conditional puts, so two writers of a Delta table could lose \
@@ -327,13 +348,7 @@ impl Load {
         folder
             .put_new(&table.first_plan_name(), &note)
             .map_err(failed)?;
-
-        let commits = self.first_plan.commits;
-        let ledger = self.into_ledger().map(|ledger| ledger.write(folder));
-        let ledger = ledger.transpose().map_err(failed)?;
-        point("ledger-written").map_err(failed)?;
-        let ledger_id = ledger.unwrap_or(0);
-        Ok(Some(LoadStart { commits, ledger_id }))
+        Ok(())
     }
 
     /// Returns `None` if the commit leaves the list of loaded files as it is.

@@ -168,10 +168,13 @@ impl Attempt<'_> {
 impl StagedProgram for Isolated {
     fn plan(&self, task: PlanTask<'_>) -> Result<PlanReport, EngineError> {
         // All openers of one attempt are alike.
+        let reports = task.surveys.iter().flat_map(|surveys| surveys.values());
         let opener = task
             .inputs
             .iter()
-            .find_map(|input| Some(input.files.first()?.opener.clone()));
+            .map(|input| &input.files)
+            .chain(reports)
+            .find_map(|files| Some(files.first()?.opener.clone()));
         let inputs = task.inputs.into_iter().map(|input| SentInput {
             files: input
                 .files

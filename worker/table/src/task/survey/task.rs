@@ -17,8 +17,8 @@ use vivat_shared::stage::ReplanReason;
 
 use crate::errors::failed;
 use crate::source::{Depth, Findings, Inspection, Pass, Piece, Settings};
+use crate::stored;
 use crate::task::runtime::TaskRuntime;
-use crate::task::stored;
 
 /// The neighbouring pieces of a pass that one task reads.
 #[derive(Debug, Serialize, Deserialize)]

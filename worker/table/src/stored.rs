@@ -9,7 +9,7 @@ use crate::errors::failed;
 /// All such bytes begin with this. Other versions may plan otherwise, or encode batches otherwise.
 pub(crate) const PLANNER: [&str; 2] = [env!("CARGO_PKG_VERSION"), datafusion::DATAFUSION_VERSION];
 
-pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, EngineError> {
+pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, EngineError> {
     postcard::to_stdvec(&(PLANNER, value))
         .map_err(std::io::Error::other)
         .and_then(|bytes| zstd::bulk::compress(&bytes, 1))
@@ -17,7 +17,7 @@ pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, EngineError> {
 }
 
 /// Returns `None` if another version has stored it.
-pub(super) fn decode<T: DeserializeOwned>(packed: &[u8]) -> Option<T> {
+pub(crate) fn decode<T: DeserializeOwned>(packed: &[u8]) -> Option<T> {
     let bytes = zstd::decode_all(packed).ok()?;
     let (planner, rest) = postcard::take_from_bytes::<[&str; 2]>(&bytes).ok()?;
     if planner != PLANNER {
