@@ -70,18 +70,27 @@ fn short_jobs_of_every_kind_end_while_a_long_one_has_every_slot() {
 #[test]
 fn look_at_a_large_table_ends_while_a_long_job_has_every_slot() {
     let cluster = busy(4, &[]);
-    let rows = format!("3,{}\n", "x".repeat(1 << 10)).repeat(17 << 10);
-    write(cluster.dir(), "large.csv", format!("n,text\n{rows}0.5,y\n"));
-    let flags = "--detach --parts-format csv --split-size 2MiB";
-    let described = result(&cluster, &format!("sql \"describe 'large.csv'\" {flags}"));
-    assert!(described.contains("Decimal128"), "{described}");
-
-    let query = "select n from 'large.csv' limit 1";
-    assert_eq!(
-        result(&cluster, &format!("sql \"{query}\" {flags}")),
-        "n\n3.0\n"
+    // The large file has so few records that its sample covers it. So each task is tiny, and fits
+    // the time of the spare slot also on a busy machine.
+    let rows = format!("3,{}\n", "x".repeat(18 << 10)).repeat(1_000);
+    write(cluster.dir(), "t/wide.csv", format!("n,text\n{rows}"));
+    let rows = "3,x\n".repeat(1_500);
+    write(
+        cluster.dir(),
+        "t/late.csv",
+        format!("n,text\n{rows}0.5,y\n"),
     );
-    let terminal = Terminal::start(&cluster, &["sql", query]);
+
+    let query = "describe select late.n from 't/late.csv' late, 't/wide.csv' wide";
+    let flags = "--detach --parts-format csv --split-size 32KiB";
+    let described = result(&cluster, &format!("sql \"{query}\" {flags}"));
+    assert!(described.contains("Decimal128"), "{described}");
+    assert_eq!(
+        cluster.await_success("job-2").0["stages"][0]["survey"],
+        true
+    );
+
+    let terminal = Terminal::start(&cluster, &["sql", "select n from 't' limit 1"]);
     let shown = terminal.await_text(0, |text| text.lines().any(|line| line.trim() == "3"));
     assert!(shown.contains("from the first records"), "{shown}");
     assert_eq!(calls(&cluster, "long"), 1);

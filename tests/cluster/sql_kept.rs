@@ -142,7 +142,7 @@ fn retry_keeps_the_scan_of_a_table_with_a_late_type() {
         "sql",
         &query,
         "--detach",
-        "--split-size=128KiB",
+        "--split-size=16KiB",
         "--reducers=2",
     ]);
     let failed = cluster.await_job_end(&id);
