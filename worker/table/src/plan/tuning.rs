@@ -21,6 +21,9 @@ const FEW_ROWS: u64 = 4_096;
 const SORT_FACTOR: u64 = 24;
 /// A larger input of a sort is divided further, because small sorts are faster.
 const RANGE_BYTES_MAX: u64 = 8 << 20;
+/// On one machine, a sort has this many times the ranges, as long as they are no more than these.
+const LOCAL_RANGES_FACTOR: usize = 16;
+const LOCAL_RANGES_MAX: usize = 256;
 /// The part of a slot's memory that the compressed partitions of one task may have.
 const PARTITIONS_PART: u64 = 8;
 /// The part of it that the estimated size of a broadcast may have.
@@ -206,6 +209,13 @@ impl Tuning {
                 .div_ceil(parts)
                 .min(TASKS_MAX as usize / parts)
                 .max(1)
+    }
+
+    /// Does the same without a cluster, where a range costs no request. Smaller ranges stay in the
+    /// processor's cache, and each uses the memory of the one before.
+    pub(crate) fn local_sort_ranges(&self, parts: usize) -> usize {
+        let ranges = self.sort_ranges(parts);
+        ranges * (LOCAL_RANGES_MAX / ranges).clamp(1, LOCAL_RANGES_FACTOR)
     }
 
     /// Returns how many tasks scan this many bytes: one for each slot, or several for each.

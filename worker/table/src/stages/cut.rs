@@ -158,7 +158,9 @@ impl Cutter {
     /// Returns a node that has the rows of a plan in so many partitions, one after the other.
     fn exactly(&mut self, plan: &Plan, count: usize) -> Option<Node> {
         match plan.downcast_ref::<SortPreservingMergeExec>() {
-            Some(merge) if plan.fetch().is_none() => self.sorted_ranges(merge, count),
+            Some(merge) if plan.fetch().is_none() => {
+                self.sorted_ranges(merge, count, Tuning::sort_ranges)
+            }
             Some(_) | None => self.slices(plan, count, true),
         }
     }
@@ -179,7 +181,8 @@ impl Cutter {
             && plan.fetch().is_none()
             && sorts_whole_table(merge.input())
         {
-            return self.sorted_ranges(merge, slots.min(partitions(merge.input())));
+            let count = slots.min(partitions(merge.input()));
+            return self.sorted_ranges(merge, count, Tuning::local_sort_ranges);
         }
         self.slices(plan, slots, false)
     }
@@ -197,11 +200,16 @@ impl Cutter {
     }
 
     /// Returns a node that sorts [ranges](super::ranges) of the rows that a merge would get.
-    fn sorted_ranges(&mut self, merge: &SortPreservingMergeExec, count: usize) -> Option<Node> {
+    fn sorted_ranges(
+        &mut self,
+        merge: &SortPreservingMergeExec,
+        count: usize,
+        ranges_for: fn(&Tuning, usize) -> usize,
+    ) -> Option<Node> {
         let ranging = Ranging {
             order: merge.expr().to_vec(),
             parts: count,
-            count: self.tuning.sort_ranges(count),
+            count: ranges_for(&self.tuning, count),
         };
         let stage = self.stage(merge.input(), Division::Ranges(ranging))?;
         remove_sort(&mut self.stages[stage as usize].root);
