@@ -26,6 +26,8 @@ const OWN_FILES_MAX: usize = 256;
 /// How many files a task samples, unless they are too many for one stage.
 const TASK_FILES_MIN: usize = 64;
 const TASK_FILES_MAX: usize = 512;
+/// Values get so many tasks even on few slots, because a spare slot takes only short ones.
+const VALUE_TASKS_MIN: usize = 32;
 /// A plan reads a file of this size to its end, if its table is small.
 const OWN_FILE_BYTES_MAX: u64 = 512 << 10;
 /// If files still change after so many surveys of one pass, the plan reads the changes itself.
@@ -231,10 +233,9 @@ impl<'t> Surveyor<'t> {
                 if self.are_tiny(pieces.clone().map(|piece| piece.whole.file.bytes)) {
                     return Vec::new();
                 }
-                // A task of one split is short enough for a spare slot.
                 let bytes: u64 = pieces.map(Piece::bytes).sum();
                 let task_bytes = bytes
-                    .div_ceil(self.slots as u64)
+                    .div_ceil(self.slots.max(VALUE_TASKS_MIN) as u64)
                     .clamp(self.split_bytes / SPLIT_FACTOR, self.split_bytes)
                     .max(bytes.div_ceil(tasks_max as u64));
                 unread
