@@ -73,7 +73,7 @@ fn automatic_reducers_follow_the_size_of_a_file_a_dataset_a_pipe_or_a_hint() {
     // A key keeps its job when the input grows.
     let keyed = format!("run job.toml in.txt --key nightly {flags}");
     let first = parse(&run(&cluster, &keyed, 0));
-    write(cluster.dir(), "in.txt", &falling.repeat(2));
+    write(cluster.dir(), "in.txt", falling.repeat(2));
     assert_eq!(parse(&run(&cluster, &keyed, 0))["job_id"], first["job_id"]);
 }
 
