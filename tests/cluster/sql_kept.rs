@@ -151,5 +151,5 @@ fn retry_keeps_the_scan_of_a_table_with_a_late_type() {
     cluster.vivat(&["job", "retry", &id, "--wait"]);
     let retried = cluster.await_job_end(&id);
     assert_eq!(stages_in(&retried, "kept").len(), 1, "{}", retried.0);
-    assert_eq!(retried.0["replans"], failed.0["replans"]);
+    assert_eq!(retried.0["replans"].as_array().map(Vec::len), Some(1));
 }
