@@ -35,7 +35,7 @@ impl Runner {
         let reader = program
             .executable
             .as_per_file()
-            .filter(|it| it.reads_table(setting));
+            .filter(|program| program.reads_table(setting));
         let mut log = None;
         let mut inputs = match work.previous {
             None => {
@@ -46,7 +46,7 @@ impl Runner {
                 }
                 let listed: Vec<_> = listed
                     .into_iter()
-                    .filter_map(|it| Some((it.pattern?, it.files)))
+                    .filter_map(|input| Some((input.pattern?, input.files)))
                     .collect();
                 log = listed
                     .iter()
@@ -91,11 +91,11 @@ impl Runner {
         let pattern = grant.spec.inputs.first().cloned();
         let display = pattern
             .as_ref()
-            .map(|it| it.display.clone())
+            .map(|pattern| pattern.display.clone())
             .unwrap_or_default();
         let files = inputs
             .iter()
-            .map(|it| PlannedFile::from_file(it.file.clone()))
+            .map(|input| PlannedFile::from_file(input.file.clone()))
             .collect();
         let table = self.whole_input(
             grant,
