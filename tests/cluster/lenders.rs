@@ -138,7 +138,12 @@ fn leader_steps_down_for_whoever_has_its_directory() {
     let before = cluster.await_status("a leader", |status| status.leader().is_some());
     let leader = before.leader().unwrap();
     let dir = format!("master-{leader}");
-    cluster.run(&["cluster", "step-down", "--dir", &dir]);
+    // On a busy machine, the next leader may be late.
+    cluster.poll(
+        "it steps down",
+        || Some(cluster.vivat(&["cluster", "step-down", "--dir", &dir])),
+        |output| output.status.success(),
+    );
     cluster.await_status("another leader", |status| {
         status.leader().is_some_and(|seat| seat != leader) && status.term() > before.term()
     });

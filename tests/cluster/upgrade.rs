@@ -139,7 +139,13 @@ fn cluster_of_a_former_release_is_upgraded_while_it_works() {
 
 /// Hands leadership over to a seat, and returns the term in which it leads.
 fn hand_over(cluster: &Cluster, seat: usize) -> u64 {
-    cluster.run(&["cluster", "transfer-leader", "--to", &seat.to_string()]);
+    // If the seat is late, another may win the election.
+    let (to, wanted) = (seat.to_string(), format!("seat {seat} leads now"));
+    cluster.poll(
+        "the seat takes over",
+        || Some(cluster.vivat(&["cluster", "transfer-leader", "--to", &to])),
+        |output| String::from_utf8_lossy(&output.stdout).contains(&wanted),
+    );
     let leads = |status: &Status| status.leader() == Some(seat) && status.is_serving();
     cluster
         .await_status_of(seat, "the asked leader", leads)

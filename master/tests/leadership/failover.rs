@@ -79,17 +79,29 @@ async fn leader_that_shuts_down_hands_over_and_costs_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_pull_ends_with_not_leader_when_leadership_closes() {
     let cluster = Cluster::start().await;
-    let worker = Worker::register(&cluster, "w").await;
-    let old = cluster.leader().await;
-    let request = worker.request(1, 30_000);
-    let mut client = crate::worker::client(cluster.channel(old));
-    let waiting = tokio::spawn(async move { client.pull_attempts(request).await });
-    let mut admin = v1::cluster_service_client::ClusterServiceClient::new(cluster.channel(old));
-    let moved = admin
-        .transfer_leader(v1::TransferLeaderRequest::default())
-        .await
-        .unwrap();
-    assert_ne!(moved.into_inner().leader_seat, old);
+    let waiting = eventually("a leader hands over while a pull waits", async || {
+        let worker = Worker::register(&cluster, "w").await;
+        let old = cluster.leader().await;
+        let request = worker.request(1, 30_000);
+        let mut client = crate::worker::client(cluster.channel(old));
+        let waiting = tokio::spawn(async move { client.pull_attempts(request).await });
+        let mut admin = v1::cluster_service_client::ClusterServiceClient::new(cluster.channel(old));
+        let transfer = v1::TransferLeaderRequest::default();
+        match admin.transfer_leader(transfer).await {
+            Ok(moved) => {
+                assert_ne!(moved.into_inner().leader_seat, old);
+                Some(waiting)
+            }
+            // On a busy machine the target may be late, or an election may come first.
+            Err(status) => {
+                let is_late = status.message().contains("did not take over in time");
+                assert!(is_late || is_not_leader(&status), "{status}");
+                waiting.abort();
+                None
+            }
+        }
+    })
+    .await;
     let refused = waiting.await.unwrap().unwrap_err();
     assert!(is_not_leader(&refused), "{refused}");
 }

@@ -12,6 +12,7 @@ use vivat_core::command::{Command, Reply};
 use vivat_ground::Environment;
 use vivat_master::raft::{
     Handle, Node, NodeConfig, ProposeError, RaftLimits, RaftStatus, StartError, Timing,
+    TransferError,
 };
 use vivat_shared::ids::{JobId, Seat};
 use vivat_testkit::proxy::{Direction, Proxy, Rule};
@@ -210,6 +211,23 @@ impl Cluster {
             self.nodes.keys().copied().find(leads)
         })
         .await
+    }
+
+    /// Makes a seat the leader. On a busy machine it may be late, and another may win the election.
+    pub async fn hand_over(&self, target: Seat) {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let leader = self.leader().await;
+            if leader == target {
+                return;
+            }
+            let took = self.handle(leader).transfer_leader(Some(target)).await;
+            let is_hopeless = matches!(
+                took,
+                Err(TransferError::NoTarget { .. } | TransferError::Fatal)
+            );
+            assert!(!is_hopeless && Instant::now() < deadline, "{took:?}");
+        }
     }
 
     /// Proposes through the current leader, as a client does.

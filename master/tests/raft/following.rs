@@ -163,11 +163,7 @@ async fn leader_with_a_wrong_address_for_a_follower_finds_it_where_it_says_it_is
             (found.raft_address == cluster.addresses[&Seat(2)]).then_some(())
         })
         .await;
-    let leader = cluster.leader().await;
-    if leader != Seat(1) {
-        let took = cluster.handle(leader).transfer_leader(Some(Seat(1))).await;
-        assert_eq!(took, Ok(Seat(1)));
-    }
+    cluster.hand_over(Seat(1)).await;
     cluster.kill(Seat(0)).await;
     let index = cluster.propose_many(3).await;
     cluster.applied_everywhere(index).await;
@@ -211,11 +207,7 @@ async fn voter_that_does_not_follow_is_named_by_all_until_it_follows_again() {
 async fn five_masters_of_which_three_are_connected_have_a_leader() {
     let mut cluster = Cluster::new(5).with_links().await;
     cluster.start_all().await;
-    let leader = cluster.leader().await;
-    if leader != Seat(0) {
-        let took = cluster.handle(leader).transfer_leader(Some(Seat(0))).await;
-        assert_eq!(took, Ok(Seat(0)));
-    }
+    cluster.hand_over(Seat(0)).await;
     let index = cluster.propose_many(3).await;
     cluster.applied_everywhere(index).await;
     // Masters 0 and 1 are connected, and so are 1, 2 and 3. Master 4 is alone.

@@ -232,6 +232,12 @@ async fn leader_without_a_quorum_neither_writes_nor_reads() {
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_handed_over_without_an_election_timeout() {
     let mut cluster = Cluster::new(3);
+    // A busy target has time to take over, and no election can end within the two seconds below.
+    cluster.timing = Timing {
+        election_min_ms: 1_000,
+        election_max_ms: 2_000,
+        ..Timing::default()
+    };
     cluster.start_all().await;
     let index = cluster.propose_many(3).await;
     cluster.applied_everywhere(index).await;
