@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::compat;
 use crate::details::{Detail, Rule, Scope};
-use crate::ids::{AttemptId, JobId, WorkerId};
+use crate::ids::{AttemptId, JobId, TaskKind, WorkerId};
 use crate::shown::shown;
 
 /// Why an attempt failed.
@@ -378,10 +378,12 @@ pub struct JobFailure {
 impl JobFailure {
     /// Like [`Self::describe`], for a job that has failed in a step of this program. The tasks of
     /// `each` count as reduces and its failed commands as invalid inputs, but users know neither.
+    /// The tasks of stages and surveys count as reduces, too.
     #[must_use]
     pub fn describe_for(&self, job: JobId, program: Option<&str>) -> String {
         if program != Some(crate::commands::EACH_PROGRAM) {
-            return self.describe(job);
+            let has_stages = program.is_some_and(|name| crate::stage::PROGRAMS.contains(&name));
+            return self.describe_attempt(job, has_stages);
         }
         let place = self
             .worker
@@ -405,9 +407,18 @@ impl JobFailure {
     /// Returns one line that says what failed, on which attempt, worker and input range.
     #[must_use]
     pub fn describe(&self, job: JobId) -> String {
+        self.describe_attempt(job, false)
+    }
+
+    fn describe_attempt(&self, job: JobId, has_stages: bool) -> String {
         let mut text = format!("{job} failed");
         if let Some(attempt) = &self.attempt {
-            text.push_str(&format!(": {} {}", attempt.task.kind, attempt));
+            let kind = attempt.task.kind;
+            if has_stages && kind == TaskKind::Reduce {
+                text.push_str(&format!(": task {attempt}"));
+            } else {
+                text.push_str(&format!(": {kind} {attempt}"));
+            }
         }
         if let Some(worker) = &self.worker {
             text.push_str(&format!(" on {worker}"));

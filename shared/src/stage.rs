@@ -29,14 +29,21 @@ pub const PART_SUFFIX: &str = "part-suffix";
 pub enum ReplanReason {
     /// A task has run out of memory.
     OutOfMemory,
-    /// The types came from a sample, and a task has failed with this error.
-    WrongTypes(String),
+    /// The types came from a sample, and a task has failed.
+    WrongTypes {
+        /// What the task has said.
+        error: String,
+        /// The input file that it could not read, as the user wrote it.
+        file: Option<String>,
+    },
     /// A worker would make another plan than the stored one.
     OtherVersion,
     /// No worker has an earlier stage's output.
     LostStage,
     /// A task has guessed wrongly where its first record of CSV begins.
     WrongGuess,
+    /// The spills of a task have filled the disk.
+    DiskFull,
     /// Only a later release knows the reason. This is its text.
     Unknown(String),
 }
@@ -47,20 +54,31 @@ impl ReplanReason {
     pub fn kill_reason(&self) -> KillReason {
         match self {
             Self::OutOfMemory => KillReason::OutOfMemory,
-            Self::WrongTypes(_) => KillReason::WrongTypes,
+            Self::WrongTypes { .. } => KillReason::WrongTypes,
             Self::OtherVersion => KillReason::OtherVersion,
             Self::LostStage => KillReason::LostStage,
             Self::WrongGuess => KillReason::WrongGuess,
+            Self::DiskFull => KillReason::DiskFull,
             Self::Unknown(_) => KillReason::Unknown,
         }
+    }
+
+    /// Returns true if the tasks of the next plan must need less room.
+    #[must_use]
+    pub fn is_shortage(&self) -> bool {
+        matches!(self, Self::OutOfMemory | Self::DiskFull)
     }
 
     /// Returns what a task has said. It may be empty.
     #[must_use]
     pub fn error(&self) -> &str {
         match self {
-            Self::WrongTypes(error) | Self::Unknown(error) => error,
-            Self::OutOfMemory | Self::OtherVersion | Self::LostStage | Self::WrongGuess => "",
+            Self::WrongTypes { error, .. } | Self::Unknown(error) => error,
+            Self::OutOfMemory
+            | Self::OtherVersion
+            | Self::LostStage
+            | Self::WrongGuess
+            | Self::DiskFull => "",
         }
     }
 }
@@ -247,8 +265,10 @@ pub struct PlanWork {
     pub may_split_dialects: bool,
     /// That of the earlier plans, if the job keeps stages of theirs.
     pub basis: Option<PlanBasis>,
-    /// The outputs of the step's surveys, by key. `None` if the plan must not be a survey.
-    pub surveys: Option<BTreeMap<u64, DatasetId>>,
+    /// The outputs of the step's surveys, by key.
+    pub surveys: BTreeMap<u64, DatasetId>,
+    /// Whether the plan may be a further survey.
+    pub may_survey: bool,
     /// Whether CSV may be cut at any offset: all workers can find the records of such splits.
     pub may_cut_anywhere: bool,
 }

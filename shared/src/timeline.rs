@@ -56,6 +56,7 @@ pub enum KillReason {
     OtherVersion = 14,
     LostStage = 15,
     WrongGuess = 16,
+    DiskFull = 17,
 }
 
 impl KillReason {
@@ -98,6 +99,7 @@ impl KillReason {
             ),
             Self::WorkerStopped => ("worker-stopped", "the worker stopped it"),
             Self::OutOfMemory => ("memory", "a task needed more memory than a slot has"),
+            Self::DiskFull => ("disk", "a task spilled more than its worker's disk holds"),
             Self::WrongTypes => (
                 "types",
                 "a task failed with the types that were guessed from a sample",

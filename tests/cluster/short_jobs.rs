@@ -85,10 +85,11 @@ fn look_at_a_large_table_ends_while_a_long_job_has_every_slot() {
     let flags = "--detach --parts-format csv --split-size 32KiB";
     let described = result(&cluster, &format!("sql \"{query}\" {flags}"));
     assert!(described.contains("Decimal128"), "{described}");
-    assert_eq!(
-        cluster.await_success("job-2").0["stages"][0]["survey"],
-        true
-    );
+    let job = cluster.await_success("job-2");
+    let survey = &job.0["stages"][0];
+    assert_eq!(survey["survey"], true);
+    let work = survey["operators"][0].as_str().unwrap_or_default();
+    assert!(work.starts_with("find the types of "), "{survey}");
 
     let terminal = Terminal::start(&cluster, &["sql", "select n from 't' limit 1"]);
     let shown = terminal.await_text(0, |text| text.lines().any(|line| line.trim() == "3"));

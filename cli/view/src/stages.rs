@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use vivat_shared::details::{Inputs, StageReads};
+use vivat_shared::details::{Inputs, StageReads, SurveyOutline};
 use vivat_shared::shown::thousands;
 use vivat_shared::stage::{PROGRAMS, metrics};
 use vivat_shared::view::{JobState, JobView, RoundView, TaskCounts};
@@ -248,15 +248,7 @@ fn all(job: &JobView) -> Vec<Stage> {
 
     let latest: BTreeMap<u16, u64> = stages.values().map(Stage::plan).collect();
     let lasting = lasting_rounds(job);
-    let reads: BTreeMap<String, StageReads> = job
-        .details
-        .all()
-        .map(|reads: StageReads| (reads.stage.clone(), reads))
-        .collect();
     for stage in stages.values_mut() {
-        if let Some(reads) = reads.get(&StageReads::stage_key(stage.step, stage.round)) {
-            (stage.fetched_bytes, stage.requests) = (Some(reads.bytes), Some(reads.requests));
-        }
         let (step, plan) = stage.plan();
         let is_replaced = latest[&step] != plan || (step == job.step && job.phase == "plan");
         let ran_in = stage.kept_from_round.unwrap_or(stage.round.into());
@@ -264,7 +256,25 @@ fn all(job: &JobView) -> Vec<Stage> {
             stage.state = StageState::Discarded;
         }
     }
+    add_details(job, stages.values_mut());
     stages.into_values().collect()
+}
+
+/// Adds what workers have told about the stages.
+fn add_details<'s>(job: &JobView, stages: impl Iterator<Item = &'s mut Stage>) {
+    let mut by_key: BTreeMap<String, &mut Stage> = stages
+        .map(|stage| (StageReads::stage_key(stage.step, stage.round), stage))
+        .collect();
+    for reads in job.details.all::<StageReads>() {
+        if let Some(stage) = by_key.get_mut(&reads.stage) {
+            (stage.fetched_bytes, stage.requests) = (Some(reads.bytes), Some(reads.requests));
+        }
+    }
+    for outline in job.details.all::<SurveyOutline>() {
+        if let Some(stage) = by_key.get_mut(&outline.stage) {
+            stage.operators = outline.operators.lines().map(str::to_owned).collect();
+        }
+    }
 }
 
 /// Returns the steps and rounds whose work counts although a plan has followed them: surveys, and

@@ -79,6 +79,7 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
                 .collect(),
             basis: job.kept_stages.next_basis(state),
             surveys: state.surveys_for(job),
+            may_survey: state.may_survey(job),
             may_split_dialects: all_have(state, job, Feature::DialectSplits),
             may_cut_anywhere: may_cut_anywhere(state, job),
         }),

@@ -11,8 +11,10 @@ use vivat_core::state::{Active, Phase};
 use vivat_core::{LivenessView, assignment, duties, snapshot, temporary, view};
 use vivat_shared::attempt::Work;
 use vivat_shared::attempt::counters::REDUCE_OUTPUT_BYTES;
+use vivat_shared::compat;
+use vivat_shared::details::DiscardedPlan;
 use vivat_shared::ids::{AttemptId, JobId, WorkerId};
-use vivat_shared::stage::PlanWork;
+use vivat_shared::stage::{PlanWork, ReplanReason};
 use vivat_shared::view::JobView;
 
 use crate::script::Runner;
@@ -230,9 +232,32 @@ fn survey_discards_nothing_and_stays_through_a_retry() {
     assert_eq!(query.active().stages.reasons.len(), 1);
     query.run("cancel job-1");
     query.run("retry again job-1");
-    assert!(query.plan(JOIN).surveys.unwrap().contains_key(&9));
+    assert!(query.plan(JOIN).surveys.contains_key(&9));
     assert_eq!(query.finish(), [3]);
     assert_eq!(query.view().attempts.reruns_of_completed, 0);
+}
+
+#[test]
+fn full_disk_is_its_own_reason_and_a_shortage_of_memory_only_to_older_members() {
+    let mut query = before_the_join();
+    let attempt = query.grant("reduce");
+    let text = compat::replan_text(&ReplanReason::DiskFull);
+    query.run(&format!("outdated worker-1 {attempt} {text}"));
+    let plan = query.view().details.all::<DiscardedPlan>().next().unwrap();
+    assert_eq!(plan.replan_reason(), ReplanReason::DiskFull);
+    assert_eq!(compat::replan_reason(&text), ReplanReason::OutOfMemory);
+}
+
+#[test]
+fn failed_task_of_a_survey_is_not_called_a_reduce() {
+    let mut query = Query::new();
+    query.plan(SURVEY);
+    while !query.view().state.is_final() {
+        let attempt = query.grant("reduce");
+        query.run(&format!("failed worker-1 {attempt} not-found"));
+    }
+    let reason = query.view().reason;
+    assert!(reason.starts_with("job-1 failed: task "), "{reason}");
 }
 
 #[test]
@@ -242,10 +267,11 @@ fn lost_survey_is_not_offered_and_surveys_are_bounded() {
     query.store_on(&[2]);
     query.run("expire worker-2");
     for number in 1..SURVEYS_MAX {
-        assert_eq!(query.plan(SURVEY).surveys.unwrap().is_empty(), number == 1);
+        assert_eq!(query.plan(SURVEY).surveys.is_empty(), number == 1);
         query.store_on(&[1]);
     }
-    assert_eq!(query.plan(SURVEY).surveys, None);
+    let last = query.plan(SURVEY);
+    assert!(!last.may_survey && last.surveys.contains_key(&9));
     assert_eq!(query.active().phase, Phase::Plan);
     query.plan(JOIN);
     assert_eq!(query.finish(), [0, 1, 2, 3]);

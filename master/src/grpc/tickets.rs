@@ -179,7 +179,7 @@ fn read_by(work: &Work) -> Vec<DatasetId> {
                 .datasets
                 .iter()
                 .chain(&work.previous)
-                .chain(work.surveys.iter().flat_map(|surveys| surveys.values()))
+                .chain(work.surveys.values())
                 .copied()
                 .collect();
         }

@@ -23,11 +23,10 @@ impl From<PlanWork> for v1::PlanStagesWork {
             slots: work.slots,
             output: work.output.0,
             basis: work.basis.map(Into::into),
-            may_survey: work.surveys.is_some(),
+            may_survey: work.may_survey,
             surveys: work
                 .surveys
                 .into_iter()
-                .flatten()
                 .map(|(key, dataset)| (key, dataset.0))
                 .collect(),
             reasons: work.reasons,
@@ -45,12 +44,12 @@ impl From<v1::PlanStagesWork> for PlanWork {
             slots: work.slots,
             output: DatasetId(work.output),
             basis: work.basis.map(Into::into),
-            surveys: work.may_survey.then(|| {
-                work.surveys
-                    .into_iter()
-                    .map(|(key, dataset)| (key, DatasetId(dataset)))
-                    .collect()
-            }),
+            may_survey: work.may_survey,
+            surveys: work
+                .surveys
+                .into_iter()
+                .map(|(key, dataset)| (key, DatasetId(dataset)))
+                .collect(),
             reasons: work.reasons,
             may_split_dialects: work.may_split_dialects,
             may_cut_anywhere: work.may_cut_anywhere,

@@ -14,18 +14,21 @@ const ALL_FAILED: &str = "all inputs failed, so the earlier result stays";
 const NOT_COMMITTED: &str = " while this job ran, so the job committed nothing";
 const FAILED_INPUTS_PREFIX: &str = "vivat: failed inputs: ";
 const WRONG_GUESS: &str = "guess: a record of CSV does not begin where a task has guessed";
+/// Older members take it for a shortage of memory, which leads to the same plan.
+const DISK_FULL: &str = "memory: a task spilled more than its worker's disk holds";
 
 /// Returns the text of a reason for a new plan. Older members read its first word.
 #[must_use]
 pub fn replan_text(reason: &ReplanReason) -> String {
     let mut text = match reason {
         ReplanReason::OutOfMemory => "memory: a task needed more than a slot has".to_owned(),
-        ReplanReason::WrongTypes(error) => format!("types: {error}"),
+        ReplanReason::WrongTypes { error, .. } => format!("types: {error}"),
         ReplanReason::OtherVersion => "version: two workers plan the query differently".to_owned(),
         ReplanReason::LostStage => {
             "lost: every copy of an earlier stage's output is gone".to_owned()
         }
         ReplanReason::WrongGuess => WRONG_GUESS.to_owned(),
+        ReplanReason::DiskFull => DISK_FULL.to_owned(),
         ReplanReason::Unknown(text) => text.clone(),
     };
     text.truncate(text.floor_char_boundary(STATUS_BYTES_MAX));
@@ -37,7 +40,10 @@ pub fn replan_text(reason: &ReplanReason) -> String {
 pub fn replan_reason(text: &str) -> ReplanReason {
     match text.split_once(": ") {
         Some(("memory", _)) => ReplanReason::OutOfMemory,
-        Some(("types", error)) => ReplanReason::WrongTypes(error.to_owned()),
+        Some(("types", error)) => ReplanReason::WrongTypes {
+            error: error.to_owned(),
+            file: None,
+        },
         Some(("version", _)) => ReplanReason::OtherVersion,
         Some(("lost", _)) => ReplanReason::LostStage,
         _ => ReplanReason::Unknown(text.to_owned()),
@@ -171,7 +177,10 @@ mod tests {
         assert_eq!(
             replan_reasons(&texts, &details, 1, 1),
             [
-                ReplanReason::WrongTypes("no number".to_owned()),
+                ReplanReason::WrongTypes {
+                    error: "no number".to_owned(),
+                    file: None
+                },
                 ReplanReason::OutOfMemory
             ]
         );

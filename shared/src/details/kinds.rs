@@ -78,6 +78,26 @@ impl Detail for StageReads {
     }
 }
 
+/// What a survey does, for people. A job keeps only the outline of each step's latest plan.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct SurveyOutline {
+    /// See [`StageReads::stage_key`].
+    #[prost(string, tag = "1")]
+    pub stage: String,
+    /// A line for each table.
+    #[prost(string, tag = "2")]
+    pub operators: String,
+}
+
+impl Detail for SurveyOutline {
+    const KIND: &'static str = "outlines-of-surveys";
+    const RULE: Rule = Rule::list(u8::MAX).with_scope(Scope::Step);
+
+    fn key(&self) -> String {
+        self.stage.clone()
+    }
+}
+
 /// Objects below an input's prefix that were left out, for a leading `_` or an unreadable key.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct HiddenObjects {
@@ -131,6 +151,110 @@ pub struct UnguardedOutput {}
 impl Detail for UnguardedOutput {
     const KIND: &'static str = "unguarded-outputs";
     const RULE: Rule = Rule::ONE;
+}
+
+/// Commits to the job's Delta table cannot exclude each other.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct UnguardedTable {
+    /// The host and the mount through which the job writes.
+    #[prost(string, tag = "1")]
+    pub writer: String,
+}
+
+impl Detail for UnguardedTable {
+    const KIND: &'static str = "unguarded-tables";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// Files beside the result that its commit could not delete.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct UndeletedFiles {
+    /// How many.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    /// The name of one of them.
+    #[prost(string, tag = "2")]
+    pub first: String,
+    /// Why that one stays.
+    #[prost(string, tag = "3")]
+    pub reason: String,
+}
+
+impl Detail for UndeletedFiles {
+    const KIND: &'static str = "undeleted-files";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// Where the client will put what it makes of the result: a single file, or the output of its next
+/// job. Like [`TerminalResult`], this is no parameter.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct FinalOutput {
+    /// Its absolute path, or its URL.
+    #[prost(string, tag = "1")]
+    pub path: String,
+}
+
+impl Detail for FinalOutput {
+    const KIND: &'static str = "final-outputs";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
+}
+
+/// The job's output is below an input, whose listing has left its files out.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct SkippedOutput {
+    /// The first such input, as the user wrote it.
+    #[prost(string, tag = "1")]
+    pub input: String,
+    /// How many files were left out.
+    #[prost(uint64, tag = "2")]
+    pub files: u64,
+}
+
+impl Detail for SkippedOutput {
+    const KIND: &'static str = "skipped-outputs";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
+}
+
+/// The job reads files of the result that it replaces.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ReplacedInputs {
+    /// The first input that names them, as the user wrote it.
+    #[prost(string, tag = "1")]
+    pub input: String,
+}
+
+impl Detail for ReplacedInputs {
+    const KIND: &'static str = "replaced-inputs";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
+}
+
+/// What `--keep-others` has kept, although another command or other side files made it.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct OutdatedResults {
+    /// How many files.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+}
+
+impl Detail for OutdatedResults {
+    const KIND: &'static str = "outdated-results";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// The result that a job's first plan has found at the output. Later plans must find no other.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct NotedResult {
+    /// How often the job had been retried. A retry looks again.
+    #[prost(uint32, tag = "1")]
+    pub retries: u32,
+    /// A hash of the result's identity, if there was one.
+    #[prost(fixed64, optional, tag = "2")]
+    pub hash: Option<u64>,
+}
+
+impl Detail for NotedResult {
+    const KIND: &'static str = "noted-results";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Step);
 }
 
 /// Some of the user's counters were dropped, because there are too many.
@@ -374,6 +498,9 @@ pub struct DiscardedPlan {
     /// The error of a task, if that was the reason.
     #[prost(string, tag = "6")]
     pub error: String,
+    /// The input file of that error.
+    #[prost(string, optional, tag = "7")]
+    pub file: Option<String>,
 }
 
 impl Detail for DiscardedPlan {
@@ -392,6 +519,12 @@ impl DiscardedPlan {
     pub fn new(retries: u32, round: RoundId, stage: u32, reason: &ReplanReason) -> Self {
         let mut error = reason.error().to_owned();
         crate::shown::shorten(&mut error, crate::limits::STATUS_BYTES_MAX);
+        let file = if let ReplanReason::WrongTypes { file, .. } = reason {
+            file.clone()
+                .filter(|file| file.len() <= crate::limits::STATUS_BYTES_MAX)
+        } else {
+            None
+        };
         Self {
             retries,
             step: round.step.into(),
@@ -399,6 +532,7 @@ impl DiscardedPlan {
             stage,
             reason: reason.kill_reason().into(),
             error,
+            file,
         }
     }
 
@@ -407,10 +541,14 @@ impl DiscardedPlan {
     pub fn replan_reason(&self) -> ReplanReason {
         [
             ReplanReason::OutOfMemory,
-            ReplanReason::WrongTypes(self.error.clone()),
+            ReplanReason::WrongTypes {
+                error: self.error.clone(),
+                file: self.file.clone(),
+            },
             ReplanReason::OtherVersion,
             ReplanReason::LostStage,
             ReplanReason::WrongGuess,
+            ReplanReason::DiskFull,
         ]
         .into_iter()
         .find(|reason| reason.kill_reason() == self.reason())

@@ -51,7 +51,10 @@ impl StagedProgram for Words {
         let plan = String::from_utf8_lossy(task.plan);
         let path = plan.lines().nth(task.task as usize);
         let Some(path) = path.filter(|path| *path != OVERLOOKED) else {
-            let reason = ReplanReason::WrongTypes("a file was overlooked".to_owned());
+            let reason = ReplanReason::WrongTypes {
+                error: "a file was overlooked".to_owned(),
+                file: None,
+            };
             return Ok(StageEnd::Outdated(reason));
         };
         let failed = |source| EngineError::Output { source };

@@ -74,8 +74,18 @@ pub struct PlanTask<'t> {
     /// What the worker has found at the table into which a query writes.
     pub target: Target,
     /// The parts of the step's finished surveys, by key and in the order of their tasks. Empty
-    /// parts are left out. `None` if the plan must not be a survey, and has to read by itself.
-    pub surveys: Option<BTreeMap<u64, Vec<WholeFile>>>,
+    /// parts are left out.
+    pub surveys: BTreeMap<u64, Vec<WholeFile>>,
+    /// Whether the plan may be a further survey. Otherwise it reads by itself what they lack.
+    pub may_survey: bool,
+}
+
+impl PlanTask<'_> {
+    /// Returns true if tasks may guess where records begin, because no guess was wrong so far.
+    #[must_use]
+    pub fn may_guess(&self) -> bool {
+        !self.reasons.contains(&ReplanReason::WrongGuess)
+    }
 }
 
 /// What a plan knows of the Delta table into which it writes.

@@ -8,15 +8,15 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use vivat_engine::{
-    EngineError, PlanTask, ReduceReport, SURVEY_MARK, SpillSpace, StageEnd, StageSetting,
-    StageTask, StagedProgram, Target, WholeFile,
+    EngineError, PlanReport, PlanTask, ReduceReport, SURVEY_MARK, SpillSpace, StageEnd,
+    StageSetting, StageTask, StagedProgram, Target, WholeFile,
 };
 use vivat_failpoint::point;
 use vivat_shared::attempt::counters::{MAP_CPU_US, MAP_INPUT_BYTES};
 use vivat_shared::attempt::{Outcome, PlanFindings};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::compat;
-use vivat_shared::details::{Details, DiscardedPlan, StageReads};
+use vivat_shared::details::{Details, DiscardedPlan, StageReads, SurveyOutline};
 use vivat_shared::stage::{PlanBasis, PlanIdentity, PlanWork, ReplanReason, StageWork, StagedPlan};
 use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::is_map_only;
@@ -80,6 +80,7 @@ impl Runner {
             details: &details(grant, work),
             target,
             surveys: self.surveys(grant, work)?,
+            may_survey: work.may_survey,
         });
         let report = report.map_err(|error| self.stage_fault(grant, error))?;
         match load {
@@ -90,7 +91,7 @@ impl Runner {
             None => {}
         }
         point("plan-done").map_err(self.storage("a plan"))?;
-        grant.tell_all(&report.details);
+        tell_plan(grant, &report);
         let mut counters = report.counters;
         times.count_cpu(&mut counters, MAP_CPU_US);
         // The listing of a Delta table has only its log.
@@ -128,12 +129,9 @@ impl Runner {
         &self,
         grant: &Arc<Grant>,
         work: &PlanWork,
-    ) -> Result<Option<BTreeMap<u64, Vec<WholeFile>>>, Fault> {
-        let Some(datasets) = &work.surveys else {
-            return Ok(None);
-        };
+    ) -> Result<BTreeMap<u64, Vec<WholeFile>>, Fault> {
         let (opener, mut surveys) = (self.opener(grant), BTreeMap::new());
-        for (key, dataset) in datasets {
+        for (key, dataset) in &work.surveys {
             let parts = opener
                 .parts(*dataset, "output of a survey")?
                 .into_iter()
@@ -144,7 +142,7 @@ impl Runner {
                 });
             surveys.insert(*key, parts.collect());
         }
-        Ok(Some(surveys))
+        Ok(surveys)
     }
 
     /// Runs the program. Returns an error of the output to the caller, who knows what it means.
@@ -156,9 +154,9 @@ impl Runner {
         slot: &SlotContext,
     ) -> Result<Result<ReduceReport, EngineError>, Fault> {
         let program = self.program(grant)?;
-        let plan = self.given(grant, &work.plan)?.broadcast;
-        if is_map_only(step(grant)?) && !plan.starts_with(SURVEY_MARK) {
-            return self.map_only_into(output, grant, work, slot);
+        let given = self.given(grant, &work.plan)?;
+        if is_map_only(step(grant)?) && !given.broadcast.starts_with(SURVEY_MARK) {
+            return self.map_only_into(output, grant, work, &given, slot);
         }
         let (opener, mut written) = (self.opener(grant), BTreeMap::new());
         for (stage, dataset) in &work.written {
@@ -170,7 +168,7 @@ impl Runner {
         let served = opener.served.clone();
         let task = StageTask {
             setting: self.setting(grant, &program, &scratch)?,
-            plan: &plan,
+            plan: &given.broadcast,
             stage: work.stage,
             task: grant.attempt.task.index,
             tasks: work.tasks,
@@ -229,6 +227,17 @@ pub(super) fn identity(keys: Vec<u64>, is_survey: bool, basis: PlanBasis) -> Opt
     })
 }
 
+fn tell_plan(grant: &Grant, report: &PlanReport) {
+    grant.tell_all(&report.details);
+    if report.is_survey {
+        let round = grant.attempt.task.round;
+        grant.tell(&SurveyOutline {
+            stage: StageReads::stage_key(round.step, round.round),
+            operators: report.operators.concat(),
+        });
+    }
+}
+
 fn tell_reads(grant: &Grant, served: &Served) {
     let round = grant.attempt.task.round;
     if let bytes @ 1.. = served.local() + served.remote() {
@@ -248,7 +257,7 @@ pub(super) fn reasons(grant: &Grant, work: &PlanWork) -> Vec<ReplanReason> {
         .filter(|reason| {
             matches!(
                 reason,
-                ReplanReason::WrongTypes(_) | ReplanReason::WrongGuess
+                ReplanReason::WrongTypes { .. } | ReplanReason::WrongGuess
             )
         })
         .collect();
@@ -275,9 +284,8 @@ fn plans_before_retry(grant: &Grant) -> impl Iterator<Item = DiscardedPlan> {
 /// shortages of memory. The retry may have more memory, so it does not divide its work as they do.
 fn outgrows_kept_stages(grant: &Grant) -> bool {
     let mut discarded = grant.details.all::<DiscardedPlan>();
-    let shortages = plans_before_retry(grant).filter(|plan| {
-        plan.retries + 1 == grant.retries && plan.replan_reason() == ReplanReason::OutOfMemory
-    });
+    let shortages = plans_before_retry(grant)
+        .filter(|plan| plan.retries + 1 == grant.retries && plan.replan_reason().is_shortage());
     discarded.all(|plan| plan.retries < grant.retries) && shortages.count() > 1
 }
 

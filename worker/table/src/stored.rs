@@ -1,13 +1,30 @@
 //! Encodes what the attempts of a query hand to one another. Only the same release decodes it.
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use vivat_engine::EngineError;
+use vivat_shared::attempt::InputFile;
 
 use crate::errors::failed;
 
 /// All such bytes begin with this. Other versions may plan otherwise, or encode batches otherwise.
 pub(crate) const PLANNER: [&str; 2] = [env!("CARGO_PKG_VERSION"), datafusion::DATAFUSION_VERSION];
+
+/// A file with its sample, which its own encoding lacks.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct SampledFile(InputFile, Option<u32>);
+
+impl From<&InputFile> for SampledFile {
+    fn from(file: &InputFile) -> Self {
+        Self(file.clone(), file.sample)
+    }
+}
+
+impl From<SampledFile> for InputFile {
+    fn from(SampledFile(file, sample): SampledFile) -> Self {
+        Self { sample, ..file }
+    }
+}
 
 pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, EngineError> {
     postcard::to_stdvec(&(PLANNER, value))

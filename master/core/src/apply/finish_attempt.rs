@@ -23,8 +23,8 @@ use super::Context;
 use super::append_blocks::known_holders;
 use super::effects::{
     LogOf, Lost, accept, charge_loss, end_job, end_work, fail_job, has_lost_input, input_of,
-    is_wrong_guess, keep_first, keep_log, may_plan_maps_again, note_run, plan_again,
-    plan_maps_again, release, reset_reduces, supersedes,
+    keep_first, keep_log, known_reason, may_plan_maps_again, note_run, plan_again, plan_maps_again,
+    release, reset_reduces, supersedes,
 };
 use super::failed_inputs::{check_first_inputs, lists_failed_inputs};
 use super::finish_close::{CloseResult, check_blocks, finish_close};
@@ -414,17 +414,16 @@ fn outdate(
     reason: &str,
 ) -> Result<(), FailureCause> {
     let active = context.state.job(attempt.job()).and_then(Job::active);
-    let is_guess = is_wrong_guess(context.state, reason);
-    let is_of_maps = is_guess && may_plan_maps_again(context.state, attempt);
+    let known = known_reason(context.state, reason);
+    let is_of_maps =
+        known == ReplanReason::WrongGuess && may_plan_maps_again(context.state, attempt);
     if active.and_then(Active::stage).is_none() && !is_of_maps {
         return Err(contradiction("only a stage can outdate its plan"));
     }
     let end = if end == AttemptEnd::Failed {
         SpanEnd::Failed
-    } else if is_guess {
-        SpanEnd::killed(KillReason::WrongGuess)
     } else {
-        SpanEnd::killed(compat::replan_reason(reason).kill_reason())
+        SpanEnd::killed(known.kill_reason())
     };
     give_up(context, attempt, worker, Some(end));
     if let Some(job) = context.state.job_mut(attempt.job()) {

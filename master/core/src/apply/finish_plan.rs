@@ -127,8 +127,7 @@ pub(super) fn finish_stages(
         && context
             .state
             .job(id)
-            .and_then(|job| context.state.surveys_for(job))
-            .is_none()
+            .is_none_or(|job| !context.state.may_survey(job))
     {
         return Err(contradiction("the step may have no further survey"));
     }

@@ -163,13 +163,15 @@ impl State {
         })
     }
 
-    /// Returns the surveys that a job's next plan can read, or `None` if it must not be a survey.
-    pub(crate) fn surveys_for(&self, job: &Job) -> Option<BTreeMap<u64, DatasetId>> {
-        if self.level < Level::V0_5 || job.kept_stages.surveys_run >= SURVEYS_MAX {
-            return None;
-        }
+    /// Returns true if a job's next plan may be a survey.
+    pub(crate) fn may_survey(&self, job: &Job) -> bool {
+        self.level >= Level::V0_5 && job.kept_stages.surveys_run < SURVEYS_MAX
+    }
+
+    /// Returns the surveys that a job's next plan can read.
+    pub(crate) fn surveys_for(&self, job: &Job) -> BTreeMap<u64, DatasetId> {
         let mut surveys = job.kept_stages.surveys.clone();
         surveys.retain(|_, dataset| self.is_readable(*dataset));
-        Some(surveys)
+        surveys
     }
 }

@@ -142,6 +142,22 @@ pub trait InputReader: fmt::Debug + Send {
     fn read_at(&mut self, buffer: &mut [u8], offset: u64) -> Result<usize, InputError>;
 }
 
+/// Reads at least one byte at an offset below the `planned` size, or reports that the file shrank.
+pub(super) fn read_planned(
+    reader: &mut dyn InputReader,
+    planned: u64,
+    buffer: &mut [u8],
+    offset: u64,
+) -> Result<usize, InputError> {
+    match reader.read_at(buffer, offset)? {
+        0 => Err(InputError::Problem(InputProblem::SizeChanged {
+            planned,
+            found: offset,
+        })),
+        got => Ok(got),
+    }
+}
+
 /// Why an input cannot be read, sorted by what must be done about it.
 #[derive(Debug, thiserror::Error)]
 pub enum InputError {

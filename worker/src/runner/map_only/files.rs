@@ -52,7 +52,7 @@ impl Runner {
                     .iter()
                     .find(|(_, files)| delta::is_log(files))
                     .cloned();
-                named_inputs(listed, &grant.spec.output)
+                named_inputs(listed)
             }
             Some(written) => {
                 let parts = self
@@ -74,7 +74,7 @@ impl Runner {
         let mut table = table.transpose()?.unwrap_or_default();
         if let Some(((pattern, listed), files)) = log.zip(table.files.take()) {
             let files = delta::as_listed(files, listed);
-            inputs = named_inputs([(pattern, files)], &grant.spec.output);
+            inputs = named_inputs([(pattern, files)]);
         }
         let item = |(number, input)| Item::new(number, input, Vec::new());
         Ok(((0..).zip(inputs).map(item).collect(), table))
@@ -114,8 +114,9 @@ impl Runner {
             inputs: vec![table],
             split_bytes: grant.spec.split_bytes,
             basis: self.basis(grant, work),
+            surveys: self.surveys(grant, work)?,
             // Any release may get the tasks of this step. Those that cut anywhere know surveys.
-            surveys: self.surveys(grant, work)?.filter(|_| work.may_cut_anywhere),
+            may_survey: work.may_survey && work.may_cut_anywhere,
             threads: self.threads_of_plan(),
             reasons: &reasons(grant, work),
             details: &grant.details,

@@ -84,7 +84,7 @@ impl Tuning {
         let shortages = given
             .reasons
             .iter()
-            .filter(|reason| **reason == ReplanReason::OutOfMemory)
+            .filter(|reason| reason.is_shortage())
             .count();
         let is_small = given.input_bytes <= given.split_bytes / SPLIT_FACTOR;
         // A query in one task has no stage to keep.

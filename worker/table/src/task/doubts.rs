@@ -40,18 +40,18 @@ pub(super) struct Doubts {
 impl Doubts {
     /// Begins with the errors for which earlier plans were discarded.
     ///
-    /// If an error names a file, only that file's table is doubted, so that the scans of the others
+    /// If an error is of a file, only that file's table is doubted, so that the scans of the others
     /// are kept. That is only a hint: if it was wrong, the error returns and all are doubted.
     pub(super) fn new(reasons: &[ReplanReason], tables: &[InspectedInput]) -> Self {
         let mut doubts = Self::default();
         for reason in reasons {
-            let ReplanReason::WrongTypes(error) = reason else {
+            let ReplanReason::WrongTypes { file, .. } = reason else {
                 continue;
             };
             let known = doubts.misfits.len();
             let named = tables.iter().filter(|table| {
                 let mut files = table.files().iter();
-                files.any(|whole| error.contains(&format!(" {}:", whole.file.display)))
+                files.any(|whole| file.as_ref() == Some(&whole.file.display))
             });
             doubts
                 .misfits

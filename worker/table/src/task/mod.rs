@@ -11,7 +11,6 @@ mod runtime;
 pub(crate) mod sample;
 mod survey;
 
-use std::io::ErrorKind;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{AsArray, RecordBatch, StringArray};
@@ -33,7 +32,7 @@ use crate::sink::{Layout, Pieces, Sink, TableLayout, TableSink, Unwritable};
 use crate::source::{Access, Refusal};
 use crate::stages::exchange::{Fetcher, Writer};
 use crate::stages::{Answer, Local, ONE_TASK, Parts, Stages};
-use crate::task::runtime::TaskRuntime;
+use crate::task::runtime::{TaskRuntime, is_disk_full};
 
 /// Operators get this many quarters of a slot's memory. Readers and writers need the rest.
 const OPERATORS_QUARTERS: usize = 3;
@@ -103,7 +102,7 @@ impl Task<'_> {
         }
         // Smaller partitions may need no spills.
         if self.stages.tuning.strategy == MemoryStrategy::SpillingJoins && is_disk_full(&error) {
-            return Ok(Ended::Outdated(ReplanReason::OutOfMemory));
+            return Ok(Ended::Outdated(ReplanReason::DiskFull));
         }
         access.notes.guesses.confirm_starts()?;
         if let Some(refusal) = Refusal::behind(&error, Some(&access.opener)) {
@@ -122,7 +121,7 @@ impl Task<'_> {
                 }
         );
         if may_be_of_types && !is_unwritable && self.stages.has_samples {
-            Ok(Ended::Outdated(ReplanReason::WrongTypes(error.to_string())))
+            Ok(Ended::Outdated(wrong_types(&error)))
         } else {
             Err(error)
         }
@@ -238,9 +237,16 @@ impl Task<'_> {
     }
 }
 
-fn is_disk_full(error: &DataFusionError) -> bool {
-    let root = error.find_root();
-    matches!(root, DataFusionError::IoError(source) if source.kind() == ErrorKind::StorageFull)
+fn wrong_types(error: &EngineError) -> ReplanReason {
+    let file = if let EngineError::BadInput { display, .. } = error {
+        Some(display.clone())
+    } else {
+        None
+    };
+    ReplanReason::WrongTypes {
+        error: error.to_string(),
+        file,
+    }
 }
 
 /// Passes the batches to `take`, and returns the number of their rows.

@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 use vivat_engine::{EngineError, PlanReport, PlanTask, Target, WholeInput};
 use vivat_shared::details::{Observations, TerminalResult};
-use vivat_shared::stage::ReplanReason;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::doubts::{Doubts, is_wrong_name};
@@ -223,8 +222,7 @@ impl Planner<'_> {
         let task = self.task;
         let mut inputs = plan_inputs(&self.tables, self.tuning, &task.target, task.basis.now_ns)?;
         for table in &mut inputs.tables {
-            table.may_guess = !task.reasons.contains(&ReplanReason::WrongGuess)
-                && !self.doubts.limited.contains(&table.name);
+            table.may_guess = task.may_guess() && !self.doubts.limited.contains(&table.name);
         }
         Ok(inputs)
     }

@@ -94,17 +94,10 @@ impl<'t> TaskRuntime<'t> {
         if let Some(problem) = Unwritable::behind(error) {
             return SqlError::new(problem).into();
         }
-        // DataFusion has only a text for this.
-        if error
-            .to_string()
-            .contains("during the spilling process has exceeded")
-        {
+        if is_disk_full(error) {
             return spills_too_large(self.setting);
         }
         match error.find_root() {
-            DataFusionError::IoError(error) if error.kind() == io::ErrorKind::StorageFull => {
-                spills_too_large(self.setting)
-            }
             DataFusionError::IoError(error) => spill_error(
                 self.setting,
                 io::Error::new(error.kind(), error.to_string()),
@@ -112,6 +105,19 @@ impl<'t> TaskRuntime<'t> {
             _ => SqlError::from_engine(error, self.query).into(),
         }
     }
+}
+
+/// Returns true if spills have filled the disk, or the part of it that the worker may use.
+pub(super) fn is_disk_full(error: &DataFusionError) -> bool {
+    let outermost: &(dyn std::error::Error + 'static) = error;
+    let has_no_space = std::iter::successors(Some(outermost), |&cause| cause.source())
+        .filter_map(|cause| cause.downcast_ref::<io::Error>())
+        .any(|cause| cause.kind() == io::ErrorKind::StorageFull);
+    // DataFusion has only a text for its own limit.
+    has_no_space
+        || error
+            .to_string()
+            .contains("during the spilling process has exceeded")
 }
 
 fn spills_too_large(setting: StageSetting<'_>) -> EngineError {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use vivat_shared::attempt::counters::REDUCE_SPILLED_BYTES;
 use vivat_shared::stage::ReplanReason;
 
 use super::Files;
@@ -75,17 +76,20 @@ fn key_follows_the_own_tables_the_time_and_the_partitions() {
 #[test]
 fn join_that_merges_its_sides_gives_the_rows_of_the_hash_join() {
     let mut files = tables(24_000);
-    let sums = "select count(*), count(a.k), sum(a.k * a.v)";
-    let partner = "exists (from 'b.csv' b where a.k = b.k and a.v < b.v)";
-    let joins = ["", "left", "right", "full"].map(|kind| {
-        format!("{sums}, sum(b.v) from 'a.csv' a {kind} join 'b.csv' b on a.k = b.k and a.v < b.v")
-    });
+    // With such wide keys the sorts of a merge spill, which shows that it has run.
+    let columns = "k::decimal(60, 0) k, k n, v";
+    let sides =
+        format!("with a as (select {columns} from 'a.csv'), b as (select {columns} from 'b.csv')");
+    let sums = format!("{sides} select count(*), count(a.k), sum(a.n * a.v)");
+    let partner = "exists (from b where a.k = b.k and a.v < b.v)";
+    let joins = ["", "left", "right", "full"]
+        .map(|kind| format!("{sums}, sum(b.v) from a {kind} join b on a.k = b.k and a.v < b.v"));
     let others = [
-        format!("{sums} from 'a.csv' a where {partner}"),
-        format!("{sums} from 'a.csv' a where not {partner}"),
-        format!("{sums} from 'a.csv' a where v = 3 or {partner}"),
-        format!("{sums} from 'a.csv' a join 'b.csv' b on a.k is not distinct from b.k"),
-        "select count(*) from (select k from 'a.csv' join 'b.csv' using (k) limit 5)".to_owned(),
+        format!("{sums} from a where {partner}"),
+        format!("{sums} from a where not {partner}"),
+        format!("{sums} from a where v = 3 or {partner}"),
+        format!("{sums} from a join b on a.k is not distinct from b.k"),
+        format!("{sides} select count(*) from (select k from a join b using (k) limit 5)"),
     ];
     for query in joins.iter().chain(&others) {
         (files.memory_bytes, files.reasons) = (256 << 20, Vec::new());
@@ -94,5 +98,13 @@ fn join_that_merges_its_sides_gives_the_rows_of_the_hash_join() {
         (files.memory_bytes, files.reasons) = (2 << 20, vec![ReplanReason::OutOfMemory]);
         assert_eq!(files.answer(64 << 10, query), hashed, "{query}");
         assert_eq!(files.ran.borrow().reasons.len(), 1, "{query}");
+        let spilled_bytes = files.ran.borrow().counters[REDUCE_SPILLED_BYTES];
+        assert!(spilled_bytes > 0, "{query}");
     }
+
+    // Without room for spills, the next plan has smaller partitions.
+    let expected = files.answer(64 << 10, &joins[0]);
+    files.disk_bytes = 0;
+    assert_eq!(files.answer(64 << 10, &joins[0]), expected);
+    assert_eq!(files.ran.borrow().reasons[1..], [ReplanReason::DiskFull]);
 }

@@ -47,11 +47,13 @@ const TINY_SPLITS: u64 = 64;
 const SLOTS: u32 = 3;
 
 #[derive(Debug)]
-struct AnySize;
+struct Disk {
+    bytes: u64,
+}
 
-impl vivat_engine::SpillSpace for AnySize {
+impl vivat_engine::SpillSpace for Disk {
     fn resize(&self, _: u64) -> Option<u64> {
-        Some(u64::MAX)
+        Some(self.bytes)
     }
 }
 
@@ -91,6 +93,8 @@ struct Files {
     dir: TempDir,
     slots: u32,
     memory_bytes: usize,
+    /// How much a task may spill.
+    disk_bytes: u64,
     /// How many parts a result has, or 0 for one that is no file of its own.
     parts: u32,
     now_ns: i64,
@@ -101,7 +105,7 @@ struct Files {
     reasons: Vec<ReplanReason>,
     /// The details with which the job was submitted.
     details: Details,
-    runs_surveys: bool,
+    surveys_max: usize,
     after_survey: fn(&Self),
     meter: Meter,
     /// What the last query did.
@@ -145,13 +149,14 @@ impl Files {
             dir: tempfile::tempdir().unwrap(),
             slots: SLOTS,
             memory_bytes: 256 << 20,
+            disk_bytes: u64::MAX,
             parts: 0,
             now_ns: UNIX_EPOCH.elapsed().unwrap().as_nanos().try_into().unwrap(),
             reasons: Vec::new(),
             runs_backwards: false,
             cancel: CancelFlag::default(),
             details: Details::default(),
-            runs_surveys: true,
+            surveys_max: usize::MAX,
             after_survey: |_| {},
             meter: Meter::default(),
             ran: RefCell::default(),
@@ -244,7 +249,8 @@ impl Files {
                     slots: self.slots,
                     slot_bytes: self.memory_bytes as u64,
                 },
-                surveys: self.runs_surveys.then(|| surveys.clone()),
+                surveys: surveys.clone(),
+                may_survey: self.ran.borrow().surveys.len() < self.surveys_max,
                 threads: NonZeroUsize::new(2).unwrap(),
                 reasons: &self.ran.borrow().reasons,
                 target: Default::default(),
@@ -335,7 +341,9 @@ impl Files {
                     tasks,
                     written: read.collect(),
                     opener: run.read.clone(),
-                    spills: Arc::new(AnySize),
+                    spills: Arc::new(Disk {
+                        bytes: self.disk_bytes,
+                    }),
                     progress: Arc::default(),
                     compression: SegmentCompression::ALL[task as usize % 3],
                 };

@@ -161,7 +161,12 @@ fn describe_gives_the_same_types_with_surveys_and_without() {
     assert_eq!(files.answer(ONE_TASK, "describe 't.csv'"), described);
     assert!(files.uses("t.csv")[0].iter().all(|used| used.bytes <= MIB));
 
-    files.runs_surveys = false;
+    // A plan that may start no further survey still uses the earlier ones.
+    files.surveys_max = 1;
+    assert_eq!(files.answer(MIB, "describe 't.csv'"), described);
+    assert!(files.uses("t.csv")[0].iter().all(|used| used.bytes <= MIB));
+
+    files.surveys_max = 0;
     assert_eq!(files.answer(MIB, "describe 't.csv'"), described);
     assert_eq!(files.read_by_tasks("t.csv"), 0);
 }
@@ -258,6 +263,8 @@ fn files_that_change_after_a_survey_are_read_again_as_far_as_they_have_changed()
         panic!("{:?}", files.ran);
     };
     assert!(second.bytes < first.bytes / 2, "{first:?}, {second:?}");
+    let [by_plans, _] = files.uses("t.csv");
+    assert_eq!(by_plans[1].opens, by_plans[0].opens + 1, "{by_plans:?}");
 
     files.after_survey = |files| {
         let text = std::fs::read_to_string(files.dir.path().join("t.tsv")).unwrap();

@@ -3,7 +3,6 @@
 //! The map before it finds that out, so the wrong one may be accepted already. No reduce has ended,
 //! because each needs all maps. The round keeps its id, as in a retry: programs count their rounds.
 
-use vivat_shared::compat;
 use vivat_shared::details::DiscardedPlan;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind};
 use vivat_shared::stage::ReplanReason;
@@ -13,14 +12,8 @@ use super::history::keep_rows;
 use super::rounds::{give_up_output, open_output, stop_work};
 use crate::apply::Context;
 use crate::command::Event;
-use crate::level::Level;
 use crate::limits::RETRY_NUMBER_MAX;
 use crate::state::{Job, Phase, Round, State};
-
-/// Returns true if the reason for a new plan is a wrong guess, and all masters know that reason.
-pub(in crate::apply) fn is_wrong_guess(state: &State, reason: &str) -> bool {
-    state.level >= Level::V0_5 && reason == compat::replan_text(&ReplanReason::WrongGuess)
-}
 
 /// Returns true for a map whose round may begin again. The new plan allows no guesses, so once is
 /// enough.

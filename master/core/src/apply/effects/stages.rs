@@ -185,6 +185,14 @@ fn discard(context: &mut Context<'_>, id: JobId) -> Vec<String> {
     stages.reasons
 }
 
+/// Reads the reason for a new plan, as far as the cluster's level knows it.
+pub(in crate::apply) fn known_reason(state: &State, text: &str) -> ReplanReason {
+    [ReplanReason::WrongGuess, ReplanReason::DiskFull]
+        .into_iter()
+        .find(|reason| state.level >= Level::V0_5 && text == compat::replan_text(reason))
+        .unwrap_or_else(|| compat::replan_reason(text))
+}
+
 /// Discards the plan of the current step, and plans it again. Fails the job if that has happened
 /// too often.
 pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason: &str) {
@@ -205,11 +213,7 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason:
 
     // A worker of this release has told of the plan already, and its detail stays.
     let stage = active.stage().map_or(0, |(number, _)| number);
-    let known = if super::is_wrong_guess(context.state, reason) {
-        ReplanReason::WrongGuess
-    } else {
-        compat::replan_reason(reason)
-    };
+    let known = known_reason(context.state, reason);
     let plan = DiscardedPlan::new(job.retries, job.round_id(), stage, &known);
     if let Some(reported) = context.state.reported_mut(id) {
         reported.lasting.add(&plan);

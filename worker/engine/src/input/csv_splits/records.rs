@@ -8,6 +8,7 @@ use super::scanner::{Scanner, bytes_in};
 use super::search::Search;
 use crate::error::InputProblem;
 use crate::input::blocks::CSV_RECORD_BYTES_MAX;
+use crate::input::reader::read_planned;
 use crate::input::{InputError, InputReader};
 
 /// The length of a record is checked after each read, so reads must be short beside its limit.
@@ -120,12 +121,12 @@ impl InputReader for SplitRecords {
         }
 
         let wanted = bytes_in(&(at..limit), buffer.len().min(PIECE_BYTES_MAX));
-        match self.reader.read_at(&mut buffer[..wanted], at)? {
-            0 => Err(InputError::Problem(InputProblem::SizeChanged {
-                planned: self.file_bytes,
-                found: at,
-            })),
-            got => self.own_bytes(&buffer[..got], at),
-        }
+        let got = read_planned(
+            &mut *self.reader,
+            self.file_bytes,
+            &mut buffer[..wanted],
+            at,
+        )?;
+        self.own_bytes(&buffer[..got], at)
     }
 }

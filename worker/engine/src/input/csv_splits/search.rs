@@ -15,6 +15,7 @@ use crate::error::InputProblem;
 use crate::input::blocks::CSV_RECORD_BYTES_MAX;
 use crate::input::csv::READ_BYTES;
 use crate::input::dialect::Dialect;
+use crate::input::reader::read_planned;
 use crate::input::{InputError, InputOpener, InputReader, PlannedDialect};
 
 /// A guess reads so many bytes before its offset. Two tasks must make the same guess, so another
@@ -219,13 +220,8 @@ impl<'t> Search<'t> {
         buffer: &'b mut Vec<u8>,
     ) -> Result<&'b [u8], InputError> {
         buffer.resize(bytes_in(&range, READ_BYTES), 0);
-        match self.reader.read_at(buffer, range.start)? {
-            0 => Err(InputError::Problem(InputProblem::SizeChanged {
-                planned: self.file.bytes,
-                found: range.start,
-            })),
-            got => Ok(&buffer[..got]),
-        }
+        let got = read_planned(&mut *self.reader, self.file.bytes, buffer, range.start)?;
+        Ok(&buffer[..got])
     }
 }
 

@@ -159,6 +159,7 @@ fn attempt(
             details,
             target,
             surveys,
+            may_survey,
         } => {
             let inputs = inputs
                 .into_iter()
@@ -174,7 +175,8 @@ fn attempt(
                     reasons: &reasons,
                     details: &details,
                     target,
-                    surveys: surveys.map(|surveys| whole_surveys(surveys, &client)),
+                    surveys: whole_surveys(surveys, &client),
+                    may_survey,
                 })
                 .map(Ending::Planned)
         }

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use vivat_engine::{FileRanges, InputError, InputOpener, InputReader, LocalFiles, SpillSpace};
 use vivat_shared::attempt::InputFile;
 
-use super::wire::{SentFile, receive, receive_descriptor, send, send_descriptor};
+use super::wire::{receive, receive_descriptor, send, send_descriptor};
+use crate::stored::SampledFile;
 
 /// The worker's buffer for each socket.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -23,7 +24,7 @@ const IDLE_SOCKETS_MAX: usize = 8;
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Request {
-    Open(SentFile),
+    Open(SampledFile),
     /// Its answer is the descriptor of the open local file. The worker then closes its own.
     TakeFile,
     /// It gets no answer.

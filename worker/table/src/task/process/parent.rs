@@ -168,12 +168,11 @@ impl Attempt<'_> {
 impl StagedProgram for Isolated {
     fn plan(&self, task: PlanTask<'_>) -> Result<PlanReport, EngineError> {
         // All openers of one attempt are alike.
-        let reports = task.surveys.iter().flat_map(|surveys| surveys.values());
         let opener = task
             .inputs
             .iter()
             .map(|input| &input.files)
-            .chain(reports)
+            .chain(task.surveys.values())
             .find_map(|files| Some(files.first()?.opener.clone()));
         let inputs = task.inputs.into_iter().map(|input| SentInput {
             files: input
@@ -191,12 +190,12 @@ impl StagedProgram for Isolated {
             reasons: task.reasons.to_vec(),
             details: task.details.clone(),
             target: task.target,
-            surveys: task.surveys.map(|surveys| {
-                surveys
-                    .into_iter()
-                    .map(|(key, parts)| (key, parts.into_iter().map(|part| part.file).collect()))
-                    .collect()
-            }),
+            surveys: task
+                .surveys
+                .into_iter()
+                .map(|(key, parts)| (key, parts.into_iter().map(|part| part.file).collect()))
+                .collect(),
+            may_survey: task.may_survey,
         };
         let server = Server {
             opener,

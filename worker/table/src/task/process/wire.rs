@@ -23,24 +23,9 @@ use vivat_shared::details::Details;
 use vivat_shared::job::InputFormat;
 use vivat_shared::stage::{PlanBasis, ReplanReason};
 
+use crate::stored::SampledFile;
 use crate::task::monitor::Activity;
 use crate::task::program::Definition;
-
-/// A file with its sample, which its own encoding lacks.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct SentFile(InputFile, Option<u32>);
-
-impl From<&InputFile> for SentFile {
-    fn from(file: &InputFile) -> Self {
-        Self(file.clone(), file.sample)
-    }
-}
-
-impl From<SentFile> for InputFile {
-    fn from(SentFile(file, sample): SentFile) -> Self {
-        Self { sample, ..file }
-    }
-}
 
 /// One attempt.
 #[derive(Debug, Serialize, Deserialize)]
@@ -56,7 +41,7 @@ pub(super) struct Order {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct SentInput {
     pub(super) display: String,
-    pub(super) files: Vec<(SentFile, Option<ResultKind>)>,
+    pub(super) files: Vec<(SampledFile, Option<ResultKind>)>,
 }
 
 /// The fields of a `PlanTask` or a `StageTask`.
@@ -70,7 +55,8 @@ pub(super) enum Work {
         reasons: Vec<ReplanReason>,
         details: Details,
         target: Target,
-        surveys: Option<BTreeMap<u64, Vec<InputFile>>>,
+        surveys: BTreeMap<u64, Vec<InputFile>>,
+        may_survey: bool,
     },
     Stage {
         plan: Vec<u8>,

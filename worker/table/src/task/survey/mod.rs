@@ -11,11 +11,11 @@ use std::ops::Range;
 
 use vivat_engine::{EngineError, FileRanges, PlanReport, PlanTask};
 use vivat_shared::query::TASKS_MAX;
-use vivat_shared::stage::{ReplanReason, StageSpec};
+use vivat_shared::stage::StageSpec;
 use xxhash_rust::xxh3::xxh3_64;
 
 pub(super) use self::task::run;
-use self::task::{Report, Share};
+use self::task::{GrownLogs, Report, Share};
 use super::runtime::TaskRuntime;
 use crate::plan::tuning::SPLIT_FACTOR;
 use crate::source::{Depth, Findings, InspectedInput, Inspection, Pass, Piece, Selection};
@@ -60,8 +60,10 @@ pub(super) struct Surveyor<'t> {
     inspection: Inspection<'t>,
     /// Tasks may guess where records begin. The plan cannot, because nothing would repeat it.
     may_guess: bool,
-    /// The reports of each earlier survey. `None` if the cluster runs no surveys.
-    surveys: Option<Vec<Vec<Report>>>,
+    /// The reports of each earlier survey.
+    surveys: Vec<Vec<Report>>,
+    /// See [`PlanTask::may_survey`].
+    may_survey: bool,
     slots: usize,
     split_bytes: u64,
 }
@@ -78,14 +80,12 @@ impl<'t> Surveyor<'t> {
         task: &PlanTask<'_>,
         runtime: &'t TaskRuntime<'_>,
     ) -> Result<Self, EngineError> {
-        let surveys = task
-            .surveys
-            .as_ref()
-            .map(|surveys| surveys.values().map(|parts| reports(parts)).collect());
+        let surveys = task.surveys.values().map(|parts| reports(parts));
         Ok(Self {
             inspection: runtime.inspection(task.threads),
-            may_guess: !task.reasons.contains(&ReplanReason::WrongGuess),
-            surveys: surveys.transpose()?,
+            may_guess: task.may_guess(),
+            surveys: surveys.collect::<Result<_, _>>()?,
+            may_survey: task.may_survey,
             slots: task.basis.slots.clamp(1, TASKS_MAX) as usize,
             split_bytes: task.split_bytes,
         })
@@ -162,18 +162,17 @@ impl<'t> Surveyor<'t> {
     }
 
     fn may_survey(&self, pass: &Pass) -> bool {
-        self.surveys.as_ref().is_some_and(|surveys| {
-            let earlier = surveys
-                .iter()
-                .filter(|reports| reports.iter().any(|report| report.share.is_of(pass)));
-            earlier.count() < SURVEYS_PER_PASS
-        })
+        let earlier = self
+            .surveys
+            .iter()
+            .filter(|reports| reports.iter().any(|report| report.share.is_of(pass)));
+        self.may_survey && earlier.count() < SURVEYS_PER_PASS
     }
 
     /// Takes the reports that still hold for a pass, and finds the pieces between them.
     fn sections(&mut self, pass: &Pass) -> Vec<Section> {
         let mut by_start: HashMap<_, Vec<Report>> = HashMap::new();
-        for reports in self.surveys.iter_mut().flatten() {
+        for reports in &mut self.surveys {
             for report in reports.extract_if(.., |report| report.share.is_of(pass)) {
                 by_start
                     .entry(report.share.start())
@@ -183,13 +182,14 @@ impl<'t> Surveyor<'t> {
         }
 
         let (mut sections, mut next) = (Vec::new(), 0);
+        let mut logs = GrownLogs::default();
         while let Some(Piece { whole, range }) = pass.pieces.get(next) {
             let report = by_start
                 .get_mut(&(whole.file.path.clone(), range.start))
                 .and_then(|reports| {
                     let rest = &pass.pieces[next..];
                     reports
-                        .extract_if(.., |report| report.share.begins(rest))
+                        .extract_if(.., |report| report.share.begins(rest, &mut logs))
                         .next()
                 });
             if let Some(Report { share, findings }) = report {

@@ -1,5 +1,6 @@
 //! One task of a survey: what it gets, and what it reports.
 
+use std::collections::HashMap;
 use std::io::Write;
 use std::num::NonZeroUsize;
 use std::ops::Range;
@@ -17,7 +18,7 @@ use vivat_shared::stage::ReplanReason;
 
 use crate::errors::failed;
 use crate::source::{Depth, Findings, Inspection, Pass, Piece, Settings};
-use crate::stored;
+use crate::stored::{self, SampledFile};
 use crate::task::runtime::TaskRuntime;
 
 /// The neighbouring pieces of a pass that one task reads.
@@ -31,9 +32,7 @@ pub(super) struct Share {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredPiece {
-    file: InputFile,
-    /// The file's own encoding lacks it.
-    sample: Option<u32>,
+    file: SampledFile,
     result: Option<ResultKind>,
     range: Range<u64>,
 }
@@ -48,8 +47,7 @@ pub(super) struct Report {
 impl Share {
     pub(super) fn new(pass: &Pass, pieces: &[Piece], may_guess: bool) -> Self {
         let pieces = pieces.iter().map(|Piece { whole, range }| StoredPiece {
-            file: whole.file.clone(),
-            sample: whole.file.sample,
+            file: (&whole.file).into(),
             result: whole.result,
             range: range.clone(),
         });
@@ -73,14 +71,14 @@ impl Share {
     pub(super) fn start(&self) -> (String, u64) {
         self.pieces
             .first()
-            .map(|first| (first.file.path.clone(), first.range.start))
+            .map(|first| (first.file().path, first.range.start))
             .unwrap_or_default()
     }
 
     /// Returns true if its pieces have the same records as the first ones of these.
-    pub(super) fn begins(&self, pieces: &[Piece]) -> bool {
+    pub(super) fn begins(&self, pieces: &[Piece], logs: &mut GrownLogs) -> bool {
         let mut pairs = self.pieces.iter().zip(pieces);
-        self.len() <= pieces.len() && pairs.all(|(read, piece)| read.has_records_of(piece))
+        self.len() <= pieces.len() && pairs.all(|(read, piece)| read.has_records_of(piece, logs))
     }
 
     fn read(
@@ -121,13 +119,10 @@ impl Share {
 
 impl StoredPiece {
     fn file(&self) -> InputFile {
-        InputFile {
-            sample: self.sample,
-            ..self.file.clone()
-        }
+        self.file.clone().into()
     }
 
-    fn has_records_of(&self, Piece { whole, range }: &Piece) -> bool {
+    fn has_records_of(&self, Piece { whole, range }: &Piece, logs: &mut GrownLogs) -> bool {
         let (read, now) = (self.file(), &whole.file);
         if (&read.path, &read.header, &self.range) != (&now.path, &now.header, range) {
             return false;
@@ -137,13 +132,24 @@ impl StoredPiece {
         }
         // A log may have grown. Its sample tells that from a file that was written anew.
         let is_before_end = read.sample.is_some() && range.end < read.bytes;
-        is_before_end
-            && read.bytes < now.bytes
-            && whole
-                .opener
-                .open(&read)
+        is_before_end && read.bytes < now.bytes && logs.has_only_grown(&read, whole)
+    }
+}
+
+/// Remembers which files have only grown since a survey, so that each is opened once for all of
+/// its pieces. The key is the path, the size and the sample that the survey has seen.
+#[derive(Default)]
+pub(super) struct GrownLogs(HashMap<(String, u64, Option<u32>), bool>);
+
+impl GrownLogs {
+    fn has_only_grown(&mut self, read: &InputFile, now: &WholeFile) -> bool {
+        let key = (read.path.clone(), read.bytes, read.sample);
+        *self.0.entry(key).or_insert_with(|| {
+            now.opener
+                .open(read)
                 .and_then(|mut reader| reader.check())
                 .is_ok()
+        })
     }
 }
 
