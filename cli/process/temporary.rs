@@ -137,7 +137,8 @@ pub fn sweep(directory: &Path, prefix: &str) {
             && found.uid() == user
             && was_locked(&path, &found)
             && let Ok(file) = File::open(&path)
-            && file.try_lock().is_ok()
+            // NFS gives a reader no other lock.
+            && file.try_lock_shared().is_ok()
         {
             let _left = if found.is_dir() {
                 fs::remove_dir_all(&path)

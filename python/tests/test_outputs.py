@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -35,3 +36,13 @@ def test_file_that_cannot_be_written_whole_stays_as_it_was(tmp_path: Path) -> No
     with pytest.raises(ConnectionError):
         write_file(path, broken())
     assert (path.read_bytes(), list(path.parent.iterdir())) == (b"old", [path])
+
+
+def test_file_keeps_the_mode_and_group_of_the_one_that_it_replaces(tmp_path: Path) -> None:
+    path = tmp_path / "shared.txt"
+    path.touch()
+    group = 777 if os.geteuid() == 0 else max([os.getegid(), *os.getgroups()])
+    os.chown(path, -1, group)
+    path.chmod(0o640)
+    write_file(path, [b"new"])
+    assert (path.stat().st_mode & 0o777, path.stat().st_gid) == (0o640, group)

@@ -6,12 +6,16 @@ import json
 import os
 import re
 import secrets
-import shutil
+import stat
+import sys
 from collections.abc import Iterable
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 # The empty file that tells which parts a query's folder has.
 _COUNT_MARKER = re.compile(r"_job(\..+)\.(\d+)-parts")
+_ACL = "system.posix_acl_access"
 
 
 def files_of(folder: Path, pattern: str) -> list[Path]:
@@ -44,10 +48,12 @@ def write_file(path: Path, pieces: Iterable[bytes]) -> None:
         return
     path = path.resolve()
     temporary = path.with_name(f".{path.name[:40]}.vivat-{secrets.token_hex(4)}")
+    # Whoever opens it before it has the old file's rights could read all that follows.
+    opener = partial(os.open, mode=0o600 if path.exists() else 0o666)
     try:
-        with open(temporary, "xb") as file:
+        with open(temporary, "xb", opener=opener) as file:
             if path.exists():
-                shutil.copymode(path, temporary)
+                _copy_rights(path, temporary)
             file.writelines(pieces)
             file.flush()
             os.fsync(file.fileno())
@@ -59,3 +65,22 @@ def write_file(path: Path, pieces: Iterable[bytes]) -> None:
         os.fsync(folder)
     finally:
         os.close(folder)
+
+
+def _copy_rights(old: Path, new: Path) -> None:
+    """Copies the owner, group, ACL and mode, as far as the user and the file system can."""
+    found = old.stat()
+    for owner, group in [(found.st_uid, -1), (-1, found.st_gid)]:
+        with suppress(OSError):
+            os.chown(new, owner, group)
+    mode = stat.S_IMODE(found.st_mode)
+    if new.stat().st_gid != found.st_gid:
+        # Another group gets no more than everybody had.
+        mode &= ~stat.S_IRWXG | (mode & stat.S_IRWXO) << 3
+    if sys.platform == "linux":
+        with suppress(OSError):
+            os.removexattr(new, _ACL)
+        with suppress(OSError):
+            os.setxattr(new, _ACL, os.getxattr(old, _ACL))
+    with suppress(OSError):
+        new.chmod(mode)

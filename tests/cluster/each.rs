@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Output;
 
@@ -83,6 +84,16 @@ impl Folder {
     pub fn manifest(&self) -> Value {
         let json = fs::read(self.dir.path().join("out/_manifest.json")).expect("it was written");
         serde_json::from_slice(&json).expect("it is JSON")
+    }
+}
+
+#[test]
+fn result_has_the_mode_that_its_command_gave_it() {
+    let folder = Folder::new(&[("in/600", "key"), ("in/755", "program")]);
+    folder.run("each in --output out -- install -m {name} {} {out}", 0);
+    for name in ["600", "755"] {
+        let result = fs::metadata(folder.dir.path().join("out").join(name)).unwrap();
+        assert_eq!(format!("{:o}", result.mode() & 0o777), name);
     }
 }
 

@@ -6,7 +6,9 @@
 use std::path::Path;
 
 use clap::ValueEnum;
+use vivat_files::output::is_mount_point;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::details::FinalOutput;
 use vivat_shared::job::InputFormat;
 use vivat_shared::query::{JOINED_PARTS, PARTS_FORMAT};
 use vivat_view::failure::Failure;
@@ -74,32 +76,15 @@ impl ResultFile {
         }
         let file = draft.output.take();
         match &file {
-            Some(place) if place.kind != LocationKind::Files => {
-                return Err(Failure::usage(format!(
-                    "--output-format writes a file of this machine, not {}",
-                    place.display
-                )));
-            }
-            Some(place) if Path::new(&place.path).is_dir() => {
-                return Err(Failure::usage(format!(
-                    "{} is a directory, and this format is one file",
-                    place.display
-                )));
-            }
-            Some(place) if std::fs::metadata(&place.path).is_ok_and(|found| !found.is_file()) => {
-                let message = format!("{} is a pipe or a device, not a file", place.display);
-                return Err(Failure::usage(message).hint("leave out --output, and use > instead"));
-            }
-            Some(place) if Path::new(&place.path).exists() && !draft.overwrites() => {
-                return Err(FailureCause::output_exists(&place.display).into());
-            }
+            Some(place) => check_file(place, draft.overwrites())?,
             None => table_file::check_terminal(format, "add --output FILE, or > FILE")?,
-            Some(_) => {}
         }
         let scratch = table_file::job_scratch(app)?;
         draft.output = Some(local_output(scratch.path().join("result"))?);
         draft.is_interim = true;
-        draft.final_file = file.clone();
+        if let Some(place) = &file {
+            set_final_file(app, draft, place);
+        }
         Ok(Some(Self {
             format,
             encoding: Encoding::new(&draft.steps),
@@ -137,6 +122,54 @@ impl ResultFile {
         app.note(&format!("its result is in {}", place.display));
         Ok(())
     }
+}
+
+/// Checks that a single file can appear at this place.
+fn check_file(place: &Location, overwrites: bool) -> Result<(), Failure> {
+    let (path, display) = (Path::new(&place.path), &place.display);
+    if place.kind != LocationKind::Files {
+        return Err(Failure::usage(format!(
+            "--output-format writes a file of this machine, not {display}"
+        )));
+    }
+    let Ok(found) = path.metadata() else {
+        return Ok(());
+    };
+    if found.is_dir() {
+        Err(Failure::usage(format!(
+            "{display} is a directory, and this format is one file"
+        )))
+    } else if !found.is_file() {
+        let message = format!("{display} is a pipe or a device, not a file");
+        Err(Failure::usage(message).hint("leave out --output, and use > instead"))
+    } else if is_mount_point(path) {
+        let message = format!("{display} is a mount point, which no file can replace");
+        Err(Failure::conflict(message).hint("mount its folder, or use > instead of --output"))
+    } else if overwrites {
+        Ok(())
+    } else {
+        Err(FailureCause::output_exists(display).into())
+    }
+}
+
+/// Tells the job of the file, and the user if its name promises a compression that it will lack.
+fn set_final_file(app: &App, draft: &mut Draft, place: &Location) {
+    const COMPRESSED: [&str; 7] = ["gz", "zst", "zstd", "bz2", "xz", "lz4", "zip"];
+    let suffix = Path::new(&place.path).extension().unwrap_or_default();
+    if COMPRESSED
+        .iter()
+        .any(|known| suffix.eq_ignore_ascii_case(known))
+    {
+        app.note(&format!(
+            "{} is not compressed, despite its name: pipe the result to a compressor, or write a \
+             folder with `vivat sql --parts-format csv.gz`",
+            place.display
+        ));
+    }
+    draft.details.add(&FinalOutput {
+        path: place.path.clone(),
+    });
+    draft.final_file = Some(place.clone());
 }
 
 /// Lets a query write several parts, which this process joins. The workers of a cluster may be too

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use vivat_files::output::{copy_rights, rename_no_replace};
@@ -78,7 +79,7 @@ impl StagedPath {
 
     /// Makes the directory that the destination is in, as jobs do for their outputs, and then the
     /// temporary path.
-    fn create<T>(&mut self, make: impl FnOnce(&Path) -> io::Result<T>) -> Result<T, Failure> {
+    fn create(&mut self, make: impl FnOnce(&Path) -> io::Result<File>) -> Result<File, Failure> {
         let parent = self
             .temporary
             .parent()
@@ -89,21 +90,25 @@ impl StagedPath {
 
         let failed = |error| Failure::file("write", &self.dest, &error);
         let made = make(&self.temporary).map_err(failed)?;
-        self.lock = Some(lock(File::open(&self.temporary).map_err(failed)?));
+        // On SMB, a lock keeps out all that have opened the file separately, in this process too.
+        self.lock = Some(lock(made.try_clone().map_err(failed)?));
         Ok(made)
     }
 
     /// Creates the temporary path as a directory.
     pub fn create_dir(&mut self) -> Result<(), Failure> {
-        self.create(|path| fs::create_dir(path))
+        self.create(|path| fs::create_dir(path).and_then(|()| File::open(path)))
+            .map(drop)
     }
 
     /// Creates the temporary path as a file, with the rights of the one that it replaces.
     pub fn create_file(&mut self) -> Result<File, Failure> {
-        let file = self.create(|path| File::create_new(path))?;
-        if let Ok(old) = fs::metadata(&self.dest) {
-            copy_rights(&old, &self.temporary);
-        }
+        // Whoever opens it before it has those rights could read all that follows.
+        let mode = if self.dest.exists() { 0o600 } else { 0o666 };
+        let mut options = File::options();
+        options.write(true).create_new(true).mode(mode);
+        let file = self.create(|path| options.open(path))?;
+        copy_rights(&self.dest, &self.temporary);
         Ok(file)
     }
 
@@ -116,14 +121,22 @@ impl StagedPath {
     }
 
     fn rename(&mut self) -> io::Result<()> {
-        File::open(&self.temporary)?.sync_all()?;
-        if self.replaces {
-            fs::rename(&self.temporary, &self.dest)?;
-        } else {
-            rename_no_replace(&self.temporary, &self.dest)?;
+        self.lock.as_ref().map_or(Ok(()), File::sync_all)?;
+        if self.take_name().is_err() {
+            // Some servers rename nothing that is open.
+            self.lock = None;
+            self.take_name()?;
         }
         self.has_appeared = true;
         vivat_disk::sync_parent(&self.dest)
+    }
+
+    fn take_name(&self) -> io::Result<()> {
+        if self.replaces {
+            fs::rename(&self.temporary, &self.dest)
+        } else {
+            rename_no_replace(&self.temporary, &self.dest)
+        }
     }
 }
 

@@ -52,8 +52,10 @@ impl Fetch {
             ))
             .hint("add --wait, or leave --output out: then the result is a dataset"));
         }
-        let found =
-            directory_output(&place, Owner::NOBODY, Layout::Files)?.check(draft.overwrites())?;
+        let output = directory_output(&place, Owner::NOBODY, Layout::Files)?;
+        let prepared = output.prepare(draft.overwrites());
+        output.abandon();
+        let found = prepared?;
         if let Some(step) = draft
             .steps
             .last()
@@ -299,10 +301,14 @@ fn stage_files(
     let failed = |error: io::Error| Failure::from(output.cause(&error));
     let mut pending = PendingFiles::new(output.clone(), own_attempt(job));
     let mut current = String::new();
+    let mut modes = Vec::from_iter(journal.files().map(|file| file.mode)).into_iter();
     download.read(|file, bytes| {
         if file.name != current {
             current.clone_from(&file.name);
             pending.begin(current.clone()).map_err(failed)?;
+            if let Some(mode) = modes.next().flatten() {
+                pending.set_mode(mode);
+            }
         }
         pending.write_all(bytes).map_err(failed)
     })?;

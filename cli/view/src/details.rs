@@ -5,8 +5,9 @@
 use serde::Serialize;
 use vivat_shared::commands::SERVES;
 use vivat_shared::details::{
-    AbsentColumn, DroppedCounters, FirstLoad, HiddenNames, HiddenObjects, Inputs, LoadFiles,
-    NewColumn, NewTable, RetypedColumn, UnguardedOutput, WrittenFiles,
+    AbsentColumn, Details, DroppedCounters, FirstLoad, HiddenNames, HiddenObjects, Inputs,
+    LoadFiles, NewColumn, NewTable, OutdatedResults, ReplacedInputs, RetypedColumn, SkippedOutput,
+    UndeletedFiles, UnguardedOutput, UnguardedTable, WrittenFiles,
 };
 use vivat_shared::job::REDUCERS_DEFAULT;
 use vivat_shared::shown::shown;
@@ -42,6 +43,7 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     remarks.extend(load_remarks(job));
     if job.state == JobState::Succeeded {
         remarks.extend(new_table_remarks(job));
+        remarks.extend(overlap_remarks(&job.details));
         remarks.extend(result_remarks(job));
     }
     for (kind, _) in job
@@ -81,6 +83,13 @@ fn load_remarks(job: &JobView) -> Vec<Remark> {
         let text = "no earlier load has written this table; if it had the rows of these files, \
                     they are there twice: load once with --overwrite in the place of --append";
         remarks.push(Remark::new("first-load", text));
+    }
+    if let Some(UnguardedTable { writer }) = job.details.get() {
+        let text = format!(
+            "commits to this Delta table cannot exclude each other, for lack of hard links or \
+             conditional puts: a writer other than {writer} could lose rows"
+        );
+        remarks.push(Remark::new("unguarded-table", text));
     }
     for RetypedColumn { name } in job.details.all() {
         let text = format!(
@@ -135,6 +144,14 @@ fn result_remarks(job: &JobView) -> Vec<Remark> {
     if inputs.results_dropped > 0 {
         remarks.push(dropped_results(inputs.results_dropped));
     }
+    if let Some(OutdatedResults { count }) = job.details.get() {
+        let results = counted(count, "result");
+        let text = format!(
+            "kept {results} that another command or other side files made; a run that names all \
+             inputs makes them again"
+        );
+        remarks.push(Remark::new("outdated-results", text));
+    }
     // Python's functions may well return nothing. Lists lack the steps that tell them apart.
     let steps = &job.submission.steps;
     let has_commands = !steps.is_empty()
@@ -145,10 +162,35 @@ fn result_remarks(job: &JobView) -> Vec<Remark> {
         let text = "the command left no result; {} is a copy, and changes to it are lost";
         remarks.push(Remark::new("no-result", text));
     }
+    if let Some(UndeletedFiles {
+        count,
+        first,
+        reason,
+    }) = job.details.get()
+    {
+        let files = counted(count, "earlier file");
+        let text = format!("cannot delete {files} (`{first}`): {reason}; the next job tries again");
+        remarks.push(Remark::new("undeleted-files", text));
+    }
     if job.details.get::<UnguardedOutput>().is_some() {
         let text = "the output's store has no conditional puts: two jobs that commit there at \
                     once may mix their results";
         remarks.push(Remark::new("unguarded-output", text));
+    }
+    remarks
+}
+
+/// Says how the inputs and the output of a job that has succeeded overlap.
+pub fn overlap_remarks(details: &Details) -> Vec<Remark> {
+    let mut remarks = Vec::new();
+    if let Some(SkippedOutput { input, files }) = details.get() {
+        let files = counted(files, "file");
+        let text = format!("the output is inside the input {input}: skipped {files} of the output");
+        remarks.push(Remark::new("skipped-output", text));
+    }
+    if let Some(ReplacedInputs { input }) = details.get() {
+        let text = format!("the job has replaced its own inputs: {input} names its output");
+        remarks.push(Remark::new("replaced-inputs", text));
     }
     remarks
 }
@@ -177,7 +219,10 @@ pub fn dropped_results(count: u64) -> Remark {
     let results = counted(count, "earlier result");
     Remark::new(
         "dropped-results",
-        format!("dropped {results} that no input of this run gave"),
+        format!(
+            "dropped {results} that no input of this run gave; --reuse --keep-others keeps those \
+             of inputs that are not named"
+        ),
     )
 }
 

@@ -15,6 +15,8 @@ pub(super) const DATA: u8 = b'D';
 pub(super) const END: u8 = b'E';
 /// From the process: a result with this name begins.
 pub(super) const FILE: u8 = b'F';
+/// From the launcher: that result has this mode (four bytes, little-endian).
+pub(super) const MODE: u8 = b'M';
 /// From the process: it must get no further input.
 pub(super) const LAST: u8 = b'L';
 /// From the process: the input has succeeded.

@@ -11,6 +11,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -22,7 +23,7 @@ use rustix::process::{Pid, WaitOptions, wait};
 use serde::{Deserialize, Serialize};
 use vivat_engine::disk::{is_of_the_machine, remove_tree};
 
-use super::frames::{self, BROKEN, DATA, DONE, FAILED, FILE, LAST, REPORT};
+use super::frames::{self, BROKEN, DATA, DONE, FAILED, FILE, LAST, MODE, REPORT};
 use super::system;
 use super::wire::{CommandSpec, DESCRIPTORS, Report, not_started};
 
@@ -199,6 +200,7 @@ impl Launcher {
     }
 
     fn send_results(&mut self, launch: &Launch) -> io::Result<()> {
+        let usual_mode = new_file_mode();
         let mut folders = Vec::from_iter(launch.has_out.then(PathBuf::new));
         while let Some(folder) = folders.pop() {
             for name in names(&Path::new(OUT_FOLDER).join(&folder))? {
@@ -209,6 +211,11 @@ impl Launcher {
                     folders.push(name);
                 } else if found.is_file() {
                     frames::write(&mut self.out, FILE, name.as_os_str().as_bytes())?;
+                    // The usual mode is left to the output, which may have a default ACL.
+                    let mode = found.mode() & 0o777;
+                    if mode != usual_mode {
+                        frames::write(&mut self.out, MODE, &mode.to_le_bytes())?;
+                    }
                     self.send(File::open(path)?)?;
                 } else {
                     let name = name.display();
@@ -230,6 +237,14 @@ impl Launcher {
             }
         }
     }
+}
+
+/// Returns the mode that the umask gives to new files.
+fn new_file_mode() -> u32 {
+    // Only setting the mask tells what it was. This process has no other thread.
+    let mask = rustix::process::umask(rustix::fs::Mode::empty());
+    rustix::process::umask(mask);
+    u32::try_from(0o666 & !u64::from(mask.bits())).unwrap_or_default()
 }
 
 fn names(folder: &Path) -> io::Result<BTreeSet<OsString>> {

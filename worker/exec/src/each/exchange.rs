@@ -9,7 +9,9 @@ use vivat_engine::{EngineError, Results, StorageUse};
 use vivat_mapreduce::ProgramError;
 
 use crate::child::{Child, Process};
-use crate::frames::{self, BROKEN, DATA, DONE, Decoder, END, FAILED, FILE, LAST, REPORT, no_frame};
+use crate::frames::{
+    self, BROKEN, DATA, DONE, Decoder, END, FAILED, FILE, LAST, MODE, REPORT, no_frame,
+};
 use crate::mapper::PIECE_BYTES;
 use crate::settings::span;
 
@@ -103,6 +105,10 @@ impl Answer<'_> {
                     let name = str::from_utf8(bytes);
                     let name = name.map_err(|_| ProgramError::new("a result's name is not UTF-8"));
                     self.error = self.results.begin(name?).err();
+                }
+                MODE => {
+                    let mode = u32::from_le_bytes(bytes.try_into().map_err(|_| no_frame())?);
+                    self.results.set_mode(mode);
                 }
                 DATA => {
                     let written = self.results.write_all(bytes);

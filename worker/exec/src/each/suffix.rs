@@ -68,6 +68,12 @@ impl Results for Compressed<'_> {
             Self::Gzip(_) | Self::Zstandard(_) => Ok(()),
         }
     }
+
+    fn set_mode(&mut self, mode: u32) {
+        if let Self::No(results) = self {
+            results.set_mode(mode);
+        }
+    }
 }
 
 impl Write for Compressed<'_> {

@@ -11,11 +11,12 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::job::JobSpec;
 use vivat_shared::shown::shown;
 
-use super::Output;
+use super::abilities::separate_partitions;
 use super::faults::point;
 use super::manifest::Manifest;
 use super::part::Part;
 use super::store::{Change, Contents, Swap, folders_of};
+use super::{Abilities, Layout, Output};
 use crate::results::{Journal, SUCCESS, is_allowed};
 
 /// What a job has staged.
@@ -113,6 +114,19 @@ impl Output {
             return Err(FailureCause::all_inputs_failed(&self.display));
         }
         new.journal.settle()?;
+
+        // Letter case cannot matter to numbered parts, or to one file, alone in their folder.
+        let own = before.own_files();
+        let has_several_names = new.journal.files().nth(1).is_some();
+        let abilities = if has_several_names || own.len() < before.files.len() {
+            self.abilities()?
+        } else {
+            Abilities::ALL
+        };
+        if !abilities.case_sensitive && matches!(self.layout, Layout::Partitions(_)) {
+            separate_partitions(&mut new.journal);
+        }
+
         for file in new.journal.files_mut() {
             if !self.store.allows(&file.name) {
                 let problem = format!("no file there may be called `{}`", shown(&file.name));
@@ -129,7 +143,10 @@ impl Output {
             manifest.add_part(part.output, key);
         }
 
-        let own = before.own_files();
+        let others = before.names().filter(|name| !own.contains(name));
+        if let Some(reason) = abilities.name_clash(manifest.names().chain(others)) {
+            return Err(self.conflict(&reason));
+        }
         let names: HashSet<&str> = manifest.names().collect();
         if let Some(name) = collision(before, &own, &names) {
             let reason = format!("the result needs the name of your `{}`", shown(name));

@@ -42,10 +42,16 @@ pub struct Manifest {
     /// For objects: the commit has more to do. The records say which files it must copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) unfinished: Option<Unfinished>,
+    /// For objects: the files of earlier results that could not be deleted, with their stamps.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) undeleted: BTreeMap<String, String>,
     /// What the names of the parts end with. A directory with such parts has empty markers instead
     /// of this file.
     #[serde(skip)]
     pub(super) suffix: String,
+    /// The markers that list the files of a directory with partitions.
+    #[serde(skip)]
+    pub(super) path_markers: Vec<String>,
 }
 
 /// What remains to be deleted.
@@ -178,7 +184,7 @@ impl Manifest {
     }
 
     /// Returns the names that the parts and files have below the output.
-    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         let parts = self
             .parts
             .iter()

@@ -14,6 +14,7 @@
 //! S20). A [Delta table](delta) has its log in the place of the manifest. This module knows neither
 //! grants nor programs.
 
+mod abilities;
 mod commit;
 pub mod delta;
 mod directory;
@@ -33,11 +34,13 @@ use std::sync::Arc;
 
 use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::details::UndeletedFiles;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::shown::shown;
 
+pub use self::abilities::Abilities;
 pub use self::commit::NewResult;
-pub use self::directory::{Directory, Durability, copy_rights, rename_no_replace};
+pub use self::directory::{Directory, Durability, copy_rights, is_mount_point, rename_no_replace};
 pub use self::manifest::{Manifest, ManifestError};
 use self::objects::Objects;
 pub use self::part::{Part, PartWriter};
@@ -68,6 +71,8 @@ pub struct Prepared {
     pub staging_is_new: bool,
     /// The earlier result, and the work of all jobs.
     pub contents: Contents,
+    /// What the place can do. Only [`Output::prepare`] finds out what it lacks.
+    pub abilities: Abilities,
 }
 
 impl Output {
@@ -140,6 +145,7 @@ impl Output {
             replaces: contents.identity(),
             staging_is_new: !contents.has_staging,
             contents,
+            abilities: Abilities::ALL,
         })
     }
 
@@ -148,7 +154,14 @@ impl Output {
     pub fn prepare(&self, overwrite: bool) -> Result<Prepared, FailureCause> {
         let prepared = self.check(overwrite)?;
         self.store.begin().map_err(|error| self.cause(&error))?;
-        Ok(prepared)
+        Ok(Prepared {
+            abilities: self.abilities()?,
+            ..prepared
+        })
+    }
+
+    fn abilities(&self) -> Result<Abilities, FailureCause> {
+        self.store.abilities().map_err(|error| self.cause(&error))
     }
 
     /// Returns why a job may not write where it has found these contents.
@@ -177,6 +190,11 @@ impl Output {
     /// same moment may both succeed.
     pub fn detects_rivals(&self) -> bool {
         self.store.detects_rivals()
+    }
+
+    /// Returns the files of earlier results that the commit could not delete.
+    pub fn undeleted(&self) -> Option<UndeletedFiles> {
+        self.store.undeleted()
     }
 
     /// Begins a part. It is durable when it is finished.
@@ -221,6 +239,23 @@ impl Output {
         self.store
             .checksum(file)
             .is_ok_and(|found| found == file.crc32c)
+    }
+
+    /// Lets a record describe the bytes that its file has now. Returns false if the file is gone.
+    pub(crate) fn describe_again(
+        &self,
+        contents: &Contents,
+        file: &mut ResultFile,
+    ) -> Result<bool, FailureCause> {
+        let Some(stat) = contents.stat(file) else {
+            return Ok(false);
+        };
+        (file.bytes, file.stamp) = (stat.bytes, stat.stamp.clone());
+        file.crc32c = self
+            .store
+            .checksum(file)
+            .map_err(|error| self.cause(&error))?;
+        Ok(true)
     }
 
     /// Converts an error of the output or of a staged file to the failure of the job.

@@ -82,6 +82,14 @@ impl PendingFiles {
         Ok(())
     }
 
+    /// Gives the file that was begun last another mode than new files get.
+    pub fn set_mode(&mut self, mode: u32) {
+        if let Some((open, file)) = self.open.as_mut().zip(self.current.last_mut()) {
+            open.set_mode(mode);
+            file.mode = Some(mode);
+        }
+    }
+
     fn finish_file(&mut self) -> io::Result<()> {
         if let Some((open, file)) = self.open.take().zip(self.current.last_mut()) {
             match open.start_finish()? {

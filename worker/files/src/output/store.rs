@@ -8,15 +8,18 @@ use std::io::{self, Write};
 
 use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::details::UndeletedFiles;
 use vivat_shared::job::JobSpec;
 use vivat_shared::query::PARTS_FORMAT;
 use vivat_shared::stage::part_suffix;
 use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::writes_files;
 
+use super::Abilities;
 use super::manifest::Manifest;
 use super::part::Part;
 use super::tag::is_journal;
+pub(super) use crate::results::folders_of;
 use crate::results::{Journal, ResultFile, SUCCESS, is_marker};
 
 /// How the files of a result get their names.
@@ -61,6 +64,9 @@ impl Layout {
 
 /// A file that is being staged.
 pub trait StagedFile: Write {
+    /// Sets its mode, if the store has modes.
+    fn set_mode(&mut self, _mode: u32) {}
+
     /// Ends the file after its last byte, and returns its stamp.
     fn finish(self: Box<Self>) -> io::Result<Option<String>>;
 
@@ -127,6 +133,29 @@ impl Contents {
     pub fn has_result_files(&self) -> bool {
         let mut names = self.result.iter().flat_map(Manifest::names);
         names.any(|name| self.files.contains_key(name))
+    }
+
+    /// Returns the names of the files that jobs have published or staged.
+    pub(crate) fn written_names(&self) -> impl Iterator<Item = &str> {
+        let unfinished = self.result.iter().flat_map(|result| &result.unfinished);
+        let dropped = unfinished.flat_map(|unfinished| &unfinished.dropped);
+        let published = self.result.iter().flat_map(Manifest::names);
+        let undeleted = self
+            .result
+            .iter()
+            .flat_map(|result| result.undeleted.keys());
+        published.chain(
+            dropped
+                .chain(undeleted)
+                .chain(self.staged.keys())
+                .map(String::as_str),
+        )
+    }
+
+    /// Returns true if there is a folder of this name at the top.
+    pub(crate) fn has_folder(&self, folder: &str) -> bool {
+        self.names()
+            .any(|name| name.split('/').next() == Some(folder))
     }
 
     /// Returns how many files a new result would replace, and their bytes.
@@ -201,19 +230,19 @@ impl Contents {
         };
         let nested = self.nested_results();
         let markers = result.markers();
+        // With another stamp, it is a file that the user has put there since.
+        let undeleted = result.undeleted.iter().filter_map(|(name, stamp)| {
+            (self.files.get(name)?.stamp.as_ref() == Some(stamp)).then_some(name.as_str())
+        });
         result
             .names()
+            .chain(undeleted)
             .filter(|name| !folders_of(name).any(|folder| nested.contains(folder)))
             .chain(markers.iter().map(String::as_str))
             .chain([SUCCESS])
             .filter_map(|name| Some(self.files.get_key_value(name)?.0.as_str()))
             .collect()
     }
-}
-
-/// Returns the folders above a name, the outermost first.
-pub(super) fn folders_of(name: &str) -> impl Iterator<Item = &str> {
-    name.match_indices('/').map(|(end, _)| &name[..end])
 }
 
 /// A verified result, and what goes when it is published.
@@ -272,6 +301,11 @@ pub(super) trait Store: Staging {
     /// Makes the place for the job's parts.
     fn begin(&self) -> io::Result<()>;
 
+    /// Returns what the place can do, or an error if no commit would be safe there.
+    fn abilities(&self) -> io::Result<Abilities> {
+        Ok(Abilities::ALL)
+    }
+
     fn part_key(&self, part: Part, suffix: &str) -> String;
 
     /// Reads a file, and returns its CRC-32C.
@@ -280,6 +314,11 @@ pub(super) trait Store: Staging {
     /// Returns false if two jobs that publish at the same moment may both succeed.
     fn detects_rivals(&self) -> bool {
         true
+    }
+
+    /// Returns what this job's commit has had to leave beside the result.
+    fn undeleted(&self) -> Option<UndeletedFiles> {
+        None
     }
 
     /// Deletes the job's staged parts.

@@ -18,6 +18,7 @@ use vivat_shared::details::{Details, Schemas};
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::DatasetId;
 
+pub(crate) use self::names::folders_of;
 pub use self::names::is_marker;
 pub use self::names::{JOB_MARKER, MANIFEST, SUCCESS, check_distinct, is_allowed};
 pub use self::recipe::Recipe;
@@ -54,6 +55,9 @@ pub struct Record {
     /// Why it has none, if it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<FailedInput>,
+    /// The job has not named this input, and `--keep-others` has kept its record.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_other: bool,
 }
 
 impl Record {
@@ -93,6 +97,9 @@ pub struct ResultFile {
     /// The inode and time of the file that had this checksum, or the entity tag of the object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stamp: Option<String>,
+    /// The mode that the command gave it, unless that is the mode of any new file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<u32>,
     /// Where it is, unless it is in the result under its name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Source>,
@@ -173,9 +180,14 @@ impl Journal {
         self.inputs.iter_mut().flat_map(|record| &mut record.files)
     }
 
-    /// Returns true if it has records, and all are of failed inputs.
+    /// Returns the records of the inputs that the job has named.
+    pub fn named(&self) -> impl Iterator<Item = &Record> {
+        self.inputs.iter().filter(|record| !record.is_other)
+    }
+
+    /// Returns true if the job has named inputs, and all of them have failed.
     pub fn has_only_failures(&self) -> bool {
-        !self.inputs.is_empty() && self.inputs.iter().all(|record| record.failure.is_some())
+        self.named().next().is_some() && self.named().all(|record| record.failure.is_some())
     }
 
     /// Puts the records of several attempts in order, and checks the names of their files.

@@ -27,6 +27,11 @@ pub fn is_allowed(name: &str) -> bool {
     is_contained(name) && !is_marker(first) && first != PENDING.trim_end_matches('/')
 }
 
+/// Returns the folders above a name, the outermost first.
+pub(crate) fn folders_of(name: &str) -> impl Iterator<Item = &str> {
+    name.match_indices('/').map(|(end, _)| &name[..end])
+}
+
 /// Checks that results can stand side by side. Each comes with its input.
 pub fn check_distinct<'t>(
     results: impl Iterator<Item = (&'t str, &'t str)> + Clone,
@@ -57,7 +62,7 @@ pub fn check_distinct<'t>(
         }
     }
     for (name, input) in results {
-        let mut folders = name.match_indices('/').map(|(at, _)| &name[..at]);
+        let mut folders = folders_of(name);
         if let Some((folder, other)) = folders.find_map(|it| makers.get_key_value(it)) {
             return clash(folder, input, other);
         }

@@ -6,19 +6,18 @@ use lz4_flex::compress_prepend_size;
 use vivat_engine::{FileProgram, TableFacts};
 use vivat_failpoint::point;
 use vivat_files::output::Prepared;
-use vivat_files::results::{Recipe, check_distinct};
+use vivat_files::results::Recipe;
 use vivat_files::reuse::Input;
 use vivat_files::source::{Combining, OBJECT_TASKS_PER_SLOT, Sharing};
 use vivat_shared::attempt::{InputOrigin, Outcome, PlanChunk, PlanFindings};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::Inputs;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::limits::{BROADCAST_BYTES_MAX, REDUCERS_MAX};
 use vivat_shared::stage::{PlanWork, StageSpec, StagedPlan};
-use vivat_shared::task_settings::{self, AMEND, KEEP_GOING, names_results};
+use vivat_shared::task_settings::{self, AMEND, KEEP_GOING, KEEP_OTHERS, names_results};
 
-use super::reuse::{choose, result_name};
-use super::{Item, Plan, amend, dataset, unreadable};
+use super::reuse::{check_names, choose, result_name};
+use super::{Item, Plan, dataset, unreadable};
 use crate::held::Grant;
 use crate::runner::inputs::{LeftOut, Listed, all_files, is_of_the_input};
 use crate::runner::log::SlotContext;
@@ -77,7 +76,10 @@ impl Runner {
         }
         let (mut recipe, amends) = (Recipe::default(), step.parameters.get(AMEND));
         if let Some(program) = per_file.filter(|_| names_results(step) && amends.is_none()) {
-            check_names(program, &items)?;
+            // With --keep-others, the names depend on the earlier result.
+            if !task_settings::has(step, KEEP_OTHERS) {
+                check_names(program, &items, &[])?;
+            }
             recipe = Recipe::new(step, program, &*self.side_files(grant)?)?;
             recipe.add_columns(&table.columns);
         }
@@ -86,18 +88,8 @@ impl Runner {
         let splits = last_split.map_or(0, |it| it.0 + 1);
         let mut prepared = prepared.unwrap_or_else(|| self.prepare_output(grant))?;
         let earlier = self.earlier(grant, work, std::mem::take(&mut prepared.contents))?;
-        let (reused, details) = match amends {
-            Some(schema) => amend::choose(&mut items, earlier, schema),
-            None => choose(&mut items, left_out, earlier, &recipe, per_file),
-        };
-        grant.tell_all(&details);
-        if grant.attempt.task.round.step == 0 {
-            let total = Some((items.len() + reused.inputs.len()) as u64);
-            grant.tell(&Inputs {
-                total,
-                ..Inputs::default()
-            });
-        }
+        let reused = choose(grant, &mut items, left_out, earlier, &recipe, per_file)?;
+        check_case(grant, &prepared, per_file, &items)?;
         self.add_samples(&mut items, task_settings::has(step, KEEP_GOING))?;
         let wanted = per_file.map_or(REDUCERS_MAX, |program| {
             tasks_wanted(program.tasks_per_slot(), work.slots, &items)
@@ -233,17 +225,28 @@ fn encode(plan: &Plan<'_>) -> Result<Vec<u8>, Fault> {
     Ok(bytes)
 }
 
-/// Refuses results that would have the same name, if that is known before they are made.
-fn check_names(program: &dyn FileProgram, items: &[Item]) -> Result<(), FailureCause> {
-    let named = items
+/// Refuses results whose names differ only in letter case, where that does not count.
+fn check_case(
+    grant: &Grant,
+    prepared: &Prepared,
+    program: Option<&dyn FileProgram>,
+    items: &[Item],
+) -> Result<(), Fault> {
+    if prepared.abilities.case_sensitive || !names_results(step(grant)?) {
+        return Ok(());
+    }
+    let names: Vec<String> = items
         .iter()
-        .filter_map(|Item { input, .. }| Some((result_name(program, input)?, &input.file.display)));
-    let named: Vec<_> = named.collect();
-    check_distinct(
-        named
-            .iter()
-            .map(|(name, input)| (name.as_str(), input.as_str())),
-    )
+        .filter_map(|item| result_name(program?, &item.input))
+        .collect();
+    let Some(reason) = prepared
+        .abilities
+        .name_clash(names.iter().map(String::as_str))
+    else {
+        return Ok(());
+    };
+    let output = grant.spec.output.display(grant.attempt.job());
+    Err(FailureCause::output_conflict(&output, &reason).into())
 }
 
 /// Divides the items into 1 to [`REDUCERS_MAX`] tasks, and into about `wanted` if they are small.

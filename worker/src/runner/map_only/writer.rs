@@ -130,6 +130,14 @@ impl Results for Writer<'_> {
             .push(ResultFile::new(name, Source::Part(self.part.sums.bytes)));
         Ok(())
     }
+
+    fn set_mode(&mut self, mode: u32) {
+        if let Some(pending) = &mut self.pending {
+            pending.set_mode(mode);
+        } else if let Some(file) = self.files.last_mut() {
+            file.mode = Some(mode);
+        }
+    }
 }
 
 impl Write for Writer<'_> {

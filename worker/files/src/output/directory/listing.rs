@@ -1,7 +1,7 @@
 //! Finds what is in and beside an output directory. Links are never followed.
 
 use std::fs::{self, Metadata};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{DirEntryExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::{io, thread};
 
@@ -11,7 +11,8 @@ use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::shown::shown;
 use vivat_shared::threads;
 
-use super::{Directory, STAGING, entries, if_present};
+use super::calls::is_on_nfs;
+use super::{Directory, STAGING, entries, if_present, is_mount_point};
 use crate::output::Manifest;
 use crate::output::store::{Contents, Stat};
 use crate::output::tag::split_tag;
@@ -57,7 +58,7 @@ impl Directory {
             "it is a link, which no job replaces"
         } else if !found.is_dir() {
             "it is a file, and this result is a folder"
-        } else if found.dev() != fs::metadata(&self.parent)?.dev() {
+        } else if found.dev() != fs::metadata(&self.parent)?.dev() || is_mount_point(&self.target) {
             "it is a mount point, so only a folder inside it can be an output"
         } else {
             let (device, inode) = (found.dev(), found.ino());
@@ -82,10 +83,10 @@ impl Directory {
             let is_folder = || entry.file_type().is_ok_and(|kind| kind.is_dir());
             match ending.and_then(split_tag).filter(|_| is_folder()) {
                 Some((tag, "staging")) => siblings.staging.push(tag.to_owned()),
-                Some((_, "swap" | "aside")) => siblings.swaps.push(entry.path()),
+                Some((_, "swap" | "aside" | "next")) => siblings.swaps.push(entry.path()),
                 // Releases up to 0.3.0 moved the old tree there, and deleted it in any order.
                 // Without its manifest, nobody can tell whose the other files are.
-                Some((_, "old")) if Manifest::read(&entry.path())?.is_some() => {
+                Some((_, "old")) if matches!(Manifest::read(&entry.path()), Ok(Some(_))) => {
                     siblings.swaps.push(entry.path());
                 }
                 Some(_) | None => {}
@@ -100,10 +101,18 @@ impl Directory {
             let name = entry.file_name();
             Some((split_tag(name.to_str()?)?.0.to_owned(), entry.path()))
         };
-        Ok(entries(&self.pending())?
+        Ok(work_entries(&self.pending())?
             .into_iter()
             .filter_map(tagged)
             .collect())
+    }
+}
+
+/// Lists a folder of pending files. What another user keeps private is not there for this job.
+fn work_entries(folder: &Path) -> io::Result<Vec<fs::DirEntry>> {
+    match entries(folder) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(Vec::new()),
+        listed => listed,
     }
 }
 
@@ -139,20 +148,36 @@ enum Depth {
 
 /// Adds what is in a folder, and returns true if there is anything.
 fn walk(folder: &Path, prefix: &str, depth: Depth, contents: &mut Contents) -> io::Result<bool> {
-    let entries = entries(folder)?;
+    let entries = match depth {
+        Depth::All => work_entries(folder)?,
+        Depth::Top | Depth::Result => entries(folder)?,
+    };
     if depth == Depth::Result && contents.obstacle.is_none() {
         let name = if prefix.is_empty() { "./" } else { prefix };
         let problem = why_unmovable(folder, entries.is_empty());
         contents.obstacle =
             problem.map(|problem| format!("its folder `{}` {problem}", shown(name)));
     }
+    let is_cached = depth == Depth::Result && is_on_nfs(folder);
     contents.files.reserve(entries.len());
     for entry in &entries {
         let name = [prefix, &entry.file_name().to_string_lossy()].concat();
-        let Some(found) = if_present(entry.metadata())? else {
+        let Some(mut found) = if_present(entry.metadata())? else {
             continue;
         };
+        // Opening asks the server, which knows if another machine has edited the file.
+        if is_cached
+            && found.is_file()
+            && let Ok(file) = fs::File::open(entry.path())
+        {
+            found = file.metadata()?;
+        }
         if !found.is_dir() {
+            // The entry has the inode that a mount hides, so most files need no further call.
+            if depth == Depth::Result && entry.ino() != found.ino() && is_mount_point(&entry.path())
+            {
+                contents.obstacle = Some(format!("its file `{}` is a mount point", shown(&name)));
+            }
             let stat = Stat {
                 bytes: found.len(),
                 stamp: Some(stamp(&found)),
@@ -173,7 +198,7 @@ fn why_unmovable(folder: &Path, is_empty: bool) -> Option<&'static str> {
         fs::metadata(folder).ok()?,
         fs::metadata(folder.parent()?).ok()?,
     );
-    if found.dev() != above.dev() {
+    if found.dev() != above.dev() || is_mount_point(folder) {
         return Some("is a mount point");
     }
     let is_open = found.uid() == geteuid().as_raw() || access(folder, Access::WRITE_OK).is_ok();

@@ -8,8 +8,8 @@
 //! _job.csv.gz.3-parts    which files belong to it; release 0.3.0 did not write this one
 //! ```
 //!
-//! A result in partitions has `_job.csv.gz.partitioned` as its second marker. Its files are those
-//! with the job's tag in their names.
+//! A result in partitions has `_job.csv.gz.partitioned` as its second marker. Further markers
+//! [list its files](super::partitions).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -21,9 +21,10 @@ use vivat_shared::ids::{ClusterId, JobId};
 use vivat_shared::limits::REDUCERS_MAX;
 use vivat_shared::stage::is_suffix;
 
+use super::partitions::{parse_path_marker, partition_files, path_markers};
 use super::{Durability, at, entries, if_present};
 use crate::output::manifest::{Manifest, ManifestError, ManifestPart};
-use crate::output::tag::{is_copy_of_part, is_table_file};
+use crate::output::tag::is_copy_of_part;
 use crate::results::{JOB_MARKER, MANIFEST, Record, ResultFile};
 
 const COUNT_ENDING: &str = "-parts";
@@ -77,14 +78,19 @@ impl Manifest {
             Some(_) => PARTITIONED_ENDING.to_owned(),
             None => format!(".{}{COUNT_ENDING}", self.parts.len()),
         };
-        vec![
+        let mut markers = vec![
             format!("{JOB_MARKER}{}.{}", self.cluster_id, self.job_id),
             format!("{JOB_MARKER}{format}{ending}"),
-        ]
+        ];
+        markers.extend_from_slice(&self.path_markers);
+        markers
     }
 
     /// Writes those files into a new tree.
-    pub(super) fn write(&self, tree: &Path, durability: Durability) -> io::Result<()> {
+    pub(super) fn write(&mut self, tree: &Path, durability: Durability) -> io::Result<()> {
+        if self.files.is_some() && !self.suffix.is_empty() {
+            self.path_markers = path_markers(self);
+        }
         for name in self.markers() {
             let mut file = File::create_new(tree.join(&name))?;
             if name == MANIFEST {
@@ -107,10 +113,22 @@ fn from_markers(directory: &Path) -> io::Result<Option<Manifest>> {
     let mut manifest = Manifest::default();
     manifest.cluster_id = cluster.to_string();
     manifest.job_id = job.to_string();
+    // Release 0.4.0 keeps those of the result that it replaces. They go with this one.
+    manifest.path_markers = names
+        .iter()
+        .filter(|name| parse_path_marker(name).is_some())
+        .cloned()
+        .collect();
 
     if let Some(format) = names.iter().find_map(|name| parse_partitioned(name)) {
         manifest.suffix = format!(".{format}");
-        let files = partition_files(directory, &manifest)?;
+        let files: Vec<_> = partition_files(directory, &manifest)?
+            .into_iter()
+            .map(|name| ResultFile {
+                name,
+                ..ResultFile::default()
+            })
+            .collect();
         manifest.files = Some(files.len() as u64);
         manifest.inputs = vec![Record {
             files,
@@ -139,28 +157,6 @@ fn from_markers(directory: &Path) -> io::Result<Option<Manifest>> {
 fn parse_partitioned(name: &str) -> Option<&str> {
     name.strip_prefix(JOB_MARKER)?
         .strip_suffix(PARTITIONED_ENDING)
-}
-
-/// Finds the files that the manifest's job has written into the folders of partitions.
-fn partition_files(directory: &Path, manifest: &Manifest) -> io::Result<Vec<ResultFile>> {
-    let tag = manifest.tag();
-    let (mut files, mut folders) = (Vec::new(), vec![String::new()]);
-    while let Some(folder) = folders.pop() {
-        for entry in entries(&directory.join(&folder))? {
-            let (Ok(name), Ok(kind)) = (entry.file_name().into_string(), entry.file_type()) else {
-                continue;
-            };
-            if kind.is_dir() && name.contains('=') {
-                folders.push(format!("{folder}{name}/"));
-            } else if kind.is_file() && is_table_file(&name, &tag, &manifest.suffix) {
-                files.push(ResultFile {
-                    name: format!("{folder}{name}"),
-                    ..ResultFile::default()
-                });
-            }
-        }
-    }
-    Ok(files)
 }
 
 fn parse_job(name: &str) -> Option<(ClusterId, JobId)> {

@@ -6,38 +6,49 @@
 //! .NAME.pending/TAG.*   named files and their journals
 //! .NAME.TAG.swap/       the new tree just before the exchange, and the old one after it
 //! .NAME.TAG.aside/      the old tree between two renames, where there is no exchange
+//! .NAME.TAG.next/       the new tree while the result of TAG, which cannot move, is deleted
 //! .NAME.vivat-lock      held from the last inspection to the end of the sweep
+//! .NAME.vivat-claim     stands for that lock where files cannot be locked
 //! ```
 //!
 //! Staged and pending files may be deleted by tree. A swap tree never is: it may hold the only copy
 //! of a file of the user.
 
+mod calls;
 mod listing;
 mod lock;
 mod markers;
 mod part;
+mod partitions;
+pub(super) mod probe;
 mod publish;
+mod rights;
 mod table;
 mod tree;
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::thread;
 
+use parking_lot::Mutex;
 use vivat_engine::disk::describe;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{is_contained, part_name};
+use vivat_shared::details::UndeletedFiles;
 use vivat_shared::threads;
 use vivat_store::is_full;
 
+pub use self::calls::{is_mount_point, rename_no_replace};
 use self::part::PartFile;
+pub use self::rights::copy_rights;
 pub(super) use self::table::LocalTable;
-pub use self::tree::{copy_rights, rename_no_replace};
-use super::Owner;
 use super::faults::{point, step};
 use super::part::Part;
 use super::store::{Change, Contents, Layout, StagedFile, Staging, Store, Swap};
+use super::{Abilities, Owner};
 use crate::results::{PENDING, ResultFile};
 
 /// What the keys of the files in the staging directory begin with.
@@ -60,7 +71,11 @@ pub enum Durability {
 
 impl Durability {
     fn sync(self, path: &Path) -> io::Result<()> {
-        self.sync_file(&File::open(path)?)
+        match self.sync_file(&File::open(path)?) {
+            // Some network file systems leave the durability of names to their server.
+            Err(error) if calls::is_unsupported(&error) && path.is_dir() => Ok(()),
+            synced => synced,
+        }
     }
 
     fn sync_file(self, file: &File) -> io::Result<()> {
@@ -99,6 +114,8 @@ pub struct Directory {
     parent: PathBuf,
     /// What the hidden names beside the target begin with.
     hidden_prefix: String,
+    /// What the last sweep has had to leave.
+    undeleted: Arc<Mutex<Option<UndeletedFiles>>>,
 }
 
 impl Directory {
@@ -121,6 +138,7 @@ impl Directory {
             target: parent.join(name),
             parent: parent.to_owned(),
             hidden_prefix: format!(".{}.", name.display()),
+            undeleted: Arc::default(),
         })
     }
 
@@ -165,6 +183,8 @@ impl Directory {
         File::create(path)
             .or_else(|_no_folder| {
                 let is_first = !self.pending().is_dir();
+                // Another task may have made it, and not set its rights yet.
+                self.create_work_folder(&self.pending())?;
                 path.parent().map_or(Ok(()), fs::create_dir_all)?;
                 if is_first {
                     self.durability.sync(&self.parent)?;
@@ -250,8 +270,16 @@ impl Store for Directory {
             return Ok(());
         }
         point("staging-create")?;
-        fs::create_dir_all(self.staging()).map_err(at(&self.staging()))?;
+        self.create_work_folder(&self.staging())
+            .map_err(at(&self.staging()))?;
+        // The output may have become private since an earlier job left its files.
+        self.protect(&self.pending());
         self.durability.sync(&self.parent)
+    }
+
+    fn abilities(&self) -> io::Result<Abilities> {
+        // A job that has just published may sweep the folder of the probe.
+        if_present(self.checked_abilities())?.map_or_else(|| self.checked_abilities(), Ok)
     }
 
     fn part_key(&self, part: Part, _: &str) -> String {
@@ -270,6 +298,10 @@ impl Store for Directory {
         let mut sum = crc32c::Crc32cWriter::new(io::sink());
         io::copy(&mut File::open(self.path_of(file)?)?, &mut sum)?;
         Ok(sum.crc32c())
+    }
+
+    fn undeleted(&self) -> Option<UndeletedFiles> {
+        self.undeleted.lock().clone()
     }
 
     fn abandon(&self) -> io::Result<()> {
@@ -292,6 +324,11 @@ impl Store for Directory {
 }
 
 impl StagedFile for File {
+    fn set_mode(&mut self, mode: u32) {
+        // The job must be able to read its result, and no result may run as the worker's user.
+        let _has_no_modes = self.set_permissions(Permissions::from_mode((mode & 0o777) | 0o400));
+    }
+
     fn finish(self: Box<Self>) -> io::Result<Option<String>> {
         step("pending-finish")?;
         Ok(Some(listing::stamp(&self.metadata()?)))
@@ -317,8 +354,13 @@ fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// Lists a folder. One that does not exist has no entries.
+/// Lists a folder. One that does not exist has no entries, and a deleted file is none.
 fn entries(folder: &Path) -> io::Result<Vec<fs::DirEntry>> {
     let entries = if_present(fs::read_dir(folder)).map_err(at(folder))?;
-    entries.into_iter().flatten().collect()
+    let mut entries = entries
+        .into_iter()
+        .flatten()
+        .collect::<io::Result<Vec<_>>>()?;
+    entries.retain(|entry| !calls::is_deleted_file(&entry.file_name()));
+    Ok(entries)
 }

@@ -3,13 +3,18 @@
 //! The tree has links to the result's files and to the user's. So the sources stay as they are if
 //! the attempt dies, and readers miss no file at any time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::lchown;
 use std::path::{Path, PathBuf};
 
+use vivat_shared::details::UndeletedFiles;
+
+use super::calls::{exchange, hard_link, rename_no_replace};
 use super::listing::tree_contents;
-use super::tree::{empty_by_list, exchange, link_others, rename_no_replace};
+use super::rights::{copy_rights, inherited_group};
+use super::tree::{empty_by_list, link_others};
 use super::{Directory, at, if_present};
 use crate::output::Manifest;
 use crate::output::faults::{point, step};
@@ -55,7 +60,9 @@ impl Directory {
             rename_no_replace(&tree, &self.target)?;
         } else {
             link_others(&self.target, &tree, change.before, self.durability)?;
-            self.replace_target(&tree)?;
+            if self.replace_target(&tree, change.before.result.as_ref())? == Swap::Lost {
+                return Ok(Swap::Lost);
+            }
         }
         point("output-sync")?;
         self.sweep(&self.owner.tag())?;
@@ -83,9 +90,18 @@ impl Directory {
             let staged = self.staged_path(&part.key.take().unwrap_or_default())?;
             self.link(&staged, tree, &part.name)?;
         }
+        let mut groups = HashMap::new();
         for file in manifest.named_files_mut() {
             self.link(&self.path_of(file)?, tree, &file.name)?;
-            file.at = None;
+            // A staged file has the group of the output, but its own folder may give another.
+            if file.at.take().is_some()
+                && let Some((folder, _)) = file.name.rsplit_once('/')
+                && let Some(group) = groups
+                    .entry(folder.to_owned())
+                    .or_insert_with(|| inherited_group(&self.target.join(folder)))
+            {
+                let _not_a_member = lchown(tree.join(&file.name), None, Some(*group));
+            }
         }
         point("files-linked")?;
         self.durability.sync_all(&folders)
@@ -98,34 +114,77 @@ impl Directory {
             // This also fails if the file system takes two names for the same.
             let mut copy = File::create_new(&named)?;
             io::copy(&mut File::open(source)?, &mut copy)?;
+            copy_rights(source, &named);
             self.durability.sync_file(&copy)
         };
-        fs::hard_link(source, &named)
+        hard_link(source, &named)
             .or_else(copy)
             .map_err(at(name.as_ref()))
     }
 
     /// Puts the tree in the target's place, and the target in that of the job's swap tree.
-    fn replace_target(&self, tree: &Path) -> io::Result<()> {
+    fn replace_target(&self, tree: &Path, old: Option<&Manifest>) -> io::Result<Swap> {
         // The old tree must not get into the staging directory, which workers delete as a whole.
         let swap = self.beside(&format!("{}.swap", self.owner.tag()));
         point("tree-move")?;
         rename_no_replace(tree, &swap)?;
         point("tree-exchange")?;
-        if exchange(&swap, &self.target)? {
-            return Ok(());
+        step("exchange")?;
+        let replaced = match exchange(&swap, &self.target) {
+            Ok(true) => Ok(Swap::Won),
+            Ok(false) => self.rename_twice(&swap, old),
+            Err(error) => Err(error),
+        };
+        match replaced {
+            // An overlay cannot move a folder of its image. So this rename is the commit.
+            Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
+                let next = self.successor_of(&old.map_or(self.owner.tag(), Manifest::tag));
+                step("tree-rename")?;
+                rename_no_replace(&swap, &next)?;
+                self.replace_in_place(&next).map(|()| Swap::Won)
+            }
+            replaced => replaced,
         }
+    }
+
+    /// Stands for an exchange. There is no output between the first two renames. After a kill
+    /// there, the next inspection puts it back.
+    fn rename_twice(&self, swap: &Path, old: Option<&Manifest>) -> io::Result<Swap> {
         let aside = swap.with_extension("aside");
-        // There is no output between the first two renames. The next inspection puts it back.
-        for (from, to) in [
-            (&self.target, &aside),
-            (&swap, &self.target),
-            (&aside, &swap),
-        ] {
-            step("tree-rename")?;
-            rename_no_replace(from, to)?;
+        step("tree-rename")?;
+        rename_no_replace(&self.target, &aside).map_err(|error| {
+            let advice = "on SMB, close the files that are open in it";
+            io::Error::new(error.kind(), format!("cannot rename it: {error}; {advice}"))
+        })?;
+        // The lock and the cache of a FUSE mount know nothing of a rival on another machine.
+        if !Manifest::is_current(old, &aside)? {
+            rename_no_replace(&aside, &self.target)?;
+            return Ok(Swap::Lost);
         }
-        Ok(())
+        step("tree-rename")?;
+        rename_no_replace(swap, &self.target)?;
+        step("tree-rename")?;
+        rename_no_replace(&aside, swap).map(|()| Swap::Won)
+    }
+
+    /// Returns the path of a tree that waits for the place of the result with this tag.
+    fn successor_of(&self, tag: &str) -> PathBuf {
+        self.beside(&format!("{tag}.next"))
+    }
+
+    /// Deletes the old result where it is, and gives its name to the new tree. It can be repeated.
+    fn replace_in_place(&self, next: &Path) -> io::Result<()> {
+        self.durability.sync(&self.parent)?;
+        if if_present(self.target.symlink_metadata())?.is_some_and(|found| found.is_dir()) {
+            let empty = || empty_by_list(&self.target, next, &tree_contents(&self.target)?);
+            match empty() {
+                // The user has written a file meanwhile.
+                Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => empty()?,
+                emptied => emptied?,
+            }
+        }
+        step("tree-rename")?;
+        rename_no_replace(next, &self.target).map_err(at(next))
     }
 
     /// Returns the tag of the job whose result is at the target.
@@ -135,13 +194,23 @@ impl Directory {
 
     /// Puts back or empties all swap trees. The caller holds the lock, so no commit uses them.
     pub(super) fn settle_swaps(&self) -> io::Result<()> {
+        *self.undeleted.lock() = None;
         let mut swaps = self.siblings()?.swaps;
         // The old tree comes before the new one, which has links to its files.
-        swaps.sort();
+        swaps.sort_by_key(|swap| (swap.extension() == Some("swap".as_ref()), swap.clone()));
         for swap in swaps {
-            let contents = tree_contents(&swap)?;
+            let ending = swap.extension().unwrap_or_default();
+            if ending == "next"
+                && swap.join(SUCCESS).exists()
+                && self
+                    .current_tag()?
+                    .is_none_or(|tag| swap == self.successor_of(&tag))
+            {
+                self.replace_in_place(&swap)?;
+                continue;
+            }
             // After an exchange, only the user can have removed the output.
-            let is_aside = swap.extension().is_some_and(|ending| ending != "swap");
+            let is_aside = ending != "swap";
             if is_aside && swap.join(SUCCESS).exists() && self.current_tag()?.is_none() {
                 step("tree-rename")?;
                 // This replaces an empty folder. If that has files, the job is refused for them.
@@ -154,9 +223,32 @@ impl Directory {
             // In this order, a power loss leaves one of the two results.
             self.durability.sync(&self.parent)?;
             point("old-delete")?;
-            empty_by_list(&swap, &self.target, &contents)?;
+            // On NFS, a file that somebody has open keeps its folder. The next job tries again.
+            let emptied = tree_contents(&swap)
+                .and_then(|contents| empty_by_list(&swap, &self.target, &contents));
+            if let Err(error) = emptied {
+                self.note_undeleted(&swap, &error);
+            }
         }
         Ok(())
+    }
+
+    fn note_undeleted(&self, tree: &Path, error: &io::Error) {
+        tracing::warn!(path = %tree.display(), error = %error, "cannot remove a replaced result");
+        let reason = if error.kind() == io::ErrorKind::DirectoryNotEmpty {
+            "a file in this folder is still in use".to_owned()
+        } else {
+            format!("{}; this folder may hold files of yours", error.kind())
+        };
+        let first = tree.file_name().unwrap_or_default().display().to_string();
+        let mut undeleted = self.undeleted.lock();
+        undeleted
+            .get_or_insert(UndeletedFiles {
+                count: 0,
+                first,
+                reason,
+            })
+            .count += 1;
     }
 
     /// Deletes the replaced result, and the staged files of the winner and of the losers.
@@ -168,7 +260,7 @@ impl Directory {
         // A line that was cut short lacks its dot.
         let losers = listed.lines().filter_map(split_tag).map(|(tag, _)| tag);
         let losers: BTreeSet<&str> = losers.filter(|tag| *tag != winner).collect();
-        for (tag, path) in self.pending_entries()? {
+        for (tag, path) in self.pending_entries().unwrap_or_default() {
             if tag == winner || losers.contains(tag.as_str()) {
                 remove_staged(&path)?;
             }

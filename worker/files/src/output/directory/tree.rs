@@ -1,29 +1,31 @@
 //! Carries the user's files from one tree of an output to the next. It overwrites nothing, and
-//! deletes only what a manifest lists or what has another link in the output.
+//! deletes only what a manifest lists or what the output has, too.
 
 use std::collections::{BTreeSet, HashSet};
-use std::fs::{self, DirEntry, Metadata, Permissions};
-use std::io;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::fs::{self, DirEntry, File, Metadata, Permissions};
+use std::io::{self, Read};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
-use rustix::fs::{CWD, RenameFlags, renameat_with};
-use rustix::io::Errno;
-
-use super::{Durability, at, entries, if_present};
+use super::calls::{hard_link, rename_no_replace};
+use super::{Durability, at, copy_rights, entries};
 use crate::output::Manifest;
 use crate::output::faults::step;
 use crate::output::store::{Contents, folders_of};
-use crate::results::SUCCESS;
+use crate::results::{SUCCESS, is_marker};
 
 /// How many other names are tried for a file whose own is taken.
 const SPARE_NAMES_MAX: u32 = 1_000;
+/// How much of two files is compared at a time.
+const PIECE_BYTES: u64 = 1 << 20;
 
 /// What belongs to the result in a tree.
 struct Listed<'c> {
     files: HashSet<&'c str>,
     /// They go with their last file. Other folders stay even if they are empty.
     folders: HashSet<&'c str>,
+    /// False once its deletion has begun. Markers then no longer tell which folders it had.
+    is_complete: bool,
 }
 
 impl<'c> Listed<'c> {
@@ -32,6 +34,7 @@ impl<'c> Listed<'c> {
         Self {
             files: contents.own_files(),
             folders: names.flat_map(folders_of).collect(),
+            is_complete: contents.files.contains_key(SUCCESS),
         }
     }
 
@@ -60,7 +63,6 @@ pub(super) fn link_others(
     let listed = Listed::new(contents);
     let mut made = Vec::new();
     while let Some((old, new, prefix)) = folders.pop() {
-        let found = fs::metadata(&old)?;
         for (name, entry) in listed.others(&old, &prefix)? {
             let to = new.join(entry.file_name());
             step("other-link")?;
@@ -74,25 +76,61 @@ pub(super) fn link_others(
                 if to.symlink_metadata().is_ok() {
                     return Err(at(&entry.path())(io::ErrorKind::AlreadyExists.into()));
                 }
-                // A file that cannot be linked is moved after the exchange.
-                let _moved_later = fs::hard_link(entry.path(), to);
+                link_other(&entry.path(), &to)?;
             }
         }
-        made.push((new, found));
+        made.push((new, old));
     }
     made.retain(|(folder, _)| folder.is_dir());
-    for (folder, found) in made.iter().rev() {
-        copy_rights(found, folder);
+    for (folder, old) in made.iter().rev() {
+        copy_rights(old, folder);
     }
     durability.sync_all(&Vec::from_iter(made.into_iter().map(|(folder, _)| folder)))
 }
 
-/// Gives a file or folder the owner and mode of the one that it replaces, as far as this process
-/// and the file system can.
-pub fn copy_rights(old: &Metadata, new: &Path) {
-    let _not_root = chown(new, Some(old.uid()), None);
-    let _not_a_member = chown(new, None, Some(old.gid()));
-    let _has_no_modes = fs::set_permissions(new, old.permissions());
+/// Links a file of the user, if it can. Otherwise the file is moved after the exchange.
+fn link_other(file: &Path, link: &Path) -> io::Result<()> {
+    // sshfs shows a link as another file. The sweep would have to read both to know better.
+    if hard_link(file, link).is_ok() && !are_linked(file, link) {
+        fs::remove_file(link)?;
+    }
+    Ok(())
+}
+
+/// Returns true if the file system shows two paths as one file.
+fn are_linked(one: &Path, other: &Path) -> bool {
+    let [one, other] = [one, other].map(|path| {
+        let found = path.symlink_metadata().ok()?;
+        Some((found.dev(), found.ino()))
+    });
+    one.is_some() && one == other
+}
+
+/// Returns true if nothing is lost when `old` is deleted and `new` stays.
+fn is_duplicate(old: &Path, new: &Path) -> io::Result<bool> {
+    if are_linked(old, new) {
+        return Ok(true);
+    }
+    let (here, there) = (old.symlink_metadata()?, new.symlink_metadata()?);
+    if here.is_symlink() && there.is_symlink() {
+        return Ok(fs::read_link(old)? == fs::read_link(new)?);
+    }
+    if !here.is_file() || !there.is_file() || here.len() != there.len() {
+        return Ok(false);
+    }
+    let (old, new) = (File::open(old)?, File::open(new)?);
+    loop {
+        let (piece, other) = (read_piece(&old)?, read_piece(&new)?);
+        if piece.is_empty() || piece != other {
+            return Ok(piece == other);
+        }
+    }
+}
+
+fn read_piece(file: &File) -> io::Result<Vec<u8>> {
+    let mut piece = Vec::new();
+    file.take(PIECE_BYTES).read_to_end(&mut piece)?;
+    Ok(piece)
 }
 
 /// Removes a tree that is no longer the output. Its result is deleted, and the rest moves to
@@ -114,7 +152,7 @@ pub(super) fn empty_by_list(tree: &Path, target: &Path, contents: &Contents) -> 
         .unwrap_or_default();
     // The parts of release 0.3.0 are found from the first one, so that goes last.
     for name in BTreeSet::from_iter(&listed.files).into_iter().rev() {
-        if !markers.iter().any(|marker| marker == name) {
+        if !is_marker(name) {
             remove(name)?;
         }
     }
@@ -128,23 +166,31 @@ fn move_others(old: &Path, new: &Path, prefix: &str, listed: &Listed<'_>) -> io:
     // Nothing can leave a folder that is read-only.
     let mode = fs::metadata(old)?.mode();
     let _not_the_owner = fs::set_permissions(old, Permissions::from_mode(mode | 0o700));
+
+    // One file that cannot move must not keep the others from the output.
+    let mut moved = Ok(());
     for (name, entry) in listed.others(old, prefix)? {
-        let (from, to) = (entry.path(), new.join(entry.file_name()));
-        let (here, there) = (entry.metadata()?, to.symlink_metadata().ok());
-        let is_shared_folder =
-            listed.folders.contains(name.as_str()) || there.as_ref().is_some_and(Metadata::is_dir);
-        step("other-move")?;
-        if here.is_dir() && is_shared_folder {
-            move_others(&from, &to, &(name + "/"), listed)?;
-        } else if there.is_some_and(|there| (there.dev(), there.ino()) == (here.dev(), here.ino()))
-        {
-            fs::remove_file(&from).map_err(at(&from))?;
-        } else {
-            fs::create_dir_all(new).map_err(at(new))?;
-            move_without_loss(&from, &to).map_err(at(&from))?;
-        }
+        moved = moved.and(move_other(&entry, new, &name, listed));
     }
-    Ok(())
+    moved
+}
+
+fn move_other(entry: &DirEntry, new: &Path, name: &str, listed: &Listed<'_>) -> io::Result<()> {
+    let (from, to) = (entry.path(), new.join(entry.file_name()));
+    let is_shared_folder = listed.folders.contains(name)
+        || to
+            .symlink_metadata()
+            .as_ref()
+            .map_or(!listed.is_complete, Metadata::is_dir);
+    step("other-move")?;
+    if entry.file_type()?.is_dir() && is_shared_folder {
+        move_others(&from, &to, &format!("{name}/"), listed)
+    } else if is_duplicate(&from, &to).unwrap_or(false) {
+        fs::remove_file(&from).map_err(at(&from))
+    } else {
+        fs::create_dir_all(new).map_err(at(new))?;
+        move_without_loss(&from, &to).map_err(at(&from))
+    }
 }
 
 /// Moves a file. If its name is taken, it gets that of a backup, like `notes.md.~1~`.
@@ -169,32 +215,4 @@ fn remove_folders_in(folder: &Path) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Exchanges two directories in one step. Returns false if the file system cannot.
-pub(super) fn exchange(one: &Path, other: &Path) -> io::Result<bool> {
-    let exchange = |()| Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?);
-    match step("exchange").and_then(exchange) {
-        Err(error) if lacks_flag(&error) => Ok(false),
-        exchanged => exchanged.map(|()| true),
-    }
-}
-
-/// Renames unless the new name is taken. On file systems that cannot do that in one step (NFS) it
-/// checks first, which leaves a gap of one system call.
-pub fn rename_no_replace(from: &Path, to: &Path) -> io::Result<()> {
-    match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE).map_err(io::Error::from) {
-        Err(error) if lacks_flag(&error) => match if_present(to.symlink_metadata())? {
-            Some(_) => Err(io::ErrorKind::AlreadyExists.into()),
-            None => fs::rename(from, to),
-        },
-        renamed => renamed,
-    }
-}
-
-fn lacks_flag(error: &io::Error) -> bool {
-    matches!(
-        Errno::from_io_error(error),
-        Some(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP)
-    )
 }

@@ -9,7 +9,7 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::part_name;
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::AttemptId;
-use vivat_shared::job::{InputPattern, OutputLocation, Visibility};
+use vivat_shared::job::{InputPattern, Visibility};
 
 use super::place::{Backend, Files, Place};
 use crate::datasets::PlannedFile;
@@ -52,7 +52,7 @@ pub struct Job {
     tasks: Vec<AcceptedTask>,
 }
 
-fn attempt() -> AttemptId {
+pub fn attempt() -> AttemptId {
     "job-1.0.0.reduce-0.1".parse().unwrap()
 }
 
@@ -106,7 +106,7 @@ impl Job {
         };
         let ending = match place.backend {
             Backend::Objects => format!(".{}.2{suffix}", self.output.owner.tag()),
-            Backend::Directory | Backend::TwoRenames => suffix.to_owned(),
+            Backend::Directory | Backend::Lacking(_) => suffix.to_owned(),
         };
         (0..)
             .zip(inputs)
@@ -235,9 +235,10 @@ fn list(place: &Place) -> Vec<Input> {
         display: "in".to_owned(),
         visibility: Visibility::Everyone,
     };
-    let files = crate::source::list_inputs(std::slice::from_ref(&pattern)).unwrap();
+    let files =
+        crate::source::list_inputs(std::slice::from_ref(&pattern), &Default::default()).unwrap();
     let files = files.into_iter().map(PlannedFile::from_file).collect();
-    named_inputs([(pattern, files)], &OutputLocation::Dataset { name: None })
+    named_inputs([(pattern, files)])
 }
 
 /// Returns the folder of the partition with this value.

@@ -2,6 +2,7 @@
 
 mod bucket;
 mod cases;
+mod file_systems;
 mod job;
 mod model;
 mod place;

@@ -12,8 +12,9 @@ use vivat_shared::cause::FailureCause;
 use vivat_testkit::dice::Dice;
 use vivat_testkit::seeds;
 
+use super::bucket::Dialect;
 use super::job::{BAD, Flag, Job, Program};
-use super::place::{Backend, Files, Place, read_tree};
+use super::place::{Backend, Files, Lack, Place, read_tree};
 use super::with_hook;
 use crate::output::objects::is_attempt_name;
 use crate::results::{PENDING, SUCCESS, is_marker};
@@ -80,6 +81,9 @@ struct Injector {
 
 impl Injector {
     fn before(&mut self, step: &str) -> io::Result<()> {
+        if step.starts_with("can-") {
+            return self.place.backend.answer(step);
+        }
         self.steps_before = self.steps_before.saturating_sub(1);
         let is_due = self.steps_before == 0 && self.struck_at.is_none();
         if let Some(fault) = self
@@ -92,9 +96,6 @@ impl Injector {
         }
         if self.fault == Some(Fault::Kill) && self.struck_at.is_some() {
             return Err(io::Error::other("killed"));
-        }
-        if step == "exchange" && self.place.backend == Backend::TwoRenames {
-            return Err(Errno::INVAL.into());
         }
         Ok(())
     }
@@ -117,7 +118,12 @@ impl Injector {
         match fault {
             Fault::Kill => {}
             Fault::FullDisk => return Err(Errno::NOSPC.into()),
-            Fault::Rival => self.has_rival_won = self.rival.run(&self.place).is_ok(),
+            Fault::Rival => {
+                self.has_rival_won = self
+                    .place
+                    .with_lacks(|| self.rival.run(&self.place))
+                    .is_ok()
+            }
             Fault::LateFile => self.place.write(&self.late_name, "late"),
         }
         Ok(())
@@ -189,6 +195,10 @@ impl World {
         let (name, Some(manifest)) = (self.pick(&OWN_NAMES), self.place.manifest()) else {
             return;
         };
+        // A second file of a name that is on its way would be kept as `NAME.~1~`.
+        if self.are_own_files_moving() {
+            return;
+        }
         let dropped = manifest
             .unfinished
             .iter()
@@ -285,7 +295,7 @@ impl World {
             if !is_staged || self.dice.chance(60) {
                 return;
             }
-            ended = job.commit();
+            ended = self.place.with_lacks(|| job.commit());
             self.story.push(format!("next commit attempt: {ended:?}"));
         }
         match ended {
@@ -316,13 +326,26 @@ impl World {
         self.place
             .siblings()
             .into_iter()
-            .filter(|name| name.ends_with(".swap") || name.ends_with(".aside"))
+            .filter(|name| {
+                [".swap", ".aside", ".next"]
+                    .iter()
+                    .any(|ending| name.ends_with(ending))
+            })
             .collect()
+    }
+
+    /// Returns true if an interrupted commit may have left the user's files in a hidden tree.
+    fn are_own_files_moving(&self) -> bool {
+        let backend = self.place.backend;
+        (backend.lacks(Lack::Links) || backend.lacks(Lack::MovableResult))
+            && !self.swap_trees().is_empty()
     }
 
     fn check_own_files(&self) {
         let mut files = self.place.files();
-        if self.place.backend == Backend::TwoRenames && files.is_empty() {
+        if self.place.backend.lacks(Lack::Exchange) && files.is_empty()
+            || self.are_own_files_moving()
+        {
             let read = |name| read_tree(&self.place.path("top").join(name));
             files.extend(self.swap_trees().into_iter().flat_map(read));
         }
@@ -338,7 +361,10 @@ impl World {
     fn check_old_or_new(&self, before: &Files, job: &Job) {
         let is_changing = match self.place.backend {
             Backend::Directory => false,
-            Backend::TwoRenames => !self.place.path("top/out").exists(),
+            Backend::Lacking([Lack::MovableResult]) => !self.place.files().contains_key(SUCCESS),
+            Backend::Lacking(lacks) => {
+                lacks.contains(&Lack::Exchange) && !self.place.path("top/out").exists()
+            }
             Backend::Objects => self.place.manifest().is_some_and(|manifest| {
                 manifest.unfinished.is_some() && manifest.is_of(job.output.owner)
             }),
@@ -422,7 +448,11 @@ impl World {
 /// Runs the sequences. With the usual seeds, each of `steps` must have met its fault.
 fn run(backend: Backend, steps: &[(Fault, &str)]) {
     let (mut struck, mut reused) = (BTreeSet::new(), 0);
-    let seeds = seeds::of_simulation(SEEDS);
+    let seeds = seeds::of_simulation(match backend {
+        Backend::Directory | Backend::Lacking([Lack::Exchange]) | Backend::Objects => SEEDS,
+        // These differ from those in a few steps only.
+        Backend::Lacking(_) => SEEDS / 4,
+    });
     for seed in seeds.clone() {
         let mut world = World {
             place: Place::new(backend),
@@ -432,6 +462,7 @@ fn run(backend: Backend, steps: &[(Fault, &str)]) {
             struck: BTreeSet::new(),
             reused: 0,
         };
+        *world.place.bucket.dialect.lock() = world.pick(&Dialect::ALL);
         (0..ACTIONS).for_each(|_| world.act());
         struck.append(&mut world.struck);
         reused += world.reused;
@@ -462,11 +493,38 @@ fn no_sequence_harms_a_directory() {
 #[test]
 fn no_sequence_harms_a_directory_without_an_exchange() {
     run(
-        Backend::TwoRenames,
+        Backend::Lacking(&[Lack::Exchange]),
         &[
             (Fault::Kill, "tree-rename"),
             (Fault::FullDisk, "tree-rename"),
         ],
+    );
+}
+
+#[test]
+fn no_sequence_harms_a_directory_without_links_and_locks() {
+    run(
+        Backend::Lacking(&[Lack::Links, Lack::Locks]),
+        &[(Fault::Kill, "other-move"), (Fault::Rival, "lock")],
+    );
+}
+
+#[test]
+fn no_sequence_harms_a_directory_that_has_only_locks() {
+    let lacks = &[
+        Lack::Exchange,
+        Lack::Links,
+        Lack::ExclusiveCreate,
+        Lack::Case,
+    ];
+    run(Backend::Lacking(lacks), &[(Fault::Kill, "tree-rename")]);
+}
+
+#[test]
+fn no_sequence_harms_a_directory_in_the_image_of_a_container() {
+    run(
+        Backend::Lacking(&[Lack::MovableResult]),
+        &[(Fault::Kill, "listed-delete")],
     );
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -9,6 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::TryStreamExt;
 use object_store::{ObjectStore, ObjectStoreExt};
+use rustix::io::Errno;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use vivat_shared::cause::FailureCause;
@@ -42,9 +44,49 @@ pub type Files = BTreeMap<String, String>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Backend {
     Directory,
-    /// A directory on a file system that cannot exchange two names.
-    TwoRenames,
+    /// A directory on a file system that is no local disk.
+    Lacking(&'static [Lack]),
     Objects,
+}
+
+/// What a file system cannot do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lack {
+    Exchange,
+    Links,
+    Locks,
+    ExclusiveCreate,
+    Case,
+    FolderRename,
+    /// Move the old result, which is in the image below an overlay.
+    MovableResult,
+}
+
+impl Backend {
+    pub fn lacks(self, lack: Lack) -> bool {
+        matches!(self, Self::Lacking(lacks) if lacks.contains(&lack))
+    }
+
+    /// Returns what the file system answers to a step.
+    pub fn answer(self, step: &str) -> io::Result<()> {
+        let refusals = [
+            (Lack::Exchange, "can-exchange", Errno::INVAL),
+            (Lack::MovableResult, "can-exchange", Errno::XDEV),
+            (Lack::Links, "can-link", Errno::PERM),
+            (Lack::Locks, "can-lock", Errno::NOLCK),
+            (
+                Lack::ExclusiveCreate,
+                "can-create-exclusively",
+                Errno::INVAL,
+            ),
+            (Lack::Case, "can-tell-case", Errno::INVAL),
+            (Lack::FolderRename, "can-rename-folder", Errno::NOSYS),
+        ];
+        refusals
+            .into_iter()
+            .find(|(lack, refused, _)| *refused == step && self.lacks(*lack))
+            .map_or(Ok(()), |(_, _, errno)| Err(errno.into()))
+    }
 }
 
 pub struct Place {
@@ -78,6 +120,12 @@ impl Place {
         fs::create_dir(place.path("top")).unwrap();
         place.write_input("first", "1");
         Arc::new(place)
+    }
+
+    /// Does some work without what the place lacks.
+    pub fn with_lacks<T>(&self, work: impl FnOnce() -> T) -> T {
+        let backend = self.backend;
+        super::with_hook(move |step| backend.answer(step), work)
     }
 
     /// The inputs are in `in`, and a directory's result is in `top/out`.

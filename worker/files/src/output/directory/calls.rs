@@ -1,0 +1,85 @@
+//! The system calls that file systems answer in different ways.
+//!
+//! At a step whose name begins with `can-`, the model test plays a place that lacks the call.
+
+use std::ffi::OsStr;
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::Path;
+
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::io::Errno;
+
+use super::if_present;
+use crate::output::faults::step;
+
+/// Exchanges two names in one step. Returns false if the file system cannot.
+pub(super) fn exchange(one: &Path, other: &Path) -> io::Result<bool> {
+    let exchange = |()| Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?);
+    match step("can-exchange").and_then(exchange) {
+        Err(error) if is_unsupported(&error) => Ok(false),
+        exchanged => exchanged.map(|()| true),
+    }
+}
+
+/// Renames unless the new name is taken. On file systems that cannot do that in one step (NFS) it
+/// checks first, which leaves a gap of one system call.
+pub fn rename_no_replace(from: &Path, to: &Path) -> io::Result<()> {
+    match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE).map_err(io::Error::from) {
+        Err(error) if is_unsupported(&error) => match if_present(to.symlink_metadata())? {
+            Some(_) => Err(io::ErrorKind::AlreadyExists.into()),
+            None => fs::rename(from, to),
+        },
+        renamed => renamed,
+    }
+}
+
+pub(super) fn hard_link(file: &Path, link: &Path) -> io::Result<()> {
+    step("can-link")?;
+    fs::hard_link(file, link)
+}
+
+pub(super) fn try_lock(file: &File) -> Result<(), TryLockError> {
+    step("can-lock").map_err(TryLockError::Error)?;
+    file.try_lock()
+}
+
+/// Returns true if the file system lacks the call that has failed.
+pub(super) fn is_unsupported(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP | Errno::NOLCK)
+    )
+}
+
+/// Returns true if something is mounted at this path, even from the same file system.
+#[cfg(target_os = "linux")]
+pub fn is_mount_point(path: &Path) -> bool {
+    use rustix::fs::{AtFlags, StatxAttributes, StatxFlags, statx};
+
+    statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
+        .is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
+/// Returns false: without bind mounts, the device of a folder tells.
+#[cfg(not(target_os = "linux"))]
+pub fn is_mount_point(_: &Path) -> bool {
+    false
+}
+
+/// Returns true for a folder on Linux's NFS, which answers `stat` from a cache for up to a minute.
+pub(super) fn is_on_nfs(folder: &Path) -> bool {
+    const NFS_MAGIC: i128 = 0x6969;
+    rustix::fs::statfs(folder).is_ok_and(|found| i128::from(found.f_type) == NFS_MAGIC)
+}
+
+/// Returns true for the name under which NFS, FUSE or SMB keeps a deleted file while it is open.
+pub(super) fn is_deleted_file(name: &OsStr) -> bool {
+    let forms = [(".nfs", 24), (".fuse_hidden", 16), (".__smb", 4)];
+    forms.into_iter().any(|(prefix, digits_min)| {
+        let number = name.as_encoded_bytes().strip_prefix(prefix.as_bytes());
+        number.is_some_and(|number| {
+            number.len() >= digits_min && number.iter().all(u8::is_ascii_hexdigit)
+        })
+    })
+}
