@@ -75,6 +75,9 @@ pub struct SqlArgs {
         value_parser = NonEmptyStringValueParser::new()
     )]
     pub only_new: Option<String>,
+    /// Promise that only one job writes the Delta table at a time, where its place cannot ensure it
+    #[arg(long, conflicts_with = "output_format")]
+    pub single_writer: bool,
     /// Submit the query to the cluster, and print the job's id
     #[arg(long)]
     pub detach: bool,

@@ -45,10 +45,12 @@ pub enum Feature {
     TableOutputs,
     /// It finds the records of a split of CSV that was cut at any offset.
     CsvAnywhere,
+    /// It knows `--single-writer`.
+    SingleWriter,
 }
 
 impl Feature {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::CombinedFiles,
         Self::Tickets,
         Self::KeptTasks,
@@ -58,6 +60,7 @@ impl Feature {
         Self::DialectSplits,
         Self::TableOutputs,
         Self::CsvAnywhere,
+        Self::SingleWriter,
     ];
 
     fn word(self) -> &'static str {
@@ -71,6 +74,7 @@ impl Feature {
             Self::DialectSplits => "dialect-splits",
             Self::TableOutputs => "table-outputs",
             Self::CsvAnywhere => "csv-anywhere",
+            Self::SingleWriter => "single-writer",
         }
     }
 
@@ -83,6 +87,11 @@ impl Feature {
                     && task_settings::has(step, query::PARTS)
             }
             Self::TableOutputs => TableOutput::from_step(step).is_some(),
+            Self::SingleWriter => {
+                step.program == query::PROGRAM
+                    && step.has_stages()
+                    && step.parameters.contains_key(query::SINGLE_WRITER)
+            }
             Self::CombinedFiles
             | Self::Tickets
             | Self::KeptTasks

@@ -22,6 +22,8 @@ pub const PARTITION_BY: &str = "partition-by";
 pub const APPEND: &str = "append";
 /// The parameter with the input of which only new files are read.
 pub const ONLY_NEW: &str = "only-new";
+/// The parameter which promises that nobody else writes the Delta table meanwhile.
+pub const SINGLE_WRITER: &str = "single-writer";
 /// The parameter of `explain` with the table into which its query would write.
 pub const EXPLAIN_INTO: &str = "explain-into";
 

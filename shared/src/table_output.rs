@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 
 use crate::job::{JobSpec, StepSpec};
-use crate::query::{APPEND, DELTA, EXPLAIN_INTO, ONLY_NEW, PARTITION_BY, PARTS_FORMAT, PROGRAM};
+use crate::query::{
+    APPEND, DELTA, EXPLAIN_INTO, ONLY_NEW, PARTITION_BY, PARTS_FORMAT, PROGRAM, SINGLE_WRITER,
+};
 use crate::shown::{shown, thousands};
 
 /// The most partitions that one job writes.
@@ -22,6 +24,8 @@ pub struct TableOutput {
     pub appends: bool,
     /// The input of which only new files are read.
     pub only_new: Option<String>,
+    /// The user promises that nobody else writes the Delta table meanwhile.
+    pub is_single_writer: bool,
 }
 
 impl TableOutput {
@@ -38,6 +42,7 @@ impl TableOutput {
                 .collect(),
             appends: get(APPEND) == "true",
             only_new: Some(get(ONLY_NEW).to_owned()).filter(|name| !name.is_empty()),
+            is_single_writer: get(SINGLE_WRITER) == "true",
         };
         (table != Self::default()).then_some(table)
     }
@@ -48,8 +53,14 @@ impl TableOutput {
     ///
     /// Returns a parameter, and what is wrong with it.
     pub fn check(&self, tables: &[String]) -> Result<(), (&'static str, String)> {
-        if !self.is_delta && (self.appends || self.only_new.is_some()) {
-            let parameter = if self.appends { APPEND } else { ONLY_NEW };
+        let delta_settings = [
+            (APPEND, self.appends),
+            (ONLY_NEW, self.only_new.is_some()),
+            (SINGLE_WRITER, self.is_single_writer),
+        ];
+        if !self.is_delta
+            && let Some((parameter, _)) = delta_settings.into_iter().find(|(_, is_set)| *is_set)
+        {
             let detail = "it needs a Delta table: add --parts-format delta";
             return Err((parameter, detail.to_owned()));
         }

@@ -53,6 +53,8 @@ class DistantStore(ThreadingHTTPServer):
         self.copy_bytes_max = 5 << 30
         # Tests may replace an answer. They get the kind of the request, and its key.
         self.tamper: Callable[[str, str, Answer], Answer] = lambda kind, key, answer: answer
+        # Or they answer before a request has any effect. They get its key and its headers' names.
+        self.refuse: Callable[[str, list[str]], Answer | None] = lambda key, headers: None
 
     def __enter__(self) -> DistantStore:
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
@@ -103,7 +105,8 @@ class Handler(BaseHTTPRequestHandler):
             store.most_open |= store.open
         time.sleep(store.delay_seconds)
         with store.lock:
-            answer = store.tamper(kind, key, self.answer(kind, key, url.query, body))
+            refusal = store.refuse(key, [name.title() for name in self.headers])
+            answer = refusal or store.tamper(kind, key, self.answer(kind, key, url.query, body))
             store.open[kind] -= 1
             store.sent_bytes += len(answer[2])
             store.received_bytes += len(body)

@@ -11,7 +11,7 @@ use rustix::fs::FileType;
 use vivat_shared::details::TerminalResult;
 use vivat_shared::query::{
     APPEND, DELTA, EXPLAIN_INTO, ONLY_NEW, PARTITION_BY, PARTITIONS, PARTS, PARTS_FORMAT, QUERY,
-    TABLES,
+    SINGLE_WRITER, TABLES,
 };
 use vivat_shared::stage::PART_SUFFIX;
 use vivat_table::{Action, Catalog, CopyTarget, ENTRY, Query, SqlError};
@@ -228,6 +228,10 @@ impl Session<'_> {
             .chain(parts)
             .chain(columns.map(|columns| (PARTITION_BY, columns)))
             .chain(args.append.then(|| (APPEND, true.to_string())))
+            .chain(
+                args.single_writer
+                    .then(|| (SINGLE_WRITER, true.to_string())),
+            )
             .chain(args.only_new.clone().map(|name| (ONLY_NEW, name)));
         job.params.extend(params.map(|(key, value)| Param {
             key: key.to_owned(),
@@ -248,6 +252,7 @@ fn writes_table(args: &SqlArgs) -> bool {
     args.parts_format.as_deref() == Some(DELTA)
         || !args.partition_by.is_empty()
         || args.append
+        || args.single_writer
         || args.only_new.is_some()
 }
 

@@ -76,6 +76,7 @@ impl Runner {
             })
         };
         output.commit(replaces, collect).map_err(failed)?;
+        super::output::tell_undeleted(grant, &output);
         Ok(Outcome::Committed)
     }
 }

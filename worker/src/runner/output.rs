@@ -10,7 +10,7 @@ use vivat_files::output::{Directory, Durability, Layout, Output, Owner, Part, Pr
 use vivat_files::remote::Waiting;
 use vivat_ground::Threads;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::UnguardedOutput;
+use vivat_shared::details::{NotedResult, UnguardedOutput};
 use vivat_shared::ids::JobId;
 use vivat_shared::job::{OutputLocation, is_url};
 use vivat_shared::table_output::TableOutput;
@@ -83,7 +83,9 @@ impl Runner {
             return Ok(Prepared::default());
         };
         let prepared = output.prepare(grant.spec.overwrite);
-        prepared.map_err(|cause| unless_stopped(grant, cause))
+        let prepared = prepared.map_err(|cause| unless_stopped(grant, cause))?;
+        check_first_result(grant, &prepared).inspect_err(|_| output.abandon())?;
+        Ok(prepared)
     }
 
     pub(super) fn reduce_to_output(
@@ -159,10 +161,46 @@ impl Runner {
     }
 }
 
+/// Refuses a result that has appeared since the job's first plan. Masters give the commit what the
+/// latest plan of the first step has found, also after a survey or a discarded plan.
+fn check_first_result(grant: &Grant, prepared: &Prepared) -> Result<(), FailureCause> {
+    if !grant.spec.overwrite || grant.attempt.task.round.step > 0 {
+        return Ok(());
+    }
+    let found = prepared
+        .replaces
+        .as_ref()
+        .filter(|_| prepared.contents.result.is_some());
+    let now = NotedResult {
+        retries: grant.retries,
+        hash: found.map(|identity| identity.device ^ identity.inode),
+    };
+    if let Some(first) = grant.details.get::<NotedResult>()
+        && first.retries == now.retries
+        && now.hash.is_some()
+        && first.hash != now.hash
+    {
+        let place = grant.spec.output.display(grant.attempt.job());
+        return Err(FailureCause::output_conflict(
+            &place,
+            "another job has written it while this one ran",
+        ));
+    }
+    grant.tell(&now);
+    Ok(())
+}
+
 pub(super) fn owner(grant: &Grant) -> Owner {
     Owner {
         cluster: grant.cluster,
         job: grant.attempt.job(),
+    }
+}
+
+/// Tells the user what a commit has had to leave beside its result.
+pub(super) fn tell_undeleted(grant: &Grant, output: &Output) {
+    if let Some(files) = output.undeleted() {
+        grant.tell(&files);
     }
 }
 

@@ -21,7 +21,7 @@ use vivat_shared::query::{ONLY_NEW, PARTS_FORMAT, PROGRAM};
 use vivat_shared::table_output::{TableOutput, explained_table};
 
 use super::inputs::Listed;
-use super::output::{owner, unless_stopped};
+use super::output::{owner, tell_undeleted, unless_stopped};
 use super::work::{Reduced, fault_of, step};
 use super::{Fault, Runner, SlotContext};
 use crate::held::Grant;
@@ -69,7 +69,9 @@ impl Runner {
     pub(super) fn begin_load(&self, grant: &Grant, load: Load) -> Result<Prepared, Fault> {
         let is_first = grant.attempt.task.round.step == 0;
         if is_first
-            && let Some(start) = load.begin().map_err(|cause| unless_stopped(grant, cause))?
+            && let Some(start) = load
+                .begin(|warning| grant.tell(&warning))
+                .map_err(|cause| unless_stopped(grant, cause))?
         {
             grant.tell(&start);
         }
@@ -180,8 +182,10 @@ impl Runner {
                 start.map_or(Ok(()), |start| table.commit(start, &tasks))
             }
             None => {
-                self.required_output(grant)?
+                let place = self.required_output(grant)?;
+                place
                     .commit_table(replaces, &tasks, &output.partition_by)
+                    .inspect(|()| tell_undeleted(grant, &place))
             }
         };
         committed.map_err(|cause| unless_stopped(grant, cause))

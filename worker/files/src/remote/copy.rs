@@ -18,10 +18,10 @@ use tokio::sync::Semaphore;
 
 use super::error::{RemoteError, retry_for};
 use super::location::Scheme;
-use super::object::{RemoteObject, soon, within};
+use super::object::{RemoteObject, complete_upload, soon, within};
 
 /// The header that makes a request a copy.
-pub(super) const SOURCE_HEADER: &str = "x-amz-copy-source";
+const SOURCE_HEADER: &str = "x-amz-copy-source";
 const RANGE_HEADER: &str = "x-amz-copy-source-range";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
@@ -147,12 +147,10 @@ impl PieceCopy<'_> {
             .try_collect()
             .await?;
 
-        // Some stores move the bytes once more when they join the pieces.
-        let time = copy_time(self.bytes.min(WHOLE_BYTES_MAX));
         let store = &self.copier.store;
         retry_for(|| {
-            within(
-                time,
+            complete_upload(
+                self.bytes,
                 store.complete_multipart(self.to, upload, parts.clone()),
             )
         })
@@ -241,8 +239,18 @@ fn element<'x>(xml: &'x str, name: &str) -> Option<&'x str> {
     Some(rest.split_once('<')?.0)
 }
 
-/// Gives the answer to a copy the status that its body tells. S3 sends 200 when it begins to copy,
-/// and the library takes most of the errors that follow for success.
+/// Returns true for a copy, and for the end of an upload. S3 sends 200 when it begins these.
+pub(super) fn is_answered_early(request: &HttpRequest) -> bool {
+    let names_upload = request
+        .uri()
+        .query()
+        .is_some_and(|query| query.contains("uploadId="));
+    request.headers().contains_key(SOURCE_HEADER)
+        || request.method() == Method::POST && names_upload
+}
+
+/// Gives an [early answer](is_answered_early) the status that its body tells. The library takes
+/// most errors of a copy for success.
 pub(super) async fn with_true_status(answer: HttpResponse) -> Result<HttpResponse, HttpError> {
     if answer.status() != StatusCode::OK {
         return Ok(answer);
@@ -250,12 +258,14 @@ pub(super) async fn with_true_status(answer: HttpResponse) -> Result<HttpRespons
     let (mut head, body) = answer.into_parts();
     let body = body.bytes().await?;
     let text = String::from_utf8_lossy(&body);
-    let has_result =
-        text.contains("</Copy") || text.is_empty() && head.headers.contains_key("etag");
+    let has_result = text.contains("</Copy")
+        || text.contains("</CompleteMultipartUpload")
+        || text.is_empty() && head.headers.contains_key("etag");
     head.status = match element(&text, "Code") {
         None if has_result => StatusCode::OK,
         Some("AccessDenied") => StatusCode::FORBIDDEN,
-        Some("NoSuchKey") => StatusCode::NOT_FOUND,
+        Some("NoSuchKey" | "NoSuchUpload") => StatusCode::NOT_FOUND,
+        Some("InvalidPart" | "EntityTooSmall" | "EntityTooLarge") => StatusCode::BAD_REQUEST,
         Some("SlowDown") => StatusCode::SERVICE_UNAVAILABLE,
         Some(_) | None => StatusCode::INTERNAL_SERVER_ERROR,
     };
@@ -274,6 +284,11 @@ mod tests {
             assert_eq!((all[0].start, all[all.len() - 1].end), (0, bytes));
             for pair in all.windows(2) {
                 assert!(pair[0].end == pair[1].start && !pair[1].is_empty());
+                assert_eq!(
+                    pair[0].end - pair[0].start,
+                    all[0].end,
+                    "R2 takes only equal pieces"
+                );
                 assert!((5 << 20..=5 << 30).contains(&(pair[0].end - pair[0].start)));
             }
         }

@@ -69,6 +69,10 @@ impl From<object_store::Error> for RemoteError {
             Of::Unauthenticated { .. } => Self::Denied {
                 detail: words("the server does not accept the worker's credentials"),
             },
+            // The library takes every 409 for a name that is taken.
+            Of::AlreadyExists { .. } if Answer::from_error(&error).asks_for_retry() => {
+                Answer::from_error(&error).error()
+            }
             Of::Precondition { .. } | Of::AlreadyExists { .. } | Of::NotModified { .. } => {
                 Self::Taken
             }
@@ -193,6 +197,13 @@ impl Answer {
         }
     }
 
+    /// Returns true if the request has met another one for its key, or was sent too slowly.
+    fn asks_for_retry(&self) -> bool {
+        let code = self.code.as_deref().unwrap_or_default();
+        // Azure does answer with 409 if a name is taken.
+        self.status == Some(409) && !code.ends_with("AlreadyExists") || code == "RequestTimeout"
+    }
+
     /// Returns the error for the answer. Unknown answers count as temporary: if that is wrong, the
     /// call only takes longer to fail.
     fn error(&self) -> RemoteError {
@@ -204,7 +215,9 @@ impl Answer {
                 detail: format!("permission denied by the server{self}"),
             },
             Some(408 | 416 | 429) | None => RemoteError::Temporary { detail },
-            Some(400..500) => RemoteError::Refused { detail },
+            Some(_) if self.asks_for_retry() => RemoteError::Temporary { detail },
+            Some(501) => RemoteError::Unsupported,
+            Some(400..=499) => RemoteError::Refused { detail },
             Some(_) => RemoteError::Temporary { detail },
         }
     }
@@ -317,6 +330,19 @@ mod tests {
     }
 
     #[test]
+    fn conflict_is_repeated_unless_it_says_that_the_name_is_taken() {
+        let conflict = |code: &str| {
+            RemoteError::from(object_store::Error::AlreadyExists {
+                path: String::new(),
+                source: format!("status code: 409 Conflict: <Code>{code}</Code>").into(),
+            })
+        };
+        assert_eq!(conflict("BlobAlreadyExists"), RemoteError::Taken);
+        let race = conflict("ConditionalRequestConflict");
+        assert!(matches!(race, RemoteError::Temporary { .. }), "{race}");
+    }
+
+    #[test]
     fn answer_is_told_by_its_status_and_code_and_holds_no_word_of_the_request() {
         let body = "Server returned non-2xx status code: 403 Forbidden: <Error><Code>\
             SignatureDoesNotMatch</Code><StringToSign>hunter2</StringToSign></Error>";
@@ -333,6 +359,8 @@ mod tests {
         for (status, expected) in [
             ("404 Not Found", "NotFound"),
             ("400 Bad Request", "Refused"),
+            ("400 Bad Request: <Code>RequestTimeout</Code>", "Temporary"),
+            ("501 Not Implemented", "Unsupported"),
             ("429 Too Many Requests", "Temporary"),
             ("503 Slow Down", "Temporary"),
             ("?", "Temporary"),

@@ -7,6 +7,7 @@
 //! what it retries.
 
 mod ahead;
+mod conditions;
 mod copy;
 mod error;
 mod listing;
@@ -19,9 +20,11 @@ mod waiting;
 mod web;
 
 pub use ahead::{Announced, ReadAhead};
+pub(crate) use conditions::Conditions;
 pub(crate) use copy::piece_bytes;
 pub use error::{RemoteError, retry_for, stopped};
 pub use location::{Location, Scheme, shown};
+pub(crate) use object::complete_upload;
 pub use object::{ObjectStat, RemoteObject, soon, upload};
 pub use reader::RemoteFile;
 pub use stores::{Stores, has_credentials};

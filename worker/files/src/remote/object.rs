@@ -18,9 +18,12 @@ use super::web::Page;
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a stream may pause between two pieces.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// S3 says that joining the pieces of an upload may take several minutes.
+const COMPLETION_TIME: Duration = Duration::from_mins(10);
 
 /// A connection that sends less counts as broken.
 const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 64 << 10;
+const JOINED_BYTES_PER_SECOND_MIN: u64 = 8 << 20;
 /// Version prefix for a page whose server sends no size. Such a page is read once to count its
 /// bytes, and later reads expect no size.
 const COUNTED: &str = "counted ";
@@ -198,6 +201,16 @@ pub async fn upload<T>(
 ) -> Result<T, RemoteError> {
     let sending = Duration::from_secs(bytes as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
     within(sending, call).await
+}
+
+/// Waits for the end of an upload in pieces, which has this many bytes.
+pub(crate) async fn complete_upload<T>(
+    bytes: u64,
+    call: impl Future<Output = object_store::Result<T>>,
+) -> Result<T, RemoteError> {
+    // Some stores move the bytes once more when they join the pieces.
+    let joining = Duration::from_secs(bytes / JOINED_BYTES_PER_SECOND_MIN);
+    within(COMPLETION_TIME + joining, call).await
 }
 
 /// Waits for the answer to a request whose work may take this long.

@@ -16,6 +16,7 @@ use object_store::{ObjectStore, RetryConfig};
 use parking_lot::Mutex;
 use vivat_shared::networks::Networks;
 
+use super::conditions::KnownConditions;
 use super::copy::Copier;
 use super::error::RemoteError;
 use super::location::{Location, Scheme};
@@ -41,6 +42,7 @@ pub struct Store {
     pub(super) pages: Option<Arc<dyn PaginatedListStore>>,
     /// For copies in pieces. Only S3 has them.
     pub(super) copier: Option<Arc<Copier>>,
+    pub(super) conditions: KnownConditions,
     /// For the web: reads the page if the server does not send its size.
     pub(super) page: Option<Page>,
 }
@@ -60,6 +62,7 @@ impl Store {
             multipart: Some(store),
             pages: None,
             copier: None,
+            conditions: KnownConditions::default(),
             page: None,
         }
     }
@@ -97,6 +100,7 @@ impl Stores {
             multipart: None,
             pages: None,
             copier: None,
+            conditions: KnownConditions::default(),
             page: None,
         };
         let stores = Self::default();
@@ -203,6 +207,7 @@ fn make(location: &Location, open: &Networks) -> Result<Store, RemoteError> {
                 multipart: None,
                 pages: None,
                 copier: None,
+                conditions: KnownConditions::default(),
                 page: Some(Page::new(bucket, open)),
             }
         }

@@ -14,14 +14,14 @@ use object_store::client::{
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::copy::{SOURCE_HEADER, with_true_status};
+use super::copy::{is_answered_early, with_true_status};
 
 /// With fewer, requests would wait here until their time is up.
 const REQUESTS_MIN: usize = 4;
 const REQUESTS_MAX: usize = 96;
 /// A larger upload takes its time for the bytes. Other requests must not wait behind it.
 const COUNTED_BYTES_MAX: usize = 1 << 20;
-/// The same holds for a copy that takes longer.
+/// The same holds for a copy, or the end of an upload, that takes longer.
 const COUNTED_COPY_TIME: Duration = Duration::from_secs(1);
 const REGION_BYTES_MAX: usize = 32;
 
@@ -76,7 +76,7 @@ impl HttpService for Throttle {
         let permit = self.permits.acquire().await.expect("it is never closed");
         let mut permit = (request.body().content_length() <= COUNTED_BYTES_MAX).then_some(permit);
         let signature = request.headers().get("authorization").cloned();
-        let answer = if request.headers().contains_key(SOURCE_HEADER) {
+        let answer = if is_answered_early(&request) {
             let mut copy =
                 pin!(async { with_true_status(self.client.execute(request).await?).await });
             match tokio::time::timeout(COUNTED_COPY_TIME, &mut copy).await {

@@ -20,7 +20,7 @@ use vivat_shared::attempt::{PartOutput, counters};
 use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::query::{
     APPEND, EXPLAIN_INTO, INPUT, JOINED_PARTS, KEY_ORDER, ONLY_NEW, PARTITION_BY, PARTITIONS,
-    PARTS, PARTS_FORMAT, PARTS_FORMATS, PROGRAM, QUERY, TABLES, TASKS_MAX,
+    PARTS, PARTS_FORMAT, PARTS_FORMATS, PROGRAM, QUERY, SINGLE_WRITER, TABLES, TASKS_MAX,
 };
 use vivat_shared::stage::{PART_SUFFIX, ReplanReason, is_suffix};
 use vivat_shared::table_output::TableOutput;
@@ -86,6 +86,10 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
         text(
             ONLY_NEW,
             "the name of a table: read only its files that no earlier load has read",
+        ),
+        flag(
+            SINGLE_WRITER,
+            "only one job writes the Delta table at a time",
         ),
         text(
             EXPLAIN_INTO,

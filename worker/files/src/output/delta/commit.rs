@@ -22,7 +22,8 @@ use vivat_shared::details::LoadStart;
 use vivat_shared::shown::shown;
 
 use super::ledger::{self, Ledger};
-use super::{DeltaTable, FirstPlan, IfExists, PENDING_FOLDER};
+use super::writer::Writer;
+use super::{DeltaTable, Exclusion, FirstPlan, IfExists, PENDING_FOLDER};
 use crate::output::AcceptedTask;
 use crate::output::faults::point;
 use crate::output::table_files::{check_partitions, join_journals};
@@ -73,6 +74,8 @@ impl DeltaTable {
                 self.sweep(Vec::new());
                 return Ok(());
             }
+            // The plan may have run on another worker, with another mount.
+            let writer = self.claim(version)?;
             let staged = staged.as_ref().map_err(FailureCause::clone)?;
             if let Some(cause) = self.defeat(log.as_ref(), version, staged).map_err(failed)? {
                 let files = staged.files.iter().map(|file| file.entry.name.clone());
@@ -87,7 +90,7 @@ impl DeltaTable {
             }
 
             if self
-                .publish(log.as_mut(), staged, commits)
+                .publish(log.as_mut(), staged, &writer, commits)
                 .map_err(failed)?
             {
                 return Ok(());
@@ -103,6 +106,12 @@ impl DeltaTable {
     fn staged(&self, tasks: &[AcceptedTask], ledger_id: i64) -> Result<Staged, FailureCause> {
         let failed = |error: io::Error| self.cause(&error);
         let Some(first_plan) = self.first_plan().map_err(failed)? else {
+            if let Exclusion::Mount(mount) = self.store.exclusion().map_err(failed)? {
+                return Err(failed(io::Error::other(format!(
+                    "the mount {mount} does not show what the job's plan has written: turn its \
+                     cache off, run the job on one worker, or name the bucket by its URL"
+                ))));
+            }
             return Err(FailureCause::table_changed(
                 &self.display,
                 "another job has written it",
@@ -194,7 +203,13 @@ impl DeltaTable {
     }
 
     /// Tries to write the next version, and then cleans up. Returns false if that is taken.
-    fn publish(&self, log: &mut dyn DeltaLog, staged: &Staged, commits: i64) -> io::Result<bool> {
+    fn publish(
+        &self,
+        log: &mut dyn DeltaLog,
+        staged: &Staged,
+        writer: &Writer,
+        commits: i64,
+    ) -> io::Result<bool> {
         let mut transactions = vec![(self.application(), commits + 1)];
         let mut garbage = staged.rejected.clone();
         if let StagedLedger::Written(id, own) = &staged.ledger {
@@ -219,6 +234,9 @@ impl DeltaTable {
         };
         if !log.commit(&commit)? {
             return Ok(false);
+        }
+        if let Err(error) = self.record_commit(writer) {
+            tracing::warn!(output = self.display, error = %error, "cannot record the writer");
         }
         point("checkpoint-write")?;
         if let Err(error) = log.checkpoint() {

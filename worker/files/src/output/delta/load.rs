@@ -11,11 +11,12 @@ use vivat_engine::delta_log::{self, DeltaLog, TableFolder};
 use vivat_engine::{NewFiles, Target};
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::LoadStart;
+use vivat_shared::details::{LoadStart, UnguardedTable};
 use vivat_shared::job::is_url;
 use vivat_shared::shown::shown;
 
 use super::ledger::{self, Ledger, LoadedFile, Marks};
+use super::writer::Writer;
 use super::{DeltaTable, FirstPlan, IfExists, MARKER};
 use crate::output::faults::point;
 
@@ -308,8 +309,11 @@ impl Load {
     }
 
     /// Writes down what the commit depends on. The commit gets the result, and with `None` it has
-    /// nothing to do.
-    pub fn begin(self) -> Result<Option<LoadStart>, FailureCause> {
+    /// nothing to do. `warn` is called if commits cannot exclude each other.
+    pub fn begin(
+        self,
+        warn: impl FnOnce(UnguardedTable),
+    ) -> Result<Option<LoadStart>, FailureCause> {
         if self.target().files.is_some_and(|files| files.new == 0) {
             return Ok(None);
         }
@@ -317,7 +321,11 @@ impl Load {
         let failed = |error: io::Error| table.cause(&error);
         let folder: &dyn TableFolder = table.store.as_ref();
 
-        self.note_first_plan()?;
+        if let Some(name) = self.note_first_plan()?.unguarded_name() {
+            warn(UnguardedTable {
+                writer: name.to_owned(),
+            });
+        }
         let commits = self.first_plan.commits;
         let ledger = self.into_ledger().map(|ledger| ledger.write(folder));
         let ledger = ledger.transpose().map_err(failed)?;
@@ -329,26 +337,22 @@ impl Load {
     /// Ends a plan that is a survey. An overwrite must notice the rows that come during it.
     pub fn postpone(self) -> Result<(), FailureCause> {
         match self.table.if_exists {
-            IfExists::Overwrite => self.note_first_plan(),
+            IfExists::Overwrite => self.note_first_plan().map(drop),
             IfExists::Append | IfExists::Refuse => Ok(()),
         }
     }
 
-    fn note_first_plan(&self) -> Result<(), FailureCause> {
+    fn note_first_plan(&self) -> Result<Writer, FailureCause> {
         let table = &self.table;
         let failed = |error: io::Error| table.cause(&error);
         let folder: &dyn TableFolder = table.store.as_ref();
-        if !has_conditional_puts(folder).map_err(failed)? {
-            return Err(table.conflict(
-                "its store has no conditional puts, so two writers of a Delta table could lose \
-                 each other's rows",
-            ));
-        }
+        let writer = table.claim(self.first_plan.version)?;
+        folder.put_new(MARKER, &[]).map_err(failed)?;
         let note = serde_json::to_vec(&self.first_plan).map_err(|error| failed(error.into()))?;
         folder
             .put_new(&table.first_plan_name(), &note)
             .map_err(failed)?;
-        Ok(())
+        Ok(writer)
     }
 
     /// Returns `None` if the commit leaves the list of loaded files as it is.
@@ -370,16 +374,6 @@ impl Load {
             is_complete,
             files: self.recorded.into_values().collect(),
         })
-    }
-}
-
-/// Writes the marker twice. A store that keeps conditions refuses at least one of the puts.
-fn has_conditional_puts(folder: &dyn TableFolder) -> io::Result<bool> {
-    let takes_both =
-        || io::Result::Ok(folder.put_new(MARKER, &[])? && folder.put_new(MARKER, &[])?);
-    match takes_both() {
-        Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(false),
-        taken => taken.map(|takes_both| !takes_both),
     }
 }
 

@@ -5,6 +5,7 @@
 //! _delta_log/                     each commit creates the next version, unless that is taken
 //! _vivat/marker                   says that the folder is a table, also before its first commit
 //! _vivat/loads/ID.json            the ledgers: which inputs were loaded
+//! _vivat/writer, _vivat/commits/  who writes it, where commits cannot exclude each other
 //! _vivat/_pending/TAG.*           what a job's plan has seen, and the journals of its attempts
 //! ```
 //!
@@ -15,6 +16,7 @@
 mod commit;
 mod ledger;
 mod load;
+mod writer;
 
 use std::io;
 use std::sync::Arc;
@@ -28,6 +30,7 @@ use vivat_shared::query::{INPUT, TABLES};
 use vivat_shared::table_output::TableOutput;
 
 pub use self::load::Load;
+pub(super) use self::writer::Exclusion;
 use super::directory::LocalTable;
 use super::objects::Objects;
 use super::store::Staging;
@@ -40,6 +43,12 @@ const MARKER: &str = "_vivat/marker";
 
 /// What a Delta table needs of a directory or a prefix.
 pub(super) trait TableStore: Staging + TableFolder {
+    /// Returns against which writers [`TableFolder::put_new`] is atomic.
+    fn exclusion(&self) -> io::Result<Exclusion>;
+
+    /// Reads a file that is alone in its folder, even if a mount believes that it is absent.
+    fn get_uncached(&self, name: &str) -> io::Result<Option<Vec<u8>>>;
+
     /// Returns the name of some entry that [is foreign](is_foreign).
     fn any_name(&self) -> io::Result<Option<String>>;
 
@@ -97,6 +106,7 @@ pub struct DeltaTable {
     display: String,
     if_exists: IfExists,
     reads_only_new: bool,
+    is_single_writer: bool,
 }
 
 /// Where a table is.
@@ -131,6 +141,7 @@ impl DeltaTable {
             display,
             if_exists,
             reads_only_new: output.only_new.is_some(),
+            is_single_writer: output.is_single_writer,
         }
     }
 

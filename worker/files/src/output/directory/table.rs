@@ -1,36 +1,75 @@
 //! A directory that holds a Delta table. Links inside it are never followed.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File, Metadata, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::thread;
+use std::time::Duration;
 
 use vivat_engine::delta_log::{Entry, TableFolder};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::is_contained;
 
+use super::probe::probe;
 use super::{Directory, at, discard, entries, if_present, rename_no_replace};
-use crate::output::delta::{PENDING_FOLDER, TableStore, is_foreign};
+use crate::output::Abilities;
+use crate::output::delta::{Exclusion, PENDING_FOLDER, TableStore, is_foreign};
 use crate::output::store::{StagedFile, Staging, folders_of};
+
+/// A commit waits two minutes for another one on the same mount.
+const LOCK_PAUSE: Duration = Duration::from_millis(10);
+const LOCK_TRIES_MAX: u32 = 12_000;
 
 /// The directory of a Delta table, as one job sees it.
 #[derive(Debug)]
-pub(in crate::output) struct LocalTable(Directory);
+pub(in crate::output) struct LocalTable {
+    directory: Directory,
+    abilities: OnceLock<Abilities>,
+}
 
 impl LocalTable {
     pub(in crate::output) fn new(directory: Directory) -> Self {
-        Self(directory)
+        Self {
+            directory,
+            abilities: OnceLock::new(),
+        }
+    }
+
+    /// Returns a table that behaves as on a mounted bucket.
+    #[cfg(test)]
+    pub(in crate::output) fn without_links(directory: Directory) -> Self {
+        let abilities = Abilities {
+            links: false,
+            ..Abilities::ALL
+        }
+        .into();
+        Self {
+            directory,
+            abilities,
+        }
+    }
+
+    fn abilities(&self) -> io::Result<Abilities> {
+        if let Some(known) = self.abilities.get() {
+            return Ok(*known);
+        }
+        let scratch = self.path(PENDING_FOLDER.trim_end_matches('/'))?;
+        self.create_folder_of(&scratch.join("probe"))?;
+        let found = probe(&scratch)?;
+        Ok(*self.abilities.get_or_init(|| found))
     }
 
     /// Returns the path of a name. A link could lead to files that the worker keeps from jobs.
     fn path(&self, name: &str) -> io::Result<PathBuf> {
-        let is_link = |part: &str| self.0.target.join(part).is_symlink();
+        let is_link = |part: &str| self.directory.target.join(part).is_symlink();
         if !is_contained(name) || folders_of(name).chain([name]).any(is_link) {
             let problem = format!("`{name}` is a link, or leads out of the table");
             return Err(io::Error::other(problem));
         }
-        Ok(self.0.target.join(name))
+        Ok(self.directory.target.join(name))
     }
 
     /// Creates a file that does not exist, and the folders above it.
@@ -50,7 +89,7 @@ impl LocalTable {
             created => created.map_err(at(folder))?,
         }
         let above = folder.parent().unwrap_or(folder);
-        self.0.durability.sync(above)
+        self.directory.durability.sync(above)
     }
 
     /// Writes a file under another name, and lets `publish` give it its own.
@@ -60,13 +99,13 @@ impl LocalTable {
         bytes: &[u8],
         publish: impl FnOnce(&Path, &Path) -> io::Result<()>,
     ) -> io::Result<()> {
-        let (tag, random) = (self.0.owner.tag(), rand::random::<u64>());
+        let (tag, random) = (self.directory.owner.tag(), rand::random::<u64>());
         let new = format!("{PENDING_FOLDER}{tag}.{random:016x}.new");
         let (new_path, path) = (self.path(&new)?, self.path(name)?);
         let write = || {
             let mut file = self.create_file(&new)?;
             file.write_all(bytes)?;
-            self.0.durability.sync_file(&file)?;
+            self.directory.durability.sync_file(&file)?;
             self.create_folder_of(&path)?;
             publish(&new_path, &path).map_err(at(&path))?;
             self.sync_folders([name].into_iter())
@@ -79,8 +118,12 @@ impl LocalTable {
     /// Syncs all folders above some names. Another process may have made them a moment ago.
     fn sync_folders<'n>(&self, names: impl Iterator<Item = &'n str>) -> io::Result<()> {
         let folders: BTreeSet<&str> = names.flat_map(folders_of).chain([""]).collect();
-        let paths = folders.iter().map(|folder| self.0.target.join(folder));
-        self.0.durability.sync_all(&paths.collect::<Vec<_>>())
+        let paths = folders
+            .iter()
+            .map(|folder| self.directory.target.join(folder));
+        self.directory
+            .durability
+            .sync_all(&paths.collect::<Vec<_>>())
     }
 }
 
@@ -110,12 +153,10 @@ impl TableFolder for LocalTable {
     }
 
     fn put_new(&self, name: &str, bytes: &[u8]) -> io::Result<bool> {
-        // Unlike a rename, a link fails for a taken name on NFS, too.
-        let publish = |new: &Path, path: &Path| match fs::hard_link(new, path) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                rename_no_replace(new, path)
-            }
-            linked => linked,
+        let publish = if self.abilities()?.links {
+            link_new
+        } else {
+            rename_new
         };
         match self.write_whole(name, bytes, publish) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
@@ -130,7 +171,7 @@ impl TableFolder for LocalTable {
 
 impl Staging for LocalTable {
     fn allows(&self, name: &str) -> bool {
-        self.0.allows(name)
+        self.directory.allows(name)
     }
 
     fn create(&self, key: &str) -> io::Result<Box<dyn StagedFile>> {
@@ -138,8 +179,10 @@ impl Staging for LocalTable {
     }
 
     fn write_journal(&self, key: &str, json: &[u8], files: &[String]) -> io::Result<()> {
-        let paths = files.iter().map(|name| self.0.target.join(name));
-        self.0.durability.sync_all(&paths.collect::<Vec<_>>())?;
+        let paths = files.iter().map(|name| self.directory.target.join(name));
+        self.directory
+            .durability
+            .sync_all(&paths.collect::<Vec<_>>())?;
         self.sync_folders(files.iter().map(String::as_str))?;
         self.put(key, json)
     }
@@ -155,13 +198,39 @@ impl Staging for LocalTable {
     }
 
     fn cause(&self, error: &io::Error) -> FailureCause {
-        self.0.cause(error)
+        self.directory.cause(error)
     }
 }
 
 impl TableStore for LocalTable {
+    fn exclusion(&self) -> io::Result<Exclusion> {
+        if self.abilities()?.links {
+            return Ok(Exclusion::All);
+        }
+        let mount = mount_point(&self.directory.target).map_err(at(&self.directory.target))?;
+        Ok(Exclusion::Mount(mount.display().to_string()))
+    }
+
+    fn get_uncached(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        // A mount asks its bucket what a folder holds that it has just made.
+        let path = self.path(name)?;
+        match self.create_folder_of(&path) {
+            // A rival has made the folder, and removed it again.
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            created => created?,
+        }
+        let found = self.get(name)?;
+        if found.is_none()
+            && let Some(folder) = path.parent()
+        {
+            // Otherwise the mount would remember that it is empty.
+            let _filled_meanwhile = fs::remove_dir(folder);
+        }
+        Ok(found)
+    }
+
     fn any_name(&self) -> io::Result<Option<String>> {
-        let names = entries(&self.0.target)?.into_iter();
+        let names = entries(&self.directory.target)?.into_iter();
         Ok(names
             .map(|entry| entry.file_name().to_string_lossy().into_owned())
             .filter(|name| is_foreign(name) && name != "lost+found")
@@ -181,6 +250,38 @@ impl TableStore for LocalTable {
             .iter()
             .try_for_each(|name| vivat_disk::remove_file(&self.path(name)?))
     }
+}
+
+/// Gives a file a name that must be free. Unlike with a rename, the server decides that.
+fn link_new(new: &Path, path: &Path) -> io::Result<()> {
+    match fs::hard_link(new, path) {
+        // SFTP has no error of its own for a taken name.
+        Err(_) if path.exists() => Err(io::ErrorKind::AlreadyExists.into()),
+        linked => linked,
+    }
+}
+
+/// Does the same without links. The kernel itself locks a folder, for all who use this mount.
+fn rename_new(new: &Path, path: &Path) -> io::Result<()> {
+    let folder = File::open(path.parent().unwrap_or(path))?;
+    for _ in 0..LOCK_TRIES_MAX {
+        match folder.try_lock() {
+            Err(TryLockError::WouldBlock) => thread::sleep(LOCK_PAUSE),
+            Ok(()) | Err(TryLockError::Error(_)) => return rename_no_replace(new, path),
+        }
+    }
+    Err(io::Error::other(
+        "another commit has kept its folder locked for two minutes",
+    ))
+}
+
+/// Returns the outermost folder around a path that is on the same file system.
+fn mount_point(path: &Path) -> io::Result<PathBuf> {
+    let (path, device) = (fs::canonicalize(path)?, fs::metadata(path)?.dev());
+    let inside = path
+        .ancestors()
+        .take_while(|above| fs::metadata(above).is_ok_and(|folder| folder.dev() == device));
+    Ok(inside.last().unwrap_or(&path).to_owned())
 }
 
 fn entry(name: String, file: &Metadata) -> Entry {

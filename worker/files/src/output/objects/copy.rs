@@ -75,5 +75,7 @@ async fn read_and_write(
         remote::upload(piece_bytes, upload.wait_for_capacity(1)).await?;
         upload.put(piece);
     }
-    remote::upload(piece_bytes, upload.finish()).await.map(drop)
+    remote::complete_upload(bytes, upload.finish())
+        .await
+        .map(drop)
 }

@@ -14,26 +14,29 @@ mod copy;
 mod part;
 mod publish;
 mod read;
+mod sweep;
 mod table;
 
 use std::io;
+use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use object_store::UpdateVersion;
 use object_store::path::Path;
-use object_store::{ObjectStoreExt, UpdateVersion};
+use parking_lot::Mutex;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::part_name;
+use vivat_shared::details::UndeletedFiles;
 use vivat_shared::limits::INPUT_FILES_MAX;
-use vivat_shared::shown::shown;
 
 use self::part::ObjectPart;
 pub use self::read::{ObjectResult, ReadError};
-use super::faults::step;
+pub(crate) use self::sweep::skip_undeleted;
 use super::manifest::{Manifest, ManifestError};
 use super::part::Part;
 use super::store::{Change, Contents, Layout, Listing, StagedFile, Staging, Stat, Store, Swap};
 use super::tag::{Owner, part_tag, pending_tag};
-use crate::remote::{Location, RemoteError, RemoteObject, Stores, Waiting, retry_for, soon};
+use crate::remote::{Conditions, Location, RemoteError, RemoteObject, Stores, Waiting, retry_for};
 use crate::results::{Journal, MANIFEST, PENDING, ResultFile, SUCCESS};
 
 /// Limit of a manifest: enough for the records of the largest number of inputs.
@@ -51,6 +54,8 @@ pub struct Objects {
     pub(super) display: String,
     prefix: RemoteObject,
     waiting: Waiting,
+    /// What the last sweep has left beside the result.
+    undeleted: Arc<Mutex<Option<UndeletedFiles>>>,
 }
 
 impl Objects {
@@ -78,6 +83,7 @@ impl Objects {
             display,
             prefix,
             waiting,
+            undeleted: Arc::default(),
         })
     }
 
@@ -178,7 +184,9 @@ impl Objects {
 
     async fn contents(&self, layout: &Layout) -> io::Result<Contents> {
         let result = self.manifest().await?.map(|(manifest, _)| manifest);
-        let had_named_files = result.as_ref().is_some_and(|result| result.files.is_some());
+        let had_named_files = result
+            .as_ref()
+            .is_some_and(|result| result.files.is_some() || !result.undeleted.is_empty());
         let files = self
             .list_output(had_named_files || layout.has_named_files())
             .await?;
@@ -213,31 +221,11 @@ impl Objects {
         })
     }
 
-    async fn delete(&self, key: &str) -> io::Result<()> {
-        step("object-delete")?;
-        let object = self.object(key)?;
-        match retry_for(|| soon(object.store.objects.delete(&object.path))).await {
-            Ok(()) | Err(RemoteError::NotFound) => Ok(()),
-            // Credentials that can only add objects still write a result that Vivat reads right.
-            Err(error @ RemoteError::Denied { .. })
-                if key == SUCCESS || staged_by(key).is_some() =>
-            {
-                tracing::warn!(output = self.display, key, error = %error, "cannot delete");
-                Ok(())
-            }
-            Err(error) => Err(io::Error::other(format!(
-                "cannot delete `{}`: {error}",
-                shown(key)
-            ))),
-        }
-    }
-
-    async fn delete_all(&self, keys: Vec<String>) -> io::Result<()> {
-        let delete = |key: String| async move { self.delete(&key).await };
-        stream::iter(keys)
-            .map(Ok)
-            .try_for_each_concurrent(CALLS_AT_ONCE, delete)
-            .await
+    /// Returns what the store honours. A probe is written into `folder`. It has a tag, so that a
+    /// commit sweeps it after a kill, but not this job's, which may not have inspected yet.
+    async fn conditions(&self, folder: &str) -> io::Result<Conditions> {
+        let scratch = self.object(&format!("{folder}{}.probe", Owner::NOBODY.tag()))?;
+        Ok(scratch.conditions().await?)
     }
 }
 
@@ -274,8 +262,8 @@ impl Staging for Objects {
     fn discard(&self, key: &str) {
         let (objects, key) = (self.clone(), key.to_owned());
         self.waiting.runtime.spawn(async move {
-            if let Err(error) = objects.delete(&key).await {
-                tracing::warn!(output = objects.display, key, error = %error, "cannot delete");
+            if let Err(error) = objects.delete_all(vec![key]).await {
+                tracing::warn!(output = objects.display, error = %error, "cannot delete");
             }
         });
     }
@@ -300,7 +288,7 @@ impl Store for Objects {
     }
 
     fn begin(&self) -> io::Result<()> {
-        Ok(())
+        self.wait(self.conditions(PENDING)).map(drop)
     }
 
     /// Two commit attempts may put the same key: their bytes are the same, and a put is atomic.
@@ -316,7 +304,12 @@ impl Store for Objects {
 
     fn detects_rivals(&self) -> bool {
         // An error tells nothing, and the job will meet it again.
-        self.wait(self.has_conditional_puts()).unwrap_or(true)
+        self.wait(self.conditions(PENDING))
+            .map_or(true, Conditions::guards_all)
+    }
+
+    fn undeleted(&self) -> Option<UndeletedFiles> {
+        self.undeleted.lock().clone()
     }
 
     fn abandon(&self) -> io::Result<()> {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io::{self, Write};
 
 use object_store::multipart::PartId;
-use object_store::{MultipartId, ObjectStoreExt, PutPayload};
+use object_store::{MultipartId, PutMode, PutPayload};
 use tokio::task::JoinHandle;
 
 use super::stamp;
@@ -13,12 +13,12 @@ use crate::output::faults::step;
 use crate::output::store::Finishing;
 use crate::remote::{self, RemoteError, RemoteObject, Waiting, retry_for, soon};
 
-/// Size of the first pieces: above the 5 MiB that stores require.
-const PIECE_BYTES: usize = 8 * 1024 * 1024;
-/// The piece size doubles after this many pieces, up to a limit, because a store accepts at most
-/// 10,000 pieces.
-const PIECES_OF_A_SIZE: usize = 1_000;
-const PIECE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Size of a piece: above the 5 MiB that stores require.
+const PIECE_BYTES: usize = 8 << 20;
+/// R2 takes only equal pieces. But no store takes more than 10,000, and an object's size is not
+/// known in advance. So pieces are equal up to 46 GiB, and the rest leave room for 500 GiB more.
+const EQUAL_PIECES: usize = 6_000;
+const LATE_PIECE_BYTES: usize = 128 << 20;
 /// Number of pieces that are being sent at once.
 const UNDER_WAY_MAX: usize = 2;
 
@@ -86,7 +86,7 @@ impl ObjectPart {
                 return Err(RemoteError::Unsupported);
             };
             let done = multipart.complete_multipart(&object.path, id, parts.clone());
-            match soon(done).await {
+            match remote::complete_upload(bytes, done).await {
                 Ok(put) => Ok(put.e_tag),
                 // An earlier try may have succeeded although its answer was lost.
                 Err(RemoteError::NotFound) => match object.look().await {
@@ -157,10 +157,11 @@ impl ObjectPart {
 
     fn piece_bytes(&self) -> usize {
         let begun = self.upload.as_ref().map_or(0, |upload| upload.begun);
-        let doublings = u32::try_from(begun / PIECES_OF_A_SIZE).unwrap_or(u32::MAX);
-        PIECE_BYTES
-            .saturating_mul(2_usize.saturating_pow(doublings))
-            .min(PIECE_BYTES_MAX)
+        if begun < EQUAL_PIECES {
+            PIECE_BYTES
+        } else {
+            LATE_PIECE_BYTES
+        }
     }
 
     fn flush_piece(&mut self) -> Result<(), RemoteError> {
@@ -177,14 +178,7 @@ impl ObjectPart {
 
 /// Sends a whole object, and returns its entity tag.
 async fn put(object: RemoteObject, bytes: Vec<u8>) -> Result<Option<String>, RemoteError> {
-    let payload = PutPayload::from(bytes);
-    let send = || {
-        remote::upload(
-            payload.content_length(),
-            object.store.objects.put(&object.path, payload.clone()),
-        )
-    };
-    Ok(retry_for(send).await?.e_tag)
+    Ok(object.put(bytes.into(), PutMode::Overwrite).await?.e_tag)
 }
 
 impl StagedFile for ObjectPart {

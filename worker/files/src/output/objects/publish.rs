@@ -7,16 +7,16 @@ use std::collections::{BTreeMap, HashSet};
 use std::io;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use object_store::{PutMode, PutPayload, UpdateVersion};
+use object_store::{PutMode, UpdateVersion};
 use vivat_shared::shown::shown;
 
 use super::{CALLS_AT_ONCE, Objects};
 use crate::output::faults::step;
 use crate::output::manifest::{Manifest, Unfinished};
-use crate::output::store::{Change, Swap};
+use crate::output::store::{Change, Listing, Swap};
 use crate::output::tag::{is_copy_of_part, part_tag, pending_tag};
-use crate::remote::{self, RemoteError, retry_for, soon};
-use crate::results::{MANIFEST, SUCCESS, is_allowed};
+use crate::remote::RemoteError;
+use crate::results::{MANIFEST, PENDING, SUCCESS, is_allowed};
 
 /// How often another process may change the manifest while this one finishes a commit.
 const RACES_MAX: u32 = 4;
@@ -86,17 +86,18 @@ impl Objects {
         let mut uncopied = Uncopied::new();
         if let Some(unfinished) = manifest.unfinished.take() {
             step("finish-begin")?;
-            self.delete(SUCCESS).await?;
+            self.withdraw_success(&manifest).await?;
             uncopied = self.copy_files(&manifest).await?;
-            let garbage = self
-                .stamp_files(&mut manifest, unfinished, &uncopied)
-                .await?;
+            let is_deep = manifest.files.is_some()
+                || unfinished.dropped.iter().any(|name| name.contains('/'));
+            let listing = self.list_output(is_deep).await?;
+            let garbage = stamp_files(&mut manifest, &listing, unfinished, &uncopied);
             // After another process has finished, these names may be those of a later result.
             let current = self.get(MANIFEST).await?;
             if current.is_none_or(|(_, current)| current.e_tag != version.e_tag) {
                 return Ok(None);
             }
-            self.delete_all(garbage).await?;
+            self.sweep(&mut manifest, garbage, &listing).await?;
             step("manifest-put")?;
             let mode = PutMode::Update(version);
             if self
@@ -132,43 +133,6 @@ impl Objects {
             .await
     }
 
-    /// Gives the copied files new stamps. Returns the keys that can go then.
-    async fn stamp_files(
-        &self,
-        manifest: &mut Manifest,
-        unfinished: Unfinished,
-        uncopied: &Uncopied,
-    ) -> io::Result<Vec<String>> {
-        let listing = self.list_output(manifest.files.is_some()).await?;
-        for file in manifest.named_files_mut() {
-            if file.at.take().is_some() {
-                let stat = listing
-                    .get(&file.name)
-                    .filter(|_| !uncopied.contains_key(&file.name));
-                file.stamp = stat.map(|stat| stat.stamp.clone().unwrap_or_default());
-            }
-        }
-
-        // Pending files stay while the result lacks one of them.
-        let is_leftover = |key: &String| {
-            let pending = pending_tag(key).filter(|_| uncopied.is_empty());
-            let tag = pending.or_else(|| part_tag(key).filter(|_| !is_copy_of_part(key)));
-            tag.is_some_and(|tag| unfinished.leftovers.contains(tag))
-        };
-        let mut garbage: Vec<String> = listing.into_keys().filter(is_leftover).collect();
-        garbage.extend(
-            unfinished
-                .dropped
-                .into_iter()
-                .filter(|name| is_allowed(name)),
-        );
-        let names: HashSet<&str> = manifest.names().collect();
-        garbage.retain(|key| !names.contains(key.as_str()));
-        garbage.sort();
-        garbage.dedup();
-        Ok(garbage)
-    }
-
     /// Writes a small object if the condition holds, and then returns its version.
     async fn put(
         &self,
@@ -176,40 +140,43 @@ impl Objects {
         bytes: Vec<u8>,
         mode: PutMode,
     ) -> io::Result<Option<UpdateVersion>> {
-        let (object, payload) = (self.object(key)?, PutPayload::from(bytes));
-        let put = |mode: PutMode| {
-            remote::upload(
-                payload.content_length(),
-                object
-                    .store
-                    .objects
-                    .put_opts(&object.path, payload.clone(), mode.into()),
-            )
-        };
-        match retry_for(|| put(mode.clone())).await {
-            Err(RemoteError::Taken) => Ok(None),
-            Err(RemoteError::Unsupported) => {
-                Ok(Some(retry_for(|| put(PutMode::Overwrite)).await?.into()))
-            }
-            written => Ok(Some(written?.into())),
+        let (object, conditions) = (self.object(key)?, self.conditions(PENDING).await?);
+        Ok(object.put_if(bytes.into(), mode, conditions).await?)
+    }
+}
+
+/// Gives the copied files new stamps. Returns the keys that can go then.
+fn stamp_files(
+    manifest: &mut Manifest,
+    listing: &Listing,
+    unfinished: Unfinished,
+    uncopied: &Uncopied,
+) -> Vec<String> {
+    for file in manifest.named_files_mut() {
+        if file.at.take().is_some() {
+            let stat = listing
+                .get(&file.name)
+                .filter(|_| !uncopied.contains_key(&file.name));
+            file.stamp = stat.map(|stat| stat.stamp.clone().unwrap_or_default());
         }
     }
 
-    /// Returns false if the store refuses or ignores conditions. It tries one that cannot hold.
-    pub(super) async fn has_conditional_puts(&self) -> io::Result<bool> {
-        let key = self.owner.pending_prefix() + "probe";
-        let object = self.object(&key)?;
-        let never = PutMode::Update(UpdateVersion {
-            e_tag: Some("\"0\"".to_owned()),
-            version: Some("1".to_owned()),
-        });
-        let put = object
-            .store
-            .objects
-            .put_opts(&object.path, PutPayload::new(), never.into());
-        match soon(put).await {
-            Ok(_) => self.delete(&key).await.map(|()| false),
-            Err(error) => Ok(error != RemoteError::Unsupported),
-        }
-    }
+    // Pending files stay while the result lacks one of them.
+    let is_leftover = |key: &&String| {
+        let pending = pending_tag(key).filter(|_| uncopied.is_empty());
+        let tag = pending.or_else(|| part_tag(key).filter(|_| !is_copy_of_part(key)));
+        tag.is_some_and(|tag| unfinished.leftovers.contains(tag))
+    };
+    let mut garbage: Vec<String> = listing.keys().filter(is_leftover).cloned().collect();
+    garbage.extend(
+        unfinished
+            .dropped
+            .into_iter()
+            .filter(|name| is_allowed(name)),
+    );
+    let names: HashSet<&str> = manifest.names().collect();
+    garbage.retain(|key| !names.contains(key.as_str()));
+    garbage.sort();
+    garbage.dedup();
+    garbage
 }

@@ -3,13 +3,13 @@
 use std::io;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use object_store::{ObjectMeta, ObjectStoreExt, PutMode, PutPayload};
+use object_store::{ObjectMeta, ObjectStoreExt, PutMode};
 use vivat_engine::delta_log::{Entry, TableFolder};
 
 use super::{CALLS_AT_ONCE, LISTED_MAX, Objects};
-use crate::output::delta::{TableStore, is_foreign};
+use crate::output::delta::{Exclusion, PENDING_FOLDER, TableStore, is_foreign};
 use crate::output::store::Staging;
-use crate::remote::{self, RemoteError, Scheme, retry_for, soon};
+use crate::remote::{RemoteError, Scheme, retry_for, soon};
 
 /// S3 deletes this many objects with one request.
 const DELETED_KEYS_MAX: usize = 1_000;
@@ -77,18 +77,12 @@ impl TableFolder for Objects {
     }
 
     fn put_new(&self, name: &str, bytes: &[u8]) -> io::Result<bool> {
-        let (object, payload) = (self.object(name)?, PutPayload::from(bytes.to_vec()));
-        let put = || {
-            let objects = &object.store.objects;
-            let put = objects.put_opts(&object.path, payload.clone(), PutMode::Create.into());
-            remote::upload(bytes.len(), put)
-        };
-        match self.waiting.wait(retry_for(put))? {
-            Ok(_) => Ok(true),
-            Err(RemoteError::Taken) => Ok(false),
-            Err(RemoteError::Unsupported) => Err(io::ErrorKind::Unsupported.into()),
-            Err(error) => Err(error.into()),
-        }
+        let (object, conditions) = (
+            self.object(name)?,
+            self.wait(self.conditions(PENDING_FOLDER))?,
+        );
+        let put = object.put_if(bytes.to_vec().into(), PutMode::Create, conditions);
+        Ok(self.waiting.wait(put)??.is_some())
     }
 
     fn put(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
@@ -97,6 +91,18 @@ impl TableFolder for Objects {
 }
 
 impl TableStore for Objects {
+    fn exclusion(&self) -> io::Result<Exclusion> {
+        if self.wait(self.conditions(PENDING_FOLDER))?.guards_creation {
+            Ok(Exclusion::All)
+        } else {
+            Ok(Exclusion::None)
+        }
+    }
+
+    fn get_uncached(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        self.read(name)
+    }
+
     fn any_name(&self) -> io::Result<Option<String>> {
         let top = &self.prefix;
         // This returns the first page.

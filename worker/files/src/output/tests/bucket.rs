@@ -10,7 +10,8 @@ use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
-    ObjectStore, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
+    ObjectStore, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+    UploadPart,
 };
 use parking_lot::Mutex;
 
@@ -21,6 +22,47 @@ pub enum Request {
     Delete,
 }
 
+/// What a store does with the conditions of a put.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Dialect {
+    #[default]
+    Amazon,
+    /// It takes entity tags only without quotes.
+    BareTags,
+    /// It answers with 501.
+    Refusing,
+    Ignoring,
+    /// It honours `If-None-Match`, and answers `If-Match` with 501.
+    OnlyCreation,
+}
+
+impl Dialect {
+    pub const ALL: [Self; 5] = [
+        Self::Amazon,
+        Self::BareTags,
+        Self::Refusing,
+        Self::Ignoring,
+        Self::OnlyCreation,
+    ];
+
+    /// Returns the condition that the store applies.
+    fn apply(self, mode: PutMode) -> Result<PutMode> {
+        match (self, mode) {
+            (Self::Ignoring, _) => Ok(PutMode::Overwrite),
+            (Self::Refusing, PutMode::Create)
+            | (Self::Refusing | Self::OnlyCreation, PutMode::Update(_)) => Err(Error::Generic {
+                store: "S3",
+                source: "status code: 501 Not Implemented".into(),
+            }),
+            (Self::BareTags, PutMode::Update(mut version)) => {
+                version.e_tag = version.e_tag.map(|tag| format!("\"{tag}\""));
+                Ok(PutMode::Update(version))
+            }
+            (_, mode) => Ok(mode),
+        }
+    }
+}
+
 /// Kinds of requests, each with the end of the keys for which it is refused.
 type Refused = Arc<Mutex<Vec<(Request, &'static str)>>>;
 
@@ -28,6 +70,7 @@ type Refused = Arc<Mutex<Vec<(Request, &'static str)>>>;
 pub struct Bucket {
     objects: InMemory,
     pub refused: Refused,
+    pub dialect: Mutex<Dialect>,
     /// A copy is answered, but never done. Azure may answer that long before.
     pub delays_copies: AtomicBool,
     /// Each open upload has a clone.
@@ -59,9 +102,10 @@ impl ObjectStore for Bucket {
         &self,
         key: &Path,
         bytes: PutPayload,
-        options: PutOptions,
+        mut options: PutOptions,
     ) -> Result<PutResult> {
         check(&self.refused, Request::Put, key)?;
+        options.mode = self.dialect.lock().apply(options.mode)?;
         self.objects.put_opts(key, bytes, options).await
     }
 

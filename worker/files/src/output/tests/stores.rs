@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::bucket::Request;
+use super::bucket::{Dialect, Request};
 use super::job::{Flag, Job, Program};
 use super::place::{Backend, Place};
 use crate::results::SUCCESS;
@@ -70,12 +70,59 @@ fn refused_copy_fails_the_job_with_its_file_and_its_cause() {
 }
 
 #[test]
-fn refused_deletion_fails_the_job_with_its_file_and_its_cause() {
-    let cause = failure(&refusing(&[(Request::Delete, "more/n02")]));
-    assert!(
-        cause.contains("delete `more/n02`") && cause.contains("AccessDenied"),
-        "{cause}"
-    );
+fn refused_deletion_is_told_and_neither_fails_a_job_nor_blocks_the_next() {
+    let place = refusing(&[(Request::Delete, "")]);
+    for program in [Program::Each(1), Program::Parts(""), Program::Parts("")] {
+        let mut job = Job::new(&place, program, Flag::Overwrite);
+        job.run(&place).unwrap();
+        let told = job.output.undeleted().unwrap();
+        assert!(told.reason.contains("AccessDenied") && place.files().contains_key(&told.first));
+        assert!(place.manifest().unwrap().undeleted.contains_key("more/n02"));
+    }
+    Job::new(&place, Program::Each(2), Flag::Reuse)
+        .run(&place)
+        .unwrap();
+    Job::new(&place, Program::Each(1), Flag::Reuse)
+        .run(&place)
+        .unwrap();
+
+    place.bucket.refused.lock().clear();
+    assert_gives_result(&place, Program::Each(1));
+}
+
+#[test]
+fn file_that_the_user_puts_in_the_place_of_an_undeleted_one_stays() {
+    let place = refusing(&[(Request::Delete, "more/n02")]);
+    Job::new(&place, Program::Each(1), Flag::Reuse)
+        .run(&place)
+        .unwrap();
+    place.bucket.refused.lock().clear();
+    assert_eq!(place.count_as_input(""), Ok(3));
+    place.write("more/n02", "mine");
+    assert_eq!(place.count_as_input(""), Ok(4));
+    Job::new(&place, Program::Each(1), Flag::Reuse)
+        .run(&place)
+        .unwrap();
+    assert_eq!(place.files()["more/n02"], "mine");
+}
+
+#[test]
+fn plan_finds_out_whether_a_store_detects_rivals_and_leaves_nothing() {
+    for dialect in Dialect::ALL {
+        let place = Place::new(Backend::Objects);
+        *place.bucket.dialect.lock() = dialect;
+        let output = Job::new(&place, Program::Each(1), Flag::None).output;
+        *place.bucket.refused.lock() = vec![(Request::Put, "")];
+        assert!(output.prepare(false).is_err());
+        place.bucket.refused.lock().clear();
+        output.prepare(false).unwrap();
+        assert!(place.files().is_empty());
+
+        // It does not ask again.
+        *place.bucket.refused.lock() = vec![(Request::Put, "")];
+        let is_safe = matches!(dialect, Dialect::Amazon | Dialect::BareTags);
+        assert_eq!(output.detects_rivals(), is_safe, "{dialect:?}");
+    }
 }
 
 #[test]
