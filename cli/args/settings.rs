@@ -116,6 +116,14 @@ pub struct JobArgs {
     /// Replace the output of `each`, but run only inputs that are new, changed or failed
     #[arg(long, switch())]
     pub reuse: bool,
+    /// With --reuse: keep the results of inputs that are not named
+    #[arg(long, switch())]
+    #[serde(alias = "keep_others")]
+    pub keep_others: bool,
+    /// Where a later job will put what it makes of this result; for the Python module
+    #[arg(long, hide = true, value_name = "DEST")]
+    #[serde(skip)]
+    pub final_output: Option<String>,
     /// What each task needs: cores=2,memory=3GiB,gpu=1
     #[arg(long, value_name = "NAME=AMOUNT,...")]
     #[serde(deserialize_with = "text::<Resources, _, _>")]

@@ -3,6 +3,7 @@
 
 pub mod inputs;
 pub mod job_file;
+mod own_output;
 pub mod path_params;
 pub mod paths;
 pub mod piped;
@@ -16,7 +17,7 @@ pub mod task_flags;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use vivat_files::source::Sharing;
+use vivat_files::source::{OwnOutput, Sharing};
 use vivat_programs::{Executable, Format, ParameterError, Parameters, ProgramEntry};
 use vivat_shared::details::Details;
 use vivat_shared::job::{
@@ -65,6 +66,8 @@ pub struct Draft {
     pub is_interim: bool,
     /// The file that this process makes of such an output.
     pub final_file: Option<Location>,
+    /// The output is a dataset, and the masters let `--reuse` replace it only if a job wrote it.
+    pub masters_know_reuse: bool,
     /// The steps and side files with which programs over typed tables read rows of text. `None` if
     /// no such program runs as a query.
     over_text: Option<(Vec<StepSpec>, SideFiles)>,
@@ -75,11 +78,6 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Returns true if an output that exists may be replaced.
-    pub fn overwrites(&self) -> bool {
-        self.settings.overwrite || self.reuses()
-    }
-
     /// Returns true if results that are up to date are kept.
     pub fn reuses(&self) -> bool {
         self.settings.reuse
@@ -132,14 +130,10 @@ impl Draft {
         let typed_inputs = typed_inputs?;
         let submission = inputs::submission(&steps, &typed_inputs);
         let mut inputs = inputs::locations(&typed_inputs, directory)?;
-        let output = settings.output.as_deref();
-        let output = output.map(|typed| Location::parse(typed, "output", directory));
-        let output = output.transpose()?;
-        let FormatArg {
-            input: format,
-            table,
-        } = input_format(&steps, &settings, &inputs)?;
-        let mut reading = settings.reading.reading(table);
+        let (output, details) = own_output::outputs(&settings, args, directory)?;
+        let own = own_output::own_output(&details, output.as_ref(), false);
+        let found = input_format(&steps, &settings, &inputs, &own)?;
+        let (format, mut reading) = (found.input, settings.reading.reading(found.table));
         check_flags(&steps, &settings, &reading, format)?;
         let expanded = [false, true].map(|is_typed| expand(&steps, format, is_typed));
         let notify = settings.notify.as_deref().map(notify).transpose()?;
@@ -157,11 +151,12 @@ impl Draft {
             None => (inputs::take_piped(&mut inputs)?, inputs),
         };
         if !piped.is_empty() && settings.format.is_none() && format == InputFormat::Csv {
-            reading.table = table_format(&inputs, &settings.reading);
+            reading.table = table_format(&inputs, &own, &settings.reading);
             check_reading(&reading, format)?;
         }
         add_reading(of_text.0.iter_mut().chain(&mut of_types.0), &reading);
-        let is_typed = of_text.0 != of_types.0 && is_typed(&inputs, &steps, &settings, &reading);
+        let is_typed =
+            of_text.0 != of_types.0 && is_typed(&inputs, &own, &steps, &settings, &reading);
         let ((mut expanded, side_files), over_text) = match is_typed {
             true => (of_types, Some(of_text)),
             false => (of_text, None),
@@ -176,7 +171,8 @@ impl Draft {
             side_files,
             typed: submission,
             is_interim: false,
-            details: Details::default(),
+            details,
+            masters_know_reuse: false,
             final_file: None,
             over_text,
             piped,
@@ -494,13 +490,14 @@ fn input_format(
     steps: &[StepSpec],
     settings: &JobArgs,
     inputs: &[Location],
+    own: &OwnOutput,
 ) -> Result<FormatArg, Failure> {
     Ok(match settings.format {
         Some(format) => accepted(steps, format)?,
         None => match usual_format(steps)? {
             InputFormat::Csv => FormatArg {
                 input: InputFormat::Csv,
-                table: table_format(inputs, &settings.reading),
+                table: table_format(inputs, own, &settings.reading),
             },
             other => other.into(),
         },

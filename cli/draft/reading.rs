@@ -5,7 +5,7 @@ use std::path::Path;
 
 use vivat_client::host;
 use vivat_files::source::delta::client_sees_table;
-use vivat_files::source::other_table_format;
+use vivat_files::source::{OwnOutput, other_table_format};
 use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::reading::{Quote, Reading, TableFormat};
 use vivat_view::failure::Failure;
@@ -29,17 +29,19 @@ pub fn reading_of(parameters: &mut BTreeMap<String, String>) -> Result<Reading, 
 
 /// Detects the format of a table if the user names none. Remote files are assumed to be CSV, unless
 /// they are a Delta table. If that is wrong, the reader's error says which format to name.
-pub fn table_format(inputs: &[Location], typed: &ReadingArgs) -> TableFormat {
+pub fn table_format(inputs: &[Location], own: &OwnOutput, typed: &ReadingArgs) -> TableFormat {
     let says_csv = typed.reading(TableFormat::Csv).says_csv() || typed.skip_lines.is_some();
     let first = inputs.first().filter(|_| !says_csv);
-    first.and_then(detected_format).unwrap_or(TableFormat::Csv)
+    first
+        .and_then(|place| detected_format(place, own))
+        .unwrap_or(TableFormat::Csv)
 }
 
 /// Returns `None` if only the workers can tell.
-fn detected_format(place: &Location) -> Option<TableFormat> {
+fn detected_format(place: &Location, own: &OwnOutput) -> Option<TableFormat> {
     let pattern = place.clone().input(&host::identity());
     if place.kind == LocationKind::Files {
-        Some(other_table_format(&pattern).unwrap_or_default())
+        Some(other_table_format(&pattern, own).unwrap_or_default())
     } else {
         client_sees_table(&pattern).then_some(TableFormat::Parquet)
     }
@@ -49,6 +51,7 @@ fn detected_format(place: &Location) -> Option<TableFormat> {
 /// several formats.
 pub fn is_typed(
     inputs: &[Location],
+    own: &OwnOutput,
     steps: &[StepSpec],
     flags: &JobArgs,
     reading: &Reading,
@@ -64,7 +67,10 @@ pub fn is_typed(
                 || place.kind == LocationKind::Files
                     && suffixes.insert(Path::new(&place.path).extension())
         });
-        formats.extend(some.take(LOOKED_MAX).filter_map(detected_format));
+        formats.extend(
+            some.take(LOOKED_MAX)
+                .filter_map(|place| detected_format(place, own)),
+        );
     }
     let is_mixed = flags.format.is_none() && formats.iter().any(|it| *it != reading.table);
     // Only text programs can skip records.

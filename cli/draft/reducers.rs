@@ -97,8 +97,9 @@ impl Draft {
     async fn file_sizes(&self, app: &App) -> Result<Vec<u64>, Failure> {
         let client = app.cluster.as_ref().map(|_| app.client()).transpose()?;
         let (host, mut sizes) = (host::identity(), Vec::new());
+        let own = self.own_output();
         for input in &self.inputs {
-            match files_of(&input.clone().input(&host), client.as_ref()).await {
+            match files_of(&input.clone().input(&host), &own, client.as_ref()).await {
                 Ok(files) => sizes.extend(files.iter().map(|planned| planned.file.bytes)),
                 Err(cause) => {
                     let mut failure = Failure::from(cause);

@@ -6,7 +6,7 @@ use vivat_shared::job::{StepInput, StepSpec};
 use vivat_shared::reading::PREFIX;
 use vivat_shared::stage;
 use vivat_shared::task_settings::{
-    FILES, KEEP_GOING, NEEDS, PARTS, RESULTS, REUSE, is_map_only, names_results,
+    FILES, KEEP_GOING, KEEP_OTHERS, NEEDS, PARTS, RESULTS, REUSE, is_map_only, names_results,
 };
 use vivat_view::failure::Failure;
 use vivat_view::query::{self, is_each};
@@ -80,8 +80,17 @@ pub fn apply(steps: &mut Vec<StepSpec>, flags: &JobArgs) -> Result<(), Failure> 
                 .hint("--keep-going alone leaves out whole files"),
         );
     }
+    if flags.keep_others && !flags.reuse {
+        return Err(Failure::usage("--keep-others needs --reuse")
+            .hint("vivat each FILE --output DEST --reuse --keep-others -- COMMAND"));
+    }
     match steps.as_mut_slice() {
-        [step] if flags.reuse && names_results(step) => set(step, REUSE, "true"),
+        [step] if flags.reuse && names_results(step) => {
+            set(step, REUSE, "true");
+            if flags.keep_others {
+                set(step, KEEP_OTHERS, "true");
+            }
+        }
         _ if flags.reuse => {
             return Err(
                 Failure::usage("--reuse needs an output with results for each input")

@@ -173,7 +173,7 @@ class Cluster:
             if is_only_new and not isinstance(table, (str, os.PathLike)):
                 raise usage(f"only_new takes files, and {name} is none", "name a folder or pattern")
         flags = words_of({"output": place, "parts_format": suffix[1:], **options})
-        with self._tables(tables or {}) as words, Progress(progress) as changes:
+        with self._tables(tables or {}, place) as words, Progress(progress) as changes:
             job = self._command.json("sql", *words, *flags, "--", query, changes=changes)
         if not isinstance(job, dict):
             raise usage("the statement is not a query")
@@ -182,24 +182,29 @@ class Cluster:
         return Saved(self, place, suffix, Result(written_to(Path(place)), True, job))
 
     @contextmanager
-    def _tables(self, tables: Mapping[str, Any]) -> Iterator[list[str]]:
+    def _tables(self, tables: Mapping[str, Any], output: str | None = None) -> Iterator[list[str]]:
         """Yields the flags that name the tables of a query."""
         with cleaning_up(), ExitStack() as stack:
             folder, words = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-")), []
             for number, (name, table) in enumerate(tables.items()):
                 if isinstance(table, Flow):
-                    table = self._saved(table, f"{folder}/{number}", stack)
+                    table = self._saved(table, f"{folder}/{number}", stack, output)
                 words.append(f"--table={name}={input_of(table, Path(folder, f'{number}.parquet'))}")
             yield words
 
     def _saved(
-        self, flow: Flow[Any], folder: str, stack: ExitStack, columns: Sequence[str] | None = None
+        self,
+        flow: Flow[Any],
+        folder: str,
+        stack: ExitStack,
+        output: str | None,
+        columns: Sequence[str] | None = None,
     ) -> Result:
-        """Runs a flow for a query. In a cluster, its rows stay with the workers."""
+        """Runs a flow for a query that writes `output`. In a cluster, the rows stay there."""
         if flow._cluster is not self or self.live_workers() is None:
-            return flow.save(folder, "parquet", columns=columns)
+            return flow.save(folder, "parquet", columns=columns, final_output=output)
         name = f"flow-{secrets.token_hex(8)}"
-        saved = flow.save(f"vivat://{name}", "parquet", columns=columns)
+        saved = flow.save(f"vivat://{name}", "parquet", columns=columns, final_output=output)
         stack.callback(self.remove, name)
         return saved
 

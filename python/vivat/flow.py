@@ -216,7 +216,7 @@ class Flow(Generic[T]):
         with cleaning_up(), ExitStack() as stack:
             folder = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-"))
             flow = replace(self, _options=options)
-            rows = self._cluster._saved(flow, f"{folder}/rows", stack, columns)
+            rows = self._cluster._saved(flow, f"{folder}/rows", stack, os.fspath(output), columns)
             table = {**table, "tables": {"saved": rows}, "progress": options.get("progress", True)}
             if has_schema(rows.job) or self._has_rows(rows):
                 result = self._cluster.write_sql("select * from saved", output, format, **table)
@@ -297,7 +297,7 @@ class Flow(Generic[T]):
         """Runs the job and waits for it."""
         counted: Mapping[str, int] = {}
         with cleaning_up(), ExitStack() as stack:
-            job, unread = self._divided(self._job(sink, options), stack)
+            job, unread = self._divided(self._job(sink, options), stack, output)
             stack.callback(lambda: job.capture.settle(counted))
             may_divide = job.reads_whole_files() and not isinstance(sink, pieces.Cutting)
             watching = remarking(slots_of(job.workers) if may_divide else 0)
@@ -312,7 +312,9 @@ class Flow(Generic[T]):
         result.failures[:0] = unread
         return result
 
-    def _divided(self, job: JobFile, stack: ExitStack) -> tuple[JobFile, list[dict[str, Any]]]:
+    def _divided(
+        self, job: JobFile, stack: ExitStack, output: str | None = None
+    ) -> tuple[JobFile, list[dict[str, Any]]]:
         """Cuts the input if the job asks for it. Returns the job and the failed files."""
         if not job.options.get("divide") or job.data:
             return job, []
@@ -324,6 +326,9 @@ class Flow(Generic[T]):
                 "divide=True cannot skip bad records",
                 'share the file with split_size="1MiB" instead, or leave out skip_bad_records',
             )
+        if job.options.get("keep_others"):
+            # A file that has shrunk would keep the results of its last pieces.
+            raise usage("keep_others=True knows files, and not their pieces", "leave out divide")
         name = f"pieces-{secrets.token_hex(8)}"
         place = f"vivat://{name}"
         if job.workers is None:
@@ -332,7 +337,8 @@ class Flow(Generic[T]):
         first = Flow[Any](
             self._cluster, self._inputs, pieces.options_of_cutting(job.options), source
         )
-        cut = first._run(pieces.Cutting(job.plan, slots_of(job.workers)), {}, place)
+        later = {"final_output": job.options.get("final_output", output)}
+        cut = first._run(pieces.Cutting(job.plan, slots_of(job.workers)), later, place)
         if job.workers is not None:
             stack.callback(self._cluster.remove, name)
         elif job.plan.steps or not isinstance(job.plan.sink, sinks.File):

@@ -16,6 +16,8 @@ pub const FILES: &str = "files";
 pub const KEEP_GOING: &str = "task.keep-going";
 /// Results that are up to date are kept.
 pub const REUSE: &str = "task.reuse";
+/// The results of inputs that the job does not name are kept, too.
+pub const KEEP_OTHERS: &str = "task.keep-others";
 /// The job's last input is the dataset that its result replaces.
 pub const EARLIER: &str = "task.earlier";
 /// The [resources](crate::resources) of each task.
@@ -30,7 +32,16 @@ pub const BY_NAME: &str = "name";
 pub const AMEND: &str = "task.amend";
 
 /// The names of all these settings.
-pub const NAMES: [&str; 7] = [RESULTS, KEEP_GOING, REUSE, EARLIER, NEEDS, KNOWN_BY, AMEND];
+pub const NAMES: [&str; 8] = [
+    RESULTS,
+    KEEP_GOING,
+    REUSE,
+    KEEP_OTHERS,
+    EARLIER,
+    NEEDS,
+    KNOWN_BY,
+    AMEND,
+];
 
 /// Returns true if a step has a setting.
 #[must_use]

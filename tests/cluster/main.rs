@@ -70,6 +70,7 @@ mod one_table;
 mod operating;
 mod outages;
 mod outputs;
+mod own_output;
 mod own_workers;
 mod owners;
 mod pages;

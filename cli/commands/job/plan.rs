@@ -47,14 +47,15 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
     let workers = candidates(&nodes, spec.clone(), !files.is_empty() && !uploads);
     let slots = workers.iter().filter(|it| it.fits).map(|it| it.slots).sum();
     let client = client.as_ref();
-    let found = inputs(&spec, client, client.map_or(embedded::slots(), |_| slots)).await?;
+    let map_slots = client.map_or(embedded::slots(), |_| slots);
+    let found = inputs(&draft, &spec, client, map_slots).await?;
     let action = match &draft.output {
         Some(_) if let Some(table) = draft.table_output().filter(|table| table.is_delta) => {
             OutputAction::Delta {
                 appends: table.appends,
             }
         }
-        Some(_) => action(&spec, client).await?,
+        Some(_) => action(&draft, &spec, client).await?,
         None => OutputAction::Unnamed,
     };
     let inputs = spec.inputs.iter().map(|it| &it.display).zip(found.patterns);
@@ -91,6 +92,7 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
 }
 
 async fn inputs(
+    draft: &Draft,
     spec: &JobSpec,
     client: Option<&LeaderClient>,
     slots: u32,
@@ -114,7 +116,7 @@ async fn inputs(
             Some(_) | None => Sharing::Nothing,
         },
     };
-    let found = preview(&spec.inputs, cutting, client).await;
+    let found = preview(&spec.inputs, &draft.own_output(), cutting, client).await;
     let mut found = found?;
     // A query has no maps.
     if query::has_no_maps(&spec.steps) {
@@ -172,7 +174,11 @@ impl OutputAction {
     }
 }
 
-async fn action(spec: &JobSpec, client: Option<&LeaderClient>) -> Result<OutputAction, Failure> {
+async fn action(
+    draft: &Draft,
+    spec: &JobSpec,
+    client: Option<&LeaderClient>,
+) -> Result<OutputAction, Failure> {
     let layout = Layout::from_spec(spec);
     let output = Output::new(
         &spec.output,
@@ -189,9 +195,16 @@ async fn action(spec: &JobSpec, client: Option<&LeaderClient>) -> Result<OutputA
             }
             contents.result.is_some().then(|| contents.result_size())
         }
-        (None, OutputLocation::Dataset { name: Some(name) }, Some(client)) => dataset(client, name)
-            .await?
-            .map(|view| (view.files, view.bytes)),
+        (None, OutputLocation::Dataset { name: Some(name) }, Some(client)) => {
+            match dataset(client, name).await? {
+                Some(view) if !draft.may_replace(&view) => {
+                    return Ok(OutputAction::Refused {
+                        by_overwrite: false,
+                    });
+                }
+                found => found.map(|view| (view.files, view.bytes)),
+            }
+        }
         (None, ..) => None,
     };
     Ok(match there {

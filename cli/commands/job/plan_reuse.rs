@@ -13,8 +13,8 @@ use crate::commands::run::fit::replaced_dataset;
 use crate::draft::paths::LocationKind;
 use crate::draft::{Draft, build_program};
 
-/// Each reason with its field in JSON and its words. The last two let no input run.
-const REASONS: [(Reason, &str, &str); 8] = [
+/// Each reason with its field in JSON and its words. The last three let no input run.
+const REASONS: [(Reason, &str, &str); 9] = [
     (Reason::New, "new", "new"),
     (Reason::Changed, "changed", "changed"),
     (Reason::Failed, "failed", "failed before"),
@@ -35,6 +35,7 @@ const REASONS: [(Reason, &str, &str); 8] = [
     ),
     (Reason::UpToDate, "up_to_date", "up to date"),
     (Reason::Gone, "gone", "gone"),
+    (Reason::Other, "others_kept", "not named and kept"),
 ];
 
 /// The number of inputs for each reason.
@@ -58,11 +59,12 @@ impl Reuse {
             return Ok(None);
         }
         let replaced = match client {
-            Some(client) => replaced_dataset(client, draft).await?,
+            Some(client) => replaced_dataset(client, draft).await?.map(|view| view.id),
             None => None,
         };
         let counts = preview_reuse(
             spec.clone(),
+            &draft.own_output(),
             build_program(&spec.steps[0])?.1,
             client,
             replaced,
@@ -76,7 +78,12 @@ impl Reuse {
     }
 
     fn to_run(&self) -> u64 {
-        self.0.values().sum::<u64>() - self.count(Reason::UpToDate) - self.count(Reason::Gone)
+        let idle = [Reason::UpToDate, Reason::Gone, Reason::Other];
+        self.0
+            .iter()
+            .filter(|(reason, _)| !idle.contains(reason))
+            .map(|(_, count)| count)
+            .sum()
     }
 
     pub fn text(&self) -> String {
@@ -84,8 +91,13 @@ impl Reuse {
         let found: Vec<_> = found
             .map(|it| format!("{} {}", self.count(it.0), it.2))
             .collect();
+        let advice = if self.count(Reason::Gone) > 0 {
+            " (--keep-others keeps their results)"
+        } else {
+            ""
+        };
         format!(
-            "{} will run: {}",
+            "{} will run: {}{advice}",
             counted(self.to_run(), "input"),
             found.join(", ")
         )

@@ -1,16 +1,17 @@
 //! Fits a drafted job to the cluster that will run it.
 
 use vivat_client::LeaderClient;
+use vivat_client::data::DatasetView;
 use vivat_master::Level;
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::features::{Features, LACKS_TABLES, needs_tables};
-use vivat_shared::ids::DatasetId;
 use vivat_shared::resources::Resources;
 use vivat_shared::task_settings::EARLIER;
-use vivat_view::failure::Failure;
+use vivat_view::failure::{Failure, exit};
 
 use crate::app::App;
 use crate::draft::Draft;
+use crate::draft::paths::LocationKind;
 
 /// Lets programs over typed tables read rows of text if the cluster is too old for queries. Finds
 /// the dataset to reuse, and says if no worker has what the job needs.
@@ -30,7 +31,14 @@ pub async fn fit_to_cluster(app: &App, draft: &mut Draft) -> Result<(), Failure>
         return Ok(());
     }
     let client = app.client()?;
-    if draft.reuses() && replaced_dataset(&client, draft).await?.is_some() {
+    if draft.reuses()
+        && let Some(dataset) = replaced_dataset(&client, draft).await?
+    {
+        if !draft.may_replace(&dataset) {
+            let message = format!("output exists: no job has written {SCHEME}{}", dataset.name);
+            return Err(Failure::new("output-exists", exit::CONFLICT, message)
+                .hint("choose another --output, or replace the dataset with --overwrite"));
+        }
         // As an input, the earlier result can be read by the job, and stays until it ends.
         draft.inputs.extend(draft.output.clone());
         draft.steps[0]
@@ -38,6 +46,12 @@ pub async fn fit_to_cluster(app: &App, draft: &mut Draft) -> Result<(), Failure>
             .insert(EARLIER.to_owned(), true.to_string());
     }
     let (cluster, nodes) = tokio::try_join!(client.cluster_status(), client.list_workers())?;
+    // Somebody may also put a dataset of that name while the job runs.
+    draft.masters_know_reuse = cluster.level >= Level::V0_5.0
+        && draft
+            .output
+            .as_ref()
+            .is_some_and(|place| place.kind == LocationKind::Dataset);
     let live = nodes.iter().filter(|node| node.worker.state.is_connected());
     let is_unmet = |needs: &Resources| {
         !needs.is_empty()
@@ -85,7 +99,7 @@ fn check_for_lite(draft: &Draft) -> Result<(), Failure> {
 pub async fn replaced_dataset(
     client: &LeaderClient,
     draft: &Draft,
-) -> Result<Option<DatasetId>, Failure> {
+) -> Result<Option<DatasetView>, Failure> {
     let Some(name) = draft
         .output
         .as_ref()
@@ -94,7 +108,5 @@ pub async fn replaced_dataset(
         return Ok(None);
     };
     let mut all = client.list_datasets().await?.into_iter();
-    Ok(all
-        .find(|view| view.name == name && view.sealed)
-        .map(|view| view.id))
+    Ok(all.find(|view| view.name == name && view.sealed))
 }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use vivat_client::host;
 use vivat_files::output::{Layout, NewResult, Output, Owner, Part, PartWriter};
+use vivat_files::source::OwnOutput;
 use vivat_mapreduce::SideFiles;
 use vivat_programs::OracleInput;
 use vivat_programs::tables::folders;
@@ -47,7 +48,8 @@ pub fn run(app: &App, draft: &Draft) -> Result<(), Failure> {
         });
     let steps: Vec<(usize, StepSpec)> = steps.collect::<Result<_, _>>()?;
     let between = TemporaryDir::new("vivat-")?;
-    let inputs = inputs(draft, between.path())?;
+    let own = draft.own_output();
+    let inputs = inputs(draft, &own, between.path())?;
     let side_files: SideFiles = draft
         .side_files
         .iter()
@@ -70,6 +72,9 @@ pub fn run(app: &App, draft: &Draft) -> Result<(), Failure> {
     };
     let directory = directory_output(output, owner, Layout::Parts(String::new()))?;
     write_part(&directory, draft.overwrites(), run).inspect_err(|_| directory.abandon())?;
+    for remark in vivat_view::details::overlap_remarks(&own.details()) {
+        app.note(&remark.text);
+    }
     app.note(&format!("the result is in {}", output.display));
     Ok(())
 }
@@ -158,14 +163,14 @@ fn oracles(
 }
 
 /// Returns the job's files, or copies of them, in the form that programs can read.
-fn inputs(draft: &Draft, copies: &Path) -> Result<Vec<OracleInput>, Failure> {
+fn inputs(draft: &Draft, own: &OwnOutput, copies: &Path) -> Result<Vec<OracleInput>, Failure> {
     let first = draft.steps.first().map(|step| step.parameters.clone());
     let reading = draft::reading::reading_of(&mut first.unwrap_or_default())?;
     if draft.format == InputFormat::Csv {
-        refuse_history(&draft.inputs)?;
+        refuse_history(&draft.inputs, &draft.own_output())?;
     }
     let files =
-        vivat_files::source::readable(expand(&draft.inputs)?, draft.format, &reading, copies);
+        vivat_files::source::readable(expand(&draft.inputs, own)?, draft.format, &reading, copies);
     let files = files?;
     let input = |(path, display)| OracleInput { path, display };
     let mut inputs: Vec<_> = files.into_iter().map(input).collect();
@@ -190,12 +195,12 @@ fn inputs(draft: &Draft, copies: &Path) -> Result<Vec<OracleInput>, Failure> {
 }
 
 /// Refuses Delta and Iceberg tables, like the plan of a program that reads rows.
-fn refuse_history(places: &[Location]) -> Result<(), Failure> {
+fn refuse_history(places: &[Location], own: &OwnOutput) -> Result<(), Failure> {
     for place in places
         .iter()
         .filter(|place| !Path::new(&place.path).is_file())
     {
-        let files = expand(std::slice::from_ref(place))?;
+        let files = expand(std::slice::from_ref(place), own)?;
         let pattern = place.clone().input(&host::identity());
         vivat_files::source::history::refuse_local(&pattern, &files)?;
     }
@@ -203,13 +208,13 @@ fn refuse_history(places: &[Location]) -> Result<(), Failure> {
 }
 
 /// Returns the files that a plan of the job would list.
-fn expand(places: &[Location]) -> Result<Vec<InputFile>, Failure> {
+fn expand(places: &[Location], own: &OwnOutput) -> Result<Vec<InputFile>, Failure> {
     let host = host::identity();
     let patterns: Vec<_> = places
         .iter()
         .map(|place| place.clone().input(&host))
         .collect();
-    vivat_files::source::list_inputs(&patterns).map_err(|cause| Failure::from(&cause))
+    vivat_files::source::list_inputs(&patterns, own).map_err(|cause| Failure::from(&cause))
 }
 
 #[cfg(test)]
@@ -219,6 +224,7 @@ mod tests {
     #[test]
     fn matched_files_are_shown_in_the_form_that_was_typed() {
         let directory = tempfile::tempdir().unwrap();
+        let own = OwnOutput::default();
         let books = directory.path().join("books[1]");
         std::fs::create_dir(&books).unwrap();
         for name in ["b.txt", "a.txt", ".hidden.txt", "a.csv"] {
@@ -226,14 +232,14 @@ mod tests {
         }
         for (typed, first) in [("*.txt", "a.txt"), ("./*.txt", "./a.txt")] {
             let place = Location::parse(typed, "input", &books).unwrap();
-            let inputs = expand(&[place]).unwrap();
+            let inputs = expand(&[place], &own).unwrap();
             assert_eq!(inputs.len(), 2, "{typed}");
             assert_eq!(inputs[0].display, first);
         }
         let nothing = Location::parse("*.json", "input", &books).unwrap();
-        assert_eq!(expand(&[nothing]).unwrap_err().exit, 3);
+        assert_eq!(expand(&[nothing], &own).unwrap_err().exit, 3);
         let itself = Location::parse(".", "input", &books).unwrap();
-        let inputs = expand(&[itself]).unwrap();
+        let inputs = expand(&[itself], &own).unwrap();
         let shown: Vec<&str> = inputs.iter().map(|input| input.display.as_str()).collect();
         assert_eq!(shown, ["./a.csv", "./a.txt", "./b.txt"]);
     }

@@ -8,10 +8,11 @@ use std::mem;
 use std::path::{Path, PathBuf};
 
 use vivat_client::host;
-use vivat_files::source::delta;
+use vivat_files::source::{OwnOutput, delta};
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{BLOCK_BYTES_DEFAULT, REPLICAS_DEFAULT, SCHEME, Shape, is_contained};
+use vivat_shared::details::Details;
 use vivat_shared::job::InputFormat;
 use vivat_view::failure::Failure;
 use vivat_view::quantity::ByteSize;
@@ -87,11 +88,9 @@ pub async fn upload(
             draft.inputs.push(place);
             continue;
         }
-        let output = draft
-            .output
-            .as_ref()
-            .map(|place| PathBuf::from(&place.path));
-        for load in loads(places, are_tables, is_each, output).await? {
+        let (loads, details) = loads(places, are_tables, is_each, draft.own_output()).await?;
+        draft.details.merge(&details);
+        for load in loads {
             let place = put(app, uploads, load, format).await?;
             draft.inputs.push(place);
         }
@@ -198,23 +197,20 @@ impl Load {
 }
 
 /// Lists the files at the places, grouped into few datasets. For `each`, a file's name in its
-/// dataset is the one below which its results go.
+/// dataset is the one below which its results go. The details say if inputs and output meet.
 async fn loads(
     places: &[Location],
     are_tables: bool,
     is_each: bool,
-    output: Option<PathBuf>,
-) -> Result<Vec<Load>, Failure> {
+    own: OwnOutput,
+) -> Result<(Vec<Load>, Details), Failure> {
     let host = host::identity();
     let patterns = places.iter().map(|place| place.clone().input(&host));
     let patterns: Vec<_> = patterns.collect();
     let listing = tokio::task::spawn_blocking(move || {
         let mut named = Vec::new();
         for pattern in &patterns {
-            let mut files = vivat_files::source::list_inputs(std::slice::from_ref(pattern))?;
-            if let Some(output) = output.as_ref().filter(|_| is_each) {
-                files.retain(|file| !vivat_files::reuse::is_own_result(file, pattern, output));
-            }
+            let files = vivat_files::source::list_inputs(std::slice::from_ref(pattern), &own)?;
             // The workers will not see the folders beside these files.
             if are_tables {
                 vivat_files::source::history::refuse_local(pattern, &files)?;
@@ -224,10 +220,12 @@ async fn loads(
             };
             named.extend(files.into_iter().map(|file| (prefix(&file.display), file)));
         }
-        Ok::<_, FailureCause>(match is_each {
-            true => grouped_at(named),
-            false => grouped(named.into_iter().map(|(_, file)| file).collect()),
-        })
+        let loads = if is_each {
+            grouped_at(named)
+        } else {
+            grouped(named.into_iter().map(|(_, file)| file).collect())
+        };
+        Ok::<_, FailureCause>((loads, own.details()))
     });
     let listed = listing.await;
     let listed = listed.map_err(|_| Failure::failed("listing the input panicked"))?;

@@ -10,7 +10,7 @@ use vivat_shared::job::{
 use vivat_shared::notify::Notify;
 use vivat_shared::reading::{PREFIX, Reading};
 use vivat_shared::submission::{Submission, SubmittedStep};
-use vivat_shared::task_settings::{KEEP_GOING, NEEDS, REUSE};
+use vivat_shared::task_settings::{KEEP_GOING, KEEP_OTHERS, NEEDS, REUSE};
 
 use crate::quantity::{ByteSize, TimeSpan};
 
@@ -127,12 +127,11 @@ fn settings(spec: &JobSpec) -> Vec<(&'static str, Value)> {
     });
     let timeout = spec.timeout_ms.map(|ms| format!("{ms}ms"));
     let first = |name: &str| spec.steps.first()?.parameters.get(name).cloned();
+    let switch = |name| first(name).map(|_| Value::Boolean(true));
     let others = [
-        (
-            "keep-going",
-            first(KEEP_GOING).map(|_| Value::Boolean(true)),
-        ),
-        ("reuse", first(REUSE).map(|_| Value::Boolean(true))),
+        ("keep-going", switch(KEEP_GOING)),
+        ("reuse", switch(REUSE)),
+        ("keep-others", switch(KEEP_OTHERS)),
         ("needs", first(NEEDS).map(Value::String)),
         ("output", output.map(Value::String)),
         ("size-hint", spec.size_hint_bytes.map(number)),

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use vivat_engine::typed::is_named_parquet;
 use vivat_files::datasets::PlannedFile;
 use vivat_files::output::delta::only_new_inputs;
-use vivat_files::reuse::input_stamp;
+use vivat_files::reuse::renew_stamp;
 use vivat_files::source::history::SeenLogs;
 use vivat_files::source::{
-    FoundFile, IfNone, RemoteListing, above_glob, add_sample, for_each_file, leave_empty_tables,
+    FoundFile, IfNone, OwnOutput, RemoteListing, above_glob, add_sample, for_each_file,
+    leave_empty_tables,
 };
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
@@ -20,6 +21,7 @@ use vivat_shared::job::{InputFormat, InputPattern, StepInput, StepSpec, is_url};
 use vivat_shared::limits::INPUT_FILES_MAX;
 use vivat_shared::task_settings::{self, EARLIER, KEEP_GOING, REUSE, runs_as_query};
 
+use super::own_output::tell_overlap;
 use super::work::step;
 use super::{Fault, Runner, delta, output};
 use crate::held::Grant;
@@ -109,6 +111,7 @@ impl Runner {
             .len()
             .saturating_sub(task_settings::has(step, EARLIER).into());
         let reads_tables = runs_as_query(step) || grant.spec.format == InputFormat::Csv;
+        let own_output = self.own_output(grant, step);
         for (input, is_only_new) in named[..own].iter().zip(only_new_inputs(step, own)) {
             let mut left_out = LeftOut::default();
             // The ledger of a load tells whether an input without files is a mistake.
@@ -120,9 +123,14 @@ impl Runner {
             let files = if let Some(log) = self.delta_log(grant, step, input)? {
                 log
             } else if is_url(&input.path) {
-                let listing =
-                    RemoteListing::new(&self.stores, input, if_none, &self.waiting(grant))
-                        .map_err(|cause| output::unless_stopped(grant, cause))?;
+                let listing = RemoteListing::new(
+                    &self.stores,
+                    input,
+                    &own_output,
+                    if_none,
+                    &self.waiting(grant),
+                )
+                .map_err(|cause| output::unless_stopped(grant, cause))?;
                 left_out.logs = listing.logs;
                 left_out.hidden = listing.hidden;
                 listing.files
@@ -131,7 +139,7 @@ impl Runner {
                 self.local_files(
                     grant,
                     step,
-                    (input, if_none),
+                    (input, &own_output, if_none),
                     opens_late,
                     &mut left_out.failed,
                 )?
@@ -160,6 +168,7 @@ impl Runner {
                 left_out,
             });
         }
+        tell_overlap(grant, step, &own_output, &named[..own]);
         Ok(inputs)
     }
 
@@ -186,7 +195,7 @@ impl Runner {
         &self,
         grant: &Grant,
         step: &StepSpec,
-        (input, if_none): (&InputPattern, IfNone),
+        (input, own_output, if_none): (&InputPattern, &OwnOutput, IfNone),
         opens_late: bool,
         failed: &mut Vec<FailedInput>,
     ) -> Result<Vec<PlannedFile>, Fault> {
@@ -209,14 +218,14 @@ impl Runner {
                 self.sample(&mut file)?;
             }
             Ok(PlannedFile {
-                stamp: opens_late.then(|| input_stamp(&metadata)),
+                stamp: opens_late.then(|| renew_stamp(&mut file, &metadata)),
                 ..PlannedFile::from_file(file)
             })
         };
         let (mut files, keeps_going) = (Vec::new(), task_settings::has(step, KEEP_GOING));
         let stopped = || grant.cancel.is_cancelled();
         let inputs = std::slice::from_ref(input);
-        for_each_file(inputs, if_none, &stopped, |name, found| {
+        for_each_file(inputs, own_output, if_none, &stopped, |name, found| {
             match found.and_then(&mut check) {
                 Ok(file) => files.push(file),
                 Err(cause) if keeps_going && is_of_the_input(&cause) => failed.push(FailedInput {

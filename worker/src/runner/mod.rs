@@ -19,6 +19,7 @@ mod notify;
 mod opener;
 mod outcome;
 mod output;
+mod own_output;
 mod panics;
 mod plan;
 mod plan_progress;

@@ -10,7 +10,7 @@ use vivat_shared::job::{InputPattern, JobSpec, OutputLocation, SpecError, StepSp
 use vivat_shared::limits::{JOB_KEY_BYTES_MAX, JOB_SPEC_BYTES_MAX, REDUCERS_MAX};
 use vivat_shared::view::AttemptCounts;
 
-use super::effects::{open_output, output_name};
+use super::effects::{asks_to_replace, open_output, output_name};
 use super::open_dataset::check_not_of_job;
 use super::{Context, check_dataset_change, not_yours};
 use crate::command::{Event, Rejection, Reply};
@@ -119,7 +119,7 @@ pub(super) fn check_output(state: &State, caller: &Caller, job: &Job) -> Result<
     let Some(there) = there else {
         return Ok(());
     };
-    if !job.spec.overwrite {
+    if !asks_to_replace(state, job, there) {
         let name = there.spec.name.clone();
         return Err(Rejection::DatasetExists { name });
     }

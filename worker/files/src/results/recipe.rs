@@ -13,7 +13,7 @@ use vivat_shared::{input_list, task_settings};
 use xxhash_rust::xxh3::Xxh3;
 
 /// Two hashes, so that a plan can say which has changed.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recipe {
     /// Of the program and its parameters.
     pub command: String,

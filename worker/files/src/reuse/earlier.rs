@@ -1,11 +1,13 @@
 //! Decides which inputs must run. When in doubt, an input runs again.
 
 use std::collections::{HashMap, HashSet};
+use std::path::{Component, Path, PathBuf};
 
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::DatasetId;
 
 use super::Input;
+use super::stamp::is_precise;
 use crate::output::{Contents, Output};
 use crate::results::{Journal, MANIFEST, Recipe, Record, Source};
 
@@ -28,19 +30,33 @@ pub enum Reason {
     New,
     /// It is no longer an input, so its results are dropped.
     Gone,
+    /// It is not named, and `--keep-others` keeps its results.
+    Other,
+}
+
+/// A record of an earlier run.
+#[derive(Debug)]
+struct Candidate {
+    record: Record,
+    /// The job may keep its files.
+    may_keep: bool,
+    /// It is in the manifest, and not only in a journal.
+    is_committed: bool,
 }
 
 /// The records of earlier runs.
 #[derive(Debug, Default)]
 pub struct Earlier {
-    /// The records of each input, each with whether its files may be kept.
-    records: HashMap<String, Vec<(Record, bool)>>,
+    /// The records of each input. That of the manifest comes first.
+    records: HashMap<String, Vec<Candidate>>,
     /// Where their files are. Those of a dataset cannot change.
     output: Option<(Output, Contents)>,
     /// The names of the result's files, by the names of their inputs.
     results: HashMap<String, Vec<String>>,
     /// The names of the result's files that no input of this job has taken over yet.
     unclaimed: HashSet<String>,
+    /// The result is parts or partitions, which belong to no single input.
+    lacks_records: bool,
 }
 
 impl Earlier {
@@ -53,6 +69,11 @@ impl Earlier {
     ) -> Result<Self, FailureCause> {
         let mut earlier = Self::default();
         if let Some(result) = contents.result.take() {
+            earlier.lacks_records = !result.parts().is_empty()
+                || result
+                    .inputs
+                    .iter()
+                    .any(|record| record.made_with.command.is_empty() && !record.files.is_empty());
             earlier.add_result(result.inputs, may_keep(MANIFEST));
         }
         let keys: Vec<String> = contents.journals().into_iter().map(str::to_owned).collect();
@@ -60,7 +81,11 @@ impl Earlier {
             for record in journal.inputs {
                 // Only the manifest can say that a file in the output is not the user's.
                 if record.files.iter().all(|file| file.at.is_some()) {
-                    earlier.add(record, may_keep(key));
+                    earlier.add(Candidate {
+                        record,
+                        may_keep: may_keep(key),
+                        is_committed: false,
+                    });
                 }
             }
         }
@@ -75,7 +100,10 @@ impl Earlier {
             file.at = Some(Source::Dataset(dataset, start));
             start = start.saturating_add(file.bytes);
         }
-        let mut earlier = Self::default();
+        let mut earlier = Self {
+            lacks_records: manifest.is_empty(),
+            ..Self::default()
+        };
         earlier.add_result(journal.inputs, true);
         earlier
     }
@@ -91,21 +119,125 @@ impl Earlier {
                 .entry(record.name.clone())
                 .or_default()
                 .extend(names);
-            self.add(record, may_keep);
+            self.add(Candidate {
+                record,
+                may_keep,
+                is_committed: true,
+            });
         }
     }
 
-    fn add(&mut self, record: Record, may_keep: bool) {
+    fn add(&mut self, mut candidate: Candidate) {
+        candidate.record.is_other = false;
+        for file in &mut candidate.record.files {
+            // Without its stamp, a result is compared by its checksum.
+            file.stamp.take_if(|stamp| !is_precise(stamp));
+        }
         self.records
-            .entry(record.input.clone())
+            .entry(candidate.record.input.clone())
             .or_insert_with(|| Vec::with_capacity(1))
-            .push((record, may_keep));
+            .push(candidate);
+    }
+
+    /// Gives known inputs their earlier names, so that `in/x/a` alone has its results where the
+    /// folder `in` has put them. Returns the position of each input; new ones come last.
+    pub fn restore_names<'i>(&self, inputs: impl Iterator<Item = &'i mut Input>) -> Vec<u32> {
+        let known: HashMap<PathBuf, &Record> = self
+            .records
+            .values()
+            .filter_map(|candidates| candidates.first())
+            .map(|candidate| (without_dots(&candidate.record.input), &candidate.record))
+            .collect();
+        let mut next = known
+            .values()
+            .map(|record| record.number + 1)
+            .max()
+            .unwrap_or(0);
+
+        let mut numbers = Vec::new();
+        for input in inputs {
+            let record = known
+                .get(&without_dots(&input.file.display))
+                .or_else(|| known.get(Path::new(&input.file.path)));
+            let Some(record) = record else {
+                numbers.push(next);
+                next += 1;
+                continue;
+            };
+            input.file.display.clone_from(&record.input);
+            // An input that could not be listed has got no name.
+            if !record.name.is_empty() {
+                input.name.clone_from(&record.name);
+            }
+            numbers.push(record.number);
+        }
+        numbers
+    }
+
+    /// Takes the committed records of all inputs but the `named` ones, whatever made their results.
+    ///
+    /// # Errors
+    ///
+    /// The result at `place` has no records, or one of its files cannot be read.
+    pub fn take_others<'n>(
+        &mut self,
+        named: impl Iterator<Item = &'n str>,
+        place: &str,
+    ) -> Result<Vec<Record>, FailureCause> {
+        if self.lacks_records {
+            let reason = "its files belong to no single inputs, so --keep-others cannot keep them";
+            return Err(FailureCause::output_conflict(place, reason));
+        }
+        let named: HashSet<PathBuf> = named.map(without_dots).collect();
+        let mut others: Vec<Record> = self
+            .records
+            .extract_if(|input, _| !named.contains(&without_dots(input)))
+            .flat_map(|(_, candidates)| candidates)
+            .filter(|candidate| candidate.is_committed)
+            .map(|candidate| Record {
+                is_other: true,
+                ..candidate.record
+            })
+            .collect();
+        others.sort_by_key(|record| record.number);
+
+        for record in &mut others {
+            for file in &record.files {
+                self.unclaimed.remove(&file.name);
+            }
+            self.accept_edits(record)?;
+        }
+        Ok(others)
+    }
+
+    /// Lets a record describe results that the user has edited or deleted. Its input then runs
+    /// again when a job names it.
+    fn accept_edits(&self, record: &mut Record) -> Result<(), FailureCause> {
+        let Some((output, contents)) = &self.output else {
+            return Ok(());
+        };
+        for mut file in std::mem::take(&mut record.files) {
+            if !output.is_intact(contents, &mut file) {
+                record.version.clear();
+                if !output.describe_again(contents, &mut file)? {
+                    continue;
+                }
+            }
+            record.files.push(file);
+        }
+        Ok(())
     }
 
     /// Takes the record of an input whose results are up to date, or says why it must run.
     pub fn take(&mut self, input: &Input, recipe: &Recipe) -> Result<Record, Reason> {
         let mut reason = Reason::New;
-        for (mut record, may_keep) in self.records.remove(&input.file.display).unwrap_or_default() {
+        let candidates = self.records.remove(&input.file.display);
+        for Candidate {
+            mut record,
+            may_keep,
+            ..
+        } in candidates.unwrap_or_default()
+        {
             reason = reason.min(self.judge(&mut record, may_keep, input, recipe));
             if reason == Reason::UpToDate {
                 for file in &record.files {
@@ -133,8 +265,10 @@ impl Earlier {
     /// Returns the records of the committed result, in their order.
     pub fn into_result(mut self) -> Vec<Record> {
         let all = std::mem::take(&mut self.records).into_values().flatten();
-        let is_committed = |it: &Record| it.files.iter().all(|file| file.staged_at().is_none());
-        let mut records: Vec<_> = all.map(|(record, _)| record).filter(is_committed).collect();
+        let mut records: Vec<_> = all
+            .filter(|candidate| candidate.is_committed)
+            .map(|candidate| candidate.record)
+            .collect();
         records.sort_by_key(|record| record.number);
         records
     }
@@ -180,8 +314,16 @@ impl Earlier {
     }
 }
 
+/// Returns a path without `./` and doubled slashes.
+fn without_dots(path: &str) -> PathBuf {
+    Path::new(path)
+        .components()
+        .filter(|part| *part != Component::CurDir)
+        .collect()
+}
+
 /// A new link or mode changes the stamp, too, so the bytes decide then.
 fn has_same_bytes(record: &Record, input: &Input) -> bool {
-    record.stamp == input.stamp
+    record.stamp == input.stamp && input.stamp.as_deref().is_none_or(is_precise)
         || record.xxh3.is_some() && record.xxh3 == Recipe::hash_of(&input.file.path)
 }

@@ -1,15 +1,13 @@
 //! The names and versions of the inputs of a program that takes whole files.
 
 use std::collections::HashSet;
-use std::fs::{self, Metadata};
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::dataset::is_contained;
-use vivat_shared::job::{InputPattern, OutputLocation};
+use vivat_shared::job::InputPattern;
 
+use super::stamp::{is_untouched, stamp_at};
 use crate::datasets::PlannedFile;
 use crate::results::{Recipe, Record};
 use crate::source::above_glob;
@@ -66,7 +64,7 @@ impl Input {
     /// touched since the plan, because the task may have read other bytes then.
     pub fn hash_as_read(&self) -> Option<String> {
         let planned = self.stamp.as_ref()?;
-        Recipe::hash_of(&self.file.path).filter(|_| stamp_at(&self.file.path) == *planned)
+        Recipe::hash_of(&self.file.path).filter(|_| is_untouched(&self.file.path, planned))
     }
 
     /// Returns its folder with the slash, and the last part of its name.
@@ -95,24 +93,10 @@ pub fn relative_name<'f>(typed: &str, file: &'f str) -> &'f str {
     below.filter(|name| is_contained(name)).unwrap_or_else(last)
 }
 
-/// Returns true if a pattern has matched a file in the job's own output unasked. Whoever names
-/// the output itself as an input means it.
-#[must_use]
-pub fn is_own_result(file: &InputFile, pattern: &InputPattern, output: &Path) -> bool {
-    Path::new(&file.path).starts_with(output) && !Path::new(&pattern.path).starts_with(output)
-}
-
-/// Names the files of each pattern. Leaves out repeated files, and those of the output itself.
+/// Names the files of each pattern. Leaves out repeated files.
 pub fn named_inputs(
     listed: impl IntoIterator<Item = (InputPattern, Vec<PlannedFile>)>,
-    output: &OutputLocation,
 ) -> Vec<Input> {
-    let output = match output {
-        OutputLocation::Directory { path, .. } | OutputLocation::Objects { url: path } => {
-            Some(PathBuf::from(path))
-        }
-        OutputLocation::Dataset { .. } => None,
-    };
     let (mut inputs, mut seen) = (Vec::new(), HashSet::new());
     for (pattern, files) in listed {
         for PlannedFile {
@@ -122,10 +106,7 @@ pub fn named_inputs(
             ..
         } in files
         {
-            let is_result = output
-                .as_ref()
-                .is_some_and(|output| is_own_result(&file, &pattern, output));
-            if is_result || !seen.insert(file.path.clone()) {
+            if !seen.insert(file.path.clone()) {
                 continue;
             }
             let name = relative_name(&pattern.display, &file.display).to_owned();
@@ -149,19 +130,6 @@ pub fn named_inputs(
         }
     }
     inputs
-}
-
-/// Returns the [stamp](Input::stamp) of a local input.
-#[must_use]
-pub fn input_stamp(file: &Metadata) -> String {
-    format!("{}:{}.{}", file.ino(), file.ctime(), file.ctime_nsec())
-}
-
-fn stamp_at(path: &str) -> String {
-    fs::metadata(path)
-        .as_ref()
-        .map(input_stamp)
-        .unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -3,9 +3,11 @@
 mod earlier;
 mod inputs;
 mod preview;
+mod stamp;
 
 pub use earlier::Earlier;
 pub use earlier::Reason;
 pub use inputs::relative_name;
-pub use inputs::{Input, input_stamp, is_own_result, named_inputs};
+pub use inputs::{Input, named_inputs};
 pub use preview::preview_reuse;
+pub use stamp::renew_stamp;

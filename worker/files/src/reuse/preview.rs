@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use vivat_client::LeaderClient;
 use vivat_engine::Executable;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::ids::DatasetId;
+use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::job::JobSpec;
+use vivat_shared::task_settings::{self, KEEP_OTHERS};
 
 use super::{Earlier, Reason, named_inputs};
 use crate::output::{Layout, Output, Owner};
 use crate::remote::{Stores, off_runtime};
 use crate::results::Recipe;
-use crate::source::{files_of, waiting};
+use crate::source::{OwnOutput, files_of, waiting};
 
 /// Counts the inputs of a job by the reason why they would run, or would not. `program` is that of
 /// its only step, and `replaced` the dataset that has the output's name. Side files must be local.
@@ -22,13 +23,14 @@ use crate::source::{files_of, waiting};
 /// An input, a side file or the earlier result cannot be read.
 pub async fn preview_reuse(
     spec: JobSpec,
+    own: &OwnOutput,
     program: Box<dyn Executable>,
     leader: Option<&LeaderClient>,
     replaced: Option<DatasetId>,
 ) -> Result<BTreeMap<Reason, u64>, FailureCause> {
     let mut listed = Vec::new();
     for pattern in &spec.inputs {
-        listed.push((pattern.clone(), files_of(pattern, leader).await?));
+        listed.push((pattern.clone(), files_of(pattern, own, leader).await?));
     }
     let mut earlier = Earlier::default();
     if let Some((leader, dataset)) = leader.zip(replaced) {
@@ -53,7 +55,14 @@ pub async fn preview_reuse(
         let side_files = spec.side_files.iter();
         let side_files = side_files.map(|it| (it.name.clone(), it.location.path.clone().into()));
         let recipe = Recipe::new(step, program, &side_files.collect())?;
-        for input in named_inputs(listed, &spec.output) {
+        let mut inputs = named_inputs(listed);
+        if task_settings::has(step, KEEP_OTHERS) {
+            earlier.restore_names(inputs.iter_mut());
+            let named = inputs.iter().map(|input| input.file.display.as_str());
+            let others = earlier.take_others(named, &spec.output.display(JobId(0)))?;
+            counts.insert(Reason::Other, others.len() as u64);
+        }
+        for input in inputs {
             let reason = earlier.take(&input, &recipe).err();
             *counts
                 .entry(reason.unwrap_or(Reason::UpToDate))

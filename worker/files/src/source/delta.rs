@@ -16,6 +16,7 @@ use vivat_shared::job::{InputPattern, is_url};
 use vivat_shared::threads;
 
 use super::list::{IfNone, is_absent, unreadable};
+use super::own_output::OwnOutput;
 use super::remote::{RemoteListing, RemoteOpener, list_log};
 use super::walk::{ListError, list_all};
 use crate::remote::{Location, RemoteError, Scheme, Stores, Waiting, has_credentials, retry_for};
@@ -139,7 +140,13 @@ pub fn remote_log(
         Err(FailureCause::InputNotFound { .. }) => Ok(None),
         // Credentials may allow one object or one folder, and no listing below that.
         Err(FailureCause::InputUnreadable { path, detail }) => {
-            match RemoteListing::new(stores, pattern, IfNone::Pass, waiting) {
+            match RemoteListing::new(
+                stores,
+                pattern,
+                &OwnOutput::default(),
+                IfNone::Pass,
+                waiting,
+            ) {
                 Ok(listing) if listing.logs.has_log(&url) != Some(true) => Ok(None),
                 Ok(_) | Err(FailureCause::InputNotFound { .. }) => {
                     let detail = format!("cannot list its `_delta_log`: {detail}");

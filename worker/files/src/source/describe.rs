@@ -12,7 +12,8 @@ use vivat_shared::job::{InputFormat, InputPattern};
 use vivat_shared::reading::{Reading, TableFormat};
 
 use super::dataset::DatasetOpener;
-use super::list::{leave_empty_tables, list};
+use super::list::{leave_empty_tables, list, list_inputs};
+use super::own_output::OwnOutput;
 use super::parts::{Parts, part_of};
 use super::remote::{RemoteOpener, list_remote};
 use super::urls;
@@ -54,11 +55,11 @@ pub fn describe_files(
 /// Returns the table format of the first non-empty local file that a pattern names. Returns `None`
 /// for CSV and for files that are not tables.
 #[must_use]
-pub fn other_table_format(pattern: &InputPattern) -> Option<TableFormat> {
+pub fn other_table_format(pattern: &InputPattern, own: &OwnOutput) -> Option<TableFormat> {
     if super::delta::is_local_table(pattern.path.as_ref()) {
         return Some(TableFormat::Parquet);
     }
-    let files = list(std::slice::from_ref(pattern)).ok()?;
+    let files = list_inputs(std::slice::from_ref(pattern), own).ok()?;
     let mut files = files
         .into_iter()
         .map(|file| PlannedFile::from_file(file).file);

@@ -14,35 +14,39 @@ use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
 
 use crate::datasets::PlannedFile;
 
+use super::own_output::{OwnOutput, has_only_output};
 use super::pattern::Pattern;
 use super::walk::Walk;
 
-/// Lists the files of the patterns like a plan, for a job without a cluster.
+/// Lists the files of the patterns like a plan, for a job without a cluster. They are in the order
+/// of the patterns, and those of one pattern are sorted by path.
 ///
 /// # Errors
 ///
 /// Returns the cause for the first pattern or file that cannot be read.
-pub fn list_inputs(patterns: &[InputPattern]) -> Result<Vec<InputFile>, FailureCause> {
+pub fn list_inputs(
+    patterns: &[InputPattern],
+    own: &OwnOutput,
+) -> Result<Vec<InputFile>, FailureCause> {
     if let Some(url) = patterns.iter().find(|pattern| is_url(&pattern.path)) {
         return Err(FailureCause::InputUnreadable {
             path: crate::remote::shown(&url.display),
             detail: "only the workers of a cluster can read URLs".to_owned(),
         });
     }
-    list(patterns)
-}
-
-/// Lists the files of the patterns, in the order of the patterns. The files of one pattern are
-/// sorted by path.
-pub(super) fn list(patterns: &[InputPattern]) -> Result<Vec<InputFile>, FailureCause> {
     let mut files = Vec::new();
-    for_each_file(patterns, IfNone::Fail, &|| false, |_, found| {
+    for_each_file(patterns, own, IfNone::Fail, &|| false, |_, found| {
         let mut file = found?.file;
         add_sample(&mut file, None)?;
         files.push(file);
         Ok(())
     })?;
     Ok(files)
+}
+
+/// Like [`list_inputs`], for a reader that has no output.
+pub(super) fn list(patterns: &[InputPattern]) -> Result<Vec<InputFile>, FailureCause> {
+    list_inputs(patterns, &OwnOutput::default())
 }
 
 /// What a listing does if a pattern matches nothing.
@@ -82,23 +86,34 @@ pub struct FoundFile {
 /// Those of `take`, and the cause for a pattern that matches nothing.
 pub fn for_each_file(
     patterns: &[InputPattern],
+    own: &OwnOutput,
     if_none: IfNone,
     stopped: &dyn Fn() -> bool,
     mut take: impl FnMut(&str, Result<FoundFile, FailureCause>) -> Result<(), FailureCause>,
 ) -> Result<(), FailureCause> {
     let mut count = 0;
     for pattern in patterns {
+        let (count_before, mut has_skipped) = (count, false);
         for found in expand(pattern, if_none, stopped)? {
             if stopped() {
                 return Ok(());
             }
-            take(&found.display, look_at(&found))?;
+            let file = look_at(&found);
+            let is_link = file.as_ref().is_ok_and(|file| file.is_link);
+            if own.skips_local(pattern, &found.path, is_link) {
+                has_skipped = true;
+                continue;
+            }
+            take(&found.display, file)?;
             count += 1;
             if count > INPUT_FILES_MAX {
                 return Err(FailureCause::PlanTooLarge {
                     detail: format!("more than {INPUT_FILES_MAX} input files"),
                 });
             }
+        }
+        if has_skipped && count == count_before {
+            if_none.answer::<()>(has_only_output(&pattern.display))?;
         }
     }
     Ok(())

@@ -11,6 +11,7 @@ mod describe;
 mod hidden;
 pub mod history;
 mod list;
+mod own_output;
 mod parts;
 mod pattern;
 mod preview;
@@ -29,6 +30,7 @@ pub use describe::{
 pub use hidden::hidden_names;
 pub use list::list_inputs;
 pub use list::{FoundFile, IfNone, above_glob, add_sample, for_each_file, leave_empty_tables};
+pub use own_output::OwnOutput;
 pub use parts::{Parts, part_of};
 pub use pattern::alternatives;
 pub use preview::files_of;

@@ -3,8 +3,6 @@
 //! It lists and splits files with the code of a plan attempt, but on the client's machine and with
 //! the credentials of its environment. Nothing is stored.
 
-use std::sync::Arc;
-
 use tokio::task::spawn_blocking;
 use vivat_client::LeaderClient;
 use vivat_engine::{CsvStarts, Cuts, InputOptions, LocalFiles, is_on_web};
@@ -13,9 +11,10 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{InputFormat, InputPattern, is_url};
 
 use super::combining::{Combining, Sharing};
-use super::list::list;
+use super::list::{IfNone, list_inputs};
+use super::own_output::OwnOutput;
 use super::parts::Parts;
-use super::remote::list_remote;
+use super::remote::RemoteListing;
 use super::splits::{CutOptions, PlanWriter, divided};
 use super::urls;
 use crate::datasets::PlannedFile;
@@ -69,12 +68,13 @@ pub struct Preview {
 /// Returns the cause with which the job would fail.
 pub async fn preview(
     patterns: &[InputPattern],
+    own: &OwnOutput,
     cutting: Cutting,
     leader: Option<&LeaderClient>,
 ) -> Result<InputPreview, FailureCause> {
     let mut listed = Vec::with_capacity(patterns.len());
     for pattern in patterns {
-        listed.push(files_of(pattern, leader).await?);
+        listed.push(files_of(pattern, own, leader).await?);
     }
     let cut = spawn_blocking(move || cut(listed, cutting)).await;
     cut.unwrap_or_else(|_| Err(panicked()))
@@ -83,6 +83,7 @@ pub async fn preview(
 /// Lists the files of an input, wherever it is.
 pub async fn files_of(
     pattern: &InputPattern,
+    own: &OwnOutput,
     leader: Option<&LeaderClient>,
 ) -> Result<Vec<PlannedFile>, FailureCause> {
     match (pattern.dataset(), leader) {
@@ -91,7 +92,7 @@ pub async fn files_of(
             path: pattern.display.clone(),
             detail: "it is in a cluster, but no cluster is given".to_owned(),
         }),
-        (None, _) => files_outside_the_cluster(pattern.clone()).await,
+        (None, _) => files_outside_the_cluster(pattern.clone(), own.clone()).await,
     }
 }
 
@@ -108,15 +109,19 @@ async fn of_dataset(
 /// Lists files of this machine and URLs, on another thread, because both block.
 async fn files_outside_the_cluster(
     pattern: InputPattern,
+    own: OwnOutput,
 ) -> Result<Vec<PlannedFile>, FailureCause> {
     if !is_url(&pattern.path) {
-        let listed = spawn_blocking(move || list(std::slice::from_ref(&pattern))).await;
+        let listed = spawn_blocking(move || list_inputs(&[pattern], &own)).await;
         let listed = listed.unwrap_or_else(|_| Err(panicked()))?;
         let planned = listed.into_iter().map(PlannedFile::from_file);
         return Ok(planned.collect());
     }
     let waiting = urls::waiting();
-    off_runtime(move || list_remote(&Arc::new(Stores::default()), &pattern, &waiting)).await
+    off_runtime(move || {
+        Ok(RemoteListing::new(&Stores::default(), &pattern, &own, IfNone::Fail, &waiting)?.files)
+    })
+    .await
 }
 
 /// Divides all files together, because a split may cover files of several patterns: a shell makes

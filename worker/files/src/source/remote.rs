@@ -21,7 +21,8 @@ use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
 
 use super::hidden::is_hidden;
 use super::history::SeenLogs;
-use super::list::IfNone;
+use super::list::{IfNone, above_glob};
+use super::own_output::{OwnOutput, has_only_output};
 use super::pattern::Pattern;
 use crate::datasets::PlannedFile;
 use crate::output::objects;
@@ -93,7 +94,14 @@ pub fn list_remote(
     pattern: &InputPattern,
     waiting: &Waiting,
 ) -> Result<Vec<PlannedFile>, FailureCause> {
-    Ok(RemoteListing::new(stores, pattern, IfNone::Fail, waiting)?.files)
+    Ok(RemoteListing::new(
+        stores,
+        pattern,
+        &OwnOutput::default(),
+        IfNone::Fail,
+        waiting,
+    )?
+    .files)
 }
 
 /// The files at a URL, and what the listing has seen beside them.
@@ -112,10 +120,12 @@ impl RemoteListing {
     pub fn new(
         stores: &Stores,
         pattern: &InputPattern,
+        own: &OwnOutput,
         if_none: IfNone,
         waiting: &Waiting,
     ) -> Result<Self, FailureCause> {
-        let listing = Listing::new(stores, pattern, if_none)?;
+        let listing = Listing::new(stores, pattern, own, if_none)?;
+        own.list_objects(above_glob(&pattern.path), stores, waiting)?;
         Ok(Self {
             files: listing.wait(listing.run(), waiting)?,
             hidden: listing.hidden.get(),
@@ -130,7 +140,8 @@ pub(super) fn list_log(
     folder: &InputPattern,
     waiting: &Waiting,
 ) -> Result<Vec<PlannedFile>, FailureCause> {
-    let listing = Listing::new(stores, folder, IfNone::Fail)?;
+    let own = OwnOutput::default();
+    let listing = Listing::new(stores, folder, &own, IfNone::Fail)?;
     listing.wait(listing.log(), waiting)
 }
 
@@ -138,7 +149,8 @@ pub(super) fn list_log(
 struct Listing<'l> {
     stores: &'l Stores,
     location: Location,
-    url: &'l str,
+    pattern: &'l InputPattern,
+    own: &'l OwnOutput,
     /// The URL as the user typed it, without credentials and queries.
     display: String,
     if_none: IfNone,
@@ -151,6 +163,7 @@ impl<'l> Listing<'l> {
     fn new(
         stores: &'l Stores,
         pattern: &'l InputPattern,
+        own: &'l OwnOutput,
         if_none: IfNone,
     ) -> Result<Self, FailureCause> {
         let display = shown(&pattern.display);
@@ -162,7 +175,8 @@ impl<'l> Listing<'l> {
         Ok(Self {
             stores,
             location,
-            url: &pattern.path,
+            pattern,
+            own,
             display,
             if_none,
             hidden: Cell::new(0),
@@ -195,7 +209,7 @@ impl<'l> Listing<'l> {
         let is_glob = self.location.scheme != Scheme::Web && key.contains(GLOB_CHARACTERS);
         if self.location.scheme == Scheme::Web || !(key.is_empty() || key.ends_with('/')) {
             match self.one().await {
-                Ok(found) => return Ok(vec![found]),
+                Ok(found) => return Ok(Vec::from_iter((!self.skips(&found)).then_some(found))),
                 Err(RemoteError::NotFound) if is_glob => {}
                 // The URL may name a folder, without the `/` at its end.
                 Err(RemoteError::NotFound) if self.location.scheme != Scheme::Web => {
@@ -219,6 +233,10 @@ impl<'l> Listing<'l> {
         }
     }
 
+    fn skips(&self, planned: &PlannedFile) -> bool {
+        self.own.skips(self.pattern, planned.file.path.as_ref())
+    }
+
     fn count_hidden(&self, name: &str) {
         self.hidden
             .update(|count| count + u64::from(is_hidden(name)));
@@ -231,7 +249,7 @@ impl<'l> Listing<'l> {
             is_whole: !ranges,
             ..PlannedFile::from_file(InputFile {
                 header: Vec::new(),
-                path: self.url.to_owned(),
+                path: self.pattern.path.clone(),
                 display: self.display.clone(),
                 bytes: found.bytes,
                 origin: InputOrigin::Remote {
@@ -326,13 +344,23 @@ impl<'l> Listing<'l> {
         Ok((found, keys))
     }
 
-    /// Removes objects that a job wrote but its manifest does not list.
+    /// Removes objects that a job wrote but its manifest does not list, and the job's own result.
     async fn parts_only(
         &self,
-        found: Vec<ObjectMeta>,
+        mut found: Vec<ObjectMeta>,
         all: &Keys,
     ) -> Result<Vec<PlannedFile>, FailureCause> {
+        // This comes first, because an unfinished result must not stop the job that replaces it.
+        let matches = found.len();
+        found.retain(|object| !self.skips(&self.planned(object)));
+        if found.is_empty() && matches > 0 {
+            return self.if_none.answer(has_only_output(&self.display));
+        }
+
         self.check_commits(&found, all).await?;
+        self.skip_undeleted(&mut found, all)
+            .await
+            .map_err(|error| error.of_input(&self.display))?;
         let mut results: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let mut planned = Vec::new();
         for object in found {
@@ -360,6 +388,21 @@ impl<'l> Listing<'l> {
         }
         planned.sort_by(|a, b| a.file.path.cmp(&b.file.path));
         Ok(planned)
+    }
+
+    /// Removes the named files that a commit has replaced, but could not delete.
+    async fn skip_undeleted(
+        &self,
+        found: &mut Vec<ObjectMeta>,
+        all: &Keys,
+    ) -> Result<(), RemoteError> {
+        let folders = all
+            .keys()
+            .filter_map(|key| key.strip_suffix(MANIFEST))
+            .filter(|directory| all.contains_key(&format!("{directory}{SUCCESS}")))
+            .map(|directory| self.folder(directory))
+            .collect::<Result<_, _>>()?;
+        objects::skip_undeleted(found, folders).await
     }
 
     /// Refuses the files of a result whose commit has replaced only some of them.
@@ -417,7 +460,7 @@ impl<'l> Listing<'l> {
     }
 
     fn planned(&self, object: &ObjectMeta) -> PlannedFile {
-        let (scheme, _) = self.url.split_once("://").unwrap_or_default();
+        let (scheme, _) = self.pattern.path.split_once("://").unwrap_or_default();
         let url = format!("{scheme}://{}/{}", self.location.bucket, object.location);
         let found = ObjectStat::from(object);
         PlannedFile::from_file(InputFile {

@@ -420,11 +420,15 @@ async fn files_of_a_glob_share_splits_even_if_the_shell_expanded_it() {
         sharing: Sharing::Mapper { slots: 1 },
     };
     let glob = [typed(temp.path(), "*.txt")];
-    let glob = preview(&glob, cutting, None).await.unwrap();
+    let glob = preview(&glob, &Default::default(), cutting, None)
+        .await
+        .unwrap();
     assert_eq!((glob.sum.files, glob.sum.splits), (6, 2));
     assert_eq!(glob.patterns, [glob.sum]);
     let expanded = names.map(|name| typed(temp.path(), name));
-    let expanded = preview(&expanded, cutting, None).await.unwrap();
+    let expanded = preview(&expanded, &Default::default(), cutting, None)
+        .await
+        .unwrap();
     assert_eq!(expanded.sum, glob.sum);
     // Each file is read by one split, which is also that of others.
     let splits = expanded.patterns.iter().map(|found| found.splits);
@@ -448,7 +452,13 @@ async fn preview_divides_another_dialect_only_if_the_plan_would() {
             splits_dialects,
             sharing: Sharing::Nothing,
         };
-        let found = preview(&[typed(temp.path(), "a.csv")], cutting, None).await;
+        let found = preview(
+            &[typed(temp.path(), "a.csv")],
+            &Default::default(),
+            cutting,
+            None,
+        )
+        .await;
         assert_eq!(found.unwrap().sum.splits, expected);
     }
 }

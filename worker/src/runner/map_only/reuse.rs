@@ -5,15 +5,16 @@ use std::thread;
 
 use vivat_engine::FileProgram;
 use vivat_files::output::{Contents, Prepared};
-use vivat_files::results::{Journal, Recipe, Record};
+use vivat_files::results::{Journal, Recipe, Record, check_distinct};
 use vivat_files::reuse::{Earlier, Input, Reason};
-use vivat_shared::details::{Details, Inputs};
+use vivat_shared::cause::FailureCause;
+use vivat_shared::details::{Details, Inputs, OutdatedResults};
 use vivat_shared::failed_inputs::FIRST_INPUTS;
 use vivat_shared::stage::PlanWork;
-use vivat_shared::task_settings::{self, EARLIER, REUSE};
+use vivat_shared::task_settings::{self, AMEND, EARLIER, KEEP_OTHERS, REUSE};
 use vivat_shared::threads;
 
-use super::{Item, keeps_records};
+use super::{Item, amend, keeps_records};
 use crate::held::Grant;
 use crate::runner::inputs::LeftOut;
 use crate::runner::output::owner;
@@ -80,8 +81,85 @@ pub(super) fn result_name(program: &dyn FileProgram, input: &Input) -> Option<St
     Some(folder.to_owned() + &program.result_name(name)?)
 }
 
-/// Keeps the items that must run. Returns the records of all other inputs, and the plan's details.
+/// Refuses results that would have the same name, if that is known before they are made.
+pub(super) fn check_names(
+    program: &dyn FileProgram,
+    items: &[Item],
+    others: &[Record],
+) -> Result<(), FailureCause> {
+    let named: Vec<_> = items
+        .iter()
+        .filter_map(|Item { input, .. }| Some((result_name(program, input)?, &input.file.display)))
+        .collect();
+    let kept = others
+        .iter()
+        .flat_map(|record| record.files.iter().map(|file| (&file.name, &record.input)));
+    let all = kept.chain(named.iter().map(|(name, input)| (name, *input)));
+    check_distinct(all.map(|(name, input)| (name.as_str(), input.as_str())))
+}
+
+/// Keeps the items that must run, and tells of the rest. Returns the records that no task makes.
 pub(super) fn choose(
+    grant: &Grant,
+    items: &mut Vec<Item>,
+    left_out: LeftOut,
+    mut earlier: Earlier,
+    recipe: &Recipe,
+    program: Option<&dyn FileProgram>,
+) -> Result<Journal, Fault> {
+    let step = step(grant)?;
+    let mut others = Vec::new();
+    if let Some(program) = program.filter(|_| task_settings::has(step, KEEP_OTHERS)) {
+        others = keep_others(grant, items, &left_out, &mut earlier, recipe)?;
+        check_names(program, items, &others)?;
+    }
+
+    let (mut kept, mut details) = match step.parameters.get(AMEND) {
+        Some(schema) => amend::choose(items, earlier, schema),
+        None => keep_up_to_date(items, left_out, earlier, recipe, program),
+    };
+    if grant.attempt.task.round.step == 0 {
+        let total = Some((items.len() + kept.inputs.len()) as u64);
+        details.add(&Inputs {
+            total,
+            ..Inputs::default()
+        });
+    }
+    details.extend(others.iter().filter_map(Record::schemas));
+    grant.tell_all(&details);
+    kept.inputs.extend(others);
+    Ok(kept)
+}
+
+/// Fits the items into the earlier result, and returns the records of its other inputs.
+fn keep_others(
+    grant: &Grant,
+    items: &mut [Item],
+    left_out: &LeftOut,
+    earlier: &mut Earlier,
+    recipe: &Recipe,
+) -> Result<Vec<Record>, FailureCause> {
+    let numbers = earlier.restore_names(items.iter_mut().map(|item| &mut item.input));
+    for (item, number) in items.iter_mut().zip(numbers) {
+        item.number = number;
+    }
+    let named = items
+        .iter()
+        .map(|item| item.input.file.display.as_str())
+        .chain(left_out.failed.iter().map(|failed| failed.input.as_str()));
+    let others = earlier.take_others(named, &grant.spec.output.display(grant.attempt.job()))?;
+
+    let outdated = others.iter().filter(|record| record.made_with != *recipe);
+    let count = outdated.map(|record| record.files.len() as u64).sum();
+    if count > 0 {
+        grant.tell(&OutdatedResults { count });
+    }
+    Ok(others)
+}
+
+/// Takes out the items that are up to date. Returns their records with those of the inputs that
+/// cannot run, and the plan's details.
+fn keep_up_to_date(
     items: &mut Vec<Item>,
     left_out: LeftOut,
     mut earlier: Earlier,

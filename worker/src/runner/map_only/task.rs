@@ -28,6 +28,7 @@ use crate::runner::inputs::is_of_the_input;
 use crate::runner::log::{KeptLog, SlotContext};
 use crate::runner::opener::Opener;
 use crate::runner::programs::BuiltProgram;
+use crate::runner::rounds::RoundInputs;
 use crate::runner::work::{announced_range, step};
 use crate::runner::{CAUSE_BYTES_MAX, Fault, Runner, clip};
 
@@ -57,6 +58,7 @@ impl Runner {
         out: &mut dyn Write,
         grant: &Arc<Grant>,
         work: &StageWork,
+        given: &RoundInputs,
         slot: &SlotContext,
     ) -> Result<Result<ReduceReport, EngineError>, Fault> {
         let part = PartWriter::new(out);
@@ -64,7 +66,6 @@ impl Runner {
             return self.assemble_dataset(part, grant, *parts, work.tasks);
         }
         let (program, step) = (self.program(grant)?, step(grant)?);
-        let given = self.given(grant, &work.plan)?;
         let unusable = self.storage("a task's files");
         let scratch = self.dir.slot_scratch(slot.cell).map_err(&unusable)?;
         let task = Task {
@@ -306,7 +307,7 @@ impl Task<'_> {
     }
 
     fn list_failures(&self, journal: &Journal) {
-        let inputs = journal.inputs.iter().filter_map(|it| it.failure.clone());
+        let inputs = journal.named().filter_map(|record| record.failure.clone());
         let failed = FailedInputs {
             retries: self.grant.retries,
             inputs: inputs.collect(),

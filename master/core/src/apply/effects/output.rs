@@ -12,7 +12,7 @@ use vivat_shared::dataset::{
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, TaskId, TaskKind, WorkerEpoch};
 use vivat_shared::job::{InputFormat, OutputLocation};
 use vivat_shared::stage::part_suffix;
-use vivat_shared::task_settings::writes_files;
+use vivat_shared::task_settings::{self, REUSE, writes_files};
 
 use super::rounds::resume_work;
 use super::{Lost, charge_loss, end_job};
@@ -40,8 +40,9 @@ pub(in crate::apply) fn finish_output(context: &mut Context<'_>, id: JobId) {
     let Some(mut made) = dataset_of(context.state, job, Some(&name)) else {
         return;
     };
-    let overwrite = job.spec.overwrite;
-    let former = context.state.directory.named(&name).map(|known| known.id);
+    let former = context.state.directory.named(&name);
+    let overwrite = former.is_some_and(|former| asks_to_replace(context.state, job, former));
+    let former = former.map(|known| known.id);
     if let Some(former) = former {
         // The name may have been taken since the job was accepted, possibly by another owner.
         if !overwrite || !may_replace(context.state, former, job) {
@@ -63,6 +64,16 @@ pub(in crate::apply) fn finish_output(context: &mut Context<'_>, id: JobId) {
     if let Some(former) = former {
         release_dataset(context, former);
     }
+}
+
+/// Returns true if a job's flags let it replace a dataset. `--reuse` replaces only a job's result.
+pub(in crate::apply) fn asks_to_replace(state: &State, job: &Job, former: &Dataset) -> bool {
+    let reuses = job
+        .spec
+        .steps
+        .iter()
+        .any(|step| task_settings::has(step, REUSE));
+    job.spec.overwrite || state.level >= crate::Level::V0_5 && reuses && former.job.is_some()
 }
 
 /// Returns true if the owner of a job may replace a dataset.

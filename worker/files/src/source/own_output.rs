@@ -1,0 +1,220 @@
+//! Keeps a job from reading its own earlier result unasked.
+//!
+//! A folder, glob or prefix skips the result if the output is strictly below it. An input that
+//! names the output, or anything in it, is read. The job tells the user of both.
+//!
+//! The manifest says which files are the result. A single file and a Delta table have none, and
+//! count as a whole. Paths are compared without links and `..`.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::HashSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use vivat_shared::cause::FailureCause;
+use vivat_shared::details::{Details, ReplacedInputs, SkippedOutput};
+use vivat_shared::job::{InputPattern, is_url};
+
+use super::pattern::alternatives;
+use crate::output::objects::Objects;
+use crate::output::{Layout, Manifest, Output, Owner};
+use crate::remote::{Stores, Waiting};
+
+const DELTA_LOG: &str = "_delta_log";
+
+/// A job's output, as the listings of its inputs see it. The default is no output.
+#[derive(Debug, Clone, Default)]
+pub struct OwnOutput {
+    /// Its real path or its URL. `None` if no input can have files there.
+    place: Option<PathBuf>,
+    skips_users_files: bool,
+    /// It is read only if an input reaches into the output.
+    result: OnceCell<ResultNames>,
+    /// The folder of the last file, and its real path.
+    last_folder: RefCell<(PathBuf, PathBuf)>,
+    /// The last input that had a file in the output, and whether it names the output.
+    last_input: RefCell<(String, bool)>,
+    skipped: RefCell<SkippedOutput>,
+    replaced: OnceCell<ReplacedInputs>,
+}
+
+/// Which files of an output jobs have written.
+#[derive(Debug, Clone)]
+enum ResultNames {
+    SingleFile,
+    DeltaTable,
+    Listed(HashSet<String>),
+}
+
+impl OwnOutput {
+    /// Creates the output at an absolute path or a URL. `each` also `skips_users_files` there.
+    #[must_use]
+    pub fn new(place: &str, skips_users_files: bool) -> Self {
+        let place = if is_url(place) {
+            Some(PathBuf::from(place))
+        } else {
+            fs::canonicalize(place).ok()
+        };
+        Self {
+            place,
+            skips_users_files,
+            ..Self::default()
+        }
+    }
+
+    /// Returns what the listings so far have skipped, if anything.
+    pub fn skipped(&self) -> Option<SkippedOutput> {
+        Some(self.skipped.borrow().clone()).filter(|skipped| skipped.files > 0)
+    }
+
+    /// Returns that, and the first input whose files a commit would replace.
+    pub fn details(&self) -> Details {
+        let mut details = Details::from_iter(self.skipped());
+        details.extend(self.replaced.get().cloned());
+        details
+    }
+
+    /// Returns true if an input begins at the output, or inside it.
+    pub fn is_named_by(&self, input: &InputPattern) -> bool {
+        let Some(place) = &self.place else {
+            return false;
+        };
+        let mut last = self.last_input.borrow_mut();
+        if last.0 != input.path {
+            let mut paths = alternatives(&input.path).unwrap_or_default();
+            paths.push(input.path.clone());
+            let is_named = paths.iter().any(|path| real_start(path).starts_with(place));
+            *last = (input.path.clone(), is_named);
+        }
+        last.1
+    }
+
+    /// Lists an output in a store, if an input that begins at this URL can reach it.
+    pub(super) fn list_objects(
+        &self,
+        start: &str,
+        stores: &Stores,
+        waiting: &Waiting,
+    ) -> Result<(), FailureCause> {
+        let Some(place) = self.place.as_ref().filter(|_| self.result.get().is_none()) else {
+            return Ok(());
+        };
+        if !place.starts_with(start) && !Path::new(start).starts_with(place) {
+            return Ok(());
+        }
+
+        let objects = Objects::new(
+            stores,
+            &place.to_string_lossy(),
+            Owner::NOBODY,
+            waiting.clone(),
+        )?;
+        let contents = Output::from_objects(objects, Layout::Files).contents()?;
+        self.result.get_or_init(|| {
+            if contents.has_folder(DELTA_LOG) {
+                ResultNames::DeltaTable
+            } else {
+                ResultNames::Listed(contents.written_names().map(str::to_owned).collect())
+            }
+        });
+        Ok(())
+    }
+
+    /// Like [`Self::skips`], for a local file as the listing has found it.
+    pub(super) fn skips_local(&self, input: &InputPattern, file: &Path, is_link: bool) -> bool {
+        if !self.place.as_ref().is_some_and(|place| place.is_absolute()) {
+            return false;
+        }
+        let (Some(folder), Some(name)) = (file.parent(), file.file_name()) else {
+            return false;
+        };
+        let mut last = self.last_folder.borrow_mut();
+        if last.0 != folder {
+            *last = (
+                folder.to_owned(),
+                fs::canonicalize(folder).unwrap_or_default(),
+            );
+        }
+        self.skips(input, &last.1.join(name))
+            || is_link && fs::canonicalize(file).is_ok_and(|target| self.skips(input, &target))
+    }
+
+    /// Returns true if an input leaves out the file at a real path or URL. Notes what to tell.
+    pub(super) fn skips(&self, input: &InputPattern, file: &Path) -> bool {
+        let Some(place) = &self.place else {
+            return false;
+        };
+        let Ok(name) = file.strip_prefix(place) else {
+            return false;
+        };
+        if self.is_named_by(input) {
+            if self.result(place).lists(name) {
+                self.replaced.get_or_init(|| ReplacedInputs {
+                    input: input.display.clone(),
+                });
+            }
+            return false;
+        }
+
+        let skips = self.skips_users_files
+            || matches!(self.result(place), ResultNames::DeltaTable)
+            || self.result(place).lists(name);
+        if skips {
+            let mut skipped = self.skipped.borrow_mut();
+            if skipped.files == 0 {
+                skipped.input.clone_from(&input.display);
+            }
+            skipped.files += 1;
+        }
+        skips
+    }
+
+    fn result(&self, place: &Path) -> &ResultNames {
+        self.result.get_or_init(|| ResultNames::from_path(place))
+    }
+}
+
+impl ResultNames {
+    fn from_path(path: &Path) -> Self {
+        if path.is_file() {
+            return Self::SingleFile;
+        }
+        if path.join(DELTA_LOG).is_dir() {
+            return Self::DeltaTable;
+        }
+        // If the manifest cannot be read, the job fails when it inspects its output.
+        let manifest = Manifest::read(path).ok().flatten();
+        Self::Listed(
+            manifest
+                .iter()
+                .flat_map(Manifest::names)
+                .map(str::to_owned)
+                .collect(),
+        )
+    }
+
+    /// Returns true if a commit deletes the file of this name.
+    fn lists(&self, name: &Path) -> bool {
+        match self {
+            Self::SingleFile => true,
+            Self::DeltaTable => false,
+            Self::Listed(names) => name.to_str().is_some_and(|name| names.contains(name)),
+        }
+    }
+}
+
+/// Returns the real path of the part of a pattern that exists. A URL stays as it is.
+fn real_start(pattern: &str) -> PathBuf {
+    if is_url(pattern) {
+        return pattern.into();
+    }
+    let mut ancestors = Path::new(pattern).ancestors();
+    ancestors
+        .find_map(|path| fs::canonicalize(path).ok())
+        .unwrap_or_default()
+}
+
+/// Says why an input has no files left.
+pub(super) fn has_only_output(input: &str) -> String {
+    format!("{input}: it has only the job's own output; to read that, name it as the input")
+}
