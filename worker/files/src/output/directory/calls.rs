@@ -39,6 +39,20 @@ pub(super) fn hard_link(file: &Path, link: &Path) -> io::Result<()> {
     fs::hard_link(file, link)
 }
 
+/// Creates an empty file. rclone stores one only some time after it is closed, but lets a reader
+/// wait for that.
+pub(super) fn create_empty(path: &Path) -> io::Result<()> {
+    File::create_new(path)?;
+    File::open(path).map(drop)
+}
+
+/// Makes the kernel look a name up again. For a second after a folder is renamed on rclone, its
+/// files would still be read from their old paths.
+pub(super) fn look_up_again(path: &Path) {
+    // The name of a new link is never taken from the cache.
+    let _always_fails = fs::hard_link(path, path);
+}
+
 pub(super) fn try_lock(file: &File) -> Result<(), TryLockError> {
     step("can-lock").map_err(TryLockError::Error)?;
     file.try_lock()

@@ -11,7 +11,7 @@ use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::shown::shown;
 use vivat_shared::threads;
 
-use super::calls::is_on_nfs;
+use super::calls::{is_on_nfs, look_up_again};
 use super::{Directory, STAGING, entries, if_present, is_mount_point};
 use crate::output::Manifest;
 use crate::output::store::{Contents, Stat};
@@ -119,6 +119,7 @@ fn work_entries(folder: &Path) -> io::Result<Vec<fs::DirEntry>> {
 /// Returns the result in a directory, and all its files.
 pub(super) fn tree_contents(root: &Path) -> io::Result<Contents> {
     let mut contents = Contents::default();
+    look_up_again(&root.join(MANIFEST));
     if fs::metadata(root.join(MANIFEST)).is_ok_and(|file| file.len() > LARGE_MANIFEST_BYTES) {
         contents.result = thread::scope(|scope| {
             let reader = threads::named("manifest").spawn_scoped(scope, || Manifest::read(root))?;

@@ -21,6 +21,7 @@ use vivat_shared::ids::{ClusterId, JobId};
 use vivat_shared::limits::REDUCERS_MAX;
 use vivat_shared::stage::is_suffix;
 
+use super::calls::{create_empty, look_up_again};
 use super::partitions::{parse_path_marker, partition_files, path_markers};
 use super::{Durability, at, entries, if_present};
 use crate::output::manifest::{Manifest, ManifestError, ManifestPart};
@@ -53,6 +54,7 @@ impl Manifest {
 
     /// Returns true if a directory has the result of the same job as `expected`, or neither exists.
     pub(super) fn is_current(expected: Option<&Self>, directory: &Path) -> io::Result<bool> {
+        look_up_again(&directory.join(MANIFEST));
         // A manifest with records may be huge, but it begins with its owner.
         if let Some(Self {
             cluster_id, job_id, ..
@@ -92,10 +94,12 @@ impl Manifest {
             self.path_markers = path_markers(self);
         }
         for name in self.markers() {
-            let mut file = File::create_new(tree.join(&name))?;
             if name == MANIFEST {
+                let mut file = File::create_new(tree.join(name))?;
                 file.write_all(&self.to_json())?;
                 durability.sync_file(&file)?;
+            } else {
+                create_empty(&tree.join(name))?;
             }
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::Path;
 
-use super::calls::{exchange, hard_link, try_lock};
+use super::calls::{create_empty, exchange, hard_link, try_lock};
 use super::{Directory, at};
 use crate::output::Abilities;
 use crate::output::faults::step;
@@ -32,7 +32,9 @@ pub(in crate::output) fn probe(folder: &Path) -> io::Result<Abilities> {
     let try_all = || {
         // The file is closed at once: NFS and SMB do not remove or rename open ones.
         let locked = try_lock(&File::create_new(&first)?);
-        File::create_new(&second)?;
+        // As in `create_empty`, this waits until the file is stored.
+        File::open(&first)?;
+        create_empty(&second)?;
         Ok(Abilities {
             locks: !matches!(locked, Err(TryLockError::Error(_))),
             exclusive_create: step("can-create-exclusively").is_ok()
@@ -54,7 +56,7 @@ fn check_folder_rename(staging: &Path) -> io::Result<()> {
     let from = staging.join(probe_name());
     let to = from.with_extension("renamed");
     fs::create_dir(&from)?;
-    fs::write(from.join("file"), "")?;
+    create_empty(&from.join("file"))?;
     let renamed = step("can-rename-folder").and_then(|()| fs::rename(&from, &to));
     let _goes_with_the_staging = fs::remove_dir_all(if renamed.is_ok() { to } else { from });
     renamed.map_err(|error| match error.kind() {

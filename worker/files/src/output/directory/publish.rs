@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use vivat_shared::details::UndeletedFiles;
 
-use super::calls::{exchange, hard_link, rename_no_replace};
+use super::calls::{create_empty, exchange, hard_link, look_up_again, rename_no_replace};
 use super::listing::tree_contents;
 use super::rights::{copy_rights, inherited_group};
 use super::tree::{empty_by_list, link_others};
@@ -35,7 +35,7 @@ impl Directory {
         point("manifest-write")?;
         change.manifest.write(&tree, self.durability)?;
         point("success-write")?;
-        File::create_new(tree.join(SUCCESS))?;
+        create_empty(&tree.join(SUCCESS))?;
         point("output-show")?;
 
         let _lock = self.lock()?;
@@ -157,7 +157,7 @@ impl Directory {
             io::Error::new(error.kind(), format!("cannot rename it: {error}; {advice}"))
         })?;
         // The lock and the cache of a FUSE mount know nothing of a rival on another machine.
-        if !Manifest::is_current(old, &aside)? {
+        if matches!(Manifest::is_current(old, &aside), Ok(false)) {
             rename_no_replace(&aside, &self.target)?;
             return Ok(Swap::Lost);
         }
@@ -189,6 +189,7 @@ impl Directory {
 
     /// Returns the tag of the job whose result is at the target.
     pub(super) fn current_tag(&self) -> io::Result<Option<String>> {
+        look_up_again(&self.target.join(MANIFEST));
         Ok(Manifest::read(&self.target)?.as_ref().map(Manifest::tag))
     }
 

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
-use super::calls::{hard_link, rename_no_replace};
+use super::calls::{hard_link, look_up_again, rename_no_replace};
 use super::{Durability, at, copy_rights, entries};
 use crate::output::Manifest;
 use crate::output::faults::step;
@@ -118,6 +118,7 @@ fn is_duplicate(old: &Path, new: &Path) -> io::Result<bool> {
     if !here.is_file() || !there.is_file() || here.len() != there.len() {
         return Ok(false);
     }
+    look_up_again(old);
     let (old, new) = (File::open(old)?, File::open(new)?);
     loop {
         let (piece, other) = (read_piece(&old)?, read_piece(&new)?);
