@@ -28,9 +28,8 @@ use crate::runner::inputs::is_of_the_input;
 use crate::runner::log::{KeptLog, SlotContext};
 use crate::runner::opener::Opener;
 use crate::runner::programs::BuiltProgram;
-use crate::runner::rounds::RoundInputs;
 use crate::runner::work::{announced_range, step};
-use crate::runner::{CAUSE_BYTES_MAX, Fault, Runner, clip};
+use crate::runner::{CAUSE_BYTES_MAX, Fault, Runner, clip, rounds};
 
 pub(super) struct Task<'t> {
     pub runner: &'t Runner,
@@ -58,7 +57,7 @@ impl Runner {
         out: &mut dyn Write,
         grant: &Arc<Grant>,
         work: &StageWork,
-        given: &RoundInputs,
+        given: &rounds::RoundInputs,
         slot: &SlotContext,
     ) -> Result<Result<ReduceReport, EngineError>, Fault> {
         let part = PartWriter::new(out);
