@@ -36,6 +36,18 @@ jobs:
       - run: conda create --yes --prefix "$RUNNER_TEMP/tools" --override-channels -c conda-forge micromamba
       - run: sudo env "PATH=$PATH:$RUNNER_TEMP/tools/bin" VIVAT_BINARY=target/release/vivat .ci/run kubernetes
 
+  places:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - run: cargo build --bin vivat
+      - run: conda create --yes --prefix "$RUNNER_TEMP/tools" --override-channels -c conda-forge micromamba
+      - run: sudo env "PATH=$PATH:$RUNNER_TEMP/tools/bin" CI=true "VIVAT_BINARY=$PWD/target/debug/vivat" .ci/run places
+
   cross:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
