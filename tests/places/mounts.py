@@ -80,14 +80,18 @@ def overlay(stack: ExitStack, top: Path) -> Folder:
     return Folder(top / "merged")
 
 
-def sshfs(stack: ExitStack, top: Path) -> Folder:
+def sshfs(stack: ExitStack, top: Path, *options: str) -> Folder:
     """Reaches the server through a pipe, so it needs neither keys nor a network."""
     need_tools(SFTP_SERVER)
     ssh = top / "ssh"
     ssh.write_text(f"#!/bin/sh\nexec {SFTP_SERVER}\n")
     ssh.chmod(0o755)
-    command = ["sshfs", "-f", "-o", f"ssh_command={ssh}", f"localhost:{top}/server"]
+    command = ["sshfs", "-f", *options, "-o", f"ssh_command={ssh}", f"localhost:{top}/server"]
     return mount_twice(stack, top, command)
+
+
+def sshfs_uncached(stack: ExitStack, top: Path) -> Folder:
+    return sshfs(stack, top, "-o", "dir_cache=no,attr_timeout=0,entry_timeout=0")
 
 
 def rclone(stack: ExitStack, top: Path) -> Folder:
@@ -120,5 +124,8 @@ def s3fs(stack: ExitStack, top: Path) -> Folder:
     return Folder(mount_fuse(stack, top / "bucket", command, **keys))
 
 
-KINDS = {start.__name__: start for start in (local, overlay, sshfs, rclone, exfat, minio, s3fs)}
-MOUNTED_TWICE = ("sshfs", "rclone")
+KINDS = {
+    start.__name__: start
+    for start in (local, overlay, sshfs, sshfs_uncached, rclone, exfat, minio, s3fs)
+}
+MOUNTED_TWICE = ("sshfs", "sshfs_uncached", "rclone")
