@@ -255,6 +255,13 @@ fn fetched_results_and_datasets_keep_the_same_rules() {
         let line = "each in --output in/out --overwrite -o json --stdout {name} -- cat";
         assert_eq!(counts(&run(&cluster, line, 0)), [2, 0, 0]);
     }
+
+    // Only its name tells that this upload is a table.
+    write(cluster.dir(), "one/a.csv", "n\n2\n3\n");
+    assert_eq!(
+        cluster.run(&["sql", "select sum(n) n from 'one'"]),
+        b"n\n5\n"
+    );
 }
 
 #[test]

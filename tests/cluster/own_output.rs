@@ -36,6 +36,16 @@ fn second_run_does_not_read_the_result_of_the_first() {
 }
 
 #[test]
+fn files_of_a_first_load_that_never_committed_are_not_read() {
+    let folder = Folder::new(&[SALES]);
+    let line = format!("{} --output sales/all --parts-format delta", sum("sales"));
+    folder.run(&line, 0);
+    fs::remove_dir_all(folder.dir.path().join("sales/all/_delta_log")).unwrap();
+    folder.refuses(&line, 0, SKIPPED);
+    assert_eq!(folder.run(&sum("sales/all"), 0).stdout, b"k,v\na,5\n");
+}
+
+#[test]
 fn only_the_result_is_skipped_and_only_if_no_input_names_it() {
     let folder = Folder::new(&[("in/a.txt", "ant")]);
     let dir = folder.dir.path();
@@ -48,6 +58,10 @@ fn only_the_result_is_skipped_and_only_if_no_input_names_it() {
         results(&dir.join("in/out"))["part-00000"],
         "ant\t1\nbee\t1\n"
     );
+
+    // NFS keeps a deleted part under such a name while somebody has it open.
+    write(dir, "in/out/.nfs000000000000001200000001", "");
+    folder.refuses(&line("in"), 0, "still in use");
 
     folder.refuses(&line("in/*/part-*"), 3, "only the job's own output");
     for input in ["in/out", "in/out/part-*", "in/{a.txt,out}", "in/latest"] {
@@ -111,6 +125,7 @@ fn one_input_runs_again_and_the_results_of_the_others_stay() {
         "\"others_kept\": 3",
     );
     assert_eq!(counts(&folder.run(&only("./in/x/a"), 0)), [1, 0, 0]);
+    assert_eq!(counts(&folder.run(&only("out/../in/x/a"), 0)), [0, 1, 0]);
     assert_eq!(
         results(&dir.join("out")),
         json!({"a.up": "edited", "x/a.up": "Y"})
@@ -143,6 +158,22 @@ fn one_input_runs_again_and_the_results_of_the_others_stay() {
 }
 
 #[test]
+fn keep_others_leaves_what_a_failed_job_has_finished() {
+    let folder = Folder::new(&[("in/a", "a"), ("in/b", "b"), ("first", "x")]);
+    let dir = folder.dir.path();
+    let line = |input| format!("each {input} --output out --reuse --keep-others -o json {SHOUT}");
+    folder.run(&line("first"), 0);
+    write(dir, "out/b.up", "in the way");
+    folder.run(&line("in"), 4);
+    fs::remove_file(dir.join("out/b.up")).unwrap();
+
+    for input in ["in/b", "in/a"] {
+        assert_eq!(counts(&folder.run(&line(input), 0)), [0, 1, 0], "{input}");
+    }
+    assert!(!dir.join(".out.pending").exists());
+}
+
+#[test]
 fn reuse_replaces_no_upload_and_overwrite_no_result_that_came_during_a_survey() {
     let cluster = start(1, 1, &[]);
     let (orders, point) = (cluster.worker_orders(0), crate::sql_stages::POINT);
@@ -167,6 +198,20 @@ fn reuse_replaces_no_upload_and_overwrite_no_result_that_came_during_a_survey() 
     write(cluster.dir(), "in/b", "z");
     run(&cluster, &each("in/b --keep-others"), 0);
     assert_eq!(cluster.run(&["data", "cat", "raw"]), b"AZ");
+
+    // The second to commit would drop what the first has added.
+    write(cluster.dir(), "in/c", "c");
+    write(cluster.dir(), "in/d", "d");
+    let first = hold(&each("in/c --keep-others --detach"));
+    let second = run(&cluster, &each("in/d --keep-others --detach"), 0).stdout;
+    let second = format!("job wait {}", String::from_utf8(second).unwrap());
+    orders.withdraw();
+    let mut exits = [first, second].map(|wait| {
+        let words: Vec<&str> = wait.split_whitespace().collect();
+        cluster.vivat(&words).status.code()
+    });
+    exits.sort();
+    assert_eq!(exits, [Some(0), Some(4)]);
     assert!(describe(&run(&cluster, &each("vivat://raw"), 0)).contains(REPLACED));
 
     write(

@@ -17,7 +17,7 @@ use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind};
 use vivat_shared::job::JobSpec;
 use vivat_shared::table_output::TableOutput;
 use vivat_shared::view::{JobState, JobView};
-use vivat_view::details::dropped_results;
+use vivat_view::details::{dropped_results, undeleted_files};
 use vivat_view::failed_inputs::{self, InputCounts};
 use vivat_view::failure::Failure;
 
@@ -158,6 +158,9 @@ impl Fetch {
                 job.job_id, job.output
             ));
             return Err(failure);
+        }
+        if let Some(files) = output.undeleted() {
+            app.note(&undeleted_files(files).text);
         }
         if dropped > 0 {
             app.note(&dropped_results(dropped).text);

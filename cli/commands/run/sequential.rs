@@ -72,7 +72,13 @@ pub fn run(app: &App, draft: &Draft) -> Result<(), Failure> {
     };
     let directory = directory_output(output, owner, Layout::Parts(String::new()))?;
     write_part(&directory, draft.overwrites(), run).inspect_err(|_| directory.abandon())?;
-    for remark in vivat_view::details::overlap_remarks(&own.details()) {
+    let mut remarks = vivat_view::details::overlap_remarks(&own.details());
+    remarks.extend(
+        directory
+            .undeleted()
+            .map(vivat_view::details::undeleted_files),
+    );
+    for remark in remarks {
         app.note(&remark.text);
     }
     app.note(&format!("the result is in {}", output.display));

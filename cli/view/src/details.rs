@@ -5,9 +5,10 @@
 use serde::Serialize;
 use vivat_shared::commands::SERVES;
 use vivat_shared::details::{
-    AbsentColumn, Details, DroppedCounters, FirstLoad, HiddenNames, HiddenObjects, Inputs,
-    LoadFiles, NewColumn, NewTable, OutdatedResults, ReplacedInputs, RetypedColumn, SkippedOutput,
-    UndeletedFiles, UnguardedOutput, UnguardedTable, WrittenFiles,
+    AbsentColumn, Details, DroppedCounters, FirstLoad, GoneFiles, HiddenNames, HiddenObjects,
+    Inputs, LoadFiles, NewColumn, NewTable, OutdatedResults, ReplacedInputs, RetypedColumn,
+    SkippedOutput, UndeletedFiles, UnguardedOutput, UnguardedTable, WaitingFiles, WidenedColumn,
+    WrittenFiles,
 };
 use vivat_shared::job::REDUCERS_DEFAULT;
 use vivat_shared::shown::shown;
@@ -41,6 +42,7 @@ impl Remark {
 pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = input_remarks(job);
     remarks.extend(load_remarks(job));
+    remarks.extend(source_remarks(job));
     if job.state == JobState::Succeeded {
         remarks.extend(new_table_remarks(job));
         remarks.extend(overlap_remarks(&job.details));
@@ -81,7 +83,8 @@ fn load_remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = Vec::new();
     if job.details.get::<FirstLoad>().is_some() {
         let text = "no earlier load has written this table; if it had the rows of these files, \
-                    they are there twice: load once with --overwrite in the place of --append";
+                    they are there twice: --overwrite in the place of --append removes all rows, \
+                    also those of other writers, and loads only the files that are there now";
         remarks.push(Remark::new("first-load", text));
     }
     if let Some(UnguardedTable { writer }) = job.details.get() {
@@ -102,6 +105,35 @@ fn load_remarks(job: &JobView) -> Vec<Remark> {
         remarks.push(Remark::new("absent-column", text));
     }
     remarks
+}
+
+fn source_remarks(job: &JobView) -> Vec<Remark> {
+    let mut remarks = Vec::new();
+    for WidenedColumn { name, file, change } in job.details.all() {
+        let text = format!("{file} changes column `{name}` {change}");
+        remarks.push(Remark::new("widened-column", text));
+    }
+    if job.state != JobState::Succeeded {
+        return remarks;
+    }
+    remarks.extend(gone_files(job));
+    if let Some(WaitingFiles { count }) = job.details.get() {
+        let files = counted(count, "new file");
+        let text = format!("left {files} for the next load: --reload reads only what it names");
+        remarks.push(Remark::new("waiting-files", text));
+    }
+    remarks
+}
+
+/// Warns that an overwrite has removed rows which no file has any more.
+pub fn gone_files(job: &JobView) -> Option<Remark> {
+    let GoneFiles { count, first } = job.details.get()?;
+    let files = counted(count, "loaded file");
+    let text = format!(
+        "the overwrite removes the rows of {files} gone from the input, like {first}; the \
+         table's earlier versions have them until a vacuum"
+    );
+    (job.state == JobState::Succeeded).then(|| Remark::new("gone-files", text))
 }
 
 fn new_table_remarks(job: &JobView) -> Vec<Remark> {
@@ -162,22 +194,26 @@ fn result_remarks(job: &JobView) -> Vec<Remark> {
         let text = "the command left no result; {} is a copy, and changes to it are lost";
         remarks.push(Remark::new("no-result", text));
     }
-    if let Some(UndeletedFiles {
-        count,
-        first,
-        reason,
-    }) = job.details.get()
-    {
-        let files = counted(count, "earlier file");
-        let text = format!("cannot delete {files} (`{first}`): {reason}; the next job tries again");
-        remarks.push(Remark::new("undeleted-files", text));
-    }
+    remarks.extend(job.details.get().map(undeleted_files));
     if job.details.get::<UnguardedOutput>().is_some() {
         let text = "the output's store has no conditional puts: two jobs that commit there at \
                     once may mix their results";
         remarks.push(Remark::new("unguarded-output", text));
     }
     remarks
+}
+
+/// Says what a commit has had to leave beside its result.
+pub fn undeleted_files(
+    UndeletedFiles {
+        count,
+        first,
+        reason,
+    }: UndeletedFiles,
+) -> Remark {
+    let files = counted(count, "earlier file");
+    let text = format!("cannot delete {files} (`{first}`): {reason}; the next job tries again");
+    Remark::new("undeleted-files", text)
 }
 
 /// Says how the inputs and the output of a job that has succeeded overlap.

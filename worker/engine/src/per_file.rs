@@ -105,6 +105,9 @@ pub trait Results: Write {
     ///
     /// The name is refused, or the file cannot be created.
     fn begin(&mut self, name: &str) -> Result<(), EngineError>;
+
+    /// Gives the current file a mode, where results can have one. It precedes the file's bytes.
+    fn set_mode(&mut self, _mode: u32) {}
 }
 
 /// Takes the next bytes of a file.

@@ -519,6 +519,8 @@ fn name_of(file: &InputFile) -> &str {
     let path = file.path.as_str();
     match file.origin {
         InputOrigin::Remote { .. } => path.split(['?', '#']).next().unwrap_or(path),
+        // The path of a single uploaded file is `vivat://NAME`, which lacks the file's suffix.
+        InputOrigin::Dataset { .. } if path.matches('/').count() == 2 => &file.display,
         InputOrigin::FileSystem { .. } | InputOrigin::Dataset { .. } => path,
     }
 }

@@ -58,7 +58,7 @@ pub fn add_file_versions(step: &mut StepSpec, side_files: &[&Path], places: &[&P
 
     // The program keeps the form of release 0.3.0, so that its results are still reused.
     let program = words.first().and_then(|word| files.0.take(Path::new(word)));
-    let program = program.and_then(|path| fs::metadata(path).ok());
+    let program = program.and_then(|path| current_metadata(&path));
     let versions = [
         step.parameters.remove(VERSION),
         program.as_ref().map(size_and_time),
@@ -166,7 +166,7 @@ fn has_python(folder: &Path) -> bool {
 
 /// Returns bytes that change with a regular file.
 fn state(path: &Path, bytes_max: u64) -> Option<Vec<u8>> {
-    let found = fs::metadata(path).ok().filter(Metadata::is_file)?;
+    let found = current_metadata(path).filter(Metadata::is_file)?;
     let mut bytes = Vec::new();
     let read = |mut file: File| file.read_to_end(&mut bytes);
     if found.len() <= bytes_max && File::open(path).and_then(read).is_ok() {
@@ -174,6 +174,17 @@ fn state(path: &Path, bytes_max: u64) -> Option<Vec<u8>> {
     }
     let changed = (found.ctime(), found.ctime_nsec());
     Some(format!("{} {changed:?}", size_and_time(&found)).into_bytes())
+}
+
+/// Opens a regular file first, because NFS answers a plain `stat` from a cache.
+fn current_metadata(path: &Path) -> Option<Metadata> {
+    let cached = fs::metadata(path).ok()?;
+    if cached.is_file()
+        && let Ok(file) = File::open(path)
+    {
+        return file.metadata().ok();
+    }
+    Some(cached)
 }
 
 fn size_and_time(file: &Metadata) -> String {

@@ -3,21 +3,23 @@
 //! A commit that dies at any point is run again, on any worker. That is safe while the first
 //! attempt still runs: one of them publishes, and the other finds the job's own manifest.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io;
 
 use vivat_shared::attempt::{CommittedPart, OutputIdentity};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::JobSpec;
 use vivat_shared::shown::shown;
+use vivat_shared::task_settings::{self, KEEP_OTHERS};
 
 use super::abilities::separate_partitions;
 use super::faults::point;
 use super::manifest::Manifest;
 use super::part::Part;
 use super::store::{Change, Contents, Swap, folders_of};
+use super::tag::pending_tag;
 use super::{Abilities, Layout, Output};
-use crate::results::{Journal, SUCCESS, is_allowed};
+use crate::results::{Journal, Record, SUCCESS, is_allowed};
 
 /// What a job has staged.
 #[derive(Debug, Default)]
@@ -156,6 +158,11 @@ impl Output {
         let dropped = dropped.map(|name| (*name).to_owned()).collect();
 
         let mut leftovers = before.jobs.clone();
+        let mut steps = new.spec.iter().flat_map(|spec| &spec.steps);
+        if steps.any(|step| task_settings::has(step, KEEP_OTHERS)) {
+            let needed = self.jobs_with_other_results(before, &manifest)?;
+            leftovers.retain(|tag| !needed.contains(tag));
+        }
         if manifest.files == Some(0) {
             // This may be a mistake, which must not cost the pending files of an earlier job.
             leftovers.retain(|tag| *tag == self.owner.tag());
@@ -166,6 +173,35 @@ impl Output {
             dropped,
             leftovers,
         })
+    }
+
+    /// Returns the tags of unfinished jobs whose pending results a later `--reuse` can still use.
+    fn jobs_with_other_results(
+        &self,
+        before: &Contents,
+        new: &Manifest,
+    ) -> Result<HashSet<String>, FailureCause> {
+        let own = self.owner.pending_prefix();
+        let keys: Vec<String> = before
+            .journals()
+            .into_iter()
+            .filter(|key| !key.starts_with(&own))
+            .map(str::to_owned)
+            .collect();
+        let records: HashMap<&String, &Record> = new
+            .inputs
+            .iter()
+            .map(|record| (&record.input, record))
+            .collect();
+
+        let mut tags = HashSet::new();
+        for (key, journal) in keys.iter().zip(self.read_journals(&keys)?) {
+            let mut pending = journal.inputs.iter();
+            if pending.any(|record| is_still_needed(record, records.get(&record.input).copied())) {
+                tags.extend(pending_tag(key).map(str::to_owned));
+            }
+        }
+        Ok(tags)
     }
 
     /// Checks that each part has the size that its attempt reported, and returns their keys.
@@ -192,6 +228,15 @@ impl Output {
         };
         (0..).zip(new.parts).map(verify).collect()
     }
+}
+
+/// Returns true if an input has pending results, and the new result has nothing as good.
+fn is_still_needed(pending: &Record, new: Option<&Record>) -> bool {
+    pending.files.iter().any(|file| file.staged_at().is_some())
+        && new.is_none_or(|new| {
+            let is_same = new.version == pending.version && new.made_with == pending.made_with;
+            new.is_other && (new.failure.is_some() || !is_same)
+        })
 }
 
 /// Returns a file or folder of the user that is in the way of the new names.

@@ -178,6 +178,10 @@ impl Output {
                     Err(self
                         .conflict("it is a Delta table, which only --parts-format delta writes"))
                 }
+                Some(name) if tag::is_file_of_any_table(name) => Err(self.conflict(
+                    "it has files of a partitioned result, which a job replaces only as a whole: \
+                     name the folder above the partitions, and add --partition-by",
+                )),
                 Some(name) => Err(self.conflict(&format!(
                     "it has files (`{}`), but no manifest of a job",
                     shown(name)

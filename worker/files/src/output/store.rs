@@ -5,6 +5,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Debug;
 use std::io::{self, Write};
+use std::path::Path;
 
 use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::cause::FailureCause;
@@ -152,10 +153,9 @@ impl Contents {
         )
     }
 
-    /// Returns true if there is a folder of this name at the top.
-    pub(crate) fn has_folder(&self, folder: &str) -> bool {
-        self.names()
-            .any(|name| name.split('/').next() == Some(folder))
+    /// Returns true if there is a file or folder of this name.
+    pub(crate) fn has_path(&self, path: &str) -> bool {
+        self.names().any(|name| Path::new(name).starts_with(path))
     }
 
     /// Returns how many files a new result would replace, and their bytes.

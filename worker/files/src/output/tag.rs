@@ -104,6 +104,13 @@ pub(super) fn is_table_file(name: &str, tag: &str, suffix: &str) -> bool {
     numbers.is_some_and(|(task, number)| is_number(task) && is_number(number))
 }
 
+/// Does the same for any job and format.
+pub(super) fn is_file_of_any_table(name: &str) -> bool {
+    name.split_once('.')
+        .and_then(|(_, rest)| split_tag(rest))
+        .is_some_and(|(tag, format)| is_table_file(name, tag, &format!(".{format}")))
+}
+
 /// Returns true if the name of a part ends with something that no job adds, like `.bak`.
 pub(super) fn is_copy_of_part(name: &str) -> bool {
     let suffix = name

@@ -10,7 +10,7 @@ mod names;
 mod recipe;
 
 use serde::{Deserialize, Serialize};
-use vivat_engine::table_files::{FileFacts, TableDefinition};
+use vivat_engine::table_files::{FileFacts, Rewrite, TableDefinition};
 use vivat_shared::attempt::Counters;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::compat;
@@ -42,6 +42,9 @@ pub struct Record {
     /// The inode of a local file, and when that changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stamp: Option<String>,
+    /// The hash of a local file's real path, by which it is known however the user spells that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path_hash: Option<String>,
     /// The hash of its bytes, if it has a stamp.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub xxh3: Option<String>,
@@ -157,6 +160,9 @@ pub struct Journal {
     /// The Delta table for which the files were written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub table: Option<TableDefinition>,
+    /// The files of that table which they replace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rewrite: Option<Rewrite>,
 }
 
 impl Journal {

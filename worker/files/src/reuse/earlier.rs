@@ -148,6 +148,10 @@ impl Earlier {
             .filter_map(|candidates| candidates.first())
             .map(|candidate| (without_dots(&candidate.record.input), &candidate.record))
             .collect();
+        let by_real_path: HashMap<&String, &Record> = known
+            .values()
+            .filter_map(|record| Some((record.path_hash.as_ref()?, *record)))
+            .collect();
         let mut next = known
             .values()
             .map(|record| record.number + 1)
@@ -158,7 +162,8 @@ impl Earlier {
         for input in inputs {
             let record = known
                 .get(&without_dots(&input.file.display))
-                .or_else(|| known.get(Path::new(&input.file.path)));
+                .or_else(|| known.get(Path::new(&input.file.path)))
+                .or_else(|| by_real_path.get(&input.path_hash()?));
             let Some(record) = record else {
                 numbers.push(next);
                 next += 1;
@@ -242,6 +247,9 @@ impl Earlier {
             if reason == Reason::UpToDate {
                 for file in &record.files {
                     self.unclaimed.remove(&file.name);
+                }
+                if record.path_hash.is_none() || record.stamp != input.stamp {
+                    record.path_hash = input.path_hash();
                 }
                 record.stamp.clone_from(&input.stamp);
                 return Ok(record);

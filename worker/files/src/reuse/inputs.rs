@@ -1,11 +1,13 @@
 //! The names and versions of the inputs of a program that takes whole files.
 
 use std::collections::HashSet;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::dataset::is_contained;
 use vivat_shared::job::InputPattern;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::stamp::{is_untouched, stamp_at};
 use crate::datasets::PlannedFile;
@@ -55,9 +57,19 @@ impl Input {
             bytes: self.file.bytes,
             version: self.version.clone(),
             stamp: self.stamp.clone(),
+            path_hash: self.path_hash(),
             made_with: recipe.clone(),
             ..Record::default()
         }
+    }
+
+    /// Returns [`Record::path_hash`]. A link to a file is an input of its own.
+    pub(super) fn path_hash(&self) -> Option<String> {
+        self.stamp.as_ref()?;
+        let path = Path::new(&self.file.path);
+        let real = path.parent()?.canonicalize().ok()?.join(path.file_name()?);
+        let hash = xxh3_64(real.as_os_str().as_encoded_bytes());
+        Some(format!("{hash:016x}"))
     }
 
     /// Returns the hash of the bytes that a task has just read. Returns `None` if the file was

@@ -4,11 +4,12 @@
 //! names the output, or anything in it, is read. The job tells the user of both.
 //!
 //! The manifest says which files are the result. A single file and a Delta table have none, and
-//! count as a whole. Paths are compared without links and `..`.
+//! count as a whole. Paths are compared without links and `..`, and across mounts.
 
 use std::cell::{OnceCell, RefCell};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use vivat_shared::cause::FailureCause;
@@ -20,7 +21,8 @@ use crate::output::objects::Objects;
 use crate::output::{Layout, Manifest, Output, Owner};
 use crate::remote::{Stores, Waiting};
 
-const DELTA_LOG: &str = "_delta_log";
+/// Either shows a Delta table. A first load that was killed leaves data files, but no log.
+const DELTA_SIGNS: [&str; 2] = ["_delta_log", "_vivat/marker"];
 
 /// A job's output, as the listings of its inputs see it. The default is no output.
 #[derive(Debug, Clone, Default)]
@@ -34,6 +36,8 @@ pub struct OwnOutput {
     last_folder: RefCell<(PathBuf, PathBuf)>,
     /// The last input that had a file in the output, and whether it names the output.
     last_input: RefCell<(String, bool)>,
+    /// Other paths that end like the output's, and whether they lead to it.
+    namesakes: RefCell<HashMap<PathBuf, bool>>,
     skipped: RefCell<SkippedOutput>,
     replaced: OnceCell<ReplacedInputs>,
 }
@@ -83,7 +87,9 @@ impl OwnOutput {
         if last.0 != input.path {
             let mut paths = alternatives(&input.path).unwrap_or_default();
             paths.push(input.path.clone());
-            let is_named = paths.iter().any(|path| real_start(path).starts_with(place));
+            let is_named = paths
+                .iter()
+                .any(|path| self.name_below(place, &real_start(path)).is_some());
             *last = (input.path.clone(), is_named);
         }
         last.1
@@ -111,7 +117,7 @@ impl OwnOutput {
         )?;
         let contents = Output::from_objects(objects, Layout::Files).contents()?;
         self.result.get_or_init(|| {
-            if contents.has_folder(DELTA_LOG) {
+            if DELTA_SIGNS.iter().any(|sign| contents.has_path(sign)) {
                 ResultNames::DeltaTable
             } else {
                 ResultNames::Listed(contents.written_names().map(str::to_owned).collect())
@@ -144,7 +150,7 @@ impl OwnOutput {
         let Some(place) = &self.place else {
             return false;
         };
-        let Ok(name) = file.strip_prefix(place) else {
+        let Some(name) = self.name_below(place, file) else {
             return false;
         };
         if self.is_named_by(input) {
@@ -169,6 +175,23 @@ impl OwnOutput {
         skips
     }
 
+    /// Returns the name that a path has below the output, also if it comes through another mount.
+    fn name_below<'p>(&self, place: &Path, path: &'p Path) -> Option<&'p Path> {
+        if let Ok(name) = path.strip_prefix(place) {
+            return Some(name);
+        }
+        let mut namesakes = self.namesakes.borrow_mut();
+        let output = path
+            .ancestors()
+            .filter(|above| above.file_name() == place.file_name() && above.is_absolute())
+            .find(|above| {
+                *namesakes
+                    .entry(above.to_path_buf())
+                    .or_insert_with(|| is_same_entry(above, place))
+            })?;
+        path.strip_prefix(output).ok()
+    }
+
     fn result(&self, place: &Path) -> &ResultNames {
         self.result.get_or_init(|| ResultNames::from_path(place))
     }
@@ -179,7 +202,7 @@ impl ResultNames {
         if path.is_file() {
             return Self::SingleFile;
         }
-        if path.join(DELTA_LOG).is_dir() {
+        if DELTA_SIGNS.iter().any(|sign| path.join(sign).exists()) {
             return Self::DeltaTable;
         }
         // If the manifest cannot be read, the job fails when it inspects its output.
@@ -203,6 +226,16 @@ impl ResultNames {
     }
 }
 
+/// Returns true if two mounts show one entry of one folder. Their devices may differ, so the time
+/// of its last change rules out that the inodes are equal by chance.
+fn is_same_entry(one: &Path, other: &Path) -> bool {
+    let [one, other] = [one, other].map(|path| {
+        let (entry, folder) = (path.metadata().ok()?, path.parent()?.metadata().ok()?);
+        Some((folder.ino(), entry.ino(), entry.ctime(), entry.ctime_nsec()))
+    });
+    one.is_some() && one == other
+}
+
 /// Returns the real path of the part of a pattern that exists. A URL stays as it is.
 fn real_start(pattern: &str) -> PathBuf {
     if is_url(pattern) {
@@ -217,4 +250,27 @@ fn real_start(pattern: &str) -> PathBuf {
 /// Says why an input has no files left.
 pub(super) fn has_only_output(input: &str) -> String {
     format!("{input}: it has only the job's own output; to read that, name it as the input")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn output_is_known_through_another_mount_but_its_hard_link_is_another_file() {
+        let root = tempfile::tempdir().unwrap();
+        let path = |name| root.path().join(name);
+        for folder in ["sales", "backup"] {
+            fs::create_dir(path(folder)).unwrap();
+        }
+        let place = path("sales/all.csv");
+        fs::write(&place, "").unwrap();
+        fs::hard_link(&place, path("backup/all.csv")).unwrap();
+        // A link that nobody resolves looks like a bind mount.
+        std::os::unix::fs::symlink("sales", path("mount")).unwrap();
+
+        let own = OwnOutput::default();
+        assert!(own.name_below(&place, &path("mount/all.csv")).is_some());
+        assert!(own.name_below(&place, &path("backup/all.csv")).is_none());
+    }
 }

@@ -6,7 +6,7 @@
 //! are skipped unless the pattern asks for them, because programs use such names for markers.
 
 use std::cell::{Cell, OnceCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ use crate::remote::{
     Announced, Location, ObjectStat, ReadAhead, RemoteError, RemoteFile, RemoteObject, Scheme,
     Stores, Waiting, retry_for, shown,
 };
-use crate::results::{MANIFEST, PENDING, SUCCESS};
+use crate::results::{MANIFEST, PENDING, SUCCESS, folders_of};
 
 const INCOMPLETE: &str = "this job's output is not complete";
 
@@ -396,9 +396,17 @@ impl<'l> Listing<'l> {
         found: &mut Vec<ObjectMeta>,
         all: &Keys,
     ) -> Result<(), RemoteError> {
+        // Only the manifests above named files matter, and each costs a request.
+        let above: BTreeSet<&str> = found
+            .iter()
+            .map(|object| &object.location)
+            .filter(|key| !objects::is_attempt_name(key.filename().unwrap_or_default()))
+            .flat_map(|key| folders_of(key.as_ref()).chain([""]))
+            .collect();
         let folders = all
             .keys()
             .filter_map(|key| key.strip_suffix(MANIFEST))
+            .filter(|directory| above.contains(directory.trim_end_matches('/')))
             .filter(|directory| all.contains_key(&format!("{directory}{SUCCESS}")))
             .map(|directory| self.folder(directory))
             .collect::<Result<_, _>>()?;

@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 
 use vivat_shared::attempt::PartOutput;
 use vivat_shared::cause::{FailureCause, JobFailure};
+use vivat_shared::compat;
 use vivat_shared::dataset::{
     DatasetFile, DatasetSpec, REPLICAS_DEFAULT, ReplicatedBlock, Shape, part_name,
 };
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, TaskId, TaskKind, WorkerEpoch};
 use vivat_shared::job::{InputFormat, OutputLocation};
 use vivat_shared::stage::part_suffix;
-use vivat_shared::task_settings::{self, REUSE, writes_files};
+use vivat_shared::task_settings::{self, KEEP_OTHERS, REUSE, writes_files};
 
 use super::rounds::resume_work;
 use super::{Lost, charge_loss, end_job};
@@ -45,8 +46,16 @@ pub(in crate::apply) fn finish_output(context: &mut Context<'_>, id: JobId) {
     let former = former.map(|known| known.id);
     if let Some(former) = former {
         // The name may have been taken since the job was accepted, possibly by another owner.
-        if !overwrite || !may_replace(context.state, former, job) {
-            let end = JobEnd::Failed(Box::new(output_exists(job)));
+        let is_stale = keeps_stale_others(context.state, job, former);
+        if !overwrite || is_stale || !may_replace(context.state, former, job) {
+            let mut path = job.spec.output.display(job.id);
+            if is_stale
+                && let FailureCause::OutputConflict(conflict) =
+                    FailureCause::table_changed(&path, "another job has written it")
+            {
+                path = compat::conflict_text(&conflict);
+            }
+            let end = JobEnd::Failed(Box::new(output_exists(path)));
             end_job(context, id, end);
             return;
         }
@@ -68,12 +77,20 @@ pub(in crate::apply) fn finish_output(context: &mut Context<'_>, id: JobId) {
 
 /// Returns true if a job's flags let it replace a dataset. `--reuse` replaces only a job's result.
 pub(in crate::apply) fn asks_to_replace(state: &State, job: &Job, former: &Dataset) -> bool {
-    let reuses = job
-        .spec
-        .steps
-        .iter()
-        .any(|step| task_settings::has(step, REUSE));
+    let reuses = has_setting(job, REUSE);
     job.spec.overwrite || state.level >= crate::Level::V0_5 && reuses && former.job.is_some()
+}
+
+/// Returns true if `--keep-others` has not read this dataset, and so would drop its results.
+fn keeps_stale_others(state: &State, job: &Job, former: DatasetId) -> bool {
+    state.level >= crate::Level::V0_5
+        && has_setting(job, KEEP_OTHERS)
+        && !job.datasets.contains(&former)
+}
+
+fn has_setting(job: &Job, name: &str) -> bool {
+    let mut steps = job.spec.steps.iter();
+    steps.any(|step| task_settings::has(step, name))
 }
 
 /// Returns true if the owner of a job may replace a dataset.
@@ -87,11 +104,9 @@ fn may_replace(state: &State, former: DatasetId, job: &Job) -> bool {
         || state.admission.is_admin(owner)
 }
 
-fn output_exists(job: &Job) -> JobFailure {
+fn output_exists(path: String) -> JobFailure {
     JobFailure {
-        cause: FailureCause::OutputExists {
-            path: job.spec.output.display(job.id),
-        },
+        cause: FailureCause::OutputExists { path },
         attempt: None,
         worker: None,
         input: None,

@@ -33,6 +33,9 @@ pub(super) struct Siblings {
 impl Directory {
     pub(super) fn contents(&self) -> io::Result<Contents> {
         let mut contents = self.target_contents()?;
+        if is_on_nfs(&self.target) {
+            renew_stats(&self.target, &mut contents);
+        }
         let siblings = self.siblings()?;
         let is_unswept = |result: &Manifest| siblings.staging.contains(&result.tag());
         contents.is_interrupted =
@@ -108,6 +111,20 @@ impl Directory {
     }
 }
 
+/// Opens the results that may be reused. The server knows if another machine has edited them.
+fn renew_stats(root: &Path, contents: &mut Contents) {
+    let files = contents.result.iter().flat_map(Manifest::named_files);
+    for file in files.filter(|file| file.stamp.is_some()) {
+        if let Some(stat) = contents.files.get_mut(&file.name)
+            && stat.is_regular
+            && let Ok(found) =
+                fs::File::open(root.join(&file.name)).and_then(|open| open.metadata())
+        {
+            (stat.bytes, stat.stamp) = (found.len(), Some(stamp(&found)));
+        }
+    }
+}
+
 /// Lists a folder of pending files. What another user keeps private is not there for this job.
 fn work_entries(folder: &Path) -> io::Result<Vec<fs::DirEntry>> {
     match entries(folder) {
@@ -159,20 +176,12 @@ fn walk(folder: &Path, prefix: &str, depth: Depth, contents: &mut Contents) -> i
         contents.obstacle =
             problem.map(|problem| format!("its folder `{}` {problem}", shown(name)));
     }
-    let is_cached = depth == Depth::Result && is_on_nfs(folder);
     contents.files.reserve(entries.len());
     for entry in &entries {
         let name = [prefix, &entry.file_name().to_string_lossy()].concat();
-        let Some(mut found) = if_present(entry.metadata())? else {
+        let Some(found) = if_present(entry.metadata())? else {
             continue;
         };
-        // Opening asks the server, which knows if another machine has edited the file.
-        if is_cached
-            && found.is_file()
-            && let Ok(file) = fs::File::open(entry.path())
-        {
-            found = file.metadata()?;
-        }
         if !found.is_dir() {
             // The entry has the inode that a mount hides, so most files need no further call.
             if depth == Depth::Result && entry.ino() != found.ino() && is_mount_point(&entry.path())

@@ -1,8 +1,8 @@
 //! Lets one process at a time publish and sweep an output directory.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File, Permissions, TryLockError};
 use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -45,17 +45,15 @@ impl Directory {
     }
 
     fn lock_if_free(&self, path: &Path) -> io::Result<Option<Lock>> {
-        // Another user's file can only be read. And rclone brings a file back that is deleted while
-        // it is open for writing.
-        let open_to_write = || File::options().create(true).append(true).open(path);
-        let created = open_to_write().map(drop);
+        // rclone brings a file back that is deleted while it is open for writing.
+        let created = create_for_all(path);
         let mut file = File::open(path).map_err(|error| created.err().unwrap_or(error))?;
         let mut locked = try_lock(&file);
         if let Err(TryLockError::Error(error)) = &locked
             && Errno::from_io_error(error) == Some(Errno::BADF)
         {
             // NFS locks only files that are open for writing.
-            file = open_to_write()?;
+            file = File::options().append(true).open(path)?;
             locked = try_lock(&file);
         }
 
@@ -80,6 +78,23 @@ impl Directory {
             path: path.to_owned(),
             claim,
         }))
+    }
+}
+
+/// Creates the lock's file unless it exists. After a kill, another user must be able to lock it.
+fn create_for_all(path: &Path) -> io::Result<()> {
+    match File::create_new(path) {
+        Ok(file) => {
+            let _has_no_modes = file.set_permissions(Permissions::from_mode(0o666));
+            Ok(())
+        }
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        // SFTP has no error of its own for a taken name.
+        Err(_) => File::options()
+            .create(true)
+            .append(true)
+            .open(path)
+            .map(drop),
     }
 }
 

@@ -15,8 +15,8 @@ use crate::output::tag::{is_table_file, split_tag};
 
 const PATHS_MARKER: &str = "_job.paths.";
 const HASH_DIGITS: usize = 10;
-/// So many fit into a name of 255 bytes, with the longest tag.
-const HASHES_PER_MARKER: usize = 20;
+/// So many fit into a name of 143 bytes, which is the limit in encrypted folders.
+const HASHES_PER_MARKER: usize = 10;
 
 /// Returns the markers that list the files of a new result.
 pub(super) fn path_markers(manifest: &Manifest) -> Vec<String> {

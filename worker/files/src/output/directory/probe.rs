@@ -41,7 +41,10 @@ pub(in crate::output) fn probe(folder: &Path) -> io::Result<Abilities> {
                 && File::create_new(&first).is_err(),
             case_sensitive: step("can-tell-case").is_ok() && !stem.with_extension("A").exists(),
             exchange: exchange(&first, &second).unwrap_or(false),
-            links: hard_link(&first, &link).is_ok(),
+            links: match hard_link(&first, &link) {
+                Err(error) if vivat_store::is_full(&error) => return Err(error),
+                linked => linked.is_ok(),
+            },
         })
     };
     let abilities = try_all().map_err(at(folder));

@@ -114,8 +114,11 @@ impl Directory {
             // This also fails if the file system takes two names for the same.
             let mut copy = File::create_new(&named)?;
             io::copy(&mut File::open(source)?, &mut copy)?;
+            self.durability.sync_file(&copy)?;
+            // s3fs forgets the mode that a new file gets while it is open.
+            drop(copy);
             copy_rights(source, &named);
-            self.durability.sync_file(&copy)
+            Ok(())
         };
         hard_link(source, &named)
             .or_else(copy)
@@ -153,8 +156,13 @@ impl Directory {
         let aside = swap.with_extension("aside");
         step("tree-rename")?;
         rename_no_replace(&self.target, &aside).map_err(|error| {
-            let advice = "on SMB, close the files that are open in it";
-            io::Error::new(error.kind(), format!("cannot rename it: {error}; {advice}"))
+            let advice = match error.kind() {
+                io::ErrorKind::PermissionDenied | io::ErrorKind::ResourceBusy => {
+                    "; on SMB, close the files that are open in it"
+                }
+                _ => "",
+            };
+            io::Error::new(error.kind(), format!("cannot rename it: {error}{advice}"))
         })?;
         // The lock and the cache of a FUSE mount know nothing of a rival on another machine.
         if matches!(Manifest::is_current(old, &aside), Ok(false)) {

@@ -204,3 +204,46 @@ fn replaced_result_that_cannot_be_deleted_blocks_no_job() {
     run(&place, PARTS).unwrap();
     assert!(place.siblings().is_empty());
 }
+
+#[test]
+fn markers_of_many_partitions_fit_into_an_encrypted_folder() {
+    let place = Place::new(Backend::Directory);
+    for number in 0..25 {
+        place.write_input(&number.to_string(), "1");
+    }
+    run(&place, Program::Partitions).unwrap();
+    assert!(place.files().keys().all(|name| name.len() <= 143));
+    run(&place, PARTS).unwrap();
+    assert!(names_below(&place, "k=").is_empty());
+}
+
+#[test]
+fn full_disk_is_not_taken_for_a_lack_of_links() {
+    let place = Place::new(Backend::Directory);
+    let hook = |step: &str| match step {
+        "can-link" => Err(Errno::NOSPC.into()),
+        _ => Ok(()),
+    };
+    let prepared = with_hook(hook, || place.output(Layout::Files).prepare(false));
+    assert!(matches!(prepared, Err(FailureCause::DiskFull { .. })));
+}
+
+#[test]
+fn lock_that_a_kill_would_leave_is_open_to_other_users() {
+    let place = Place::new(Backend::Directory);
+    let (lock, left) = (place.path("top/.out.vivat-lock"), place.path("left"));
+    let hook = move |step: &str| match step {
+        "leftovers-write" => fs::hard_link(&lock, &left),
+        _ => Ok(()),
+    };
+    with_hook(hook, || Job::new(&place, PARTS, Flag::None).run(&place)).unwrap();
+    assert_eq!(place.path("left").metadata().unwrap().mode() & 0o777, 0o666);
+}
+
+#[test]
+fn one_partition_is_refused_as_an_output_and_the_job_says_why() {
+    let place = Place::new(Backend::Directory);
+    place.write("part-00000-00001.0a1b2c3d-job-1.csv.gz", "1");
+    let cause = run(&place, PARTS).unwrap_err().to_string();
+    assert!(cause.contains("only as a whole"), "{cause}");
+}
