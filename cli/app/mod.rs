@@ -127,6 +127,13 @@ impl App {
     pub fn note_remarks(&self, job: &JobView) {
         // Remarks take time, because they count the lines of inputs.
         if self.quiet || self.print.is_json() {
+            if !self.print.is_json() {
+                let stale = vivat_view::commits::stale_ledger(job);
+                let of_source = vivat_view::details::source_warnings(job);
+                for warning in stale.into_iter().chain(of_source) {
+                    note(&warning.text);
+                }
+            }
             return;
         }
         let printed = std::mem::take(&mut *self.early_remarks.lock());

@@ -179,6 +179,8 @@ pub enum ConflictKind {
     TableChanged = 2,
     /// The new result would be empty.
     AllInputsFailed = 3,
+    /// The job could damage a Delta table. The reason says what to do.
+    Protected = 4,
 }
 
 /// An output that a job does not replace.
@@ -216,6 +218,7 @@ impl OutputConflict {
             ConflictKind::TableChanged => {
                 "run the command again: it then starts from the table as it is now"
             }
+            ConflictKind::Protected => "the table is as it was; see docs/delta.md",
             ConflictKind::AllInputsFailed => "check the command, and run it again",
         }
     }
@@ -232,6 +235,12 @@ impl FailureCause {
     #[must_use]
     pub fn output_conflict(output: &str, reason: &str) -> Self {
         Self::OutputConflict(OutputConflict::new(output, ConflictKind::Obstacle, reason))
+    }
+
+    /// Returns the cause for a Delta table that the job could damage.
+    #[must_use]
+    pub fn table_protected(output: &str, reason: &str) -> Self {
+        Self::OutputConflict(OutputConflict::new(output, ConflictKind::Protected, reason))
     }
 
     /// Returns the cause for a table that another writer has changed first. `change` says how.

@@ -44,6 +44,8 @@ pub enum ReplanReason {
     WrongGuess,
     /// The spills of a task have filled the disk.
     DiskFull,
+    /// The query has read the table to which it appends, and its commit has found other rows.
+    TableChanged,
     /// Only a later release knows the reason. This is its text.
     Unknown(String),
 }
@@ -59,6 +61,7 @@ impl ReplanReason {
             Self::LostStage => KillReason::LostStage,
             Self::WrongGuess => KillReason::WrongGuess,
             Self::DiskFull => KillReason::DiskFull,
+            Self::TableChanged => KillReason::TableChanged,
             Self::Unknown(_) => KillReason::Unknown,
         }
     }
@@ -78,7 +81,8 @@ impl ReplanReason {
             | Self::OtherVersion
             | Self::LostStage
             | Self::WrongGuess
-            | Self::DiskFull => "",
+            | Self::DiskFull
+            | Self::TableChanged => "",
         }
     }
 }

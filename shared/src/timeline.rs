@@ -57,6 +57,7 @@ pub enum KillReason {
     LostStage = 15,
     WrongGuess = 16,
     DiskFull = 17,
+    TableChanged = 18,
 }
 
 impl KillReason {
@@ -107,6 +108,10 @@ impl KillReason {
             Self::WrongGuess => (
                 "guess",
                 "a task guessed wrongly where a record of CSV begins",
+            ),
+            Self::TableChanged => (
+                "table",
+                "another writer changed rows that the query had read",
             ),
             Self::OtherVersion => ("version", "two workers plan the query differently"),
             Self::LostStage => (

@@ -7,6 +7,7 @@
 
 pub mod chart;
 pub mod cluster;
+pub mod commits;
 pub mod compat;
 pub mod curve;
 pub mod data;
@@ -29,4 +30,5 @@ pub mod result;
 pub mod stages;
 pub mod suggest;
 pub mod timeline;
+pub mod vacuum;
 pub mod worker_names;

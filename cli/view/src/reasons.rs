@@ -40,7 +40,11 @@ pub fn replans(job: &JobView) -> Vec<Replan> {
 
 fn replan(job: &JobView, plan: &DiscardedPlan) -> Replan {
     let stage = plan.stage.saturating_add(1);
-    let mut text = format!("in stage {stage}");
+    let mut text = if plan.reason() == KillReason::TableChanged {
+        "in the commit".to_owned()
+    } else {
+        format!("in stage {stage}")
+    };
     if job.programs.len() > 1 {
         text += &format!(" of step {}", plan.step.saturating_add(1));
     }

@@ -249,6 +249,18 @@ fn full_disk_is_its_own_reason_and_a_shortage_of_memory_only_to_older_members() 
 }
 
 #[test]
+fn commit_that_finds_other_rows_runs_all_stages_again() {
+    let mut query = before_the_join();
+    query.run_stages();
+    let attempt = query.grant("commit");
+    let text = compat::replan_text(&ReplanReason::TableChanged);
+    query.run(&format!("outdated worker-1 {attempt} {text}"));
+    assert!(!query.active().is_committing());
+    assert_eq!(query.plan(JOIN).basis, None);
+    assert_eq!(query.finish(), [0, 1, 2, 3]);
+}
+
+#[test]
 fn failed_task_of_a_survey_is_not_called_a_reduce() {
     let mut query = Query::new();
     query.plan(SURVEY);

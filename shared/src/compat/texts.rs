@@ -29,6 +29,7 @@ pub fn replan_text(reason: &ReplanReason) -> String {
         }
         ReplanReason::WrongGuess => WRONG_GUESS.to_owned(),
         ReplanReason::DiskFull => DISK_FULL.to_owned(),
+        ReplanReason::TableChanged => "table: another writer has changed its rows".to_owned(),
         ReplanReason::Unknown(text) => text.clone(),
     };
     text.truncate(text.floor_char_boundary(STATUS_BYTES_MAX));
@@ -102,7 +103,9 @@ pub fn conflict_text(conflict: &OutputConflict) -> String {
     let OutputConflict { output, reason, .. } = conflict;
     match conflict.kind() {
         ConflictKind::Exists => output.clone(),
-        ConflictKind::Obstacle => format!("{output}{REASON_SEPARATOR}{reason}"),
+        ConflictKind::Obstacle | ConflictKind::Protected => {
+            format!("{output}{REASON_SEPARATOR}{reason}")
+        }
         ConflictKind::TableChanged => format!("{output}{REASON_SEPARATOR}{reason}{NOT_COMMITTED}"),
         ConflictKind::AllInputsFailed => format!("{output}{REASON_SEPARATOR}{ALL_FAILED}"),
     }

@@ -5,14 +5,18 @@
 //!
 //! `apply` calls [`Details::merge`]. So the merging and its limits change only with a new level.
 
+mod commits;
 mod kinds;
 mod sum;
+mod vacuum;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::commits::*;
 pub use self::kinds::*;
+pub use self::vacuum::*;
 use crate::attempt::{Counters, counters};
 use crate::limits::{DETAIL_BYTES_MAX, DETAIL_KIND_BYTES_MAX, DETAIL_KINDS_MAX, NAME_BYTES_MAX};
 

@@ -7,7 +7,10 @@ use std::fmt::Debug;
 use std::io;
 use std::sync::{Arc, OnceLock};
 
-use crate::table_files::{FileFacts, TableDefinition};
+use vivat_shared::details::StaleLedger;
+
+use crate::delta_upkeep::LogUpkeep;
+use crate::table_files::{FileFacts, Rewrite, RewriteKind, TableDefinition};
 
 /// A file in a listing.
 #[derive(Debug, Clone)]
@@ -45,19 +48,62 @@ pub struct AddedFile {
     pub entry: Entry,
     /// Its partition and statistics.
     pub facts: FileFacts,
+    /// The number of its rows.
+    pub rows: u64,
 }
 
-/// The next version of a table.
+/// The next version of a table. Appends, overwrites, deletes and compactions are all of this type.
 #[derive(Debug)]
-pub struct Commit<'c> {
-    /// What the files were written for. It creates a table that does not exist.
-    pub definition: &'c TableDefinition,
+pub struct Commit {
+    /// The version that the job's first plan has seen. `None` if there was no table.
+    pub planned: Option<u64>,
+    /// The query has read the table, so the new rows may depend on any of the old ones.
+    pub reads_table: bool,
+    /// The files that it removes.
+    pub removes: Removes,
     /// The new files.
-    pub files: &'c [AddedFile],
-    /// All other files are removed.
-    pub overwrites: bool,
-    /// Transaction ids, each with its application.
-    pub transactions: &'c [(String, i64)],
+    pub files: Vec<AddedFile>,
+    /// The rows in them that the table did not have.
+    pub new_rows: u64,
+    /// What the files were written for. The table has this definition afterwards.
+    pub definition: TableDefinition,
+}
+
+impl Commit {
+    /// Returns `None` unless it removes only some files.
+    #[must_use]
+    pub fn rewrite(&self) -> Option<&Rewrite> {
+        match &self.removes {
+            Removes::Files(rewrite) => Some(rewrite),
+            Removes::Nothing | Removes::All => None,
+        }
+    }
+}
+
+/// The files that a commit removes.
+#[derive(Debug)]
+pub enum Removes {
+    /// It appends.
+    Nothing,
+    /// It deletes, replaces or compacts.
+    Files(Rewrite),
+    /// It overwrites.
+    All,
+}
+
+/// What other writers have done. Later versions never take one of these back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RivalChange {
+    /// The log no longer tells.
+    Unknown,
+    /// They have changed the protocol.
+    Protocol,
+    /// They have added or removed rows.
+    Rows,
+    /// They have removed a file of the rewrite, or given it another deletion vector.
+    RemovedFile,
+    /// They have added rows that may match the condition of the rewrite.
+    MatchingRows,
 }
 
 /// What a job needs of a table.
@@ -65,12 +111,16 @@ pub struct Commit<'c> {
 pub struct Needs {
     /// It removes all rows.
     pub overwrites: bool,
+    /// It also replaces the columns.
+    pub overwrites_schema: bool,
+    /// It removes some files.
+    pub rewrite: Option<RewriteKind>,
     /// The table must keep transaction ids for ever.
     pub keeps_transactions: bool,
 }
 
 /// The log of a table, at the version that was read last.
-pub trait DeltaLog {
+pub trait DeltaLog: LogUpkeep {
     /// Reads the latest version, and returns its number. Returns `None` if there is no table.
     fn refresh(&mut self) -> io::Result<Option<u64>>;
     /// Returns `None` if there is no table.
@@ -79,12 +129,13 @@ pub trait DeltaLog {
     fn obstacle(&self, needs: Needs) -> Option<String>;
     /// Returns the last transaction id of an application.
     fn transaction(&self, application: &str) -> io::Result<Option<i64>>;
-    /// Returns true if a later version than this one may have added or removed rows.
-    fn has_changed_rows(&self, version: u64) -> io::Result<bool>;
-    /// Writes the next version. Returns false if another writer has taken its number.
-    fn commit(&mut self, commit: &Commit<'_>) -> io::Result<bool>;
-    /// Writes a checkpoint if the last commit makes one due.
-    fn checkpoint(&self) -> io::Result<()>;
+    /// Returns what has happened after a version.
+    fn changes(&self, version: u64, rewrite: Option<&Rewrite>) -> io::Result<Vec<RivalChange>>;
+    /// Looks for a recent version that makes the last ledger of this application misleading.
+    fn stale_ledger(&self, application: &str) -> io::Result<Option<StaleLedger>>;
+    /// Writes the next version, with transaction ids by their applications. Returns false if
+    /// another writer has taken its number.
+    fn commit(&mut self, commit: &Commit, transactions: &[(String, i64)]) -> io::Result<bool>;
 }
 
 /// Returns the log in a folder, without reading it.

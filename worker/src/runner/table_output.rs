@@ -4,20 +4,24 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use vivat_engine::{EngineError, WholeFile};
+use vivat_engine::{EngineError, NewFiles, Target, WholeFile};
 use vivat_failpoint::point;
-use vivat_files::output::delta::{DeltaTable, Load, Place, only_new_inputs};
+use vivat_files::output::delta::{
+    CommitEnd, DeltaTable, Load, Place, VacuumRequest, only_new_inputs,
+};
 use vivat_files::output::objects::Objects;
 use vivat_files::output::{AcceptedTask, Directory, Durability, Prepared};
-use vivat_files::source::above_glob;
+use vivat_files::source::{OwnOutput, above_glob};
 use vivat_shared::attempt::counters::REDUCE_OUTPUT_BYTES;
 use vivat_shared::attempt::{CommittedPart, OutputIdentity};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::compat;
-use vivat_shared::details::{FirstLoad, LoadFiles, WrittenFiles};
+use vivat_shared::details::{DiscardedPlan, FirstLoad, LoadFiles, LoadStart, WrittenFiles};
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind};
 use vivat_shared::job::{OutputLocation, is_url};
+use vivat_shared::limits::PLANS_DISCARDED_MAX;
 use vivat_shared::query::{ONLY_NEW, PARTS_FORMAT, PROGRAM};
+use vivat_shared::stage::ReplanReason;
 use vivat_shared::table_output::{TableOutput, explained_table};
 
 use super::inputs::Listed;
@@ -53,16 +57,30 @@ impl Runner {
             directory.durability = Durability::Synced;
             Place::Directory(directory)
         };
-        Ok(Some(DeltaTable::new(place, &output, grant.spec.overwrite)))
+        let mut table = DeltaTable::new(place, &output, grant.spec.overwrite);
+        table.is_embedded = self.dir.is_embedded();
+        let own = OwnOutput::new(path, false);
+        if !super::rewritten::reads_no_input(last)
+            && grant.spec.inputs.iter().any(|input| own.is_named_by(input))
+        {
+            table.note_reading(outdated_rounds(grant).max());
+        }
+        Ok(Some(table))
     }
 
-    /// Looks at the job's Delta table, if it has one.
+    /// Looks at the job's Delta table, if it has one. A vacuum is checked, but is no load.
     pub(super) fn inspect_table(&self, grant: &Grant) -> Result<Option<Load>, Fault> {
         self.refuse_nested_table(grant)
             .map_err(|cause| unless_stopped(grant, cause))?;
-        let inspect = |table: DeltaTable| table.inspect(grant.retries > 0);
-        let load = self.delta_table(grant)?.map(inspect).transpose();
-        load.map_err(|cause| unless_stopped(grant, cause))
+        let Some(table) = self.delta_table(grant)? else {
+            return Ok(None);
+        };
+        let (is_retry, failed) = (grant.retries > 0, |cause| unless_stopped(grant, cause));
+        if let Some(request) = VacuumRequest::from_spec(&grant.spec) {
+            return table.check_vacuum(request).map(|()| None).map_err(failed);
+        }
+        grant.tell(&table.check_age(grant.details.get().filter(|_| is_retry))?);
+        table.inspect(is_retry).map(Some).map_err(failed)
     }
 
     /// Notes what the commit will depend on. Only the plan of the first step passes that on.
@@ -93,39 +111,51 @@ impl Runner {
         if grant.spec.steps.len() > 1 && only_new.contains(&true) {
             return Err(refused(ONLY_NEW, "it needs a job of one step"));
         }
+        let output = TableOutput::from_step(step).unwrap_or_default();
+        let name = output.only_new.as_deref().unwrap_or_default();
+        let (opener, failed) = (self.opener(grant), |error| fault_of(grant, error));
+
         let inputs = inputs.iter_mut().zip(only_new);
         for (input, _) in inputs.filter(|(_, is_only_new)| *is_only_new) {
             let place = input.pattern.as_ref().map_or("", |pattern| &pattern.path);
             // A folder is empty if its files were loaded and moved away, or if its name is wrong.
-            if input.files.is_empty() && !load.has_loaded_below(above_glob(place)) {
+            if input.files.is_empty() && !load.files.has_loaded_below(above_glob(place)) {
                 let path = input.display.clone();
                 return Err(FailureCause::InputNotFound { path }.into());
             }
+            let is_one_file = matches!(&input.files[..], [only] if only.file.path == place);
+            load.files
+                .open_source((name, place), is_one_file, &output.reload);
+
             for mut planned in std::mem::take(&mut input.files) {
                 if grant.cancel.is_cancelled() {
                     return Err(Fault::Stopped);
                 }
-                let whole = || WholeFile {
+                let mut whole = WholeFile {
                     file: planned.file.clone(),
-                    opener: self.opener(grant),
+                    opener: opener.clone(),
                     result: None,
                 };
-                // An empty file waits for a later load, because its writer may only have begun.
-                if load.is_new(&planned.file)? && !whole().is_empty() {
+                if load.files.is_new(&whole).map_err(failed)? {
                     if !is_url(&planned.file.path) {
                         self.sample(&mut planned.file)?;
+                        whole.file.clone_from(&planned.file);
                     }
-                    load.add(&planned.file)?;
+                    load.files.add(whole).map_err(failed)?;
                     input.files.push(planned);
                 }
             }
         }
 
+        grant.tell_all(&load.files.check_listing()?);
         if let Some(files) = load.target().files {
             grant.tell(&LoadFiles {
                 new: files.new,
                 loaded: files.loaded,
             });
+        }
+        if let Some(stale) = &load.stale_ledger {
+            grant.tell(stale);
         }
         if load.is_first_of_old_table() {
             grant.tell(&FirstLoad {});
@@ -174,12 +204,25 @@ impl Runner {
     ) -> Result<(), Fault> {
         let tasks = accepted_tasks(grant, parts);
         let committed = match self.delta_table(grant)? {
+            Some(table) if let Some(request) = VacuumRequest::from_spec(&grant.spec) => {
+                table.vacuum(request).map(|vacuumed| grant.tell(&vacuumed))
+            }
             Some(table) => {
                 let start = grant
                     .details
                     .get()
                     .or_else(|| replaces.map(compat::load_start));
-                start.map_or(Ok(()), |start| table.commit(start, &tasks))
+                match start.map(|start| table.commit(start, &tasks)) {
+                    None => Ok(()),
+                    Some(Ok(CommitEnd::Done(details))) => {
+                        grant.tell_all(&details);
+                        Ok(())
+                    }
+                    Some(Ok(CommitEnd::Outdated(_))) if may_plan_again(grant) => {
+                        return Err(Fault::Outdated(ReplanReason::TableChanged));
+                    }
+                    Some(Ok(CommitEnd::Outdated(cause)) | Err(cause)) => Err(cause),
+                }
             }
             None => {
                 let place = self.required_output(grant)?;
@@ -189,6 +232,31 @@ impl Runner {
             }
         };
         committed.map_err(|cause| unless_stopped(grant, cause))
+    }
+}
+
+/// Returns the rounds since the last retry whose commits have asked for a new plan.
+fn outdated_rounds(grant: &Grant) -> impl Iterator<Item = u32> {
+    grant
+        .details
+        .all::<DiscardedPlan>()
+        .filter(|plan| plan.retries == grant.retries)
+        .filter(|plan| plan.replan_reason() == ReplanReason::TableChanged)
+        .map(|plan| plan.round)
+}
+
+/// Masters plan only the last step again, and only at a level at which they keep details.
+fn may_plan_again(grant: &Grant) -> bool {
+    grant.spec.steps.len() == 1
+        && grant.details.get::<LoadStart>().is_some()
+        && outdated_rounds(grant).count() < PLANS_DISCARDED_MAX
+}
+
+/// Returns the target of a job without a load. A vacuum's query has no files, so it does not run.
+pub(super) fn first_target(grant: &Grant) -> Target {
+    Target {
+        files: VacuumRequest::from_spec(&grant.spec).map(|_| NewFiles::default()),
+        ..Target::default()
     }
 }
 

@@ -417,7 +417,12 @@ fn outdate(
     let known = known_reason(context.state, reason);
     let is_of_maps =
         known == ReplanReason::WrongGuess && may_plan_maps_again(context.state, attempt);
-    if active.and_then(Active::stage).is_none() && !is_of_maps {
+    let job = context.state.job(attempt.job());
+    let is_of_commit = known == ReplanReason::TableChanged
+        && attempt.task.kind == TaskKind::Commit
+        && job.is_some_and(|job| job.has_stages(attempt.task.round))
+        && active.is_some_and(|active| active.written.is_none());
+    if active.and_then(Active::stage).is_none() && !is_of_maps && !is_of_commit {
         return Err(contradiction("only a stage can outdate its plan"));
     }
     let end = if end == AttemptEnd::Failed {

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::io::{self, Write};
 
-use vivat_engine::table_files::{FileFacts, Header, TableDefinition};
+use vivat_engine::table_files::{FileFacts, Header, Rewrite, TableDefinition};
 use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::is_contained;
@@ -30,6 +30,7 @@ pub struct TableFiles {
     /// One entry for each file.
     facts: Vec<Option<FileFacts>>,
     definition: Option<TableDefinition>,
+    rewrite: Option<Rewrite>,
 }
 
 /// An attempt whose files belong to the result.
@@ -52,6 +53,7 @@ impl TableFiles {
             missing_bytes: 0,
             facts: Vec::new(),
             definition: None,
+            rewrite: None,
         }
     }
 
@@ -85,6 +87,7 @@ impl TableFiles {
                 ..Record::default()
             }],
             table: self.definition.take(),
+            rewrite: self.rewrite.take(),
             ..Journal::default()
         };
         self.pending.write_journal(&mut journal).map(|()| sums)
@@ -92,7 +95,8 @@ impl TableFiles {
 
     fn begin(&mut self, header: Header) -> io::Result<()> {
         match header {
-            Header::Table(definition) => self.definition = Some(definition),
+            Header::Table(definition) => join_definition(&mut self.definition, definition)?,
+            Header::Rewrite(rewrite) => rewrite.add_to(&mut self.rewrite),
             Header::File {
                 folder,
                 bytes,
@@ -183,9 +187,23 @@ pub(super) fn join_journals(
             return Err(io::Error::other(format!("{key} is missing or damaged")));
         }
         all.inputs.extend(journal.inputs);
-        all.table = journal.table;
+        if let Some(definition) = journal.table {
+            join_definition(&mut all.table, definition)?;
+        }
+        if let Some(rewrite) = journal.rewrite {
+            rewrite.add_to(&mut all.rewrite);
+        }
     }
     Ok(all)
+}
+
+/// Under `--add-columns`, a task names only those new columns for which it has had a value.
+fn join_definition(all: &mut Option<TableDefinition>, own: TableDefinition) -> io::Result<()> {
+    match all {
+        Some(all) => drop(all.add_columns(&own)?),
+        None => *all = Some(own),
+    }
+    Ok(())
 }
 
 /// Checks the number of all partitions. Each task has seen only its own.

@@ -7,7 +7,7 @@ use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, ListArray, MapArray, StructArray, new_null_array,
 };
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, Float64Type};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, Float64Type, TimeUnit};
 use datafusion::arrow::error::ArrowError;
 use vivat_shared::shown::shown;
 
@@ -76,6 +76,11 @@ impl Cast<'_> {
 
             // The clock's time would change with the zone.
             (Timestamp(_, Some(_)), Timestamp(_, None) | Date32) => Err(self.other_type(from)),
+            (Timestamp(TimeUnit::Nanosecond, _), Timestamp(..)) => conform(column, to, self.path)
+                .map_err(|misfit| {
+                    let to = sql_name(to);
+                    format!("{misfit}: Delta has microseconds; to drop the rest, cast to {to}(6)")
+                }),
             (Date32 | Date64 | Timestamp(..), Date32 | Timestamp(..)) => self.conformed(column),
             (_, Float64) if from.is_numeric() => self.conformed(column),
             (_, Float32) if from.is_numeric() => self.singles(column),
@@ -196,7 +201,8 @@ impl Cast<'_> {
 /// Says that a table lacks a column of the query.
 pub(super) fn unknown(path: &str) -> String {
     format!(
-        "the table has no column `{}`, and its columns cannot change: leave it out, or rename it",
+        "the table has no column `{}`: leave it out, rename it, or add --add-columns (to an \
+         overwrite, --overwrite-schema)",
         shown(path)
     )
 }

@@ -4,8 +4,9 @@
 pub(crate) mod convert;
 mod exact;
 mod layout;
+mod new_columns;
 mod partitions;
-mod precision;
+pub(crate) mod precision;
 pub(crate) mod preview;
 mod row_groups;
 mod table;
@@ -23,7 +24,7 @@ use datafusion::common::{DataFusionError, Result};
 use flate2::write::GzEncoder;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
-use parquet::basic::{Compression, ZstdLevel};
+use parquet::basic::{Compression, Type, ZstdLevel};
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::properties::WriterProperties;
 
@@ -37,6 +38,8 @@ pub(crate) use self::table_layout::TableLayout;
 
 /// A row group is in memory until it is complete.
 const ROW_GROUP_BYTES_MAX: usize = 32 << 20;
+/// Beyond this, a dictionary of numbers leaves the processor's cache, and saves little over zstd.
+const SMALL_DICTIONARY_BYTES: usize = 128 << 10;
 /// The slot's thread gets the bytes in pieces of about this size.
 const PIECE_BYTES: usize = 256 << 10;
 
@@ -47,7 +50,7 @@ const COMPRESSOR_BYTES: usize = 4 << 20;
 /// Why the rows of a query do not fit its table. No other plan would change that.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Unwritable(String);
+pub(crate) struct Unwritable(pub(crate) String);
 
 impl From<Unwritable> for DataFusionError {
     fn from(problem: Unwritable) -> Self {
@@ -164,12 +167,7 @@ impl Sink {
             }
             "jsonl" => Encoder::JsonLines(text(out)?),
             _ => {
-                let properties = WriterProperties::builder()
-                    .set_compression(Compression::ZSTD(ZstdLevel::default()))
-                    .build();
-                let options = ArrowWriterOptions::new()
-                    .with_properties(properties)
-                    .with_parquet_schema(layout::parquet_schema(&schema)?);
+                let options = parquet_options(&schema, layout)?;
                 let writer = ArrowWriter::try_new_with_options(out, schema.clone(), options)?;
                 Encoder::Parquet(Box::new(writer))
             }
@@ -182,10 +180,14 @@ impl Sink {
     }
 
     pub(crate) fn write(&mut self, batch: &RecordBatch) -> Result<()> {
+        let schema = match self.encoder {
+            Encoder::Parquet(_) => with_views_of(&self.schema, batch),
+            Encoder::Csv(_) | Encoder::JsonLines(_) => self.schema.clone(),
+        };
         let columns = batch
             .columns()
             .iter()
-            .zip(self.schema.fields())
+            .zip(schema.fields())
             .map(
                 |(column, field)| match (column.data_type(), field.data_type()) {
                     // What a program has computed may be rounded.
@@ -196,7 +198,7 @@ impl Sink {
             .collect::<Result<_, _>>()
             .map_err(|misfit| DataFusionError::Execution(misfit.to_string()))?;
         let rows = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-        let batch = RecordBatch::try_new_with_options(self.schema.clone(), columns, &rows)?;
+        let batch = RecordBatch::try_new_with_options(schema, columns, &rows)?;
         match &mut self.encoder {
             Encoder::Parquet(writer) => {
                 writer.write(&batch)?;
@@ -261,6 +263,34 @@ impl Sink {
             }
         }
     }
+}
+
+fn parquet_options(schema: &Schema, layout: &Layout) -> Result<ArrowWriterOptions> {
+    let stored = layout::parquet_schema(schema)?;
+    let mut properties =
+        WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
+    for column in stored.columns() {
+        if layout.has_small_dictionaries && column.physical_type() != Type::BYTE_ARRAY {
+            properties = properties.set_column_dictionary_page_size_limit(
+                column.path().clone(),
+                SMALL_DICTIONARY_BYTES,
+            );
+        }
+    }
+    Ok(ArrowWriterOptions::new()
+        .with_properties(properties.build())
+        .with_parquet_schema(stored))
+}
+
+/// Returns the columns that Parquet's encoder gets of a batch. It takes views for texts.
+fn with_views_of(written: &SchemaRef, batch: &RecordBatch) -> SchemaRef {
+    let mut fields = written.fields().to_vec();
+    for (field, column) in fields.iter_mut().zip(batch.columns()) {
+        if (column.data_type(), field.data_type()) == (&DataType::Utf8View, &DataType::Utf8) {
+            Arc::make_mut(field).set_data_type(DataType::Utf8View);
+        }
+    }
+    Arc::new(Schema::new(fields))
 }
 
 fn as_csv(batch: &RecordBatch) -> Result<Vec<u8>> {

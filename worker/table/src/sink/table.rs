@@ -5,6 +5,7 @@
 //! and is then sent whole. If memory runs short, the partition that holds most of it ends its row
 //! group, or else its file.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use parking_lot::Mutex;
 use vivat_engine::table_files::{FileFacts, Header};
 
 use super::partitions::Partitioner;
-use super::table_layout::Partition;
+use super::table_layout::{Partition, without_views};
 use super::{Layout, ROW_GROUP_BYTES_MAX, Sink, TableLayout};
 use crate::delta::write::statistics;
 
@@ -83,7 +84,7 @@ enum RowGroup {
 
 /// Writes the files of one task.
 pub(crate) struct TableSink<'l, W> {
-    layout: &'l TableLayout,
+    layout: Cow<'l, TableLayout>,
     stored_columns: Vec<usize>,
     stored: SchemaRef,
     partitioner: Partitioner,
@@ -101,8 +102,8 @@ impl<'l, W: Write> TableSink<'l, W> {
         }
         let stored_columns = layout.stored_columns();
         Ok(Self {
-            layout,
-            stored: Arc::new(layout.schema.project(&stored_columns)?),
+            layout: Cow::Borrowed(layout),
+            stored: Arc::new(without_views(&layout.schema.project(&stored_columns)?)),
             stored_columns,
             partitioner: Partitioner::new(layout.partition.clone(), &layout.schema)?,
             files: BTreeMap::new(),
@@ -113,7 +114,18 @@ impl<'l, W: Write> TableSink<'l, W> {
     }
 
     pub(crate) fn write(&mut self, batch: &RecordBatch) -> Result<()> {
+        self.write_checked(batch, |_| Ok(()))
+    }
+
+    /// `check` sees the rows as the table will have them.
+    pub(crate) fn write_checked(
+        &mut self,
+        batch: &RecordBatch,
+        check: impl FnOnce(&RecordBatch) -> Result<()>,
+    ) -> Result<()> {
+        self.add_columns(batch)?;
         let batch = self.layout.convert(batch)?;
+        check(&batch)?;
         for (number, rows) in self.partitioner.by_partition(batch)? {
             let mut file = match self.files.remove(&number) {
                 Some(file) => file,
@@ -137,6 +149,21 @@ impl<'l, W: Write> TableSink<'l, W> {
             self.keep(number, file)?;
         }
         while self.held_bytes > self.held_bytes_max && self.shrink()? {}
+        Ok(())
+    }
+
+    /// Begins files with more columns, if these rows need that.
+    fn add_columns(&mut self, batch: &RecordBatch) -> Result<()> {
+        let Some(layout) = self.layout.widened(batch)? else {
+            return Ok(());
+        };
+        self.end_files()?;
+        if let Some(definition) = &layout.definition {
+            Header::Table(definition.clone()).write(&mut self.out)?;
+        }
+        self.stored_columns = layout.stored_columns();
+        self.stored = Arc::new(layout.schema.project(&self.stored_columns)?);
+        self.layout = Cow::Owned(layout);
         Ok(())
     }
 
@@ -188,7 +215,8 @@ impl<'l, W: Write> TableSink<'l, W> {
                     .fields()
                     .iter()
                     .map(|field| field.name().clone());
-                let layout = Layout::new(names.collect(), None);
+                let mut layout = Layout::new(names.collect(), None);
+                layout.has_small_dictionaries = self.layout.definition.is_some();
                 let out = Box::new(file.encoded.clone());
                 let sink = Sink::new(&self.layout.format, &self.stored, &layout, true, out)?;
                 file.sink.insert(sink)
@@ -253,6 +281,9 @@ impl OpenFile {
 
 /// The place of a null may hold a NaN, too, which only costs the column its bounds.
 fn has_nan(column: &dyn Array) -> bool {
+    if let Some(members) = column.as_struct_opt() {
+        return members.columns().iter().any(|member| has_nan(member));
+    }
     let singles = column.as_primitive_opt::<Float32Type>();
     let doubles = column.as_primitive_opt::<Float64Type>();
     singles.is_some_and(|floats| floats.values().iter().any(|float| float.is_nan()))

@@ -6,21 +6,26 @@ use std::sync::Arc;
 use datafusion::arrow::array::{Array, ArrayRef, RecordBatch, new_null_array};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema, SchemaRef};
 use datafusion::common::Result;
+use percent_encoding::{CONTROLS, utf8_percent_encode};
 use vivat_engine::folders;
 use vivat_engine::table_files::TableDefinition;
-use vivat_shared::details::{AbsentColumn, Detail, Details, NewColumn, NewTable};
+use vivat_shared::details::{AbsentColumn, Detail, Details, ExtraColumn, NewColumn, NewTable};
 use vivat_shared::shown::shown;
 use vivat_shared::table_output::TableOutput;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::exact::{cast_exact, unknown};
+use super::new_columns::new_fields;
 use super::partitions::PartitionColumns;
 use super::{Layout, Unwritable};
 use crate::delta::write as delta;
 use crate::types::texts::{query_texts, texts};
-use crate::types::{conform, counterpart, is_uuid, map_leaves, sql_name};
+use crate::types::{conform, counterpart, is_uuid, map_leaves, sql_name, strict_cast};
 
 /// The usual limit of file systems.
 const FOLDER_BYTES_MAX: usize = 255;
+/// So many letters and a hash fit into that, even if each takes twelve bytes.
+const SHORTENED_LETTERS: usize = 19;
 /// A nested type is shortened, so that it leaves room for the other columns of a new table.
 const DEFINITION_BYTES_MAX: usize = 128;
 /// In the metadata of a Delta column: writers must put this in for a value that they lack.
@@ -32,12 +37,16 @@ pub(crate) struct TableLayout {
     /// The format of the files.
     pub(super) format: String,
     /// The table's columns, with those of its partitions.
-    pub(super) schema: SchemaRef,
+    pub(crate) schema: SchemaRef,
     /// For each of them, the query's column, if it has one.
     sources: Vec<Option<usize>>,
+    /// See [`Layout::cast_to_zone`].
+    cast_to_zone: HashSet<usize>,
     pub(super) partition: PartitionColumns,
     /// `None` unless it is a Delta table.
     pub(super) definition: Option<TableDefinition>,
+    /// The query's columns, if the table takes those that it lacks.
+    offered: Option<Fields>,
 }
 
 /// The place of one partition.
@@ -87,13 +96,54 @@ impl TableLayout {
         };
         // Delta's own conversion names the items of lists as Parquet's standard does.
         let schema = definition.as_ref().map_or(Ok(schema), delta::columns)?;
+        if !output.adds_columns
+            && let Some(extra) = extra_columns(&own, &schema).next()
+        {
+            return refuse(unknown(extra.name()));
+        }
         Ok(Self {
             format: format.to_owned(),
+            cast_to_zone: layout.cast_to_zone.clone(),
             sources: sources(&own, &schema, &partition)?,
+            offered: output.adds_columns.then_some(own),
             schema: Arc::new(schema),
             partition,
             definition,
         })
+    }
+
+    /// Returns a layout with more columns, if these rows have the first values for some.
+    pub(super) fn widened(&self, batch: &RecordBatch) -> Result<Option<Self>> {
+        let (Some(own), Some(definition)) = (&self.offered, &self.definition) else {
+            return Ok(None);
+        };
+        let new = new_fields(own, batch.columns(), self.schema.fields());
+        if new.is_empty() {
+            return Ok(None);
+        }
+
+        let mut definition = definition.clone();
+        definition.add_columns(&delta::definition(&Schema::new(new), Vec::new())?)?;
+        let schema = delta::columns(&definition)?;
+        Ok(Some(Self {
+            sources: sources(own, &schema, &self.partition)?,
+            schema: Arc::new(schema),
+            definition: Some(definition),
+            ..self.clone()
+        }))
+    }
+
+    /// Returns the same for rows of one partition that were read from the table. They never wait in
+    /// memory, so their texts can stay views instead of being copied.
+    pub(crate) fn with_views(mut self) -> Self {
+        let mut fields = self.schema.fields().to_vec();
+        for position in self.stored_columns() {
+            if *fields[position].data_type() == DataType::Utf8 {
+                Arc::make_mut(&mut fields[position]).set_data_type(DataType::Utf8View);
+            }
+        }
+        self.schema = Arc::new(Schema::new(fields));
+        self
     }
 
     /// Returns the partition columns, with their positions in the query.
@@ -119,6 +169,16 @@ impl TableLayout {
                 return Ok(new_null_array(field.data_type(), batch.num_rows()));
             };
             let values = batch.column(source);
+            // In release 0.4.0 that cast had no zone, and loads into its tables must go on.
+            let values = &match (values.data_type(), field.data_type()) {
+                (DataType::Timestamp(unit, Some(zone)), DataType::Timestamp(_, None))
+                    if &**zone == "+00:00" && self.cast_to_zone.contains(&source) =>
+                {
+                    strict_cast(values, &DataType::Timestamp(*unit, None))
+                        .map_err(|error| error.to_string())?
+                }
+                _ => values.clone(),
+            };
             if self.definition.is_some() {
                 cast_exact(values, batch.schema_ref().field(source), field)
             } else {
@@ -136,7 +196,10 @@ impl TableLayout {
         for (position, name) in self.partition.positions.iter().zip(&self.partition.names) {
             let column = batch.column(*position).slice(0, 1);
             let value = self.partition_value(&column, self.schema.field(*position))?;
-            let own = folders::name_of(name, value.as_deref());
+            let mut own = folders::name_of(name, value.as_deref());
+            if self.definition.is_some() {
+                own = delta_folder(&own);
+            }
             if own.len() > FOLDER_BYTES_MAX {
                 return refuse(format!(
                     "column `{}` has a value that is too long for the name of a folder: partition \
@@ -182,6 +245,11 @@ impl TableLayout {
                 name: field.name().clone(),
             })
             .collect();
+        if let Some(own) = &self.offered {
+            details.extend(extra_columns(own, &self.schema).map(|field| ExtraColumn {
+                name: field.name().clone(),
+            }));
+        }
 
         if is_guessed && self.definition.is_some() {
             details.add(&NewTable {
@@ -200,8 +268,25 @@ impl TableLayout {
     }
 }
 
+/// Returns the name of a folder in ASCII, without which Polars does not find it in S3. A long name
+/// ends in a hash: readers take the values from the log.
+fn delta_folder(name: &str) -> String {
+    let escaped = utf8_percent_encode(name, CONTROLS).to_string();
+    if escaped.len() <= FOLDER_BYTES_MAX {
+        return escaped;
+    }
+    let start: String = name
+        .chars()
+        .take(SHORTENED_LETTERS)
+        .filter(|sign| *sign != '%')
+        .collect();
+    let separator = if start.contains('=') { '-' } else { '=' };
+    let start = utf8_percent_encode(&start, CONTROLS);
+    format!("{start}{separator}{:016x}", xxh3_64(name.as_bytes()))
+}
+
 /// Rows wait in memory for their files, and a view would keep the buffers of other rows.
-fn without_views(schema: &Schema) -> Schema {
+pub(super) fn without_views(schema: &Schema) -> Schema {
     Schema::new(map_leaves(
         schema.fields(),
         &mut |_, leaf| match leaf.data_type() {
@@ -227,7 +312,7 @@ fn partition_columns(
             names => format!("is partitioned by `{}`", shown(&names.join(","))),
         };
         return refuse(format!(
-            "the table {own}, which cannot change: leave --partition-by out"
+            "the table {own}, which only --overwrite-schema changes: leave --partition-by out"
         ));
     }
 
@@ -272,6 +357,12 @@ fn partition_columns(
     Ok(found)
 }
 
+/// Returns the query's columns that the table lacks.
+fn extra_columns<'f>(own: &'f Fields, table: &Schema) -> impl Iterator<Item = &'f FieldRef> {
+    own.iter()
+        .filter(move |field| counterpart(field.name(), own, table.fields()).is_none())
+}
+
 /// Returns for each column of the table the query's column of that name.
 fn sources(
     own: &Fields,
@@ -283,9 +374,6 @@ fn sources(
         .iter()
         .map(|field| counterpart(field.name(), fields, own))
         .collect();
-    if let Some(extra) = (0..own.len()).find(|index| !sources.contains(&Some(*index))) {
-        return refuse(unknown(own[extra].name()));
-    }
     for (position, field) in fields.iter().enumerate() {
         let is_needed = !field.is_nullable()
             || field.metadata().contains_key(DEFAULT)

@@ -58,6 +58,10 @@ pub(super) fn with_declared_texts(guessed: &Fields, declared: &Fields) -> Fields
                 DataType::List(as_declared(own, declared.data_type()))
             }
             (own, DataType::Utf8) if !own.is_nested() => DataType::Utf8,
+            // Otherwise an hour with only whole numbers would divide them as integers.
+            (DataType::Int64, &DataType::Decimal128(digits, places @ 1..=6)) => {
+                DataType::Decimal128(if digits > 18 { 38 } else { 18 }, places)
+            }
             (own, _) => own.clone(),
         };
         Arc::new(own.as_ref().clone().with_data_type(data_type))
@@ -244,5 +248,10 @@ pub(crate) fn misfit(path: &str, value: &str, to: &DataType) -> String {
 /// Says what to do about values that do not fit the type of a table.
 pub(crate) fn advice(to: &DataType) -> String {
     let to = sql_name(to);
-    format!("the table has {to} there; to convert it anyway, use cast or try_cast")
+    format!(
+        "the table has {to} there; to convert it anyway, use cast or try_cast; to change the \
+         table's type and keep all rows, run `vivat sql \"select * \
+         replace (cast(COLUMN as TYPE) as COLUMN) from 'TABLE'\" --output TABLE --parts-format \
+         delta --overwrite --overwrite-schema` with its --partition-by"
+    )
 }

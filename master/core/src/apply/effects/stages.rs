@@ -16,7 +16,7 @@ use vivat_shared::stage::{ReplanReason, StageSpec, metrics};
 use vivat_shared::timeline::KillReason;
 
 use super::history::keep_rows;
-use super::kept_stages::{keep_outputs, keep_survey, note_finished};
+use super::kept_stages::{drop_kept_stages, keep_outputs, keep_survey, note_finished};
 use super::output::own_output;
 use super::rounds::{end_round, end_step, give_up_output, stop_work};
 use super::{fail_job, let_go, open_output};
@@ -24,7 +24,7 @@ use crate::apply::Context;
 use crate::command::Event;
 use crate::level::Level;
 use crate::limits::RETRY_NUMBER_MAX;
-use crate::state::{Active, Job, Phase, Round, Stages, State, Worker};
+use crate::state::{Active, Job, Phase, Round, Stages, State, TaskTable, Worker};
 
 /// The counters of a survey that stay. Later stages read the same records and bytes again.
 const SURVEY_COUNTERS: [&str; 3] = [
@@ -187,10 +187,14 @@ fn discard(context: &mut Context<'_>, id: JobId) -> Vec<String> {
 
 /// Reads the reason for a new plan, as far as the cluster's level knows it.
 pub(in crate::apply) fn known_reason(state: &State, text: &str) -> ReplanReason {
-    [ReplanReason::WrongGuess, ReplanReason::DiskFull]
-        .into_iter()
-        .find(|reason| state.level >= Level::V0_5 && text == compat::replan_text(reason))
-        .unwrap_or_else(|| compat::replan_reason(text))
+    [
+        ReplanReason::WrongGuess,
+        ReplanReason::DiskFull,
+        ReplanReason::TableChanged,
+    ]
+    .into_iter()
+    .find(|reason| state.level >= Level::V0_5 && text == compat::replan_text(reason))
+    .unwrap_or_else(|| compat::replan_reason(text))
 }
 
 /// Discards the plan of the current step, and plans it again. Fails the job if that has happened
@@ -229,7 +233,23 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason:
     if let Some(active) = context.state.active_mut(id) {
         active.numbers_from = numbers;
     }
+    if known == ReplanReason::TableChanged {
+        forget_reads(context, id);
+    }
     begin_plan(context, id, reasons, Counters::new());
+}
+
+/// Takes back a commit that can never succeed, with the versions and the stages that it relied on.
+fn forget_reads(context: &mut Context<'_>, id: JobId) {
+    drop_kept_stages(context, id);
+    let Some(job) = context.state.job_mut(id) else {
+        return;
+    };
+    job.reported.begin_again(true);
+    job.counters.clear();
+    if let Some(active) = job.active_mut() {
+        active.commit = TaskTable::new(1, active.numbers_from);
+    }
 }
 
 /// Begins the next plan of the step. The job's counters go back to the step's start, except for

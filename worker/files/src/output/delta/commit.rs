@@ -1,11 +1,11 @@
 //! Commits the files of a job as the next version of a Delta table.
 //!
-//! | An attempt finds                                   | It does                        |
-//! |----------------------------------------------------|--------------------------------|
-//! | its job's transaction id raised                    | nothing: the job has committed |
-//! | another last ledger than its plan saw              | gives up: a rival load has won |
-//! | other rows than its plan saw, and would overwrite  | gives up                       |
-//! | only unrelated versions                            | tries the next version         |
+//! | An attempt finds                       | It does                                     |
+//! |----------------------------------------|---------------------------------------------|
+//! | its job's transaction id raised        | nothing: the job has committed              |
+//! | a [conflict](super::conflict)          | gives up, or asks for a new plan            |
+//! | another last ledger than its plan saw  | writes its own anew on top, or gives up     |
+//! | only unrelated versions                | tries the next version                      |
 //!
 //! All of that is read from one version, and the commit takes the number after it. So two attempts
 //! of one job may run at once. The requests that grow with the tasks come before that, and only
@@ -15,15 +15,20 @@ use std::collections::HashSet;
 use std::time::Duration;
 use std::{io, thread};
 
-use vivat_engine::delta_log::{self, AddedFile, Commit, DeltaLog};
-use vivat_engine::table_files::TableDefinition;
+use serde::Deserialize;
+use vivat_engine::delta_log::{self, AddedFile, Commit, DeltaLog, Removes, RivalChange};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::LoadStart;
-use vivat_shared::shown::shown;
+use vivat_shared::details::{
+    Details, DroppedPartitions, LoadStart, StaleLedger, StaleReason, TableCommit,
+};
+use vivat_shared::query::{PROGRAM, RELOAD};
+use vivat_shared::shown::{shown, thousands};
 
+use super::checkpoint::JOB_AGE_MS_MAX;
+use super::conflict::Conflict;
 use super::ledger::{self, Ledger};
 use super::writer::Writer;
-use super::{DeltaTable, Exclusion, FirstPlan, IfExists, PENDING_FOLDER};
+use super::{DeltaTable, Exclusion, IfExists, PENDING_FOLDER};
 use crate::output::AcceptedTask;
 use crate::output::faults::point;
 use crate::output::table_files::{check_partitions, join_journals};
@@ -34,14 +39,26 @@ use crate::results::Journal;
 const RACES_MAX: u64 = 50;
 /// After each lost race, the longest pause grows by this much.
 const PAUSE_STEP_MS: u64 = 10;
-/// The notes of other jobs are deleted at this age. A job that still needs them then fails.
-const NOTE_AGE_MS_MAX: i64 = 7 * 24 * 3_600_000;
+
+/// How an attempt to commit has ended.
+#[derive(Debug)]
+pub enum CommitEnd {
+    /// The job is done, and has this to tell.
+    Done(Details),
+    /// The query has read rows that have changed since. Without a new plan, it fails with this.
+    Outdated(FailureCause),
+}
+
+/// The statistics of a file, as far as a commit needs them.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Statistics {
+    num_records: u64,
+}
 
 /// What a job has staged.
 struct Staged {
-    first_plan: FirstPlan,
-    definition: TableDefinition,
-    files: Vec<AddedFile>,
+    commit: Commit,
     /// The data files of the attempts that were not accepted.
     rejected: Vec<String>,
     ledger: StagedLedger,
@@ -51,19 +68,43 @@ enum StagedLedger {
     /// The job leaves the list of loaded files as it is.
     None,
     Written(i64, Ledger),
-    /// A rival has committed first, and deleted it.
+    /// A rival of release 0.4.0 has committed first, and deleted it.
     Swept,
+}
+
+impl Staged {
+    /// Returns the files that only its commit would name. The rejected ones may be a later plan's.
+    fn own_files(&self) -> Vec<String> {
+        let mut names =
+            Vec::from_iter(self.commit.files.iter().map(|file| file.entry.name.clone()));
+        if let StagedLedger::Written(id, _) = self.ledger {
+            names.push(ledger::name(id));
+        }
+        names
+    }
+
+    fn changes_nothing(&self) -> bool {
+        self.commit
+            .rewrite()
+            .is_some_and(|rewrite| rewrite.removed.is_empty())
+            && self.commit.files.is_empty()
+            && matches!(self.ledger, StagedLedger::None)
+    }
 }
 
 impl DeltaTable {
     /// Commits the files of these attempts, or finds that this has happened. `planned` is what
     /// [`Load::begin`](super::Load::begin) has returned.
-    pub fn commit(&self, planned: LoadStart, tasks: &[AcceptedTask]) -> Result<(), FailureCause> {
+    pub fn commit(
+        &self,
+        planned: LoadStart,
+        tasks: &[AcceptedTask],
+    ) -> Result<CommitEnd, FailureCause> {
         let failed = |error: io::Error| self.cause(&error);
         point("commit-begin").map_err(failed)?;
         let LoadStart { commits, ledger_id } = planned;
         // This comes first, because an attempt that commits meanwhile deletes the journals.
-        let staged = self.staged(tasks, ledger_id);
+        let mut staged = self.staged(tasks, ledger_id);
 
         let mut log = delta_log::open(self.store.clone()).map_err(failed)?;
         for race in 0..RACES_MAX {
@@ -72,28 +113,51 @@ impl DeltaTable {
             if found.is_some_and(|found| found > commits) {
                 self.store.sync_log().map_err(failed)?;
                 self.sweep(Vec::new());
-                return Ok(());
+                return Ok(CommitEnd::Done(Details::default()));
+            }
+            if staged.is_ok() && !self.has_first_plan().map_err(failed)? {
+                // Another attempt may have committed just now, which the next turn finds.
+                staged = self.staged(tasks, ledger_id);
+                continue;
             }
             // The plan may have run on another worker, with another mount.
             let writer = self.claim(version)?;
             let staged = staged.as_ref().map_err(FailureCause::clone)?;
-            if let Some(cause) = self.defeat(log.as_ref(), version, staged).map_err(failed)? {
-                let files = staged.files.iter().map(|file| file.entry.name.clone());
-                let ledger = (ledger_id > 0).then(|| ledger::name(ledger_id));
-                self.sweep(files.chain(ledger).collect());
-                return Err(cause);
+            if staged.changes_nothing() {
+                // The notes stay, because no transaction id would tell a second attempt of this.
+                return Ok(CommitEnd::Done(Details::from_iter(
+                    [TableCommit::default()],
+                )));
             }
-            self.check_fits(log.as_ref(), staged)?;
-            // Without values all types are guessed as text, and they could never change.
-            if version.is_none() && self.reads_only_new && staged.files.is_empty() {
-                return Ok(());
-            }
-
-            if self
-                .publish(log.as_mut(), staged, &writer, commits)
+            if let Some(conflict) = self
+                .find_conflict(log.as_ref(), &staged.commit)
                 .map_err(failed)?
             {
-                return Ok(());
+                return self.give_up(conflict, staged);
+            }
+            let rebased = match self.rebase(log.as_ref(), staged) {
+                Ok(Ok(rebased)) => rebased,
+                Ok(Err(conflict)) => return self.give_up(conflict, staged),
+                // Still later loads have deleted the rival's ledger.
+                Err(error) if error.kind() == io::ErrorKind::NotFound && race + 1 < RACES_MAX => {
+                    continue;
+                }
+                Err(error) => return Err(failed(error)),
+            };
+            self.check_is_allowed(log.as_ref(), staged)?;
+            // Without values all types are guessed as text, and the table would keep them.
+            if version.is_none() && self.reads_only_new && staged.commit.files.is_empty() {
+                return Ok(CommitEnd::Done(Details::default()));
+            }
+
+            let details = self
+                .describe(log.as_ref(), version, staged)
+                .map_err(failed)?;
+            if self
+                .publish(log.as_mut(), staged, rebased.as_ref(), &writer, commits)
+                .map_err(failed)?
+            {
+                return Ok(CommitEnd::Done(details));
             }
             let pause_ms = rand::random_range(0..=race * PAUSE_STEP_MS);
             thread::sleep(Duration::from_millis(pause_ms));
@@ -121,7 +185,9 @@ impl DeltaTable {
         let mut journal = join_journals(self.store.as_ref(), tasks, key).map_err(failed)?;
         let no_table = || failed(io::Error::other("a journal lacks the table's columns"));
         let definition = journal.table.take().ok_or_else(no_table)?;
-        if let Err(cause) = check_partitions(&journal, &definition.partition_by) {
+        if journal.rewrite.is_none()
+            && let Err(cause) = check_partitions(&journal, &definition.partition_by)
+        {
             self.sweep(journal.files().map(|file| file.name.clone()).collect());
             return Err(cause);
         }
@@ -134,10 +200,30 @@ impl DeltaTable {
                     StagedLedger::Written(id, ledger)
                 }),
         };
+        let files = self.added_files(&journal).map_err(failed)?;
+        let rows: u64 = files.iter().map(|file| file.rows).sum();
+        let (new_rows, removes) = match journal.rewrite.take() {
+            Some(rewrite) => (
+                rows.saturating_sub(rewrite.copied_rows),
+                Removes::Files(rewrite),
+            ),
+            None if self.if_exists == IfExists::Overwrite => (rows, Removes::All),
+            None if self.if_exists == IfExists::Rewrite && first_plan.version.is_some() => {
+                return Err(failed(io::Error::other(
+                    "the journals lack the files to remove",
+                )));
+            }
+            None => (rows, Removes::Nothing),
+        };
         Ok(Staged {
-            first_plan,
-            definition,
-            files: self.added_files(&journal).map_err(failed)?,
+            commit: Commit {
+                planned: first_plan.version,
+                reads_table: self.reads_table,
+                removes,
+                files,
+                new_rows,
+                definition,
+            },
             rejected: self.rejected_files(tasks, &journal).map_err(failed)?,
             ledger,
         })
@@ -155,51 +241,122 @@ impl DeltaTable {
                     let name = shown(&file.name);
                     io::Error::other(format!("`{name}` was deleted or changed while the job ran"))
                 })?;
-                Ok(AddedFile { entry, facts })
+                let rows = serde_json::from_str::<Statistics>(&facts.statistics)?.num_records;
+                Ok(AddedFile { entry, facts, rows })
             })
             .collect()
     }
 
-    /// Returns why no attempt of this job can commit, now or later.
-    fn defeat(
+    /// Returns the job's ledger on top of the last one, if another load has committed meanwhile.
+    fn rebase(
         &self,
         log: &dyn DeltaLog,
-        version: Option<u64>,
         staged: &Staged,
-    ) -> io::Result<Option<FailureCause>> {
-        let changed = |change| Ok(Some(FailureCause::table_changed(&self.display, change)));
-        let has_lost_load = match &staged.ledger {
-            StagedLedger::None => false,
-            StagedLedger::Written(_, own) => log.transaction(ledger::APPLICATION)? != own.parent(),
-            StagedLedger::Swept => true,
+    ) -> io::Result<Result<Option<Ledger>, Conflict>> {
+        let own = match &staged.ledger {
+            StagedLedger::None => return Ok(Ok(None)),
+            StagedLedger::Swept => return Ok(Err(Conflict::Load)),
+            StagedLedger::Written(_, own) => own,
         };
-        if has_lost_load {
-            return changed("another load has written it");
-        }
-        match (self.if_exists, staged.first_plan.version, version) {
-            (IfExists::Refuse | IfExists::Overwrite, None, Some(_)) => {
-                changed("another writer has created it")
-            }
-            (_, Some(_), None) => changed("somebody has deleted it"),
-            (IfExists::Overwrite, Some(planned), Some(_)) if log.has_changed_rows(planned)? => {
-                changed("another writer has changed its rows")
-            }
-            _ => Ok(None),
-        }
+        Ok(match log.transaction(ledger::APPLICATION)? {
+            last if last == own.parent() => Ok(None),
+            Some(last) => own.rebased(self.store.as_ref(), last)?.map(Some),
+            None => Err(Conflict::Load),
+        })
     }
 
-    /// Checks that the table still takes the job's files.
-    fn check_fits(&self, log: &dyn DeltaLog, staged: &Staged) -> Result<(), FailureCause> {
+    /// Returns the ledgers that only the parent of this one has needed. A rival's plan may still be
+    /// reading the parent's chain, so that stays.
+    fn replaced_ledgers(&self, own: &Ledger) -> Vec<String> {
+        let parent = own
+            .parent()
+            .and_then(|id| Ledger::read(self.store.as_ref(), id).ok()?);
+        parent
+            .into_iter()
+            .flat_map(|parent| parent.earlier)
+            .filter(|id| !own.earlier.contains(id))
+            .map(ledger::name)
+            .collect()
+    }
+
+    fn give_up(&self, conflict: Conflict, staged: &Staged) -> Result<CommitEnd, FailureCause> {
+        let cause = FailureCause::table_changed(&self.display, conflict.text());
+        if self.if_exists == IfExists::Append && conflict == Conflict::Rival(RivalChange::Rows) {
+            // The next plan's commit deletes these files, as those of rejected attempts.
+            return Ok(CommitEnd::Outdated(cause));
+        }
+        if conflict.is_final() {
+            self.sweep(staged.own_files());
+        }
+        Err(cause)
+    }
+
+    /// Checks that the table's features, and the user, allow the commit.
+    fn check_is_allowed(&self, log: &dyn DeltaLog, staged: &Staged) -> Result<(), FailureCause> {
         if let Some(obstacle) = log.obstacle(self.needs()) {
-            return Err(self.conflict(&obstacle));
+            return Err(self.protected(&obstacle));
         }
-        match log.definition() {
-            Some(found) if found != staged.definition => Err(FailureCause::table_changed(
-                &self.display,
-                "another writer has given it other columns or types",
-            )),
-            Some(_) | None => Ok(()),
+        let removed = staged
+            .commit
+            .rewrite()
+            .map_or(0, |rewrite| rewrite.deleted_rows);
+        let added = staged.commit.new_rows;
+        if self.output.reload.is_empty() || self.output.is_confirmed || removed <= added {
+            return Ok(());
         }
+        self.sweep(staged.own_files());
+        Err(FailureCause::InvalidParameter {
+            program: PROGRAM.to_owned(),
+            parameter: RELOAD.to_owned(),
+            detail: format!(
+                "it would remove more rows ({}) than it adds ({}), so nothing was committed: check \
+                 that --replace-where matches only rows of the reloaded files, then add --yes",
+                thousands(removed),
+                thousands(added)
+            ),
+        })
+    }
+
+    /// Returns what the job tells if its commit becomes the version after `latest`.
+    fn describe(
+        &self,
+        log: &dyn DeltaLog,
+        latest: Option<u64>,
+        staged: &Staged,
+    ) -> io::Result<Details> {
+        let (commit, version) = (&staged.commit, latest.map_or(0, |latest| latest + 1));
+        let mut details = Details::from_iter(commit.rewrite().map(|rewrite| TableCommit {
+            version: Some(version),
+            removed_rows: rewrite.deleted_rows,
+            added_rows: commit.new_rows,
+            removed_files: HashSet::<&String>::from_iter(&rewrite.removed).len() as u64,
+            added_files: commit.files.len() as u64,
+        }));
+        let Some(mut before) = log.definition() else {
+            return Ok(details);
+        };
+
+        if self.if_exists == IfExists::Append {
+            details.extend(self.small_files(log));
+        }
+        if self.output.adds_columns {
+            details.extend(before.add_columns(&commit.definition)?);
+        }
+        if commit.definition.partition_by.is_empty() && !before.partition_by.is_empty() {
+            details.add(&DroppedPartitions {
+                columns: before.partition_by.join(","),
+            });
+        }
+        if let (Removes::All, StagedLedger::Written(_, own)) = (&commit.removes, &staged.ledger)
+            && commit.reads_table
+            && own.parent().is_some()
+        {
+            details.add(&StaleLedger {
+                reason: StaleReason::Overwrites.into(),
+                version,
+            });
+        }
+        Ok(details)
     }
 
     /// Tries to write the next version, and then cleans up. Returns false if that is taken.
@@ -207,43 +364,38 @@ impl DeltaTable {
         &self,
         log: &mut dyn DeltaLog,
         staged: &Staged,
+        rebased: Option<&Ledger>,
         writer: &Writer,
         commits: i64,
     ) -> io::Result<bool> {
         let mut transactions = vec![(self.application(), commits + 1)];
         let mut garbage = staged.rejected.clone();
-        if let StagedLedger::Written(id, own) = &staged.ledger {
-            transactions.push((ledger::APPLICATION.to_owned(), *id));
-            // These were planned before this commit, so none of them can win after it. A rival's
-            // plan may still be reading the parent's chain.
-            let kept = own.earlier.iter().chain([id]);
-            let kept: Vec<String> = kept.map(|id| ledger::name(*id)).collect();
-            let all = self.store.list(ledger::FOLDER, "")?.into_iter();
-            garbage.extend(
-                all.map(|entry| entry.name)
-                    .filter(|name| !kept.contains(name)),
-            );
+        if let StagedLedger::Written(mut id, _) = staged.ledger {
+            if let Some(rebased) = rebased {
+                garbage.push(ledger::name(id));
+                id = rebased.write(self.store.as_ref())?;
+            }
+            transactions.push((ledger::APPLICATION.to_owned(), id));
         }
 
         point("version-write")?;
-        let commit = Commit {
-            definition: &staged.definition,
-            files: &staged.files,
-            overwrites: self.if_exists == IfExists::Overwrite,
-            transactions: &transactions,
-        };
-        if !log.commit(&commit)? {
+        if !log.commit(&staged.commit, &transactions)?
+            || self.retract_if_cleaned(log, writer.version, commits)?
+        {
             return Ok(false);
         }
         if let Err(error) = self.record_commit(writer) {
             tracing::warn!(output = self.display, error = %error, "cannot record the writer");
         }
         point("checkpoint-write")?;
-        if let Err(error) = log.checkpoint() {
+        if let Err(error) = self.checkpoint(log) {
             // The rows are committed, and the next commit tries again.
             tracing::warn!(output = self.display, error = %error, "cannot write a checkpoint");
         }
         point("table-sweep")?;
+        if let StagedLedger::Written(_, own) = &staged.ledger {
+            garbage.extend(self.replaced_ledgers(rebased.unwrap_or(own)));
+        }
         self.sweep(garbage);
         Ok(true)
     }
@@ -285,7 +437,7 @@ impl DeltaTable {
             let mut notes = self.store.list(PENDING_FOLDER, "")?;
             // The store's own clock tells their age.
             let newest_ms = notes.iter().map(|note| note.modified_ms).max();
-            let old_ms = newest_ms.unwrap_or(0).saturating_sub(NOTE_AGE_MS_MAX);
+            let old_ms = newest_ms.unwrap_or(0).saturating_sub(JOB_AGE_MS_MAX);
             notes.retain(|note| note.name.starts_with(&prefix) || note.modified_ms < old_ms);
             let names = notes.into_iter().map(|note| note.name);
             self.store.remove_all(names.collect())

@@ -11,11 +11,17 @@
 //!
 //! Every commit raises a transaction id of its job, so a second attempt changes nothing (S21). A
 //! job deletes only its own data files, and only when no commit of it can name them any more. Those
-//! of killed attempts stay until another tool vacuums the table.
+//! of killed attempts stay until a vacuum.
 
+mod checkpoint;
 mod commit;
+mod conflict;
+mod cut_off;
 mod ledger;
 mod load;
+mod loaded;
+mod places;
+mod vacuum;
 mod writer;
 
 use std::io;
@@ -23,14 +29,18 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use vivat_engine::delta_log::{Entry, Needs, TableFolder};
+use vivat_engine::table_files::RewriteKind;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::AttemptId;
 use vivat_shared::job::StepSpec;
 use vivat_shared::query::{INPUT, TABLES};
-use vivat_shared::table_output::TableOutput;
+use vivat_shared::table_output::{Operation, TableOutput};
 
+pub use self::commit::CommitEnd;
 pub use self::load::Load;
-pub(super) use self::writer::Exclusion;
+pub use self::loaded::LoadedFiles;
+pub use self::vacuum::VacuumRequest;
+pub(super) use self::writer::{Exclusion, RECEIPT_FOLDER};
 use super::directory::LocalTable;
 use super::objects::Objects;
 use super::store::Staging;
@@ -40,6 +50,8 @@ use super::{Directory, Owner, PendingFiles, TableFiles};
 const OWN_FOLDER: &str = "_vivat/";
 pub(super) const PENDING_FOLDER: &str = "_vivat/_pending/";
 const MARKER: &str = "_vivat/marker";
+/// Ends the application of a job whose cluster ends with its command.
+const EMBEDDED_SUFFIX: &str = "-embedded";
 
 /// What a Delta table needs of a directory or a prefix.
 pub(super) trait TableStore: Staging + TableFolder {
@@ -60,6 +72,14 @@ pub(super) trait TableStore: Staging + TableFolder {
 
     /// Deletes files. Some may be gone already.
     fn remove_all(&self, names: Vec<String>) -> io::Result<()>;
+
+    /// Also deletes the folders of partitions and receipts that become empty.
+    fn remove_with_folders(&self, names: Vec<String>) -> io::Result<()> {
+        self.remove_all(names)
+    }
+
+    /// Lists the regular files at any depth, and follows no link.
+    fn list_all(&self) -> io::Result<Vec<Entry>>;
 }
 
 /// Returns true if a name keeps a folder from becoming a table.
@@ -87,6 +107,8 @@ enum IfExists {
     Refuse,
     Append,
     Overwrite,
+    /// It removes some files.
+    Rewrite,
 }
 
 /// What the first plan of a job has seen. Later plans may read the same inputs, so they keep it.
@@ -105,8 +127,14 @@ pub struct DeltaTable {
     owner: Owner,
     display: String,
     if_exists: IfExists,
+    /// The job's cluster ends with its command, so nobody can retry the job.
+    pub is_embedded: bool,
     reads_only_new: bool,
-    is_single_writer: bool,
+    output: TableOutput,
+    /// The query reads the table, too.
+    reads_table: bool,
+    /// The last round whose commit found that other writers had changed what the query read.
+    outdated_round: Option<u32>,
 }
 
 /// Where a table is.
@@ -128,7 +156,9 @@ impl DeltaTable {
             ),
             Place::Objects(objects) => (objects.owner, objects.display.clone(), Arc::new(objects)),
         };
-        let if_exists = if output.appends {
+        let if_exists = if output.rewrites() {
+            IfExists::Rewrite
+        } else if output.appends {
             IfExists::Append
         } else if overwrites {
             IfExists::Overwrite
@@ -140,9 +170,18 @@ impl DeltaTable {
             owner,
             display,
             if_exists,
+            is_embedded: false,
             reads_only_new: output.only_new.is_some(),
-            is_single_writer: output.is_single_writer,
+            output: output.clone(),
+            reads_table: false,
+            outdated_round: None,
         }
+    }
+
+    /// Notes that the query reads the table. After an outdated round, a plan is a first one again.
+    pub fn note_reading(&mut self, outdated_round: Option<u32>) {
+        self.reads_table = true;
+        self.outdated_round = outdated_round;
     }
 
     /// Begins the files of an attempt.
@@ -167,7 +206,10 @@ impl DeltaTable {
     }
 
     fn first_plan_name(&self) -> String {
-        self.pending_prefix() + "plan"
+        match self.outdated_round {
+            None => self.pending_prefix() + "plan",
+            Some(round) => format!("{}plan-after-{round}", self.pending_prefix()),
+        }
     }
 
     fn first_plan(&self) -> io::Result<Option<FirstPlan>> {
@@ -177,18 +219,31 @@ impl DeltaTable {
 
     /// Returns the application whose transaction id counts the commits of this job.
     fn application(&self) -> String {
-        format!("vivat-{}-{}", self.owner.cluster, self.owner.job)
+        let suffix = if self.is_embedded { EMBEDDED_SUFFIX } else { "" };
+        format!("vivat-{}-{}{suffix}", self.owner.cluster, self.owner.job)
     }
 
     fn needs(&self) -> Needs {
         Needs {
             overwrites: self.if_exists == IfExists::Overwrite,
+            overwrites_schema: self.output.overwrites_schema,
+            rewrite: match self.output.operation {
+                Some(Operation::Delete) => Some(RewriteKind::Delete),
+                Some(Operation::Optimize) => Some(RewriteKind::Optimize),
+                Some(Operation::Vacuum) | None => {
+                    self.output.rewrites().then_some(RewriteKind::Replace)
+                }
+            },
             keeps_transactions: self.reads_only_new,
         }
     }
 
     fn conflict(&self, reason: &str) -> FailureCause {
         FailureCause::output_conflict(&self.display, reason)
+    }
+
+    fn protected(&self, reason: &str) -> FailureCause {
+        FailureCause::table_protected(&self.display, reason)
     }
 
     fn exists_already(&self) -> FailureCause {

@@ -17,6 +17,7 @@ use vivat_shared::shown::shown;
 use super::DeltaTable;
 
 const WRITER: &str = "_vivat/writer";
+pub(in crate::output) const RECEIPT_FOLDER: &str = "_vivat/commits/";
 
 /// Which other commits cannot take the same version as one of this process.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,7 +38,7 @@ pub(super) struct Writer {
     /// The name that the table had before.
     recorded: Option<String>,
     /// The version that it may write.
-    version: u64,
+    pub(super) version: u64,
 }
 
 impl Writer {
@@ -47,8 +48,8 @@ impl Writer {
     }
 }
 
-fn receipt_name(version: u64) -> String {
-    format!("_vivat/commits/{version}/writer")
+pub(super) fn receipt_name(version: u64) -> String {
+    format!("{RECEIPT_FOLDER}{version}/writer")
 }
 
 fn name_in(record: &[u8]) -> String {
@@ -72,7 +73,7 @@ impl DeltaTable {
             .map_err(failed)?
             .as_deref()
             .map(name_in);
-        if !self.is_single_writer {
+        if !self.output.is_single_writer {
             self.check_is_alone(&writer)?;
         }
 
@@ -101,13 +102,13 @@ impl DeltaTable {
     fn check_is_alone(&self, writer: &Writer) -> Result<(), FailureCause> {
         // Not even two jobs of one host exclude each other there.
         if writer.exclusion == Exclusion::None {
-            return Err(self.conflict(
+            return Err(self.protected(
                 "its store has no conditional puts, so two writers of a Delta table could lose \
                  each other's rows: add --single-writer if only one job writes it at a time",
             ));
         }
         match writer.recorded.as_deref() {
-            Some(other) if Some(other) != writer.unguarded_name() => Err(self.conflict(&format!(
+            Some(other) if Some(other) != writer.unguarded_name() => Err(self.protected(&format!(
                 "it is written from {}, where a commit could overwrite one from {} and lose its \
                  rows: write it from there, or add --single-writer if only one job writes it at a \
                  time",
@@ -133,7 +134,7 @@ impl DeltaTable {
         if self.store.stat(&commit).map_err(failed)?.is_some() {
             return Ok(());
         }
-        Err(self.conflict(&format!(
+        Err(self.protected(&format!(
             "{} does not show version {version} from {} yet, and a commit would lose its rows: \
              wait until the mount's cache expires, or mount it again, and use --single-writer. If \
              you have deleted that version, delete _vivat/commits, too",
@@ -201,13 +202,13 @@ mod tests {
         assert!(refusal(&mounted).contains("other:/mnt"));
 
         for is_single_writer in [true, false] {
-            mounted.is_single_writer = is_single_writer;
+            mounted.output.is_single_writer = is_single_writer;
             assert!(mounted.claim(None).unwrap().unguarded_name().is_some());
         }
 
         assert!(refusal(&local).contains("--single-writer"));
         for is_single_writer in [true, false] {
-            local.is_single_writer = is_single_writer;
+            local.output.is_single_writer = is_single_writer;
             local.record_commit(&local.claim(None).unwrap()).unwrap();
         }
     }
@@ -216,7 +217,7 @@ mod tests {
     fn mount_that_lacks_a_committed_version_is_refused_even_as_a_single_writer() {
         let folder = tempfile::tempdir().unwrap();
         let (_, mut mounted) = local_and_mounted(folder.path());
-        mounted.is_single_writer = true;
+        mounted.output.is_single_writer = true;
         mounted
             .record_commit(&mounted.claim(None).unwrap())
             .unwrap();

@@ -1,30 +1,23 @@
-//! The log of the table that a job writes. The kernel checks the protocol, and encodes commits and
-//! checkpoints. What to do about other writers is decided by the caller.
+//! The log of the table that a job writes. The kernel checks the protocol, and encodes checkpoints.
+//! What to do about other writers is decided by the caller.
 
 use std::io;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, Field, Schema};
-use datafusion::arrow::json::ReaderBuilder;
-use delta_kernel::committer::FileSystemCommitter;
-use delta_kernel::engine::arrow_conversion::TryFromKernel;
-use delta_kernel::engine::arrow_data::ArrowEngineData;
+use delta_kernel::KernelError;
 use delta_kernel::snapshot::{Snapshot, SnapshotRef};
 use delta_kernel::table_features::{ColumnMappingMode, Operation, TableFeature};
-use delta_kernel::transaction::{CommitResult, Transaction, UpdateTableOperation};
-use delta_kernel::{KernelError, KernelResult};
-use serde::Deserialize;
-use vivat_engine::delta_log::{AddedFile, Commit, DeltaLog, Needs, TableFolder};
-use vivat_engine::table_files::TableDefinition;
+use vivat_engine::delta_log::{Commit, DeltaLog, Needs, RivalChange, TableFolder};
+use vivat_engine::table_files::{Rewrite, RewriteKind, TableDefinition};
+use vivat_shared::details::StaleLedger;
 
-use super::create::{ENGINE, added, first_version};
-use super::schema::from_kernel;
-use super::storage::{FolderStorage, ROOT};
+use super::facts::unindexed_clustering_column;
+use super::schema::from_snapshot;
+use super::storage::{FolderStorage, ROOT, commit_name};
+use super::{actions, changes};
 use crate::delta::engine::DeltaEngine;
 
 const LOG_FOLDER: &str = "_delta_log/";
-/// Delta's default.
-const CHECKPOINT_INTERVAL: u64 = 10;
 /// The kernel would commit to such tables, but they ask more of the data files than ours have.
 const UNWRITTEN_FEATURES: [TableFeature; 5] = [
     TableFeature::CatalogManaged,
@@ -34,11 +27,11 @@ const UNWRITTEN_FEATURES: [TableFeature; 5] = [
     TableFeature::MaterializePartitionColumns,
 ];
 
-struct Log {
-    folder: Arc<dyn TableFolder>,
-    engine: DeltaEngine,
+pub(super) struct Log {
+    pub(super) folder: Arc<dyn TableFolder>,
+    pub(super) engine: DeltaEngine,
     /// `None` if there is no table.
-    snapshot: Option<SnapshotRef>,
+    pub(super) snapshot: Option<SnapshotRef>,
 }
 
 /// Returns the log in a folder, without reading it.
@@ -50,16 +43,15 @@ pub(crate) fn open(folder: Arc<dyn TableFolder>) -> Box<dyn DeltaLog> {
     })
 }
 
-fn commit_name(version: u64) -> String {
-    format!("{LOG_FOLDER}{version:020}.json")
-}
-
 /// Returns the error of the store if there is one, because that says whether to try again.
-fn into_io(error: KernelError) -> io::Error {
+pub(super) fn into_io(error: KernelError) -> io::Error {
     match error {
         KernelError::IOError(error) => error,
         KernelError::Backtraced { source, .. } => into_io(*source),
-        other => io::Error::other(format!("its Delta log: {other}")),
+        other => io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("its Delta log: {other}"),
+        ),
     }
 }
 
@@ -76,9 +68,7 @@ impl DeltaLog for Log {
     }
 
     fn definition(&self) -> Option<TableDefinition> {
-        let snapshot = self.snapshot.as_ref()?;
-        let partition_by = snapshot.table_configuration().logical_partition_columns();
-        Some(from_kernel(&snapshot.schema(), partition_by.to_vec()))
+        self.snapshot.as_deref().map(from_snapshot)
     }
 
     fn obstacle(&self, needs: Needs) -> Option<String> {
@@ -102,13 +92,19 @@ impl DeltaLog for Log {
             return lacks(feature);
         }
 
-        let mut protecting = [TableFeature::AppendOnly, TableFeature::ChangeDataFeed].into_iter();
-        if needs.overwrites
-            && let Some(feature) = protecting.find(|feature| table.is_feature_enabled(feature))
-        {
+        if let Some(column) = unindexed_clustering_column(self.snapshot.as_ref()?, &self.engine) {
             return Some(format!(
-                "--overwrite cannot replace the rows of a Delta table with the feature {feature}"
+                "Vivat cannot write a Delta table that is clustered by `{column}`: it writes \
+                 statistics only for the first 32 columns, and 32 fields of their structs"
             ));
+        }
+
+        let (action, protecting) = protecting_features(needs);
+        if let Some(feature) = protecting
+            .iter()
+            .find(|feature| table.is_feature_enabled(feature))
+        {
+            return Some(format!("{action} a Delta table with the feature {feature}"));
         }
         let retention = table.table_properties().set_transaction_retention_duration;
         (needs.keeps_transactions && retention.is_some()).then(|| {
@@ -126,51 +122,33 @@ impl DeltaLog for Log {
         version.map_err(into_io)
     }
 
-    fn has_changed_rows(&self, version: u64) -> io::Result<bool> {
-        let latest = self.snapshot.as_ref().map(|snapshot| snapshot.version());
-        let Some(latest) = latest.filter(|latest| *latest >= version) else {
-            return Ok(true);
+    fn changes(&self, version: u64, rewrite: Option<&Rewrite>) -> io::Result<Vec<RivalChange>> {
+        let Some(snapshot) = &self.snapshot else {
+            return Ok(vec![RivalChange::Unknown]);
         };
-        for later in version + 1..=latest {
-            let Some(lines) = self.folder.get(&commit_name(later))? else {
-                return Ok(true);
-            };
-            for action in serde_json::Deserializer::from_slice(&lines).into_iter() {
-                let Action { add, remove } = action?;
-                if add.or(remove).is_some_and(|file| file.data_change) {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
+        changes::since(
+            self.folder.as_ref(),
+            &self.engine,
+            snapshot,
+            version,
+            rewrite,
+        )
+        .map_err(into_io)
     }
 
-    fn commit(&mut self, commit: &Commit<'_>) -> io::Result<bool> {
+    fn stale_ledger(&self, application: &str) -> io::Result<Option<StaleLedger>> {
         let Some(snapshot) = &self.snapshot else {
-            let lines = first_version(commit)?;
-            return self.folder.put_new(&commit_name(0), lines.as_bytes());
+            return Ok(None);
         };
-        let transaction = self.prepare(snapshot, commit).map_err(into_io)?;
-        match transaction.commit(&self.engine).map_err(into_io)? {
-            CommitResult::Committed(done) => {
-                self.snapshot = done.post_commit_snapshot().cloned();
-                Ok(true)
-            }
-            CommitResult::Conflicted(_) => Ok(false),
-            CommitResult::Retryable(failed) => Err(into_io(failed.error)),
-        }
+        changes::stale_ledger(self.folder.as_ref(), snapshot.version(), application)
     }
 
-    fn checkpoint(&self) -> io::Result<()> {
-        let Some(snapshot) = &self.snapshot else {
-            return Ok(());
-        };
-        let interval = snapshot.table_properties().checkpoint_interval;
-        let last = snapshot.log_segment().checkpoint_version.unwrap_or(0);
-        if snapshot.version() - last >= interval.map_or(CHECKPOINT_INTERVAL, u64::from) {
-            snapshot.checkpoint(&self.engine, None).map_err(into_io)?;
-        }
-        Ok(())
+    fn commit(&mut self, commit: &Commit, transactions: &[(String, i64)]) -> io::Result<bool> {
+        let snapshot = self.snapshot.as_ref();
+        let lines =
+            actions::encode(commit, transactions, snapshot, &self.engine).map_err(into_io)?;
+        let version = snapshot.map_or(0, |snapshot| snapshot.version() + 1);
+        self.folder.put_new(&commit_name(version), lines.as_bytes())
     }
 }
 
@@ -180,72 +158,25 @@ impl Log {
         let mut names = entries.iter().map(|entry| &entry.name[LOG_FOLDER.len()..]);
         Ok(names.any(|name| name.starts_with(|first: char| first.is_ascii_digit())))
     }
+}
 
-    fn prepare(&self, snapshot: &SnapshotRef, commit: &Commit<'_>) -> KernelResult<Transaction> {
-        let mode = if commit.overwrites {
-            "Overwrite"
-        } else {
-            "Append"
-        };
-        let mut builder = snapshot
-            .clone()
-            .update_table(UpdateTableOperation::Write, ENGINE, true)
-            .with_operation_parameters([("mode", Some(mode))]);
-        for (application, version) in commit.transactions {
-            builder = builder.with_transaction_id(application, *version);
-        }
-        if !commit.overwrites && !commit.files.is_empty() {
-            builder = builder.with_blind_append();
-        }
-        let mut transaction = builder.build(&self.engine, Box::new(FileSystemCommitter::new()))?;
-
-        if commit.overwrites {
-            // All rows are new, so none has an id to keep.
-            transaction.ack_row_tracking_preservation();
-            let scan = snapshot.clone().scan_builder().build()?;
-            for files in scan.scan_metadata(&self.engine)? {
-                transaction.remove_files(files?.scan_files);
-            }
-        }
-        add_files(&mut transaction, commit.files)?;
-        Ok(transaction)
+/// Returns the beginning of a refusal, and the features of a table that the job would break.
+fn protecting_features(needs: Needs) -> (&'static str, &'static [TableFeature]) {
+    use TableFeature::{AppendOnly, ChangeDataFeed, ClusteredTable, RowTracking};
+    match needs.rewrite {
+        Some(RewriteKind::Optimize) => ("Vivat cannot optimize", &[RowTracking]),
+        Some(RewriteKind::Delete | RewriteKind::Replace) => (
+            "Vivat cannot remove rows from",
+            &[AppendOnly, ChangeDataFeed, RowTracking],
+        ),
+        None if needs.overwrites_schema => (
+            "--overwrite-schema cannot replace",
+            &[AppendOnly, ChangeDataFeed, ClusteredTable],
+        ),
+        None if needs.overwrites => (
+            "--overwrite cannot replace the rows of",
+            &[AppendOnly, ChangeDataFeed],
+        ),
+        None => ("", &[]),
     }
-}
-
-/// Gives the kernel the new files. It takes their statistics with the types of their columns.
-fn add_files(transaction: &mut Transaction, files: &[AddedFile]) -> KernelResult<()> {
-    let statistics = Schema::try_from_kernel(transaction.stats_schema()?.as_ref())?;
-    let wanted = Schema::try_from_kernel(transaction.add_files_schema().as_ref())?;
-    let fields = wanted
-        .fields()
-        .iter()
-        .map(|field| match field.name().as_str() {
-            "stats" => Field::new("stats", DataType::Struct(statistics.fields().clone()), true),
-            _ => Field::clone(field),
-        });
-    let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-
-    // The statistics stay text, because a JSON value would round their decimals.
-    let line = |file: &AddedFile| {
-        let others = added(file).to_string();
-        format!("{{\"stats\":{},{}\n", file.facts.statistics, &others[1..])
-    };
-    let lines: String = files.iter().map(line).collect();
-    for batch in ReaderBuilder::new(schema).build(lines.as_bytes())? {
-        transaction.add_files(Box::new(ArrowEngineData::new(batch?)));
-    }
-    Ok(())
-}
-
-/// A line of a commit, as far as it tells whether rows have changed.
-#[derive(Deserialize)]
-struct Action {
-    add: Option<FileAction>,
-    remove: Option<FileAction>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct FileAction {
-    data_change: bool,
 }

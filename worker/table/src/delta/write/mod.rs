@@ -1,11 +1,15 @@
 //! Writes Delta tables: their schemas, the facts of their files, and their logs.
 
-mod create;
+mod actions;
+mod changes;
 mod facts;
 mod log;
+mod reach;
 mod schema;
 mod storage;
+mod upkeep;
 
 pub(crate) use self::facts::{partition_value, statistics};
 pub(crate) use self::log::open;
+pub(crate) use self::reach::reach;
 pub(crate) use self::schema::{columns, definition, stored_field};

@@ -4,6 +4,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema, TimeUnit};
 use datafusion::arrow::error::ArrowError;
 use delta_kernel::engine::arrow_conversion::{TryFromArrow, TryFromKernel};
 use delta_kernel::schema::StructType;
+use delta_kernel::snapshot::Snapshot;
 use vivat_engine::table_files::TableDefinition;
 
 use crate::types::{common_decimal, decoded, is_uuid};
@@ -54,7 +55,12 @@ pub(crate) fn definition(
     ))
 }
 
-pub(super) fn from_kernel(schema: &StructType, partition_by: Vec<String>) -> TableDefinition {
+pub(super) fn from_snapshot(snapshot: &Snapshot) -> TableDefinition {
+    let partition_by = snapshot.table_configuration().logical_partition_columns();
+    from_kernel(&snapshot.schema(), partition_by.to_vec())
+}
+
+fn from_kernel(schema: &StructType, partition_by: Vec<String>) -> TableDefinition {
     let mut json = serde_json::to_value(schema).expect("a schema has only texts as keys");
     // Definitions are compared as texts.
     json.sort_all_objects();

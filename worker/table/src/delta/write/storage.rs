@@ -10,10 +10,11 @@ use delta_kernel::{
 use parking_lot::Mutex;
 use url::Url;
 use vivat_engine::delta_log::{Entry, TableFolder};
+pub(super) use vivat_shared::delta::commit_name;
 
 pub(super) const ROOT: &str = "memory:///table/";
 /// The one file of a log that is replaced.
-const LAST_CHECKPOINT: &str = "_delta_log/_last_checkpoint";
+pub(super) const LAST_CHECKPOINT: &str = "_delta_log/_last_checkpoint";
 /// A larger file of a log, which is a checkpoint, is not kept in memory.
 const KNOWN_BYTES_MAX: usize = 4 << 20;
 
@@ -125,6 +126,6 @@ impl StorageHandler for FolderStorage {
     }
 
     fn delete(&self, _: &Url) -> KernelResult<()> {
-        Err(KernelError::unsupported("Vivat never cleans a log"))
+        Err(KernelError::unsupported("only a vacuum cleans a log"))
     }
 }

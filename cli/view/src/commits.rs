@@ -1,0 +1,85 @@
+//! Makes sentences of what a job has done to its Delta table.
+
+use vivat_shared::details::{
+    AddedColumn, Details, DroppedPartitions, ExtraColumn, StaleLedger, StaleReason, TableCommit,
+};
+use vivat_shared::view::{JobState, JobView};
+
+use crate::details::Remark;
+use crate::quantity::counted;
+
+pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
+    let mut remarks = Vec::from_iter(stale_ledger(job));
+    if job.state == JobState::Succeeded {
+        remarks.extend(column_remarks(&job.details));
+        remarks.extend(
+            job.details
+                .get()
+                .map(|commit| Remark::new("table-commit", commit_text(commit))),
+        );
+    }
+    remarks
+}
+
+fn commit_text(commit: TableCommit) -> String {
+    let Some(version) = commit.version else {
+        return "there was nothing to change, so the table has no new version".to_owned();
+    };
+    let [removed, added] =
+        [commit.removed_rows, commit.added_rows].map(|rows| counted(rows, "row"));
+    let [old, new] = [commit.removed_files, commit.added_files].map(|files| counted(files, "file"));
+    match (commit.removed_rows, commit.added_rows) {
+        (0, 0) => format!("version {version} has the same rows, and replaces {old} with {new}"),
+        (_, 0) => format!("version {version} removes {removed}"),
+        _ => format!("version {version} removes {removed}, and adds {added}"),
+    }
+}
+
+fn column_remarks(details: &Details) -> Vec<Remark> {
+    let added: Vec<AddedColumn> = details.all().collect();
+    let mut remarks = Vec::new();
+    for AddedColumn { name, data_type } in &added {
+        let text = format!("added the column `{name}` as {data_type}; it is null in earlier rows");
+        remarks.push(Remark::new("added-column", text));
+    }
+    for ExtraColumn { name } in details.all() {
+        if added.iter().all(|column| column.name != name) {
+            let text = format!("`{name}` is added to the table only with its first value");
+            remarks.push(Remark::new("waiting-column", text));
+        }
+    }
+    if let Some(DroppedPartitions { columns }) = details.get() {
+        let text = format!(
+            "the table is no longer partitioned by `{columns}`: --overwrite-schema keeps only the \
+             partitions that --partition-by names"
+        );
+        remarks.push(Remark::new("dropped-partitions", text));
+    }
+    remarks
+}
+
+/// Warns that loads may double rows or miss some. It is printed also under `--quiet`.
+pub fn stale_ledger(job: &JobView) -> Option<Remark> {
+    let stale: StaleLedger = job.details.get()?;
+    let version = stale.version;
+    let repair = "load once with --overwrite in the place of --append, which removes the rows of \
+                  all files that are no longer in the input";
+    let text = match stale.reason() {
+        StaleReason::Overwrites => {
+            "the table has kept its own rows, but --overwrite forgets which files were loaded: \
+             move them out of the input, or the next load adds them again; `delete from` removes \
+             rows and remembers the files"
+                .to_owned()
+        }
+        StaleReason::Overwritten => format!(
+            "version {version} overwrote the table from its own rows, and unlike `delete from` \
+             that forgets which files were loaded: if their rows are there twice now, {repair}"
+        ),
+        StaleReason::Restored => format!(
+            "version {version} is a RESTORE, and files whose rows it took back still count as \
+             loaded: load them with --reload FILE --replace-where CONDITION in the place of \
+             --append, which removes the rows that match; or {repair}"
+        ),
+    };
+    Some(Remark::new("stale-ledger", text))
+}

@@ -1,0 +1,107 @@
+//! The details about what a commit does to a Delta table.
+
+use prost::Message;
+
+use super::{Detail, Rule};
+
+/// What a job has committed that deletes, replaces or compacts rows.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct TableCommit {
+    /// The new version. `None` if there was nothing to change.
+    #[prost(uint64, optional, tag = "1")]
+    pub version: Option<u64>,
+    /// The rows that are gone.
+    #[prost(uint64, tag = "2")]
+    pub removed_rows: u64,
+    /// The rows that are new.
+    #[prost(uint64, tag = "3")]
+    pub added_rows: u64,
+    /// The files that the table no longer names.
+    #[prost(uint64, tag = "4")]
+    pub removed_files: u64,
+    /// The new files.
+    #[prost(uint64, tag = "5")]
+    pub added_files: u64,
+}
+
+impl Detail for TableCommit {
+    const KIND: &'static str = "commits-of-tables";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// A column of the query that the table lacks, under `--add-columns`.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ExtraColumn {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+}
+
+impl Detail for ExtraColumn {
+    const KIND: &'static str = "extra-columns";
+    const RULE: Rule = Rule::list(32);
+
+    fn key(&self) -> String {
+        self.name.clone()
+    }
+}
+
+/// A column or a nested field that a commit has added to its table.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AddedColumn {
+    /// Its name, after those of the structs around it.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its type, as Delta calls it.
+    #[prost(string, tag = "2")]
+    pub data_type: String,
+}
+
+impl Detail for AddedColumn {
+    const KIND: &'static str = "added-columns";
+    const RULE: Rule = Rule::list(32);
+
+    fn key(&self) -> String {
+        self.name.clone()
+    }
+}
+
+/// `--overwrite-schema` has left a table without its partitions.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct DroppedPartitions {
+    /// Their columns, with commas.
+    #[prost(string, tag = "1")]
+    pub columns: String,
+}
+
+impl Detail for DroppedPartitions {
+    const KIND: &'static str = "dropped-partitions";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// Why the ledger of a table may not fit its rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+pub enum StaleReason {
+    /// This job has overwritten the table from its own rows.
+    Overwrites = 0,
+    /// An earlier job has.
+    Overwritten = 1,
+    /// Another tool has restored an older version.
+    Restored = 2,
+}
+
+/// The ledger of a table may not fit its rows.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct StaleLedger {
+    /// Why.
+    #[prost(enumeration = "StaleReason", tag = "1")]
+    pub reason: i32,
+    /// The version that has caused it.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+}
+
+impl Detail for StaleLedger {
+    const KIND: &'static str = "stale-ledgers";
+    const RULE: Rule = Rule::ONE;
+}

@@ -1,0 +1,218 @@
+//! Finds in a log what other writers have done. The caller decides what follows from it.
+
+use std::collections::HashSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use delta_kernel::engine::to_json_bytes;
+use delta_kernel::expressions::Predicate;
+use delta_kernel::snapshot::SnapshotRef;
+use delta_kernel::{KernelError, KernelResult};
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::Value;
+use vivat_engine::delta_log::{RivalChange, TableFolder};
+use vivat_engine::table_files::{Rewrite, RewriteKind};
+use vivat_shared::details::{StaleLedger, StaleReason};
+
+use super::storage::commit_name;
+use crate::delta::engine::DeltaEngine;
+
+/// In the `commitInfo` of a query that has read the table which it writes.
+pub(super) const READS_TABLE: &str = "vivatReadsTable";
+/// How many versions are fetched at once.
+const BATCH_VERSIONS: u64 = 16;
+/// How far back a load looks for the load before it.
+const LOOK_BACK_VERSIONS: u64 = 256;
+
+/// A line of a commit.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Action {
+    add: Option<FileAction>,
+    remove: Option<FileAction>,
+    protocol: Option<IgnoredAny>,
+    #[serde(default)]
+    txn: Value,
+    #[serde(default)]
+    commit_info: Value,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct FileAction {
+    path: String,
+    data_change: bool,
+}
+
+/// Returns the actions of each version, or `None` for one that the log lacks.
+fn read_versions(
+    folder: &dyn TableFolder,
+    versions: RangeInclusive<u64>,
+) -> std::io::Result<Vec<Option<Vec<Action>>>> {
+    let names: Vec<String> = versions.map(commit_name).collect();
+    let mut all = Vec::new();
+    for lines in folder.get_all(&Vec::from_iter(names.iter().map(String::as_str)))? {
+        let actions = lines.map(|lines| {
+            serde_json::Deserializer::from_slice(&lines)
+                .into_iter()
+                .collect::<Result<_, _>>()
+        });
+        all.push(actions.transpose()?);
+    }
+    Ok(all)
+}
+
+/// Returns a path of the log without escapes, because writers differ in what they escape.
+pub(super) fn plain_path(path: &str) -> String {
+    percent_decode_str(path).decode_utf8_lossy().into_owned()
+}
+
+/// Visits the files of a version that may match: the plain path of each, and the kernel's row.
+pub(super) fn for_each_file(
+    snapshot: &SnapshotRef,
+    engine: &DeltaEngine,
+    predicate: Option<Predicate>,
+    mut visit: impl FnMut(&str, &Value),
+) -> KernelResult<()> {
+    let scan = snapshot
+        .clone()
+        .scan_builder()
+        .with_predicate(predicate.map(Arc::new))
+        .without_row_transforms()
+        .build()?;
+    for batch in scan.scan_metadata(engine)? {
+        let lines = to_json_bytes(std::iter::once(Ok(batch?.scan_files)))?;
+        for file in serde_json::Deserializer::from_slice(&lines).into_iter() {
+            let file: Value = file.map_err(KernelError::MalformedJson)?;
+            visit(
+                &plain_path(file["path"].as_str().unwrap_or_default()),
+                &file,
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Returns what has happened after a version, up to `snapshot`.
+pub(super) fn since(
+    folder: &dyn TableFolder,
+    engine: &DeltaEngine,
+    snapshot: &SnapshotRef,
+    mut version: u64,
+    rewrite: Option<&Rewrite>,
+) -> KernelResult<Vec<RivalChange>> {
+    if version > snapshot.version() {
+        return Ok(vec![RivalChange::Unknown]);
+    }
+    let mut actions = Vec::new();
+    while version < snapshot.version() {
+        let last = snapshot.version().min(version + BATCH_VERSIONS);
+        for found in read_versions(folder, version + 1..=last).map_err(KernelError::IOError)? {
+            let Some(found) = found else {
+                return Ok(vec![RivalChange::Unknown]);
+            };
+            actions.extend(found);
+        }
+        version = last;
+    }
+
+    let mut changes = Vec::new();
+    if actions.iter().any(|action| action.protocol.is_some()) {
+        changes.push(RivalChange::Protocol);
+    }
+    let adds = actions.iter().filter_map(|action| action.add.as_ref());
+    let removes = actions.iter().filter_map(|action| action.remove.as_ref());
+    if adds
+        .clone()
+        .chain(removes.clone())
+        .any(|file| file.data_change)
+    {
+        changes.push(RivalChange::Rows);
+    }
+    let Some(rewrite) = rewrite else {
+        return Ok(changes);
+    };
+
+    // A new deletion vector removes the file with its old one.
+    let removed: HashSet<String> = removes.map(|file| plain_path(&file.path)).collect();
+    let added: HashSet<String> = adds
+        .filter(|file| file.data_change)
+        .map(|file| plain_path(&file.path))
+        .collect();
+    if rewrite
+        .removed
+        .iter()
+        .any(|path| removed.contains(&plain_path(path)))
+    {
+        changes.push(RivalChange::RemovedFile);
+    } else if rewrite.kind != RewriteKind::Optimize
+        && !added.is_empty()
+        // If a new file is gone again, a compaction may have put its rows into any other.
+        && (!added.is_disjoint(&removed) || may_match(snapshot, engine, rewrite, &added)?)
+    {
+        changes.push(RivalChange::MatchingRows);
+    }
+    Ok(changes)
+}
+
+/// Returns false if partitions and statistics show that no row of these files matches.
+fn may_match(
+    snapshot: &SnapshotRef,
+    engine: &DeltaEngine,
+    rewrite: &Rewrite,
+    paths: &HashSet<String>,
+) -> KernelResult<bool> {
+    let reach = rewrite.reach.as_deref();
+    let Some(predicate) = reach.and_then(|json| serde_json::from_str(json).ok()) else {
+        return Ok(true);
+    };
+    let mut matches = false;
+    for_each_file(snapshot, engine, Some(predicate), |path, _| {
+        matches |= paths.contains(path)
+    })?;
+    Ok(matches)
+}
+
+/// Goes back from the latest version to the one that has named the last ledger of `application`.
+pub(super) fn stale_ledger(
+    folder: &dyn TableFolder,
+    latest: u64,
+    application: &str,
+) -> std::io::Result<Option<StaleLedger>> {
+    let mut version = latest + 1;
+    while version > latest.saturating_sub(LOOK_BACK_VERSIONS) {
+        // Mostly the latest version is a load, so the batches begin small.
+        let batch = (latest + 1 - version).clamp(1, BATCH_VERSIONS);
+        let found = read_versions(folder, version.saturating_sub(batch)..=version - 1)?;
+        for actions in found.into_iter().rev() {
+            version -= 1;
+            let Some(actions) = actions else {
+                return Ok(None);
+            };
+            let names_ledger = actions
+                .iter()
+                .any(|action| action.txn["appId"] == application);
+            let reason = actions
+                .iter()
+                .find_map(|action| stale_reason(&action.commit_info, names_ledger));
+            if reason.is_some() || names_ledger {
+                return Ok(reason.map(|reason| StaleLedger {
+                    reason: reason.into(),
+                    version,
+                }));
+            }
+        }
+    }
+    Ok(None)
+}
+
+fn stale_reason(info: &Value, names_ledger: bool) -> Option<StaleReason> {
+    if info["operation"] == "RESTORE" {
+        return Some(StaleReason::Restored);
+    }
+    let parameters = &info["operationParameters"];
+    let overwrites = parameters["mode"] == "Overwrite" && parameters["predicate"].is_null();
+    (names_ledger && overwrites && info[READS_TABLE] == true).then_some(StaleReason::Overwritten)
+}
