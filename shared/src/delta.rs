@@ -31,3 +31,25 @@ pub fn table_name(file: &InputFile) -> Option<&str> {
         .strip_suffix(LOG)
         .filter(|_| file.path.ends_with(LOG))
 }
+
+/// Returns the path of a version's commit, below the table.
+#[must_use]
+pub fn commit_name(version: u64) -> String {
+    format!("_delta_log/{version:020}.json")
+}
+
+/// Returns the version of a commit, a checkpoint or a checksum, by its path below the table.
+#[must_use]
+pub fn log_version(name: &str) -> Option<u64> {
+    const DIGITS: usize = 20;
+    let (number, rest) = name.strip_prefix("_delta_log/")?.split_once('.')?;
+    let (_, suffix) = name.rsplit_once('.')?;
+    let is_log = ["crc", "json", "parquet"].contains(&suffix) && !rest.contains('/');
+    (is_log && number.len() == DIGITS).then(|| number.parse().ok())?
+}
+
+/// Returns the version, if this is the [name of a commit](commit_name).
+#[must_use]
+pub fn commit_version(name: &str) -> Option<u64> {
+    log_version(name).filter(|version| commit_name(*version) == name)
+}

@@ -51,3 +51,13 @@ def test_append_from_a_second_mount_counts_or_is_refused(
         vivat.run(append(there, 2, "--single-writer"))
         vivat.run(append(there, 3, "--single-writer"))
     assert rows(here) == [1, 2, 3]
+
+
+def test_vacuum_leaves_the_files_of_the_newest_version(place: Place, vivat: Vivat) -> None:
+    table = place.url("table")
+    vivat.run(append(place, 1))
+    vivat.run(["sql", "select 2 as n", "--output", table, "--parts-format=delta", "--overwrite"])
+    for retention, files in [("", 2), ("retain 0 hours", 1)]:
+        vivat.run(["sql", f"vacuum '{table}' {retention}", "--yes"])
+        assert sum(name.endswith(".parquet") for name in place.files("table")) == files
+    assert rows(place) == [2]

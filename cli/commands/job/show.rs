@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use comfy_table::{Cell, Color};
 use vivat_client::{JobPage, LeaderClient};
 use vivat_shared::attempt::counters;
-use vivat_shared::details::{Inputs, LoadFiles, WrittenFiles};
+use vivat_shared::details::{Inputs, LoadFiles, TableCommit, WrittenFiles};
 use vivat_shared::failed_inputs::lacks_inputs;
 use vivat_shared::ids::JobId;
 use vivat_shared::job_query::JobQuery;
@@ -160,6 +160,15 @@ pub fn summary(job: &JobView) -> String {
         }
         0 if matches!(job.details.get(), Some(LoadFiles { new: 0, .. })) => {
             "nothing to load".to_owned()
+        }
+        0 if let Some(vacuumed) = job.details.get() => vivat_view::vacuum::summary(&vacuumed),
+        // The written rows are mostly old ones. A remark counts those that were removed and added.
+        0 if job.details.get::<TableCommit>().is_some() => {
+            let files = counted(job.details.sums::<WrittenFiles>().count, "file");
+            format!(
+                "wrote {files} from {}",
+                ByteSize(sum(counters::MAP_INPUT_BYTES))
+            )
         }
         // A query has no maps, and reads its input itself.
         0 if stages::is_staged(job) => {

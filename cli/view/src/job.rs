@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use serde::Serialize;
 use vivat_client::json::{self, timestamp};
 use vivat_shared::cause::{FailureCause, InputRange};
-use vivat_shared::details::{Generators, Schemas};
+use vivat_shared::details::{Generators, Schemas, Vacuumed};
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::AttemptId;
@@ -52,6 +52,8 @@ pub struct Job<'a> {
     schemas: Option<Schemas>,
     #[serde(skip_serializing_if = "Option::is_none")]
     generators: Option<Generators>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    vacuum: Option<Vacuumed>,
     /// What running attempts last reported.
     pub statuses: Vec<Status<'a>>,
     rounds: Vec<Round>,
@@ -203,6 +205,7 @@ impl<'a> Job<'a> {
             counters_dropped: details::dropped_counters(view).is_some(),
             schemas: view.details.get(),
             generators: view.details.get(),
+            vacuum: view.details.get(),
             statuses: statuses.collect(),
             rounds: view.rounds.iter().map(Round::new).collect(),
             stages: stages::of_queries(view),
@@ -317,6 +320,9 @@ impl<'a> Job<'a> {
                 .map(|plan| ("replanned", plan.text.clone())),
         );
         lines.extend(details::load_files(job).map(|files| ("table", files)));
+        if let Some(vacuumed) = job.details.get() {
+            lines.push(("vacuum", crate::vacuum::summary(&vacuumed)));
+        }
         lines.extend(format::cpu_time(job).map(|time| ("processor", time.to_string())));
         lines
     }

@@ -188,6 +188,11 @@ impl WorkerDir {
         is_below(self.temporary.as_deref(), path)
     }
 
+    /// Returns true if the worker's cluster is inside one command, and ends with it.
+    pub(crate) fn is_embedded(&self) -> bool {
+        self.temporary.is_some()
+    }
+
     /// Returns the worker's random id, which stays the same across restarts.
     pub(crate) fn uid(&self) -> &str {
         &self.uid

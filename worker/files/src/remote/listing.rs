@@ -34,13 +34,30 @@ impl Store {
     ) -> Result<(Vec<ObjectMeta>, u64), RemoteError> {
         match &self.pages {
             // Each page has its own timeout.
-            Some(pages) => around_odd_keys(pages, below, is_deep, most).await,
+            Some(pages) => around_odd_keys(pages, below, None, is_deep, most).await,
             None if is_deep => Ok((everything(self.objects.as_ref(), below, most).await?, 0)),
             None => {
                 let listed = soon(self.objects.list_with_delimiter(Some(below))).await?;
                 Ok((listed.objects, 0))
             }
         }
+    }
+
+    /// Lists the objects directly below a prefix. Those up to `start` are left out if the store
+    /// can do that.
+    pub async fn list_after(
+        &self,
+        below: &Path,
+        start: Option<&Path>,
+        most: usize,
+    ) -> Result<Vec<ObjectMeta>, RemoteError> {
+        if let (Some(pages), Some(_)) = (&self.pages, start)
+            && let Ok((found, _)) = around_odd_keys(pages, below, start, false, most).await
+        {
+            return Ok(found);
+        }
+        // Some stores refuse a start, each with another error.
+        Ok(self.list(below, false, most).await?.0)
     }
 }
 
@@ -63,6 +80,7 @@ async fn everything(
 async fn around_odd_keys(
     pages: &Arc<dyn PaginatedListStore>,
     below: &Path,
+    start: Option<&Path>,
     is_deep: bool,
     most: usize,
 ) -> Result<(Vec<ObjectMeta>, u64), RemoteError> {
@@ -73,6 +91,7 @@ async fn around_odd_keys(
     let mut options = PaginatedListOptions {
         delimiter: (!is_deep).then_some("/".into()),
         max_keys: Some(PAGE_KEYS),
+        offset: start.map(Path::to_string),
         ..PaginatedListOptions::default()
     };
     let (mut found, mut odd_keys) = (Vec::new(), 0);

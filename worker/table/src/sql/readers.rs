@@ -50,6 +50,7 @@ impl Reader {
         let mut reader = Self::default();
         match function.trim_end_matches("_auto") {
             "read" | "delta_scan" => {}
+            "delta_history" => reader.set("history", "all"),
             "read_csv" => {
                 reader.set("format", "csv");
                 reader.columns.counts_from_0 = true;
@@ -112,6 +113,7 @@ impl Reader {
                 self.columns.states_header = true;
                 self.set("no-header", &(!truth(value)?).to_string());
             }
+            "commits" if function == "delta_history" => self.set("history", &literal(value)?),
             "filename" => self.has_filename = truth(value)?,
             "hive_partitioning" if !truth(value)? => {
                 return unsupported("write * exclude (column)");

@@ -16,7 +16,7 @@ use vivat_shared::dataset::is_contained;
 use super::probe::probe;
 use super::{Directory, at, discard, entries, if_present, rename_no_replace};
 use crate::output::Abilities;
-use crate::output::delta::{Exclusion, PENDING_FOLDER, TableStore, is_foreign};
+use crate::output::delta::{Exclusion, PENDING_FOLDER, RECEIPT_FOLDER, TableStore, is_foreign};
 use crate::output::store::{StagedFile, Staging, folders_of};
 
 /// A commit waits two minutes for another one on the same mount.
@@ -239,6 +239,43 @@ impl TableStore for LocalTable {
 
     fn stat_all(&self, names: &[&str]) -> io::Result<Vec<Option<Entry>>> {
         names.iter().map(|name| self.stat(name)).collect()
+    }
+
+    fn list_all(&self) -> io::Result<Vec<Entry>> {
+        let (mut found, mut folders) = (Vec::new(), vec![String::new()]);
+        while let Some(folder) = folders.pop() {
+            for listed in entries(&self.directory.target.join(&folder))? {
+                // No log can have a name that is not text.
+                let Ok(name) = listed.file_name().into_string() else {
+                    continue;
+                };
+                let is_closed = name.starts_with('.') || name == "lost+found";
+                match if_present(listed.metadata())? {
+                    Some(file) if file.is_file() => {
+                        found.push(entry(folder.clone() + &name, &file))
+                    }
+                    Some(file) if file.is_dir() && !is_closed => {
+                        folders.push(format!("{folder}{name}/"))
+                    }
+                    Some(_) | None => {}
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    fn remove_with_folders(&self, names: Vec<String>) -> io::Result<()> {
+        let folders: BTreeSet<String> = names
+            .iter()
+            .flat_map(|name| folders_of(name))
+            .filter(|folder| folder.contains('=') || folder.starts_with(RECEIPT_FOLDER))
+            .map(str::to_owned)
+            .collect();
+        self.remove_all(names)?;
+        for folder in folders.iter().rev() {
+            let _not_empty = fs::remove_dir(self.path(folder)?);
+        }
+        Ok(())
     }
 
     fn sync_log(&self) -> io::Result<()> {

@@ -56,8 +56,10 @@ impl Objects {
 impl TableFolder for Objects {
     fn list(&self, folder: &str, after: &str) -> io::Result<Vec<Entry>> {
         let top = self.object(folder)?;
-        let listing = retry_for(|| top.store.list(&top.path, false, LISTED_MAX));
-        let (objects, _not_ours) = self.waiting.wait(listing)??;
+        let start = self.object(after)?.path;
+        let start = (after > folder).then_some(&start);
+        let listing = retry_for(|| top.store.list_after(&top.path, start, LISTED_MAX));
+        let objects = self.waiting.wait(listing)??;
         let entries = objects.iter().map(|object| self.entry(object));
         Ok(entries
             .filter(|entry| entry.name.starts_with(folder) && entry.name.as_str() > after)
@@ -115,6 +117,17 @@ impl TableStore for Objects {
     fn stat_all(&self, names: &[&str]) -> io::Result<Vec<Option<Entry>>> {
         let heads = stream::iter(names).map(|name| self.head(name));
         self.wait(heads.buffered(CALLS_AT_ONCE).try_collect())
+    }
+
+    fn list_all(&self) -> io::Result<Vec<Entry>> {
+        let top = &self.prefix;
+        let listing = retry_for(|| top.store.list(&top.path, true, LISTED_MAX));
+        let (objects, _not_ours) = self.waiting.wait(listing)??;
+        if objects.len() > LISTED_MAX {
+            let problem = format!("it has more than {LISTED_MAX} objects");
+            return Err(io::Error::other(problem));
+        }
+        Ok(objects.iter().map(|object| self.entry(object)).collect())
     }
 
     fn sync_log(&self) -> io::Result<()> {

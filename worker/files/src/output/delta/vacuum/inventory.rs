@@ -1,0 +1,137 @@
+//! Tells the kept versions of a table from the earlier ones, and what each of them names.
+
+use std::collections::{BTreeMap, HashSet};
+use std::io;
+use std::time::Duration;
+
+use vivat_engine::delta_log::{DeltaLog, Entry};
+use vivat_engine::delta_upkeep::Retention;
+use vivat_shared::delta::log_version;
+
+use super::data_files::NamedFiles;
+use crate::output::delta::writer::{RECEIPT_FOLDER, receipt_name};
+use crate::output::delta::{PENDING_FOLDER, ledger};
+
+/// How many commits are in memory at once.
+const COMMITS_AT_ONCE: usize = 64;
+
+/// The folder and the log of a table, as one attempt has found them.
+pub(super) struct Inventory {
+    pub log: Box<dyn DeltaLog>,
+    pub newest: u64,
+    /// All files, by name.
+    pub listed: Vec<Entry>,
+    /// When each version was committed. Those after the listing are missing.
+    pub committed_ms: BTreeMap<u64, i64>,
+    /// The store's time before the listing.
+    pub now_ms: i64,
+}
+
+/// What the versions of a log name.
+#[derive(Default)]
+pub(super) struct References {
+    pub files: NamedFiles,
+    pub kept_ledgers: HashSet<i64>,
+    pub earlier_ledgers: HashSet<i64>,
+}
+
+impl Inventory {
+    pub(super) fn time_before(&self, span: Duration) -> i64 {
+        self.now_ms
+            .saturating_sub(span.as_millis().try_into().unwrap_or(i64::MAX))
+    }
+
+    /// Returns the version that was the newest at a time, or `None` if the log begins later. If
+    /// the times of commits are out of order, it errs towards an earlier version.
+    pub(super) fn version_at(&self, time_ms: i64) -> Option<u64> {
+        self.committed_ms
+            .iter()
+            .take_while(|(_, committed_ms)| **committed_ms <= time_ms)
+            .map(|(version, _)| *version)
+            .last()
+    }
+
+    /// Reads the whole log. A file of a kept version is in the newest one, or a commit after the
+    /// oldest kept one has removed it.
+    pub(super) fn references(&self, oldest: Option<u64>, start_ms: i64) -> io::Result<References> {
+        let (log, mut found) = (&self.log, References::default());
+        found.files.kept.extend(log.live_files()?);
+        found
+            .kept_ledgers
+            .extend(log.transaction(ledger::APPLICATION)?);
+        let mut versions: Vec<u64> = self.committed_ms.keys().copied().collect();
+        if let Some(version) = oldest.or(versions.first().copied()) {
+            found
+                .kept_ledgers
+                .extend(log.transaction_at(version, ledger::APPLICATION)?);
+        }
+
+        versions.extend(versions.last().map_or(self.newest, |last| last + 1)..=self.newest);
+        let first_kept = oldest.map_or(0, |oldest| oldest + 1);
+        let mut missing_commits = self.newest + 1 - first_kept;
+        for versions in versions.chunks(COMMITS_AT_ONCE) {
+            for (version, commit) in versions.iter().zip(log.commits(versions)?) {
+                let Some(commit) = commit else {
+                    continue;
+                };
+                let ledgers = commit
+                    .transactions
+                    .iter()
+                    .filter(|transaction| transaction.application == ledger::APPLICATION)
+                    .map(|transaction| transaction.id);
+                if *version >= first_kept {
+                    missing_commits -= 1;
+                    found.files.kept.extend(commit.uris);
+                    found.kept_ledgers.extend(ledgers);
+                } else {
+                    found.files.earlier.extend(commit.uris);
+                    found.earlier_ledgers.extend(ledgers);
+                }
+            }
+        }
+
+        // Where the log was cleaned within the retention, only the writers' own times are left.
+        for tombstone in log.tombstones()? {
+            let is_recent = tombstone
+                .removed_ms
+                .is_none_or(|removed_ms| removed_ms > start_ms);
+            if missing_commits > 0 && is_recent {
+                found.files.kept.insert(tombstone.uri);
+            } else {
+                found.files.earlier.insert(tombstone.uri);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns the old notes of jobs, and the old receipts of all commits but the last.
+    pub(super) fn notes_before(&self, time_ms: i64) -> Vec<String> {
+        let last_receipt = receipt_name(self.newest);
+        self.listed
+            .iter()
+            .filter(|entry| entry.modified_ms < time_ms && entry.name != last_receipt)
+            .filter(|entry| {
+                entry.name.starts_with(PENDING_FOLDER) || entry.name.starts_with(RECEIPT_FOLDER)
+            })
+            .map(|entry| entry.name.clone())
+            .collect()
+    }
+
+    /// Returns the log before the last checkpoint that is older than both retentions. The oldest
+    /// file comes first, so that the log never has a gap.
+    pub(super) fn expired_log(&self, retention: Retention) -> io::Result<Vec<String>> {
+        let start_ms = retention
+            .log
+            .map(|span| self.time_before(span.max(retention.files)));
+        let Some(version) = start_ms.and_then(|start_ms| self.version_at(start_ms)) else {
+            return Ok(Vec::new());
+        };
+        let checkpoint = self.log.checkpoint_up_to(version)?.unwrap_or(0);
+        Ok(self
+            .listed
+            .iter()
+            .filter(|entry| log_version(&entry.name).is_some_and(|version| version < checkpoint))
+            .map(|entry| entry.name.clone())
+            .collect())
+    }
+}

@@ -1,0 +1,371 @@
+//! Tells a vacuum what a log names, and writes checkpoints.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+use std::{io, iter};
+
+use datafusion::arrow::array::{Array, AsArray, BooleanArray, RecordBatch, StructArray};
+use datafusion::arrow::compute::filter_record_batch;
+use datafusion::arrow::datatypes::Int64Type;
+use delta_kernel::actions::deletion_vector::DeletionVectorDescriptor;
+use delta_kernel::actions::get_commit_schema;
+use delta_kernel::engine::{to_json_bytes, writer_options};
+use delta_kernel::snapshot::{Snapshot, SnapshotRef};
+use delta_kernel::table_features::TableFeature;
+use delta_kernel::{FilteredEngineData, KernelError, KernelResult};
+use parquet::arrow::ArrowWriter;
+use parquet::basic::Compression;
+use parquet::file::properties::WriterProperties;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use url::Url;
+use vivat_engine::delta_upkeep::{CommitContents, LogUpkeep, Retention, Tombstone, Transaction};
+
+use super::log::{Log, into_io};
+use super::storage::{LAST_CHECKPOINT, ROOT, commit_name};
+use crate::delta::engine::record_batch;
+
+// Delta's defaults.
+const CHECKPOINT_INTERVAL: u64 = 10;
+const FILE_RETENTION: Duration = Duration::from_hours(7 * 24);
+const LOG_RETENTION: Duration = Duration::from_hours(30 * 24);
+/// A checkpoint of this size has some thousand files.
+const QUICK_CHECKPOINT_BYTES_MAX: u64 = 1 << 20;
+/// With these, a catalogue or another format may name files that the log does not.
+const SHARING_FEATURES: [TableFeature; 7] = [
+    TableFeature::AdaptiveMetadataPreview,
+    TableFeature::CatalogManaged,
+    TableFeature::CatalogOwnedPreview,
+    TableFeature::IcebergCompatV1,
+    TableFeature::IcebergCompatV2,
+    TableFeature::IcebergCompatV3,
+    TableFeature::IcebergNativeV4Preview,
+];
+
+/// A line of the log, as far as a vacuum needs it.
+#[derive(Deserialize)]
+struct Action {
+    add: Option<FileAction>,
+    remove: Option<FileAction>,
+    cdc: Option<FileAction>,
+    txn: Option<TransactionAction>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct FileAction {
+    path: String,
+    deletion_vector: Option<DeletionVectorDescriptor>,
+    deletion_timestamp: Option<i64>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct TransactionAction {
+    app_id: String,
+    version: i64,
+    last_updated: Option<i64>,
+}
+
+/// The file that tells readers where to begin their listing.
+#[derive(Deserialize)]
+struct Hint {
+    version: u64,
+}
+
+impl FileAction {
+    /// Returns the URI of the file, and that of its deletion vector if that is a file.
+    fn into_uris(self) -> KernelResult<Vec<String>> {
+        let mut uris = vec![self.path];
+        if let Some(vector) = self.deletion_vector
+            && let Some(url) = vector.absolute_path(&Url::parse(ROOT)?)?
+        {
+            let url = url.as_str();
+            uris.push(url.strip_prefix(ROOT).unwrap_or(url).to_owned());
+        }
+        Ok(uris)
+    }
+}
+
+impl LogUpkeep for Log {
+    fn retention(&self) -> Result<Retention, String> {
+        let snapshot = self.current().map_err(|error| error.to_string())?;
+        let features = snapshot.table_configuration().protocol().writer_features();
+        for feature in features.unwrap_or_default() {
+            if matches!(feature, TableFeature::Unknown(_)) || SHARING_FEATURES.contains(feature) {
+                return Err(format!("it has the feature {feature}"));
+            }
+        }
+
+        // The kernel sets aside what it cannot parse, and the default may be much shorter.
+        let properties = snapshot.table_properties();
+        for name in [
+            "delta.deletedFileRetentionDuration",
+            "delta.logRetentionDuration",
+        ] {
+            if let Some(value) = properties.unknown_properties.get(name) {
+                return Err(format!(
+                    "its {name} is `{value}`, and not like `interval 30 days`"
+                ));
+            }
+        }
+        let cleans_log = properties.enable_expired_log_cleanup != Some(false);
+        Ok(Retention {
+            files: properties
+                .deleted_file_retention_duration
+                .unwrap_or(FILE_RETENTION),
+            log: cleans_log.then(|| properties.log_retention_duration.unwrap_or(LOG_RETENTION)),
+        })
+    }
+
+    fn live_files(&self) -> io::Result<Vec<String>> {
+        self.files_in(self.current()?).map_err(into_io)
+    }
+
+    fn tombstones(&self) -> io::Result<Vec<Tombstone>> {
+        self.tombstones_in(self.current()?).map_err(into_io)
+    }
+
+    fn commits(&self, versions: &[u64]) -> io::Result<Vec<Option<CommitContents>>> {
+        let names: Vec<String> = versions.iter().copied().map(commit_name).collect();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        iter::zip(&names, self.folder.get_all(&names)?)
+            .map(|(name, lines)| {
+                let contents = lines.as_deref().map(decode_commit).transpose();
+                contents.map_err(|error| {
+                    io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        format!("{name} is damaged: {error}"),
+                    )
+                })
+            })
+            .collect()
+    }
+
+    fn transaction_at(&self, version: u64, application: &str) -> io::Result<Option<i64>> {
+        let Some(snapshot) = self.earlier(version)? else {
+            return Ok(None);
+        };
+        snapshot
+            .get_app_id_version(application, &self.engine)
+            .map_err(into_io)
+    }
+
+    fn checkpoint_up_to(&self, version: u64) -> io::Result<Option<u64>> {
+        // Readers fail if the checkpoint is gone that the hint names.
+        let hint = self.folder.get(LAST_CHECKPOINT)?;
+        let hint = hint.and_then(|json| serde_json::from_slice::<Hint>(&json).ok());
+        let version = hint.map_or(version, |hint| hint.version.min(version));
+        let Some(snapshot) = self.earlier(version)? else {
+            return Ok(None);
+        };
+        // Only reading a checkpoint shows that it is whole.
+        self.files_in(&snapshot).map_err(into_io)?;
+        Ok(snapshot.log_segment().checkpoint_version)
+    }
+
+    fn count_small_files(&self, bytes: u64) -> io::Result<Vec<u64>> {
+        let snapshot = self.current()?;
+        let parts = &snapshot.log_segment().listed.checkpoint_parts;
+        let checkpoint_bytes: u64 = parts.iter().map(|part| part.location.size).sum();
+        if checkpoint_bytes > QUICK_CHECKPOINT_BYTES_MAX && !self.is_checkpoint_due() {
+            return Ok(Vec::new());
+        }
+        self.small_files_in(snapshot, bytes).map_err(into_io)
+    }
+
+    fn is_checkpoint_due(&self) -> bool {
+        self.snapshot.as_ref().is_some_and(|snapshot| {
+            let interval = snapshot.table_properties().checkpoint_interval;
+            let last = snapshot.log_segment().checkpoint_version.unwrap_or(0);
+            snapshot.version() + 1 - last >= interval.map_or(CHECKPOINT_INTERVAL, u64::from)
+        })
+    }
+
+    fn checkpoint(&self, keeps: &mut dyn FnMut(&Transaction) -> bool) -> io::Result<()> {
+        let snapshot = self.current()?;
+        let version = snapshot.version();
+        if snapshot.log_segment().checkpoint_version == Some(version) {
+            return Ok(());
+        }
+        let (bytes, rows) = self.encode_checkpoint(snapshot, keeps).map_err(into_io)?;
+
+        // A rival's checkpoint may have other ids, and a reader may know its size already.
+        let name = format!("_delta_log/{version:020}.checkpoint.parquet");
+        if !self.folder.put_new(&name, &bytes)? {
+            return Ok(());
+        }
+        let hint =
+            serde_json::json!({"version": version, "size": rows, "sizeInBytes": bytes.len()});
+        self.folder
+            .put(LAST_CHECKPOINT, hint.to_string().as_bytes())
+    }
+}
+
+impl Log {
+    fn current(&self) -> io::Result<&SnapshotRef> {
+        self.snapshot
+            .as_ref()
+            .ok_or_else(|| io::Error::other("it has no Delta log"))
+    }
+
+    /// Returns `None` if the log of that version has been cleaned.
+    fn earlier(&self, version: u64) -> io::Result<Option<SnapshotRef>> {
+        let built = Snapshot::builder_for(ROOT)
+            .at_version(version)
+            .build(&self.engine);
+        match built.map_err(crate::delta::read::without_backtrace) {
+            Ok(snapshot) => Ok(Some(snapshot)),
+            Err(KernelError::IOError(error)) => Err(error),
+            // The kernel has many errors for a log that begins too late.
+            Err(_) => Ok(None),
+        }
+    }
+
+    fn files_in(&self, snapshot: &SnapshotRef) -> KernelResult<Vec<String>> {
+        let scan = snapshot
+            .clone()
+            .scan_builder()
+            .without_row_transforms()
+            .build()?;
+        let mut uris = Vec::new();
+        for batch in scan.scan_metadata(&self.engine)? {
+            for file in decode_rows::<FileAction>(batch?.scan_files)? {
+                uris.extend(file.into_uris()?);
+            }
+        }
+        Ok(uris)
+    }
+
+    fn tombstones_in(&self, snapshot: &SnapshotRef) -> KernelResult<Vec<Tombstone>> {
+        let schema = get_commit_schema().project(&["remove"])?;
+        let mut tombstones = Vec::new();
+        for batch in snapshot.log_segment().read_actions(&self.engine, schema)? {
+            let rows = FilteredEngineData::with_all_rows_selected(batch?.actions);
+            let actions = decode_rows::<Action>(rows)?;
+            for file in actions.into_iter().filter_map(|action| action.remove) {
+                let removed_ms = file.deletion_timestamp;
+                let uris = file.into_uris()?.into_iter();
+                tombstones.extend(uris.map(|uri| Tombstone { uri, removed_ms }));
+            }
+        }
+        Ok(tombstones)
+    }
+
+    fn small_files_in(&self, snapshot: &SnapshotRef, bytes: u64) -> KernelResult<Vec<u64>> {
+        let scan = snapshot
+            .clone()
+            .scan_builder()
+            .without_row_transforms()
+            .build()?;
+        let mut counts = HashMap::new();
+        for batch in scan.scan_metadata(&self.engine)? {
+            for file in batch?.visit_scan_files(Vec::new(), Vec::push)? {
+                if file.size.unsigned_abs() < bytes {
+                    *counts
+                        .entry(BTreeMap::from_iter(file.partition_values))
+                        .or_insert(0) += 1;
+                }
+            }
+        }
+        Ok(counts.into_values().collect())
+    }
+
+    /// Returns a checkpoint and the number of its rows. The kernel's own would keep every id.
+    fn encode_checkpoint(
+        &self,
+        snapshot: &SnapshotRef,
+        keeps: &mut dyn FnMut(&Transaction) -> bool,
+    ) -> KernelResult<(Vec<u8>, usize)> {
+        let checkpoint = snapshot.clone().create_checkpoint_writer(&self.engine)?;
+        let mut batches = checkpoint.checkpoint_data(&self.engine)?.map(|data| {
+            filter_transactions(&record_batch(data?.apply_selection_vector()?)?, keeps)
+        });
+        let first = batches
+            .next()
+            .ok_or_else(|| KernelError::generic("it has no actions"))??;
+
+        let properties = WriterProperties::builder().set_compression(Compression::SNAPPY);
+        let options = writer_options().with_properties(properties.build());
+        let mut writer = ArrowWriter::try_new_with_options(Vec::new(), first.schema(), options)?;
+        let mut rows = 0;
+        for batch in iter::once(Ok(first)).chain(batches) {
+            let batch = batch?;
+            rows += batch.num_rows();
+            writer.write(&batch)?;
+        }
+        Ok((writer.into_inner()?, rows))
+    }
+}
+
+fn filter_transactions(
+    actions: &RecordBatch,
+    keeps: &mut dyn FnMut(&Transaction) -> bool,
+) -> KernelResult<RecordBatch> {
+    let Some(column) = actions
+        .column_by_name("txn")
+        .and_then(AsArray::as_struct_opt)
+    else {
+        return Ok(actions.clone());
+    };
+    let kept: Vec<bool> = (0..column.len())
+        .map(|row| transaction_in(column, row).is_none_or(|transaction| keeps(&transaction)))
+        .collect();
+    Ok(filter_record_batch(actions, &BooleanArray::from(kept))?)
+}
+
+fn transaction_in(column: &StructArray, row: usize) -> Option<Transaction> {
+    if column.is_null(row) {
+        return None;
+    }
+    let applications = column.column_by_name("appId")?.as_string_opt::<i32>()?;
+    let ids = column
+        .column_by_name("version")?
+        .as_primitive_opt::<Int64Type>()?;
+    let times = column
+        .column_by_name("lastUpdated")?
+        .as_primitive_opt::<Int64Type>()?;
+    Some(Transaction {
+        application: applications.value(row).to_owned(),
+        id: ids.value(row),
+        updated_ms: times.is_valid(row).then(|| times.value(row)),
+    })
+}
+
+fn decode_lines<T: DeserializeOwned>(lines: &[u8]) -> KernelResult<Vec<T>> {
+    serde_json::Deserializer::from_slice(lines)
+        .into_iter()
+        .collect::<Result<_, _>>()
+        .map_err(KernelError::MalformedJson)
+}
+
+fn decode_rows<T: DeserializeOwned>(rows: FilteredEngineData) -> KernelResult<Vec<T>> {
+    decode_lines(&to_json_bytes(iter::once(Ok(rows)))?)
+}
+
+fn decode_commit(lines: &[u8]) -> KernelResult<CommitContents> {
+    let actions = decode_lines::<Action>(lines)?;
+    // The files of a commit that has lost its lines would look as if no version had named them.
+    if actions.is_empty() {
+        return Err(KernelError::MalformedJson(serde::de::Error::custom(
+            "it is empty",
+        )));
+    }
+    let mut contents = CommitContents::default();
+    for action in actions {
+        for file in [action.add, action.remove, action.cdc]
+            .into_iter()
+            .flatten()
+        {
+            contents.uris.extend(file.into_uris()?);
+        }
+        contents
+            .transactions
+            .extend(action.txn.map(|txn| Transaction {
+                application: txn.app_id,
+                id: txn.version,
+                updated_ms: txn.last_updated,
+            }));
+    }
+    Ok(contents)
+}
