@@ -3,9 +3,11 @@
 lake.py load DIR                   1 GiB of CSV into 30 partitions, beside Polars with deltalake
 lake.py nothing-new DIR            a load that finds nothing new among 100,000 files
 lake.py tpch DIR TABLES QUERIES    the queries over Delta tables, and over Parquet
+lake.py year DIR                   2,000 hourly loads into a stand-in for S3, with daily upkeep
+lake.py rewrite DIR                `delete` and `optimize` over 1 GiB of Parquet, beside deltalake
 
-`load` also gives the processor time and the peak memory of all processes of a side. For the cluster
-those include masters and client. Memory is sampled, and leaves out mapped files.
+`load` and `rewrite` also give the processor time and the peak memory of all processes of a side.
+For the cluster those include masters and client. Memory is sampled, and leaves out mapped files.
 
 With VIVAT_BENCH_TINY=1 the inputs are tiny.
 """
@@ -19,6 +21,7 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager, suppress
+from datetime import datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
 from statistics import median
@@ -31,6 +34,8 @@ IS_TINY = os.environ.get("VIVAT_BENCH_TINY") == "1"
 RUNS = int(os.environ.get("VIVAT_BENCH_RUNS", "1" if IS_TINY else "3"))
 SHRINK = 1_000 if IS_TINY else 1
 FILES, ROWS_PER_FILE = 8, 1_250_000 // SHRINK
+SMALL_FILES, SMALL_ROWS = 64, 480_000 // SHRINK
+KIT = Path(__file__).resolve().parents[2] / "tests/kit"
 SAMPLE_SECONDS = 0.05
 APPEND = ["--only-new=raw", "--parts-format=delta", "--append"]
 # The rows of all days are in every file, so they must move to their partitions.
@@ -144,16 +149,21 @@ def load() -> None:
             sizes[name] = [file.stat().st_size for file in Path("lake").glob("day=*/*")]
 
     print(f"{size / 2**30:.2f} GiB")
+    compare(runs, sizes, "Polars")
+
+
+def compare(runs: dict[str, list[Usage]], sizes: dict[str, list[int]], peer: str) -> None:
+    """Prints each side beside the peer. `sizes` are those of the files that it has written."""
     times = {name: median(run.seconds for run in own) for name, own in runs.items()}
     for name, own in runs.items():
         print(
-            f"{name}: {times[name]:.2f} s, {times[name] / times['Polars']:.2f} x Polars, "
+            f"{name}: {times[name]:.2f} s, {times[name] / times[peer]:.2f} x {peer}, "
             f"{median(run.cpu_seconds for run in own):.2f} s of CPU, "
             f"peak {max(run.peak_bytes for run in own) >> 20} MiB, "
             f"{len(sizes[name])} files of {sum(sizes[name]) >> 20} MiB"
         )
-        if name != "Polars":
-            goals.at_most("ratio", times[name] / times["Polars"], 1)
+        if name != peer:
+            goals.at_most("ratio", times[name] / times[peer], 1)
 
 
 def nothing_new() -> None:
@@ -191,6 +201,100 @@ def tpch(tables: str, queries: str) -> None:
     goals.at_most("ratio", ratio, 1.15)
 
 
+def rewrite() -> None:
+    """Each of 64 files has rows to delete. Vivat's worker has 1 GiB, and runs before the clock."""
+    import duckdb
+    from deltalake import DeltaTable, write_deltalake
+
+    shutil.rmtree("original", ignore_errors=True)
+    for number in range(SMALL_FILES):
+        rows = REQUESTS.format(first=number * SMALL_ROWS, end=(number + 1) * SMALL_ROWS)
+        write_deltalake("original", duckdb.sql(rows).to_arrow_table(), mode="append")
+    size = sum(file.stat().st_size for file in Path("original").glob("*.parquet"))
+    print(f"{size / 2**30:.2f} GiB")
+
+    def in_cluster(statement: str) -> Usage:
+        with cluster() as flags:
+            return usage(partial(vivat, "sql", statement, *flags))
+
+    def in_python(call: str) -> Usage:
+        script = f"import deltalake; deltalake.DeltaTable('lake').{call}"
+        return usage(partial(subprocess.check_call, [sys.executable, "-c", script]))
+
+    for statement, call in {
+        "delete from 'lake' where bytes % 100 = 7": "delete('bytes % 100 = 7')",
+        "optimize 'lake'": "optimize.compact()",
+    }.items():
+        sides = {"deltalake": partial(in_python, call), "Vivat": partial(in_cluster, statement)}
+        runs: dict[str, list[Usage]] = {name: [] for name in sides}
+        sizes, answers = {}, set()
+        for _ in range(RUNS):
+            for name, side in sides.items():
+                shutil.rmtree("lake", ignore_errors=True)
+                shutil.copytree("original", "lake", copy_function=os.link)
+                runs[name].append(side())
+                files = DeltaTable("lake", version=SMALL_FILES).file_uris()
+                sizes[name] = [os.path.getsize(file) for file in files]
+                answers.add(duckdb.read_parquet(files).aggregate("count(*), sum(id)").fetchall()[0])
+        assert len(answers) == 1, f"the sides have other rows: {answers}"
+        print(statement)
+        compare(runs, sizes, "deltalake")
+
+
+def year() -> None:
+    """Loads a file each hour. Each day it deletes a customer, compacts, and vacuums.
+
+    The clocks go an hour on with each load, so the default retentions apply. Vivat's own clock
+    needs libfaketime for that.
+    """
+    sys.path.append(str(KIT))
+    from distant_store import DistantStore
+
+    loads, day, early = (6, 2, 3) if IS_TINY else (2_000, 24, 50)
+    table = "s3://bucket/lake"
+    line = ["sql", "from raw", "--table=raw=s3://bucket/raw/*.csv", *APPEND, f"--output={table}"]
+    requests, log_bytes = [], []
+    if library := next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None):
+        os.environ.update(LD_PRELOAD=str(library), DONT_FAKE_MONOTONIC="1", NO_FAKE_STAT="1")
+    else:
+        print("SKIPPED: without libfaketime, removed files never leave the checkpoints")
+    with DistantStore(delay_seconds=0) as store:
+        os.environ.update(store.environment())
+
+        def stored(prefix: str) -> list[int]:
+            return [len(data) for key, (data, _) in store.objects.items() if key.startswith(prefix)]
+
+        for hour in range(1, loads + 1):
+            store.now = datetime.now(timezone.utc) + timedelta(hours=hour)
+            os.environ["FAKETIME"] = f"+{hour}h"
+            rows = "".join(f"{hour},{customer}\n" for customer in range(100))
+            store.put(f"raw/{hour:04}.csv", f"hour,customer\n{rows}".encode())
+            store.requests.clear()
+            store.sent_bytes = store.received_bytes = 0
+            took = seconds(partial(vivat, *line))
+            requests.append(sum(store.requests.values()))
+            log_bytes.append(sum(stored("lake/_delta_log/")))
+            if hour in (early, loads) or hour % 250 == 0:
+                print(
+                    f"load {hour}: {requests[-1]} requests, "
+                    f"{(store.sent_bytes + store.received_bytes) >> 10} KiB, {took:.2f} s; "
+                    f"log {log_bytes[-1] >> 10} KiB in {len(stored('lake/_delta_log/'))} files, "
+                    f"ledgers {sum(stored('lake/_vivat/')) >> 10} KiB, "
+                    f"{len(stored('lake/part-'))} data files",
+                    flush=True,
+                )
+            if hour % day == 0:
+                vivat("sql", f"delete from '{table}' where customer = 0")
+                vivat("sql", f"optimize '{table}'")
+                vivat("sql", f"vacuum '{table}'")
+        found = vivat("sql", f"select sum(hour) n from '{table}' where customer > 0")
+        assert found == f"n\n{99 * sum(range(loads + 1))}\n", "rows are lost or doubled"
+
+    goals.at_most(f"requests, last load to load {early}", requests[-1] / requests[early - 1], 2)
+    half = loads // 2
+    goals.at_most("log, second half to first", max(log_bytes[half:]) / max(log_bytes[:half]), 1.25)
+
+
 if __name__ == "__main__":
     name, folder, *others = sys.argv[1:]
     others = [os.path.abspath(other) for other in others]
@@ -199,4 +303,4 @@ if __name__ == "__main__":
     if name == "tpch":
         tpch(*others)
     else:
-        {"load": load, "nothing-new": nothing_new}[name]()
+        {"load": load, "nothing-new": nothing_new, "year": year, "rewrite": rewrite}[name]()

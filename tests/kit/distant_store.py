@@ -13,11 +13,14 @@ import uuid
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from datetime import datetime, timezone
+from email.utils import format_datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, unquote, urlsplit
 from xml.sax.saxutils import escape, unescape
 
 Answer = tuple[int, dict[str, str], bytes]
+START = datetime(2026, 1, 1, tzinfo=timezone.utc)
 PAGE_KEYS = 1_000
 WRITE_BYTES = 256 << 10
 
@@ -42,6 +45,9 @@ class DistantStore(ThreadingHTTPServer):
         self.bytes_per_second = bytes_per_second
         # The bytes and the entity tag of each key.
         self.objects: dict[str, tuple[bytes, str]] = {}
+        # Its clock stands still, unless a test moves it. Objects have the time of their last put.
+        self.now = START
+        self.times: dict[str, datetime] = {}
         self.lock = threading.Lock()
         self.requests: Counter[str] = Counter()
         self.open: Counter[str] = Counter()
@@ -76,6 +82,7 @@ class DistantStore(ThreadingHTTPServer):
     def put(self, key: str, data: bytes) -> str:
         tag = f'"{hashlib.md5(data).hexdigest()}"'
         self.objects[key] = data, tag
+        self.times[key] = self.now
         return tag
 
 
@@ -146,7 +153,8 @@ class Handler(BaseHTTPRequestHandler):
         if key not in self.server.objects:
             return error(404, "NoSuchKey")
         data, tag = self.server.objects[key]
-        headers = {"ETag": tag, "Last-Modified": "Thu, 01 Jan 2026 00:00:00 GMT"}
+        modified = format_datetime(self.server.times.get(key, START), usegmt=True)
+        headers = {"ETag": tag, "Last-Modified": modified}
         status, start, end = 200, 0, len(data)
         if "Range" in self.headers:
             first, last = self.headers["Range"].removeprefix("bytes=").split("-")
@@ -214,9 +222,10 @@ class Handler(BaseHTTPRequestHandler):
         entries = []
         for key in page:
             data, tag = self.server.objects[key]
+            modified = self.server.times.get(key, START)
             entries.append(
                 f"<Contents><Key>{escape(key)}</Key><Size>{len(data)}</Size><ETag>{tag}</ETag>"
-                "<LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
+                f"<LastModified>{modified:%FT%TZ}</LastModified></Contents>"
             )
         if len(page) < len(keys):
             entries.append(f"<NextContinuationToken>{escape(page[-1])}</NextContinuationToken>")
