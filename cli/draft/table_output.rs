@@ -11,6 +11,40 @@ use vivat_view::failure::Failure;
 use super::Draft;
 use super::paths::LocationKind;
 
+/// Checks the flags that say what becomes of the rows and columns that a table has.
+fn check_mode(table: &TableOutput, overwrites: bool) -> Result<(), Failure> {
+    let keeps_rows = table.appends || table.rewrites();
+    if keeps_rows && overwrites {
+        let flag = if table.appends {
+            "--append"
+        } else {
+            "--replace-where"
+        };
+        return Err(
+            Failure::usage(format!("{flag} keeps the rows that --overwrite replaces"))
+                .hint("use one of them"),
+        );
+    }
+    if table.only_new.is_some() && !keeps_rows && !overwrites {
+        return Err(Failure::usage("--only-new needs --append").hint(
+            "--overwrite instead removes all rows, and loads only the files that are there now",
+        ));
+    }
+    if table.adds_columns && !keeps_rows {
+        return Err(
+            Failure::usage("--add-columns needs --append or --replace-where")
+                .hint("an overwrite changes columns with --overwrite-schema"),
+        );
+    }
+    if table.overwrites_schema && !overwrites {
+        return Err(
+            Failure::usage("--overwrite-schema needs --overwrite, which removes all rows")
+                .hint("--add-columns keeps the rows, and adds columns"),
+        );
+    }
+    Ok(())
+}
+
 impl Draft {
     /// Returns the table that the job writes, or whose writing it explains.
     pub fn table_output(&self) -> Option<TableOutput> {
@@ -31,18 +65,9 @@ impl Draft {
             return Ok(());
         };
 
-        if table.appends && self.overwrites() {
-            return Err(
-                Failure::usage("--append keeps the rows that --overwrite replaces")
-                    .hint("use one of them"),
-            );
-        }
+        check_mode(&table, self.overwrites())?;
         if table.only_new.is_some() && !earlier.is_empty() {
             return Err(Failure::usage("--only-new needs a job of one step"));
-        }
-        if table.only_new.is_some() && !table.appends && !self.overwrites() {
-            return Err(Failure::usage("--only-new needs --append")
-                .hint("with --overwrite instead, all files are loaded again"));
         }
         let kind = self.output.as_ref().map(|place| place.kind);
         if explained_table(last).is_none() && matches!(kind, None | Some(LocationKind::Dataset)) {
@@ -72,36 +97,46 @@ impl Draft {
         }
     }
 
-    /// Refuses a Delta table that cannot be written if the job's local files are uploaded.
-    ///
-    /// # Errors
-    ///
-    /// Exit 2 if the table, or the files of `--only-new`, are on this machine.
-    pub fn check_table_is_reachable(&self) -> Result<(), Failure> {
-        let Some((table, last)) = self.table_output().zip(self.steps.last()) else {
-            return Ok(());
+    /// Returns the paths of this machine for which no upload can stand in: the Delta table that is
+    /// written, and the files of `--only-new`. Each has its failure, in case no worker can open it.
+    pub fn paths_needed_in_place(&self) -> Vec<(String, Failure)> {
+        let last = self.steps.last();
+        let Some(last) = last.filter(|_| self.table_output().is_some_and(|table| table.is_delta))
+        else {
+            return Vec::new();
         };
         let output = self.output.as_ref().map(|place| &*place.path);
-        let place = explained_table(last).or(output).unwrap_or_default();
-        if table.is_delta && !vivat_shared::job::is_url(place) {
-            return Err(Failure::usage(format!(
-                "the workers cannot reach the Delta table {place}, or another file of this job"
-            ))
-            .hint(
-                "put the table into an object store, or start a worker here that may open them",
-            ));
+        let table = explained_table(last).or(output).unwrap_or_default();
+        let is_local = match explained_table(last) {
+            Some(place) => !vivat_shared::job::is_url(place),
+            // The query may read the table, too.
+            None => self
+                .files_of_this_host()
+                .any(|path| path == Path::new(table)),
+        };
+
+        let mut needed = Vec::new();
+        if is_local {
+            let failure =
+                Failure::usage(format!("the workers cannot reach the Delta table {table}")).hint(
+                    "name it as file:///PATH if every worker sees it, put it into an object store, \
+                 or start a worker here that may open it",
+                );
+            needed.push((table.to_owned(), failure));
         }
-        let mut inputs = self
+        for (input, is_only_new) in self
             .inputs
             .iter()
-            .zip(only_new_inputs(last, self.inputs.len()));
-        match inputs.find(|(input, is_only_new)| *is_only_new && !input.everyone) {
-            Some((input, _)) => Err(Failure::usage(format!(
-                "--only-new: no worker can list `{}`",
-                input.display
-            ))
-            .hint("put the files into an object store, or start a worker here that may open them")),
-            None => Ok(()),
+            .zip(only_new_inputs(last, self.inputs.len()))
+        {
+            if is_only_new && !input.everyone {
+                let message = format!("--only-new: no worker can list `{}`", input.display);
+                let failure = Failure::usage(message).hint(
+                    "put the files into an object store, or start a worker here that may open them",
+                );
+                needed.push((input.path.clone(), failure));
+            }
         }
+        needed
     }
 }

@@ -138,6 +138,25 @@ def test_files_that_a_condition_excludes_are_not_read(tmp_path: Path) -> None:
         ids(path, "id > 1")
 
 
+@pytest.mark.parametrize("as_json", ["true", "false"])
+def test_rows_are_counted_and_skipped_by_a_checkpoint_alone(tmp_path: Path, as_json: str) -> None:
+    path, rows = tmp_path / "t", every_type()
+    forms = {
+        "delta.checkpoint.writeStatsAsJson": as_json,
+        "delta.checkpoint.writeStatsAsStruct": "true",
+    }
+    rows = pa.concat_tables([rows, rows.slice(2)])
+    deltalake.write_deltalake(path, rows, partition_by=["byte"], configuration=forms)
+    deltalake.DeltaTable(path).create_checkpoint()
+    for file in path.glob("byte=*/*"):
+        file.unlink()
+
+    assert vivat.sql("select count(*) n from t", t=path).records() == [{"n": 4}]
+    groups = vivat.sql("select byte, count(*) n from t where byte > 0 group by 1", t=path)
+    assert groups.records() == [{"byte": 127, "n": 2}]
+    assert ids(path, "id > 3 or zoned > '2027-01-01'") == []
+
+
 def test_inexact_statistics_lose_no_rows(tmp_path: Path) -> None:
     path, long = tmp_path / "t", "x" * 100
     wide = pa.array([Decimal("12345678901234567.89"), None], pa.decimal128(19, 2))

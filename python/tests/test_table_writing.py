@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import shutil
 from datetime import date, datetime, timezone
 from decimal import Decimal
 from pathlib import Path
@@ -15,6 +16,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from deltalake import DeltaTable, QueryBuilder, write_deltalake
+from distant_store import DistantStore
 from pyarrow import parquet
 
 import vivat
@@ -293,3 +295,89 @@ def test_workers_elsewhere_send_partitions_here_and_refuse_a_local_delta_table(
     assert [file.read_text() for file in files("out")] == ["n\n1\n", "n\n2\n"]
     with pytest.raises(vivat.UsageError, match="cannot reach the Delta table"):
         far_cluster.write_sql(query, "lake", "delta")
+
+    shared = Path("lake").resolve().as_uri()
+    far_cluster.write_sql(query, shared, "delta")
+    assert of_deltalake() == [{"n": 1, "k": "a"}, {"n": 2, "k": "b"}]
+
+
+def test_times_of_a_query_fit_a_table() -> None:
+    Path("in.csv").write_text("n,seen\n1,2026-01-01T10:00:00+02:00\n")
+    query = "select n, seen::timestamptz as seen, now() as loaded_at from 'in.csv'"
+    vivat.write_sql(query, "lake", "delta")
+    write("in.csv", append=True)
+    assert of_deltalake("select seen, count(*) n, count(loaded_at) own from t group by 1") == [
+        {"seen": datetime(2026, 1, 1, 8, tzinfo=UTC), "n": 2, "own": 1}
+    ]
+
+    # Release 0.4.0 has made such a table of that query.
+    local = pa.timestamp("us")
+    DeltaTable.create("old", pa.schema({"n": pa.int64(), "seen": local, "loaded_at": local}))
+    vivat.write_sql(query, "old", "delta", append=True)
+    assert of_deltalake("select seen from t", "old") == [{"seen": datetime(2026, 1, 1, 8)}]
+
+    fine = "select timestamptz '2026-01-01 00:00:00.000001001'"
+    with pytest.raises(vivat.VivatError, match=r"cast to timestamptz\(6\)"):
+        vivat.write_sql(f"{fine} as n", "fine", "delta")
+    vivat.write_sql(f"{fine}::timestamptz(6) as n", "fine", "delta")
+    assert of_deltalake(place="fine") == [{"n": datetime(2026, 1, 1, 0, 0, 0, 1, tzinfo=UTC)}]
+
+
+def test_fields_of_structs_have_statistics() -> None:
+    places = [{"tags": ["a"], "x": x, "at": {"zone": zone}} for x, zone in [(1, 5), (math.nan, 7)]]
+    write(pa.table({"place": [*places, None], "n": [1, 2, 3]}))
+    [file] = pa.table(DeltaTable("lake").get_add_actions(flatten=True)).to_pylist()
+    assert [file[f"{kind}.place.at.zone"] for kind in ("min", "max", "null_count")] == [5, 7, 1]
+    assert (file.get("max.place.x"), file["max.n"]) == (None, 3)
+
+
+def test_table_that_is_clustered_by_a_column_without_statistics_is_refused() -> None:
+    rows = pa.table({"place": [{"zone": 5}], **{f"c{number}": [1] for number in range(40)}})
+    write(rows)
+
+    def cluster_by(version: int, *path: str) -> None:
+        features = ["clustering", "domainMetadata"]
+        protocol = {"minReaderVersion": 1, "minWriterVersion": 7, "writerFeatures": features}
+        columns = json.dumps({"clusteringColumns": [path]})
+        domain = {"domain": "delta.clustering", "configuration": columns, "removed": False}
+        actions = [{"protocol": protocol}, {"domainMetadata": domain}]
+        Path(f"lake/_delta_log/{version:020}.json").write_text("\n".join(map(json.dumps, actions)))
+
+    cluster_by(1, "place", "zone")
+    write(rows, append=True)
+    cluster_by(3, "c39")
+    with pytest.raises(vivat.VivatError, match="clustered by `c39`"):
+        write(rows, append=True)
+    assert of_deltalake("select count(*) n from t") == [{"n": 2}]
+
+
+def test_folders_of_a_delta_table_are_ascii_and_take_long_values() -> None:
+    given = pa.table({"n": [1, 2, 3], "k": ["Zürich", "東" * 90 + "a", "東" * 90 + "b"]})
+    write(given, partition_by="k")
+    write_deltalake("peer", given.slice(0, 1), partition_by="k")
+    folders = {file.parent.name for file in files("lake")}
+    assert len(folders) == 3 and files("peer")[0].parent.name in folders
+    assert polars.read_delta("lake").sort("n").to_dicts() == given.to_pylist()
+
+
+def test_texts_of_folders_that_look_like_numbers_stay_apart() -> None:
+    prices = [Decimal("1.10"), Decimal("1.25")]
+    given = pa.table({"n": [1, 2], "a": ["1.0", "1"], "b": ["1.2", "1.10"], "price": prices})
+    write(given, "out", "parquet", partition_by=["a", "b", "price"])
+    assert vivat.sql("from 'out' order by n").arrow().to_pylist() == given.to_pylist()
+
+
+def test_files_of_a_first_write_without_a_commit_are_no_table(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    write(pa.table({"n": [1], "k": ["a"]}), partition_by="k")
+    shutil.rmtree("lake/_delta_log")
+    with DistantStore(delay_seconds=0) as store:
+        for name, value in store.environment().items():
+            monkeypatch.setenv(name, value)
+        for file in filter(Path.is_file, Path("lake").rglob("*")):
+            store.put(str(file), file.read_bytes())
+        for place in ("lake", "lake/k=a", "*/*/*.parquet", "s3://bucket/lake"):
+            with pytest.raises(vivat.VivatError, match="without a commit"):
+                vivat.sql(f"from '{place}'")
+    assert write(pa.table({"n": [2]})).records() == [{"n": 2}]

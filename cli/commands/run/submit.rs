@@ -96,13 +96,15 @@ pub async fn upload_and_submit(
     needs_upload: bool,
     waits: bool,
 ) -> Result<(Submitted, Option<Fetch>), Failure> {
-    if needs_upload {
-        draft.check_table_is_reachable()?;
-    }
+    let in_place = if needs_upload {
+        paths_in_place(client, draft).await?
+    } else {
+        Vec::new()
+    };
     let host = host::identity();
     let output = draft.output.clone();
     let (output, fetched) = match output {
-        Some(place) if needs_upload && !place.everyone => {
+        Some(place) if needs_upload && !place.everyone && !in_place.contains(&place.path) => {
             if draft.reuses() {
                 return Err(Failure::usage(format!(
                     "--reuse: no worker can read `{}`",
@@ -117,7 +119,7 @@ pub async fn upload_and_submit(
         None => (OutputLocation::Dataset { name: None }, None),
     };
     let brought = if needs_upload {
-        UploadScope::All
+        UploadScope::AllBut(&in_place)
     } else {
         UploadScope::Piped
     };
@@ -133,6 +135,19 @@ pub async fn upload_and_submit(
     }
     uploads.release(client, submitted.is_ok()).await;
     Ok((submitted?, fetched))
+}
+
+/// Returns the local paths that must not be uploaded. Fails unless one worker can open them all.
+async fn paths_in_place(client: &LeaderClient, draft: &Draft) -> Result<Vec<String>, Failure> {
+    let mut paths = Vec::new();
+    for (path, failure) in draft.paths_needed_in_place() {
+        paths.push(path);
+        let so_far: Vec<&Path> = paths.iter().map(Path::new).collect();
+        if needs_upload(client, &so_far).await? {
+            return Err(failure);
+        }
+    }
+    Ok(paths)
 }
 
 /// Submits a job whose files need no upload.

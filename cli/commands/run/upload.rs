@@ -31,16 +31,20 @@ const CUT_ANYWHERE: InputFormat = InputFormat::Fixed(1);
 
 /// Which files of this machine are copied to the workers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum UploadScope {
-    /// All files, because no worker can read them here.
-    All,
+pub enum UploadScope<'p> {
+    /// All files but these, because no worker can read them all here.
+    AllBut(&'p [String]),
     /// Only piped data, because its copy is removed when this command ends.
     Piped,
 }
 
-impl UploadScope {
+impl UploadScope<'_> {
     fn has(self, place: &Location) -> bool {
-        let is_wanted = self == Self::All || piped::is_piped(Path::new(&place.path));
+        let path = Path::new(&place.path);
+        let is_wanted = match self {
+            Self::AllBut(in_place) => !in_place.iter().any(|kept| Path::new(kept) == path),
+            Self::Piped => piped::is_piped(path),
+        };
         is_wanted && !place.everyone
     }
 }
@@ -55,7 +59,7 @@ pub async fn upload(
     app: &App,
     uploads: &mut Uploads,
     draft: &mut Draft,
-    brought: UploadScope,
+    brought: UploadScope<'_>,
 ) -> Result<(), Failure> {
     let typed = mem::take(&mut draft.inputs);
     // Each input of a query is a table of its own.

@@ -8,7 +8,7 @@ use vivat_files::remote::shown;
 use vivat_files::source::delta::{
     is_local_table, is_remote_table, local_log, log_in_dataset, remote_log,
 };
-use vivat_files::source::history::{self, SeenLogs};
+use vivat_files::source::history::{self, FolderKind, SeenLogs};
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{InputPattern, OutputLocation, StepSpec, is_url};
@@ -82,22 +82,26 @@ impl Runner {
         if is_log(files) {
             return Ok(());
         }
-        let has_log = |folder: &str| {
+        let kind_of = |folder: &str| {
             if !is_url(folder) {
                 let folder = Path::new(folder);
-                return Ok(
-                    is_local_table(folder) && self.rules.file(folder, &input.display).is_ok()
-                );
+                let kind = FolderKind::from_path(folder);
+                // A job must not learn what a closed directory has.
+                let is_closed =
+                    kind != FolderKind::Plain && self.rules.file(folder, &input.display).is_err();
+                return Ok(if is_closed { FolderKind::Plain } else { kind });
             }
-            seen.has_log(folder)
-                .map_or_else(
-                    || is_remote_table(&self.stores, folder, &self.waiting(grant)),
-                    Ok,
-                )
-                .map_err(|error| error.of_input(&shown(&input.display)))
+            if let Some(kind) = seen.kind(folder) {
+                return Ok(kind);
+            }
+            match is_remote_table(&self.stores, folder, &self.waiting(grant)) {
+                Ok(true) => Ok(FolderKind::Table),
+                Ok(false) => Ok(FolderKind::Plain),
+                Err(error) => Err(error.of_input(&shown(&input.display))),
+            }
         };
         let files: Vec<_> = files.iter().map(|planned| planned.file.clone()).collect();
-        history::refuse(input, &files, &has_log)
+        history::refuse(input, &files, &kind_of)
             .map_err(|cause| output::unless_stopped(grant, cause))
     }
 

@@ -60,6 +60,9 @@ pub fn local_copy(pattern: &InputPattern) -> Result<Vec<InputFile>, FailureCause
     let [path, display] = [&pattern.path, &pattern.display].map(|text| text.trim_end_matches('/'));
     // The log comes first, so that the copy has the data files of all its commits.
     let mut files = files_below(&format!("{path}{LOG}"), &format!("{display}{LOG}"))?;
+    if files.is_empty() {
+        return Err(uncommitted(pattern));
+    }
     let is_data = |file: &InputFile| {
         let name = Path::new(&file.path[path.len() + 1..]);
         !file.path[path.len()..].starts_with(LOG)
@@ -68,6 +71,16 @@ pub fn local_copy(pattern: &InputPattern) -> Result<Vec<InputFile>, FailureCause
     let all = files_below(&format!("{path}/"), &format!("{display}/"))?;
     files.extend(all.into_iter().filter(is_data));
     Ok(files)
+}
+
+/// Says that an input has the files of a table whose first write has not committed.
+pub(super) fn uncommitted(pattern: &InputPattern) -> FailureCause {
+    FailureCause::InvalidInput {
+        path: pattern.display.clone(),
+        detail: "it has the files of a Delta table without a commit: wait for the job that writes \
+                 it, or run that again if it has failed"
+            .to_owned(),
+    }
 }
 
 /// Lists the files below a folder, whose path and name end with a slash. Writers keep their
@@ -147,7 +160,7 @@ pub fn remote_log(
                 IfNone::Pass,
                 waiting,
             ) {
-                Ok(listing) if listing.logs.has_log(&url) != Some(true) => Ok(None),
+                Ok(listing) if !listing.logs.has_log(&url) => Ok(None),
                 Ok(_) | Err(FailureCause::InputNotFound { .. }) => {
                     let detail = format!("cannot list its `_delta_log`: {detail}");
                     Err(FailureCause::InputUnreadable { path, detail })

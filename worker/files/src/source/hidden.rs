@@ -7,13 +7,14 @@ use std::time::Instant;
 use crate::results::is_marker;
 
 /// How the names begin that Vivat, Hadoop, Spark, Delta and Python give to their own files.
-const BOOKKEEPING: [&str; 10] = [
+const BOOKKEEPING: [&str; 11] = [
     "_pending",
     "_temporary",
     "_metadata",
     "_common_metadata",
     "_spark_metadata",
     "_delta_log",
+    "_vivat",
     "_started_",
     "_committed_",
     "__pycache__",

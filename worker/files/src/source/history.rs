@@ -10,13 +10,42 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::delta::LOG;
 use vivat_shared::job::InputPattern;
 
-use super::delta::is_local_table;
-use super::list::above_glob;
+use super::delta::{is_local_table, uncommitted};
+use crate::pattern::above_glob;
 use crate::remote::Location;
+use crate::results::MANIFEST;
 
 const DELTA_ADVICE: &str = "name its whole folder, like 'lake/sales/', in `vivat sql`, in Python's \
     `table`, or for group-by, join and sort with --format parquet; other programs need a copy, \
     which `vivat sql` writes with --output";
+
+/// Vivat writes this file into a table before any rows.
+const MARKER: &str = "_vivat/marker";
+
+/// Whether a folder is a Delta table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FolderKind {
+    /// It is none.
+    Plain,
+    /// Its first write has begun, but has not committed.
+    Uncommitted,
+    /// It has a log.
+    Table,
+}
+
+impl FolderKind {
+    /// Looks at a local folder.
+    #[must_use]
+    pub fn from_path(folder: &Path) -> Self {
+        if is_local_table(folder) {
+            Self::Table
+        } else if folder.join(MARKER).exists() && !folder.join(MANIFEST).exists() {
+            Self::Uncommitted
+        } else {
+            Self::Plain
+        }
+    }
+}
 
 /// The logs of Delta tables that the listing of a store has met.
 #[derive(Debug, Default)]
@@ -25,10 +54,19 @@ pub struct SeenLogs {
     listed: Option<PathBuf>,
     /// The keys of the tables.
     tables: BTreeSet<PathBuf>,
+    /// The keys of the folders with a [`MARKER`], unless a plain result has taken their place.
+    marked: BTreeSet<PathBuf>,
 }
 
 impl SeenLogs {
-    pub(super) fn new<'k>(directory: &str, keys: impl Iterator<Item = &'k String>) -> Self {
+    pub(super) fn new<'k>(directory: &str, keys: impl Iterator<Item = &'k String> + Clone) -> Self {
+        let folders_with = |name: &str| -> BTreeSet<PathBuf> {
+            keys.clone()
+                .filter_map(|key| key.strip_suffix(name))
+                .map(PathBuf::from)
+                .collect()
+        };
+        let marked = &folders_with(MARKER) - &folders_with(MANIFEST);
         let tables = keys.filter_map(|key| match key.split_once(LOG) {
             Some((table, _)) => Some(table),
             None => key.starts_with(&LOG[1..]).then_some(""),
@@ -36,29 +74,40 @@ impl SeenLogs {
         Self {
             listed: Some(directory.into()),
             tables: tables.map(PathBuf::from).collect(),
+            marked,
         }
     }
 
-    /// Returns whether the folder at a URL has a log, or `None` if the listing has not covered it.
+    pub(super) fn has_log(&self, url: &str) -> bool {
+        self.kind(url) == Some(FolderKind::Table)
+    }
+
+    /// Returns what the folder at a URL is, or `None` if the listing has not covered it.
     #[must_use]
-    pub fn has_log(&self, url: &str) -> Option<bool> {
+    pub fn kind(&self, url: &str) -> Option<FolderKind> {
         let location = Location::parse(url).ok()?;
         let key = Path::new(&location.key);
-        key.starts_with(self.listed.as_ref()?)
-            .then(|| self.tables.contains(key))
+        let kind = if self.tables.contains(key) {
+            FolderKind::Table
+        } else if self.marked.contains(key) {
+            FolderKind::Uncommitted
+        } else {
+            FolderKind::Plain
+        };
+        key.starts_with(self.listed.as_ref()?).then_some(kind)
     }
 }
 
 /// Refuses the folder of a Delta or Iceberg table. `files` are those that the pattern names, and
-/// `has_log` says whether the folder at a path or URL has the log of a Delta table.
+/// `kind_of` looks at the folder at a path or URL.
 ///
 /// # Errors
 ///
-/// Returns a cause that names the table's format, or the error of `has_log`.
+/// Returns a cause that names the table's format, or the error of `kind_of`.
 pub fn refuse(
     pattern: &InputPattern,
     files: &[InputFile],
-    has_log: &dyn Fn(&str) -> Result<bool, FailureCause>,
+    kind_of: &dyn Fn(&str) -> Result<FolderKind, FailureCause>,
 ) -> Result<(), FailureCause> {
     // Who names one file wants that file.
     if matches!(files, [file] if file.path == pattern.path) {
@@ -72,10 +121,14 @@ pub fn refuse(
     if has(".metadata.json") && has("/metadata/") {
         return Err(refusal(pattern, "an Iceberg", "export it as plain Parquet"));
     }
-    let names_log = has(LOG);
-    for folder in folders(folder, files) {
-        if names_log || pattern.dataset().is_none() && has_log(folder)? {
-            return Err(refusal(pattern, "a Delta", DELTA_ADVICE));
+    if has(LOG) {
+        return Err(refusal(pattern, "a Delta", DELTA_ADVICE));
+    }
+    for folder in folders(folder, files).filter(|_| pattern.dataset().is_none()) {
+        match kind_of(folder)? {
+            FolderKind::Plain => {}
+            FolderKind::Uncommitted => return Err(uncommitted(pattern)),
+            FolderKind::Table => return Err(refusal(pattern, "a Delta", DELTA_ADVICE)),
         }
     }
     Ok(())
@@ -88,7 +141,7 @@ pub fn refuse(
 /// The same.
 pub fn refuse_local(pattern: &InputPattern, files: &[InputFile]) -> Result<(), FailureCause> {
     refuse(pattern, files, &|folder| {
-        Ok(is_local_table(Path::new(folder)))
+        Ok(FolderKind::from_path(Path::new(folder)))
     })
 }
 

@@ -3,8 +3,10 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::temporal_conversions::timestamp_ns_to_datetime;
+use datafusion::arrow::datatypes::{Field, Fields, Schema};
+use datafusion::arrow::temporal_conversions::timestamp_us_to_datetime;
 use datafusion::common::{DFSchemaRef, DataFusionError, Result, TableReference};
+use datafusion::datasource::empty::EmptyTable;
 use datafusion::execution::SessionState;
 use datafusion::execution::context::SQLOptions;
 use datafusion::prelude::SessionContext;
@@ -14,6 +16,7 @@ use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 use vivat_engine::{EngineError, StageSetting, Target};
 use vivat_shared::reading::Reading;
+use vivat_shared::table_output::Operation;
 
 use crate::plan::logical::{Logical, WrittenTable};
 use crate::plan::question::ProgramQuery;
@@ -21,10 +24,9 @@ use crate::plan::session::session;
 use crate::plan::text_values::TextValues;
 use crate::plan::tuning::Tuning;
 use crate::sink::Layout;
-use crate::source::{Extra, PlannedTable, Settings, Table};
+use crate::source::{Extra, PlannedTable, RewrittenTable, Settings, Table};
 use crate::sql::names::{Spellings, names_files};
-use crate::sql::rewrite::scopes;
-use crate::sql::rewrite::volatile::VolatileTables;
+use crate::sql::rewrite::{scopes, volatile::VolatileTables};
 use crate::sql::{self, Parsed, SqlError};
 
 /// All that a plan depends on, beside the step's parameters.
@@ -35,6 +37,10 @@ pub(crate) struct PlanInputs {
     pub(crate) tuning: Tuning,
     pub(crate) tables: Vec<PlannedTable>,
     pub(crate) target: Target,
+    /// The target's files, if the job removes some of them.
+    pub(crate) rewritten: Option<RewrittenTable>,
+    /// A batch for each subquery in the condition of `delete` or `optimize`.
+    pub(crate) subqueries: Vec<Vec<u8>>,
 }
 
 /// What a step asks.
@@ -120,7 +126,47 @@ impl Script {
         last.is_some_and(|parsed| parsed.statement.explains())
     }
 
+    /// Returns `None` unless it is `delete` or `optimize`.
+    pub(crate) fn operation(&self) -> Option<Operation> {
+        self.statements.last()?.statement.operation()
+    }
+
+    /// Returns the condition of that operation, or else that of `--replace-where`.
+    pub(crate) fn condition_text(&self) -> Option<String> {
+        match self.operation() {
+            Some(_) => sql::condition_text(&self.statements.last()?.typed),
+            None => self.table.as_ref()?.output.replace_where.clone(),
+        }
+    }
+
+    /// Plans the rows that match the text of `--replace-where`, in a table with these columns.
+    pub(crate) async fn matching_rows(
+        &self,
+        condition: &str,
+        columns: &Schema,
+        plan_inputs: &PlanInputs,
+    ) -> Result<Logical> {
+        let parsed =
+            sql::condition(condition).map_err(|error| DataFusionError::Plan(error.to_string()))?;
+        let script = Self {
+            statements: vec![parsed],
+            question: None,
+            settings: self.settings.clone(),
+            text_values: TextValues::default(),
+            table: None,
+        };
+        script.plan(plan_inputs, Some(columns)).await
+    }
+
+    /// Plans the last statement. The plan of an operation has the rows that its condition matches.
     pub(crate) async fn logical(&self, plan_inputs: &PlanInputs) -> Result<Logical> {
+        let definition = self.operation().and(plan_inputs.target.definition.as_ref());
+        let target = definition.map(crate::delta::write::columns).transpose()?;
+        self.plan(plan_inputs, target.as_ref()).await
+    }
+
+    /// `target` has the columns of the table [`sql::TARGET`].
+    async fn plan(&self, plan_inputs: &PlanInputs, target: Option<&Schema>) -> Result<Logical> {
         let session = session(plan_inputs.tuning)?;
         if let Some(asked) = &self.question {
             let tables = self.tables(plan_inputs, Extra::Positions)?;
@@ -132,7 +178,7 @@ impl Script {
                 state,
             });
         }
-        let mut spellings = self.register(&session, plan_inputs)?;
+        let mut spellings = self.register(&session, plan_inputs, target)?;
         self.text_values.begin(&plan_inputs.tables);
         let mut volatile = VolatileTables::default();
         let mut last = None;
@@ -141,7 +187,8 @@ impl Script {
             spellings.apply(&mut tree);
             volatile.materialize(&mut tree);
             let mut state = session.state();
-            let now = timestamp_ns_to_datetime(plan_inputs.now_ns).map(|now| now.and_utc());
+            // Delta and most other engines have no finer times than microseconds.
+            let now = timestamp_us_to_datetime(plan_inputs.now_ns / 1_000).map(|now| now.and_utc());
             state.execution_props_mut().query_execution_start_time = now;
             let describe = |query| self.columns_of(query, &state);
             scopes::resolve(&mut tree, &describe)?;
@@ -192,7 +239,7 @@ impl Script {
             let extra = if has_filename { Extra::Filename } else { extra };
             let tuning = plan_inputs.tuning;
             Table::new(
-                planned.clone(),
+                planned.clone().resumed(&plan_inputs.target),
                 settings,
                 extra,
                 Arc::new(move |bytes| tuning.scan_tasks(bytes)),
@@ -201,7 +248,12 @@ impl Script {
         plan_inputs.tables.iter().map(table).collect()
     }
 
-    fn register(&self, session: &SessionContext, plan_inputs: &PlanInputs) -> Result<Spellings> {
+    fn register(
+        &self,
+        session: &SessionContext,
+        plan_inputs: &PlanInputs,
+        target: Option<&Schema>,
+    ) -> Result<Spellings> {
         let has_filename = names_files(self.statements.iter().map(|parsed| &parsed.tree));
         let tables = self.tables(
             plan_inputs,
@@ -211,7 +263,23 @@ impl Script {
                 Extra::None
             },
         )?;
-        let spellings = Spellings::new(tables.iter().map(Table::columns));
+        let of_target = target.map(Schema::fields).into_iter();
+        let spellings = Spellings::new(of_target.chain(tables.iter().map(Table::columns)));
+        if let Some(target) = target {
+            let spelled: Fields = target
+                .fields()
+                .iter()
+                .map(|field| {
+                    Field::new(
+                        spellings.resolve(field.name()),
+                        field.data_type().clone(),
+                        true,
+                    )
+                })
+                .collect();
+            let table = EmptyTable::new(Arc::new(Schema::new(spelled)));
+            session.register_table(TableReference::bare(sql::TARGET), Arc::new(table))?;
+        }
         for table in &tables {
             // An input in quotes keeps its letter case.
             let mut named = self

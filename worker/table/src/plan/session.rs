@@ -16,6 +16,7 @@ use super::rules::lateral::InlineLateral;
 use super::rules::multisets::CountCopies;
 use super::rules::nan::OneNan;
 use super::rules::operands::OperandTypes;
+use super::rules::times::{MicrosecondsWin, ZonedTimestamps};
 use super::rules::zeros::OneZero;
 use super::tuning::{MemoryStrategy, Tuning};
 use crate::functions;
@@ -30,6 +31,7 @@ pub(super) fn session(tuning: Tuning) -> Result<SessionContext> {
     let state = SessionStateBuilder::new()
         .with_config(config(tuning)?)
         .with_expr_planners(vec![Arc::new(OperandTypes)])
+        .with_type_planner(Arc::new(ZonedTimestamps))
         .with_default_features()
         .with_physical_optimizer_rules(joins::rules(tuning))
         .with_analyzer_rule(Arc::new(InlineLateral))
@@ -39,6 +41,7 @@ pub(super) fn session(tuning: Tuning) -> Result<SessionContext> {
         .with_analyzer_rule(Arc::new(CheckedSums));
     let mut session = SessionContext::new_with_state(state.build());
     session.register_function_rewrite(Arc::new(FloatsWin))?;
+    session.register_function_rewrite(Arc::new(MicrosecondsWin))?;
     session.register_function_rewrite(Arc::new(CheckedArithmetic))?;
     session.register_function_rewrite(Arc::new(OneNan))?;
     session.register_function_rewrite(Arc::new(CompareLengths))?;

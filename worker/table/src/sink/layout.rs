@@ -3,12 +3,14 @@
 use std::collections::HashSet;
 
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema, TimeUnit};
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::{Cast, Expr, LogicalPlan, TryCast};
 use parquet::arrow::ArrowSchemaConverter;
 use parquet::basic::LogicalType;
 use parquet::schema::types::{SchemaDescriptor, Type};
 
 use super::precision::fits_microseconds;
+use crate::lineage::{Origin, origin};
 use crate::types::texts::{NUMBERS, TRIMMED};
 use crate::types::{
     UUID, UUID_BYTES, common_decimal, in_microseconds, is_uuid, map_field, map_leaves,
@@ -26,6 +28,10 @@ pub(crate) struct Layout {
     pub(crate) trimmed: Option<Vec<bool>>,
     /// The columns whose times lose nothing in microseconds.
     coarse: HashSet<usize>,
+    /// The columns that the query itself casts to `timestamptz`.
+    pub(super) cast_to_zone: HashSet<usize>,
+    /// Parquet gives up the dictionary of a column of numbers early.
+    pub(super) has_small_dictionaries: bool,
 }
 
 impl Layout {
@@ -40,12 +46,17 @@ impl Layout {
     pub(crate) fn of_query(names: Vec<String>, plan: &LogicalPlan) -> Self {
         let columns = 0..plan.schema().fields().len();
         let coarse = columns
+            .clone()
             .filter(|column| fits_microseconds(plan, *column))
             .collect();
         Self {
             names,
             trimmed: None,
             coarse,
+            has_small_dictionaries: false,
+            cast_to_zone: columns
+                .filter(|column| is_cast_to_zone(plan, *column))
+                .collect(),
         }
     }
 
@@ -88,6 +99,33 @@ impl Layout {
             _ if planned.metadata().contains_key(NUMBERS) => field.with_metadata([(NUMBERS, "")]),
             _ => field,
         }
+    }
+}
+
+fn is_cast_to_zone(plan: &LogicalPlan, column: usize) -> bool {
+    let DataType::Timestamp(_, Some(_)) = plan.schema().field(column).data_type() else {
+        return false;
+    };
+    match origin(plan, column) {
+        Some(Origin::Expression(expr, input)) => expr
+            .exists(|part| {
+                Ok(match part {
+                    Expr::Cast(Cast { field, .. }) | Expr::TryCast(TryCast { field, .. }) => {
+                        matches!(field.data_type(), DataType::Timestamp(_, Some(_)))
+                    }
+                    Expr::Column(name) => input
+                        .schema()
+                        .maybe_index_of_column(name)
+                        .is_some_and(|index| is_cast_to_zone(input, index)),
+                    _ => false,
+                })
+            })
+            .unwrap_or(false),
+        Some(Origin::Columns(columns)) => columns
+            .into_iter()
+            .all(|(input, column)| is_cast_to_zone(input, column)),
+        Some(Origin::Literals(_)) => true,
+        Some(Origin::Scan(_)) | None => false,
     }
 }
 

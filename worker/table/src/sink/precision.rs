@@ -3,11 +3,12 @@
 //! SQL's `timestamp` counts nanoseconds, which Spark and others refuse in Parquet. All parts of a
 //! result need one type, so the plan decides and not the values. In doubt the nanoseconds stay.
 
+use chrono::Utc;
 use datafusion::arrow::compute::kernels::cast_utils::{
-    string_to_time_nanoseconds, string_to_timestamp_nanos,
+    string_to_datetime, string_to_time_nanoseconds,
 };
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
-use datafusion::common::ScalarValue;
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast};
 
 use crate::lineage::{Origin, origin};
@@ -19,6 +20,7 @@ const COARSE: &[&str] = &[
     "date_trunc",
     "from_unixtime",
     "make_date",
+    "now",
     "to_date",
     "to_timestamp_micros",
     "to_timestamp_millis",
@@ -46,6 +48,14 @@ const KEEPING: &[&str] = &[
     "to_timestamp",
 ];
 
+/// What is known of the columns that an expression names.
+#[derive(Clone, Copy)]
+pub(crate) enum Input<'i> {
+    Plan(&'i LogicalPlan),
+    /// Only their types.
+    Columns(&'i DFSchema),
+}
+
 /// Returns true if the plan shows that the times in a column are whole microseconds.
 pub(super) fn fits_microseconds(plan: &LogicalPlan, column: usize) -> bool {
     contains(
@@ -57,10 +67,10 @@ pub(super) fn fits_microseconds(plan: &LogicalPlan, column: usize) -> bool {
 fn column_fits(plan: &LogicalPlan, column: usize) -> bool {
     match origin(plan, column) {
         Some(Origin::Scan(_)) => type_fits(plan.schema().field(column).data_type()),
-        Some(Origin::Expression(expr, input)) => fits(expr, input),
+        Some(Origin::Expression(expr, input)) => fits(expr, Input::Plan(input)),
         Some(Origin::Literals(values)) => values
             .iter()
-            .all(|value| fits(value, &LogicalPlan::default())),
+            .all(|value| fits(value, Input::Columns(&DFSchema::empty()))),
         Some(Origin::Columns(columns)) => columns
             .into_iter()
             .all(|(input, column)| column_fits(input, column)),
@@ -76,17 +86,20 @@ fn type_fits(data_type: &DataType) -> bool {
     }
 }
 
+/// Returns true if an expression gives whole microseconds.
+///
 /// The plan's types are not coerced yet: a union or a `case` has the type of its first branch. So
 /// only the types of tables, casts and literals are trusted.
-fn fits(expr: &Expr, input: &LogicalPlan) -> bool {
+pub(crate) fn fits(expr: &Expr, input: Input<'_>) -> bool {
+    let schema = match input {
+        Input::Plan(plan) => plan.schema().as_ref(),
+        Input::Columns(schema) => schema,
+    };
     let keeps = |name: &str, arguments: &[Expr]| {
         // `to_timestamp` takes an integer for seconds, and the others for a place.
         let takes_integers = ["to_timestamp", "lag", "lead", "nth_value"].contains(&name);
-        let is_integer = |argument: &Expr| {
-            argument
-                .get_type(input.schema())
-                .is_ok_and(|own| own.is_integer())
-        };
+        let is_integer =
+            |argument: &Expr| argument.get_type(schema).is_ok_and(|own| own.is_integer());
         KEEPING.contains(&name)
             && arguments
                 .iter()
@@ -95,10 +108,16 @@ fn fits(expr: &Expr, input: &LogicalPlan) -> bool {
 
     match expr {
         Expr::Alias(alias) => fits(&alias.expr, input),
-        Expr::Column(column) => input
-            .schema()
-            .maybe_index_of_column(column)
-            .is_some_and(|index| column_fits(input, index)),
+        Expr::Column(column) => {
+            schema
+                .maybe_index_of_column(column)
+                .is_some_and(|index| match input {
+                    Input::Plan(plan) => column_fits(plan, index),
+                    Input::Columns(_) => type_fits(schema.field(index).data_type()),
+                })
+        }
+        Expr::OuterReferenceColumn(field, _) => type_fits(field.data_type()),
+        Expr::ScalarSubquery(query) => column_fits(&query.subquery, 0),
         Expr::Literal(value, _) => literal_fits(value),
         Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => {
             type_fits(field.data_type()) || (field.data_type().is_temporal() && fits(expr, input))
@@ -127,7 +146,8 @@ fn literal_fits(value: &ScalarValue) -> bool {
         ScalarValue::IntervalMonthDayNano(Some(interval)) => Some(interval.nanoseconds),
         ScalarValue::TimestampNanosecond(count, _) | ScalarValue::Time64Nanosecond(count) => *count,
         other => other.try_as_str().flatten().and_then(|text| {
-            string_to_timestamp_nanos(text)
+            string_to_datetime(&Utc, text)
+                .map(|time| i64::from(time.timestamp_subsec_nanos()))
                 .or_else(|_| string_to_time_nanoseconds(text))
                 .ok()
         }),

@@ -1,12 +1,16 @@
 //! The columns that come from the paths of files: folders like `year=2025`, and the file's name.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
     ArrayRef, RecordBatch, RecordBatchOptions, StringArray, UInt32Array,
 };
-use datafusion::arrow::datatypes::{Field, Schema};
+use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::arrow::error::ArrowError;
+use datafusion::arrow::row::{RowConverter, SortField};
 use vivat_engine::folders;
 use vivat_engine::scalar::Values;
 
@@ -25,10 +29,21 @@ pub(crate) enum Extra {
     Positions,
 }
 
+/// What the values of folders have been, by the names of their columns.
+pub(super) type FolderValues = BTreeMap<String, Values>;
+
+pub(super) fn add_values(known: &mut FolderValues, path: &str) {
+    for name in folders::names(path) {
+        let values = known.entry(name.to_owned()).or_default();
+        values.add(&folders::value(path, name));
+    }
+}
+
 /// Returns the columns, with a row for each file. A column of the files themselves wins. If a log
 /// states the `partitions`, the names of folders mean nothing.
 pub(super) fn columns(
     files: &[PlannedFile],
+    earlier: &FolderValues,
     partitions: Option<&RecordBatch>,
     own: &Schema,
     extra: Extra,
@@ -50,7 +65,7 @@ pub(super) fn columns(
     } else {
         for name in paths().flat_map(folders::names) {
             if is_new(name, &columns) {
-                columns.push((name, column(name, paths())?));
+                columns.push((name, column(name, paths(), earlier)?));
             }
         }
     }
@@ -70,13 +85,47 @@ pub(super) fn columns(
     RecordBatch::try_new_with_options(schema, arrays, &rows)
 }
 
-fn column<'p>(name: &str, paths: impl Iterator<Item = &'p str>) -> Result<ArrayRef, ArrowError> {
+fn column<'p>(
+    name: &str,
+    paths: impl Iterator<Item = &'p str>,
+    earlier: &FolderValues,
+) -> Result<ArrayRef, ArrowError> {
     let texts: Vec<_> = paths.map(|path| folders::value(path, name)).collect();
-    let mut values = Values::default();
+    let mut values = earlier.get(name).cloned().unwrap_or_default();
     texts.iter().for_each(|text| values.add(text));
-    let mut column = Column::new(arrow_type(values.column_type()));
-    for text in &texts {
+    let typed = parse(&texts, arrow_type(values.column_type()))?;
+    if are_labels(&texts, &typed)? {
+        return parse(&texts, DataType::Utf8);
+    }
+    Ok(typed)
+}
+
+fn parse(texts: &[Cow<'_, str>], data_type: DataType) -> Result<ArrayRef, ArrowError> {
+    let mut column = Column::new(data_type);
+    for text in texts {
         column.add_field(text.as_bytes());
     }
     column.finish()
+}
+
+/// Returns true if the texts only look like values of this type, as the versions 1.1 and 1.10 do.
+fn are_labels(texts: &[Cow<'_, str>], typed: &ArrayRef) -> Result<bool, ArrowError> {
+    let values = RowConverter::new(vec![SortField::new(typed.data_type().clone())])?
+        .convert_columns(std::slice::from_ref(typed))?;
+    let present = (0..texts.len()).filter(|row| typed.is_valid(*row));
+    let spellings: HashSet<&str> = present.clone().map(|row| &*texts[row]).collect();
+    let distinct: HashSet<_> = present.map(|row| values.row(row)).collect();
+    if distinct.len() < spellings.len() {
+        return Ok(true);
+    }
+
+    // Decimals are written with equally many places, and floats without needless zeros.
+    let fractions = spellings
+        .iter()
+        .filter_map(|text| Some(text.split_once('.')?.1));
+    let places: HashSet<usize> = fractions.clone().map(str::len).collect();
+    let has_needless_zero = fractions
+        .into_iter()
+        .any(|digits| digits.len() > 1 && digits.ends_with('0'));
+    Ok(typed.data_type().is_decimal() && places.len() > 1 && has_needless_zero)
 }

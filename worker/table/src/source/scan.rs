@@ -10,8 +10,11 @@ use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfig, FileScanConfigBuilder};
 use datafusion::datasource::source::DataSourceExec;
+use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_plan::{ExecutionPlan, PhysicalExpr};
-use vivat_engine::{FileSplit, INSPECTED_BYTES, InputOpener, OVERSHOOT_BYTES};
+use vivat_engine::{
+    FileSplit, INSPECTED_BYTES, InputOpener, LocalFiles, OVERSHOOT_BYTES, WholeFile,
+};
 use vivat_shared::reading::TableFormat;
 
 use super::{Notes, PlannedTable, Settings, delta, whole};
@@ -25,11 +28,20 @@ pub(super) struct Named {
     /// The number of its file.
     pub(super) number: usize,
     pub(super) range: Range<u64>,
+    /// The rows of the whole file, with the deleted ones, if a Delta log says.
+    pub(super) stated_rows: Option<u64>,
 }
 
 impl Named {
     fn deletions(&self) -> Option<&Deletions> {
         self.table.delta()?.deletions.get(&self.number)
+    }
+
+    /// Returns its rows by the log. The first split of a file stands for all.
+    fn row_count(&self) -> Option<i64> {
+        let deleted = self.deletions().map_or(0, |deletions| deletions.count);
+        let rows = self.stated_rows?.checked_sub(deleted)?.try_into().ok()?;
+        Some(if self.range.start == 0 { rows } else { 0 })
     }
 
     /// Returns the bytes that its scan begins with. Of a text, these are at most `bytes_max`.
@@ -58,6 +70,8 @@ pub(super) struct Opened {
     pub(super) mapping: Option<Arc<Mapping>>,
     /// Why its deletion vector cannot be read. The notes have the error.
     pub(super) failure: Option<String>,
+    /// The number of its rows, if the scan needs nothing else. The file is then not opened.
+    pub(super) row_count: Option<i64>,
 }
 
 impl Opened {
@@ -74,6 +88,20 @@ impl Opened {
 pub(crate) struct Access {
     pub(crate) opener: Arc<dyn InputOpener + Send>,
     pub(crate) notes: Arc<Notes>,
+}
+
+impl Access {
+    /// Returns how a plan attempt reaches its own inputs. Without files, nothing is ever opened.
+    pub(crate) fn from_files<'f>(mut files: impl Iterator<Item = &'f WholeFile>) -> Self {
+        let opener = match files.next() {
+            Some(first) => first.opener.clone(),
+            None => Arc::new(LocalFiles),
+        };
+        Self {
+            opener,
+            notes: Arc::default(),
+        }
+    }
 }
 
 /// A scan of a table in a plan.
@@ -139,6 +167,24 @@ impl<'p> Scan<'p> {
         }
     }
 
+    /// Returns true if it needs no other columns than those that come from the paths or the log.
+    fn only_counts(self) -> bool {
+        let source = self.0.file_source();
+        let Some(projection) = source.projection() else {
+            return false;
+        };
+        let first = self.0.file_schema().fields().len();
+        let of_paths = first..first + self.0.table_partition_cols().len();
+        let tested = source
+            .filter()
+            .into_iter()
+            .flat_map(|filter| collect_columns(&filter));
+        tested
+            .map(|column| column.index())
+            .chain(projection.column_indices())
+            .all(|column| of_paths.contains(&column))
+    }
+
     /// Returns a scan with one partition that reads these of the plan's.
     pub(crate) fn for_task(
         self,
@@ -150,6 +196,7 @@ impl<'p> Scan<'p> {
             .table()
             .and_then(|table| table.delta()?.mapping.clone())
             .map(Arc::new);
+        let only_counts = self.only_counts();
         let open = |entry: &PartitionedFile| {
             let Some(named) = entry.extension::<Named>() else {
                 return entry.clone();
@@ -163,7 +210,10 @@ impl<'p> Scan<'p> {
             };
             access.notes.guesses.add(&split);
             let (mut entry, mut failure) = (entry.clone(), None);
-            if let Some(deletions) = named.deletions() {
+            let row_count = named.row_count().filter(|_| only_counts);
+            if row_count.is_some() {
+                entry.range = None;
+            } else if let Some(deletions) = named.deletions() {
                 match delta::remaining_rows(deletions, &split.whole) {
                     Ok(rows) => entry = entry.with_extension(rows),
                     Err(error) => failure = Some(access.notes.keep(error)),
@@ -172,6 +222,7 @@ impl<'p> Scan<'p> {
             entry.with_extension(Opened {
                 mapping: mapping.clone(),
                 failure,
+                row_count,
                 split,
                 options: named.settings.columns.clone(),
                 notes: access.notes.clone(),
@@ -183,6 +234,7 @@ impl<'p> Scan<'p> {
             .iter()
             .flat_map(FileGroup::iter)
             .filter_map(PartitionedFile::extension::<Named>)
+            .filter(|named| !only_counts || named.row_count().is_none())
             .collect();
         let vectors = splits
             .iter()

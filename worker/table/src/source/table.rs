@@ -14,7 +14,7 @@ use datafusion::datasource::listing::{FileRange, PartitionedFile};
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, FileSource};
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::datasource::table_schema::TableSchema;
-use datafusion::datasource::{TableType, ViewTable, provider_as_source};
+use datafusion::datasource::{MemTable, TableType, ViewTable, provider_as_source};
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableProviderFilterPushDown};
 use datafusion::physical_plan::ExecutionPlan;
@@ -24,7 +24,8 @@ use vivat_shared::reading::{Layout, TableFormat};
 use super::parquet::Adapters;
 use super::scan::{Access, Named, Scan};
 use super::{
-    Extra, PlannedTable, ROW, Settings, csv, delta, folders, json, lines, no_table, text, whole,
+    Extra, PlannedTable, ROW, Settings, TableKind, csv, delta, folders, json, lines, no_table,
+    text, whole,
 };
 use crate::delta::read::Bounds;
 use crate::types::ipc;
@@ -60,11 +61,25 @@ impl Table {
         number: usize,
         access: &Access,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let entry = self.entry(number, 0..self.planned.files[number].file.bytes)?;
+        self.scan_files(&[number], None, access)
+    }
+
+    /// Returns the scan of some columns of whole files, or of all columns.
+    pub(crate) fn scan_files(
+        &self,
+        numbers: &[usize],
+        columns: Option<&[usize]>,
+        access: &Access,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let entries = numbers
+            .iter()
+            .map(|number| self.entry(*number, 0..self.planned.files[*number].file.bytes))
+            .collect::<Result<_>>()?;
         let scan = self
             .scan_builder()
-            .with_projection_indices(self.indices(None))?;
-        Ok(Scan::new(&scan.with_file(entry).build()).for_task(0..1, access, false))
+            .with_file_group(FileGroup::new(entries))
+            .with_projection_indices(self.indices(columns))?;
+        Ok(Scan::new(&scan.build()).for_task(0..1, access, false))
     }
 
     pub(crate) fn new(
@@ -79,7 +94,13 @@ impl Table {
         let partitions = delta
             .map(|facts| ipc::decode(facts.partitions.clone()))
             .transpose()?;
-        let of_paths = folders::columns(&planned.files, partitions.as_ref(), &own, extra)?;
+        let of_paths = folders::columns(
+            &planned.files,
+            &planned.earlier_folders,
+            partitions.as_ref(),
+            &own,
+            extra,
+        )?;
         let row = Field::new(ROW, DataType::Int64, false);
         let schema = match (extra, planned.format) {
             (Extra::None | Extra::Filename, _) => TableSchema::builder(own),
@@ -127,6 +148,11 @@ impl Table {
 
     pub(crate) fn columns(&self) -> &Fields {
         self.shown.fields()
+    }
+
+    /// Returns the partition columns, with a row for each file.
+    pub(crate) fn partition_values(&self) -> &RecordBatch {
+        &self.of_paths
     }
 
     /// Returns the names of its files.
@@ -178,7 +204,12 @@ impl Table {
         &self,
         spelling: &dyn Fn(&str) -> String,
     ) -> Result<Arc<dyn TableProvider>> {
-        let table = Arc::new(self.clone());
+        let table: Arc<dyn TableProvider> = if let TableKind::History(rows) = &self.planned.kind {
+            let rows = ipc::decode(rows.clone())?;
+            Arc::new(MemTable::try_new(rows.schema(), vec![vec![rows]])?)
+        } else {
+            Arc::new(self.clone())
+        };
         let names = self.columns().iter().map(|field| field.name());
         if names.clone().all(|name| spelling(name) == *name) {
             return Ok(table);
@@ -191,7 +222,7 @@ impl Table {
     }
 
     /// Returns for each file whether it can have rows that pass the filters.
-    fn wanted(&self, session: &dyn Session, filters: &[Expr]) -> Result<Vec<bool>> {
+    pub(crate) fn wanted(&self, session: &dyn Session, filters: &[Expr]) -> Result<Vec<bool>> {
         let schema = DFSchema::try_from(self.of_paths.schema())?;
         let mut wanted = vec![true; self.planned.files.len()];
         for filter in filters.iter().filter(|filter| self.is_on_paths(filter)) {
@@ -348,6 +379,10 @@ impl Table {
             settings: self.settings.clone(),
             number,
             range,
+            stated_rows: self
+                .bounds
+                .as_ref()
+                .and_then(|bounds| bounds.stated_rows(number)),
         }))
     }
 }

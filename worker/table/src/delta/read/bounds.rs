@@ -124,6 +124,12 @@ impl Bounds {
         self.get("min", column).is_some()
     }
 
+    /// Returns the rows of a file, with the deleted ones, if the log says.
+    pub(crate) fn stated_rows(&self, file: usize) -> Option<u64> {
+        let rows = self.0.column_by_name(ROWS)?.as_primitive::<UInt64Type>();
+        rows.is_valid(file).then(|| rows.value(file))
+    }
+
     /// Returns estimates for the columns of the whole table.
     pub(crate) fn statistics(&self, schema: &Schema) -> Vec<ColumnStatistics> {
         let of_column = |name: &str| {

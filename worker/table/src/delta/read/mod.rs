@@ -6,6 +6,7 @@
 mod bounds;
 mod columns;
 mod deletions;
+mod history;
 mod storage;
 
 use std::collections::{BTreeMap, HashMap};
@@ -16,6 +17,7 @@ use datafusion::arrow::compute::concat;
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use delta_kernel::actions::deletion_vector::DeletionVectorDescriptor;
 use delta_kernel::engine::to_json_bytes;
+use delta_kernel::scan::StatsOptions;
 use delta_kernel::{KernelError, KernelResult, Snapshot, SnapshotRef};
 use serde::{Deserialize, Serialize};
 use vivat_engine::{CancelFlag, EngineError, WholeFile};
@@ -31,6 +33,7 @@ use crate::types::{conform, ipc};
 pub(crate) use self::bounds::Bounds;
 pub(crate) use self::columns::Mapping;
 pub(crate) use self::deletions::Deletions;
+pub(crate) use self::history::history;
 
 /// The largest object of the common stores. A plan cuts a file by the size that the log states.
 const FILE_BYTES_MAX: u64 = 5 << 40;
@@ -49,6 +52,18 @@ pub(crate) struct DeltaFacts {
     pub(crate) mapping: Option<Mapping>,
     /// By the number of the file.
     pub(crate) deletions: BTreeMap<usize, Deletions>,
+    /// One for each file. Only the plan attempt has them.
+    #[serde(skip)]
+    pub(crate) logged: Vec<LoggedFile>,
+}
+
+/// What a job must know of a file that it removes.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct LoggedFile {
+    /// Exactly as the log has it.
+    pub(crate) path: String,
+    /// Its rows without the deleted ones, if the log says.
+    pub(crate) rows: Option<u64>,
 }
 
 impl DeltaFacts {
@@ -80,6 +95,20 @@ struct Added {
     stats: Option<String>,
     deletion_vector: Option<DeletionVectorDescriptor>,
     file_constant_values: Constants,
+}
+
+impl Added {
+    /// `rows` counts the deleted ones, too.
+    fn logged(&self, rows: Option<u64>) -> LoggedFile {
+        let deleted = self
+            .deletion_vector
+            .as_ref()
+            .map_or(0, |vector| vector.cardinality.unsigned_abs());
+        LoggedFile {
+            path: self.path.clone(),
+            rows: rows.map(|rows| rows.saturating_sub(deleted)),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -133,6 +162,11 @@ impl DeltaTable {
             }
         }
 
+        let logged = added
+            .iter()
+            .zip(&rows)
+            .map(|(file, rows)| file.logged(*rows))
+            .collect();
         let encode = |batch| ipc::encode(batch).map_err(KernelError::generic);
         let partitions = partition_values(&partition, &added)?;
         let fields: Vec<Field> = stored.iter().map(|column| column.field.clone()).collect();
@@ -153,6 +187,7 @@ impl DeltaTable {
                 bounds: encode(&bounds.0)?,
                 mapping: Mapping::from_snapshot(&snapshot),
                 deletions,
+                logged,
             },
         })
     }
@@ -184,9 +219,24 @@ fn snapshot(engine: &DeltaEngine, version: Option<u64>) -> KernelResult<Snapshot
 
 /// Returns the files of a version, in the order in which they were written.
 fn added_files(engine: &DeltaEngine, snapshot: &SnapshotRef) -> KernelResult<Vec<Added>> {
+    let added = scan_log(engine, snapshot, StatsOptions::json_only())?;
+    let has_checkpoint = snapshot.log_segment().checkpoint_version.is_some();
+    if !has_checkpoint || added.iter().all(|file| file.stats.is_some()) {
+        return Ok(added);
+    }
+    // A checkpoint may have them only as a struct. Asking for that always would parse all twice.
+    scan_log(engine, snapshot, StatsOptions::all())
+}
+
+fn scan_log(
+    engine: &DeltaEngine,
+    snapshot: &SnapshotRef,
+    statistics: StatsOptions,
+) -> KernelResult<Vec<Added>> {
     let scan = snapshot
         .clone()
         .scan_builder()
+        .with_stats(statistics)
         .without_row_transforms()
         .build()?;
     let mut added: Vec<Added> = Vec::new();
@@ -240,7 +290,7 @@ fn refusal(detail: String) -> KernelError {
     KernelError::generic_err(detail)
 }
 
-fn without_backtrace(error: KernelError) -> KernelError {
+pub(super) fn without_backtrace(error: KernelError) -> KernelError {
     match error {
         KernelError::Backtraced { source, .. } => without_backtrace(*source),
         other => other,

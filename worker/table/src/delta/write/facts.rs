@@ -6,12 +6,14 @@ use std::collections::{BTreeMap, HashSet};
 
 use chrono::{DateTime, Datelike};
 use datafusion::arrow::array::{Array, ArrayRef};
-use datafusion::arrow::datatypes::Schema;
+use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::{Result, ScalarValue, exec_datafusion_err};
 use datafusion::functions_aggregate::min_max::{MaxAccumulator, MinAccumulator};
 use datafusion::logical_expr::Accumulator;
+use delta_kernel::engine::arrow_conversion::TryFromKernel;
 use delta_kernel::engine::arrow_conversion::scalar::extract_primitive_scalar;
 use delta_kernel::partition::serialization::serialize_partition_value;
+use delta_kernel::{Engine, Snapshot};
 use parquet::arrow::arrow_reader::statistics::StatisticsConverter;
 use parquet::file::metadata::ParquetMetaData;
 use serde::Serialize;
@@ -19,7 +21,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use crate::types::texts::texts;
 
-/// Delta's default: so many columns have statistics.
+/// Delta's default: so many columns have statistics. As many fields of structs have them, too.
 const COLUMNS_MAX: usize = 32;
 const DAY_MS: i64 = 86_400_000;
 
@@ -27,9 +29,76 @@ const DAY_MS: i64 = 86_400_000;
 #[serde(rename_all = "camelCase")]
 struct Statistics<'s> {
     num_records: i64,
-    min_values: BTreeMap<&'s str, Box<RawValue>>,
-    max_values: BTreeMap<&'s str, Box<RawValue>>,
-    null_count: BTreeMap<&'s str, u64>,
+    min_values: ByColumn<'s, Box<RawValue>>,
+    max_values: ByColumn<'s, Box<RawValue>>,
+    null_count: ByColumn<'s, u64>,
+}
+
+type ByColumn<'s, T> = BTreeMap<&'s str, Statistic<'s, T>>;
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Statistic<'s, T> {
+    Value(T),
+    Struct(ByColumn<'s, T>),
+}
+
+fn insert<'s, T>(values: &mut ByColumn<'s, T>, path: &[&'s str], value: T) {
+    match path {
+        [] => {}
+        [name] => drop(values.insert(name, Statistic::Value(value))),
+        [name, rest @ ..] => {
+            let empty = Statistic::Struct(BTreeMap::new());
+            if let Statistic::Struct(fields) = values.entry(name).or_insert(empty) {
+                insert(fields, rest, value);
+            }
+        }
+    }
+}
+
+/// Returns a column for which a clustered table demands statistics, and our files have none.
+pub(super) fn unindexed_clustering_column(
+    snapshot: &Snapshot,
+    engine: &dyn Engine,
+) -> Option<String> {
+    let clustering = snapshot.get_physical_clustering_columns(engine).ok()??;
+    let schema = Schema::try_from_kernel(snapshot.schema().as_ref()).ok()?;
+    let indexed = indexed_fields(&schema);
+    clustering
+        .iter()
+        .find(|column| {
+            !indexed
+                .iter()
+                .any(|(path, _)| column.path() == path.as_slice())
+        })
+        .map(|column| column.path().join("."))
+}
+
+/// Returns the columns and the fields of structs that get statistics, each with its path.
+fn indexed_fields(schema: &Schema) -> Vec<(Vec<&str>, &Field)> {
+    let mut all = Vec::new();
+    for column in schema.fields().iter().take(COLUMNS_MAX) {
+        add_leaves(column, &[], &mut all);
+    }
+    let (mut indexed, nested): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|(path, _)| path.len() == 1);
+    indexed.extend(nested.into_iter().take(COLUMNS_MAX));
+    indexed
+}
+
+fn add_leaves<'s>(
+    field: &'s Field,
+    above: &[&'s str],
+    leaves: &mut Vec<(Vec<&'s str>, &'s Field)>,
+) {
+    let path = [above, &[field.name().as_str()]].concat();
+    if let DataType::Struct(members) = field.data_type() {
+        for member in members {
+            add_leaves(member, &path, leaves);
+        }
+    } else if !field.data_type().is_nested() {
+        leaves.push((path, field));
+    }
 }
 
 /// Returns the first value of a partition column, as the log has it.
@@ -51,13 +120,16 @@ pub(crate) fn statistics(
         ..Statistics::default()
     };
     let (groups, stored) = (footer.row_groups(), footer.file_metadata().schema_descr());
-    let columns = schema.fields().iter().enumerate().take(COLUMNS_MAX);
-    for (index, field) in columns.filter(|(_, field)| !field.data_type().is_nested()) {
-        let (name, data_type) = (field.name().as_str(), field.data_type());
-        let column = StatisticsConverter::try_new(name, schema, stored)?;
+    for (path, field) in indexed_fields(schema) {
+        let mut leaves = stored.columns().iter();
+        let Some(leaf) = leaves.position(|leaf| leaf.path().parts() == path.as_slice()) else {
+            continue;
+        };
+        let data_type = field.data_type();
+        let column = StatisticsConverter::from_column_index(leaf, field, stored)?;
         let nulls = column.row_group_null_counts(groups)?;
-        found.null_count.insert(name, nulls.iter().flatten().sum());
-        if with_nan.contains(&index) {
+        insert(&mut found.null_count, &path, nulls.iter().flatten().sum());
+        if data_type.is_floating() && with_nan.contains(&stored.get_column_root_idx(leaf)) {
             continue;
         }
 
@@ -70,8 +142,8 @@ pub(crate) fn statistics(
             column.row_group_maxes(groups)?,
         )?;
         if let Some((min, max)) = bound(&min, false).zip(bound(&max, true)) {
-            found.min_values.insert(name, min);
-            found.max_values.insert(name, max);
+            insert(&mut found.min_values, &path, min);
+            insert(&mut found.max_values, &path, max);
         }
     }
     serde_json::to_string(&found).map_err(|error| exec_datafusion_err!("{error}"))

@@ -11,7 +11,7 @@ use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit, when};
 
 /// The functions whose arguments get one type.
-const UNITING: [&str; 5] = ["coalesce", "greatest", "least", "nullif", "nvl"];
+pub(super) const UNITING: [&str; 5] = ["coalesce", "greatest", "least", "nullif", "nvl"];
 
 /// Makes floats of the decimals beside a float. It runs before types are coerced.
 #[derive(Debug)]

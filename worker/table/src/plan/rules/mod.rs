@@ -12,4 +12,5 @@ pub(crate) mod multisets;
 pub(crate) mod nan;
 pub(crate) mod operands;
 pub(crate) mod sort_columns;
+pub(crate) mod times;
 pub(crate) mod zeros;

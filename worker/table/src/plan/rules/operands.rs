@@ -97,6 +97,9 @@ impl ExprPlanner for OperandTypes {
                 Ok(_) | Err(_) => addend,
             }));
         }
+        if call.func.name() == "coalesce" {
+            super::times::type_default_texts(&mut call.args, schema);
+        }
         // The rewrite of the syntax tree has checked a literal.
         if let ("to_char", [_, pattern]) = (call.func.name(), call.args.as_mut_slice())
             && pattern.as_literal().is_none()

@@ -3,6 +3,7 @@
 
 mod adapter;
 mod ahead;
+mod counted;
 mod filters;
 mod footer;
 mod int96;
@@ -147,10 +148,14 @@ impl ParquetFileReaderFactory for Readers {
             notes,
             mapping,
             failure,
+            row_count,
             ..
         } = Opened::from_entry(&entry)?;
         if let Some(failure) = failure {
             return Err(DataFusionError::Execution(failure));
+        }
+        if let Some(rows) = row_count {
+            return Ok(Box::new(counted::CountedFile { rows }));
         }
         let (later, file) = (LaterGroups::new(&split), split.whole);
         Ok(Box::new(Reader {

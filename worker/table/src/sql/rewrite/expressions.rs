@@ -65,11 +65,11 @@ pub(super) fn expression(expr: &mut Expr, added_nodes: &mut usize) -> Result {
             };
             Some(build::expr(template, &[expr, array_expr]))
         }
-        // DataFusion gives these no zone, and would take their UTC for the local time there.
+        // DataFusion gives `now()` no zone, and would take its UTC for the local time there.
         Expr::AtTimeZone {
             timestamp,
             time_zone,
-        } if is_instant(timestamp) => Some(build::expr(
+        } if is_now(timestamp) => Some(build::expr(
             "($1 at time zone 'UTC') at time zone $2",
             &[timestamp, time_zone],
         )),
@@ -139,15 +139,9 @@ fn unsupported(expr: &Expr) -> Refusal {
     Refusal::unsupported(name, instead)
 }
 
-fn is_instant(expr: &Expr) -> bool {
+fn is_now(expr: &Expr) -> bool {
     match expr {
-        Expr::Nested(inner) => is_instant(inner),
-        Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => {
-            matches!(
-                data_type,
-                DataType::Timestamp(_, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone)
-            )
-        }
+        Expr::Nested(inner) => is_now(inner),
         Expr::Function(call) => {
             ["now", "current_timestamp"].contains(&build::function_name(call).as_str())
         }
