@@ -20,7 +20,8 @@ use super::settings::{JobArgs, Param};
         vivat sql 'select * from games limit 5' --table games=data/input/game-logs.csv\n  \
         vivat sql -f report.sql --tables s3://lake/shop --output s3://lake/report --detach\n  \
         vivat sql 'select * from raw' --table raw='logs/*.csv' --only-new raw \\\n    \
-        --output lake --parts-format delta --append"
+        --output lake --parts-format delta --append\n  \
+        vivat sql \"delete from 'lake' where customer = 7; optimize 'lake'; vacuum 'lake'\""
 )]
 pub struct SqlArgs {
     /// Statements, separated by semicolons
@@ -75,6 +76,31 @@ pub struct SqlArgs {
         value_parser = NonEmptyStringValueParser::new()
     )]
     pub only_new: Option<String>,
+    /// Replace the rows of the Delta table that match this condition; all new rows must match it
+    #[arg(
+        long,
+        value_name = "CONDITION",
+        conflicts_with = "output_format",
+        value_parser = condition
+    )]
+    pub replace_where: Option<String>,
+    /// With --only-new and --replace-where: these loaded files count as new
+    #[arg(
+        long,
+        value_name = "INPUT",
+        conflicts_with = "output_format",
+        value_parser = NonEmptyStringValueParser::new()
+    )]
+    pub reload: Vec<String>,
+    /// With --append or --replace-where: give the Delta table the query's further columns
+    #[arg(long, conflicts_with = "output_format")]
+    pub add_columns: bool,
+    /// With --overwrite: give the Delta table the query's columns, types and partitions
+    #[arg(long, conflicts_with = "output_format")]
+    pub overwrite_schema: bool,
+    /// Let --reload remove more rows than it adds, and `vacuum` go below the table's retention
+    #[arg(long)]
+    pub yes: bool,
     /// Promise that only one job writes the Delta table at a time, where its place cannot ensure it
     #[arg(long, conflicts_with = "output_format")]
     pub single_writer: bool,
@@ -84,4 +110,12 @@ pub struct SqlArgs {
     /// How to run it.
     #[command(flatten)]
     pub job: JobArgs,
+}
+
+/// A job would take a blank condition for none.
+fn condition(typed: &str) -> Result<String, &'static str> {
+    if typed.trim().is_empty() {
+        return Err("it takes a condition, like \"day = '2026-01-31'\"");
+    }
+    Ok(typed.to_owned())
 }

@@ -127,13 +127,18 @@ pub enum ParamFile {
 impl ParamFile {
     /// Returns the value as it would be typed after `-p KEY=`.
     pub fn text(&self) -> String {
+        self.joined(",")
+    }
+
+    /// Returns the value with this text between the items of a list.
+    pub fn joined(&self, separator: &str) -> String {
         match self {
             Self::One(scalar) => scalar.to_string(),
             Self::Many(items) => items
                 .iter()
                 .map(ToString::to_string)
                 .collect::<Vec<_>>()
-                .join(","),
+                .join(separator),
         }
     }
 

@@ -374,6 +374,10 @@ fn steps(
                     let is_command = vivat_programs::is_command(&step.program, key);
                     let text = if is_command {
                         value.words()
+                    } else if step.program == vivat_shared::query::PROGRAM
+                        && key == vivat_shared::query::RELOAD
+                    {
+                        value.joined("\n")
                     } else {
                         value.text()
                     };

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use vivat_programs::ParameterKind;
 use vivat_shared::job::StepSpec;
 use vivat_shared::limits::NAME_BYTES_MAX;
+use vivat_shared::query::{PROGRAM, RELOAD};
 use vivat_view::failure::Failure;
 
 use super::paths::{Location, LocationKind};
@@ -25,6 +26,7 @@ pub fn attach(
     directory: &Path,
 ) -> Result<(), Failure> {
     for step in steps.iter_mut() {
+        resolve_reloaded(step, directory)?;
         for name in names(step)? {
             let typed = step.parameters.get_mut(name);
             let Some(typed) = typed.filter(|typed| !typed.is_empty()) else {
@@ -35,6 +37,21 @@ pub fn attach(
         }
     }
     bring_scripts(steps, files, directory)
+}
+
+/// Makes the inputs of `--reload` absolute. They are among the job's inputs, so none is sent along.
+fn resolve_reloaded(step: &mut StepSpec, directory: &Path) -> Result<(), Failure> {
+    if step.program == PROGRAM
+        && step.has_stages()
+        && let Some(typed) = step.parameters.get_mut(RELOAD)
+    {
+        *typed = typed
+            .lines()
+            .map(|input| Ok(Location::parse(input, "input of --reload", directory)?.path))
+            .collect::<Result<Vec<_>, Failure>>()?
+            .join("\n");
+    }
+    Ok(())
 }
 
 /// Adds the scripts that commands name, and the modules that these scripts find beside them.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -141,6 +142,8 @@ class Cluster:
                 "output= names a table, and the query does not use it",
                 "write_sql(query, output) writes the result of a query",
             )
+        if re.match(r"\s*(delete|optimize|vacuum)\b", query, re.IGNORECASE):
+            raise usage("the statement is not a query", "execute(statement) runs it")
         keep = TemporaryDirectory(prefix="vivat-result-")
         result = Path(keep.name, "result.parquet")
         with self._tables(tables) as words, Progress(True) as changes:
@@ -164,7 +167,8 @@ class Cluster:
 
         `format` is `parquet` or `delta`, or `jsonl` or `csv`, perhaps with `.gz` or `.zst`; the
         default is the output's suffix, else Parquet. `tables` are the keywords of `sql`, and
-        `options` the flags of `vivat sql`: `partition_by=["day"], append=True, only_new="raw"`.
+        `options` the flags of `vivat sql`: `partition_by=["day"], append=True, only_new="raw"`,
+        or `replace_where="day = '2026-01-31'"`.
         """
         place, format = os.fspath(output), options.pop("parts_format", format)
         suffix = ".delta" if format == "delta" else suffix_of(place, format) or ".parquet"
@@ -180,6 +184,27 @@ class Cluster:
         if format == "delta" or options.get("partition_by"):
             return Table(self, place, job)
         return Saved(self, place, suffix, Result(written_to(Path(place)), True, job))
+
+    def execute(
+        self,
+        statement: str,
+        *,
+        tables: Mapping[str, Any] | None = None,
+        progress: bool = True,
+        **options: Any,
+    ) -> dict[str, Any]:
+        """Runs one `delete from`, `optimize` or `vacuum` on a Delta table, and waits for it.
+
+        Returns the job as `vivat job show` has it; its `remarks` say what has changed. `tables` and
+        `options` are those of `write_sql`, like `yes=True`.
+        """
+        # With a key, the command refuses several statements before it runs one.
+        flags = words_of({"key": secrets.token_hex(16), **options})
+        with self._tables(tables or {}) as words, Progress(progress) as changes:
+            job = self._command.json("sql", *words, *flags, "--", statement, changes=changes)
+        if not isinstance(job, dict):
+            raise usage("the statement runs no job")
+        return job
 
     @contextmanager
     def _tables(self, tables: Mapping[str, Any], output: str | None = None) -> Iterator[list[str]]:
@@ -399,6 +424,7 @@ submit = _default.submit
 files = _default.files
 rows = _default.rows
 sql = _default.sql
+execute = _default.execute
 write_sql = _default.write_sql
 table = _default.table
 blobs = _default.blobs

@@ -47,10 +47,12 @@ pub enum Feature {
     CsvAnywhere,
     /// It knows `--single-writer`.
     SingleWriter,
+    /// It replaces, deletes and compacts the rows of a Delta table, and changes its columns.
+    TableUpkeep,
 }
 
 impl Feature {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::CombinedFiles,
         Self::Tickets,
         Self::KeptTasks,
@@ -61,6 +63,7 @@ impl Feature {
         Self::TableOutputs,
         Self::CsvAnywhere,
         Self::SingleWriter,
+        Self::TableUpkeep,
     ];
 
     fn word(self) -> &'static str {
@@ -75,6 +78,7 @@ impl Feature {
             Self::TableOutputs => "table-outputs",
             Self::CsvAnywhere => "csv-anywhere",
             Self::SingleWriter => "single-writer",
+            Self::TableUpkeep => "table-upkeep",
         }
     }
 
@@ -87,6 +91,7 @@ impl Feature {
                     && task_settings::has(step, query::PARTS)
             }
             Self::TableOutputs => TableOutput::from_step(step).is_some(),
+            Self::TableUpkeep => TableOutput::needs_upkeep(step),
             Self::SingleWriter => {
                 step.program == query::PROGRAM
                     && step.has_stages()

@@ -24,8 +24,24 @@ pub const APPEND: &str = "append";
 pub const ONLY_NEW: &str = "only-new";
 /// The parameter which promises that nobody else writes the Delta table meanwhile.
 pub const SINGLE_WRITER: &str = "single-writer";
+/// The parameter with the condition for the rows of a Delta table that the query's rows replace.
+pub const REPLACE_WHERE: &str = "replace-where";
+/// The parameter with the loaded inputs that count as new, one on each line.
+pub const RELOAD: &str = "reload";
+/// The parameter that gives a Delta table the query's further columns.
+pub const ADD_COLUMNS: &str = "add-columns";
+/// The parameter that lets an overwrite change the columns and partitions of a Delta table.
+pub const OVERWRITE_SCHEMA: &str = "overwrite-schema";
+/// The parameter that confirms what a job would otherwise refuse to remove.
+pub const YES: &str = "yes";
+/// The parameter with the first word of a statement that changes the job's output.
+pub const OPERATION: &str = "operation";
 /// The parameter of `explain` with the table into which its query would write.
 pub const EXPLAIN_INTO: &str = "explain-into";
+/// For a vacuum: the hours whose versions stay readable. Without it, the table says.
+pub const RETAIN_HOURS: &str = "retain-hours";
+/// For a vacuum: it only tells what it would delete.
+pub const DRY_RUN: &str = "dry-run";
 
 /// The name of the table of all inputs, if they have no names of their own.
 pub const INPUT: &str = "input";

@@ -6,12 +6,38 @@ use std::collections::BTreeMap;
 
 use crate::job::{JobSpec, StepSpec};
 use crate::query::{
-    APPEND, DELTA, EXPLAIN_INTO, ONLY_NEW, PARTITION_BY, PARTS_FORMAT, PROGRAM, SINGLE_WRITER,
+    ADD_COLUMNS, APPEND, DELTA, EXPLAIN_INTO, ONLY_NEW, OPERATION, OVERWRITE_SCHEMA, PARTITION_BY,
+    PARTS_FORMAT, PROGRAM, RELOAD, REPLACE_WHERE, SINGLE_WRITER, YES,
 };
 use crate::shown::{shown, thousands};
 
 /// The most partitions that one job writes.
 pub const PARTITIONS_MAX: usize = 10_000;
+
+/// A statement that works on a Delta table, and adds no rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Operation {
+    /// It removes the rows that match a condition.
+    Delete,
+    /// It compacts small files.
+    Optimize,
+    /// It deletes the files that no kept version needs.
+    Vacuum,
+}
+
+impl Operation {
+    const ALL: [Self; 3] = [Self::Delete, Self::Optimize, Self::Vacuum];
+
+    /// Returns the first word of its statement.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Delete => "delete",
+            Self::Optimize => "optimize",
+            Self::Vacuum => "vacuum",
+        }
+    }
+}
 
 /// What a query says of its table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -26,6 +52,18 @@ pub struct TableOutput {
     pub only_new: Option<String>,
     /// The user promises that nobody else writes the Delta table meanwhile.
     pub is_single_writer: bool,
+    /// The query's rows replace those for which this condition is true.
+    pub replace_where: Option<String>,
+    /// Absolute paths, globs or URLs. Their loaded files count as new.
+    pub reload: Vec<String>,
+    /// The Delta table gets the query's further columns.
+    pub adds_columns: bool,
+    /// An overwrite may change columns, types and partitions.
+    pub overwrites_schema: bool,
+    /// The user has given `--yes`.
+    pub is_confirmed: bool,
+    /// `None` if the statement is a query.
+    pub operation: Option<Operation>,
 }
 
 impl TableOutput {
@@ -43,6 +81,14 @@ impl TableOutput {
             appends: get(APPEND) == "true",
             only_new: Some(get(ONLY_NEW).to_owned()).filter(|name| !name.is_empty()),
             is_single_writer: get(SINGLE_WRITER) == "true",
+            replace_where: Some(get(REPLACE_WHERE).to_owned()).filter(|text| !text.is_empty()),
+            reload: get(RELOAD).lines().map(str::to_owned).collect(),
+            adds_columns: get(ADD_COLUMNS) == "true",
+            overwrites_schema: get(OVERWRITE_SCHEMA) == "true",
+            is_confirmed: get(YES) == "true",
+            operation: Operation::ALL
+                .into_iter()
+                .find(|operation| operation.name() == get(OPERATION)),
         };
         (table != Self::default()).then_some(table)
     }
@@ -57,11 +103,19 @@ impl TableOutput {
             (APPEND, self.appends),
             (ONLY_NEW, self.only_new.is_some()),
             (SINGLE_WRITER, self.is_single_writer),
+            (REPLACE_WHERE, self.replace_where.is_some()),
+            (ADD_COLUMNS, self.adds_columns),
+            (OVERWRITE_SCHEMA, self.overwrites_schema),
+            (YES, self.is_confirmed),
+            (OPERATION, self.operation.is_some()),
         ];
         if !self.is_delta
             && let Some((parameter, _)) = delta_settings.into_iter().find(|(_, is_set)| *is_set)
         {
             let detail = "it needs a Delta table: add --parts-format delta";
+            return Err((parameter, detail.to_owned()));
+        }
+        if let Some((parameter, detail)) = self.contradiction() {
             return Err((parameter, detail.to_owned()));
         }
         let Some(name) = &self.only_new else {
@@ -74,6 +128,57 @@ impl TableOutput {
         let detail =
             format!("the query reads no table `{name}`: name one with --table {name}=INPUT");
         Err((ONLY_NEW, detail))
+    }
+
+    /// Returns a setting that does not go with the others, and why.
+    fn contradiction(&self) -> Option<(&'static str, &'static str)> {
+        let (replaces, is_load) = (self.replace_where.is_some(), self.only_new.is_some());
+        if self.operation.is_some() && (self.appends || replaces || is_load) {
+            return Some((OPERATION, "the statement adds no rows to its table"));
+        }
+        if replaces && self.appends {
+            let detail = "it replaces rows that --append would keep: leave --append out";
+            return Some((REPLACE_WHERE, detail));
+        }
+        match (replaces && is_load, self.reload.is_empty()) {
+            (true, true) => Some((
+                REPLACE_WHERE,
+                "with --only-new, it would remove rows whose files stay loaded: name those files \
+                 with --reload",
+            )),
+            (false, false) => Some((
+                RELOAD,
+                "it needs --only-new, and --replace-where for the rows that these files gave \
+                 before, in the place of --append",
+            )),
+            (true, false) | (false, true) => None,
+        }
+    }
+
+    /// Returns true if the job removes some files of a Delta table, and writes the rows that stay
+    /// again.
+    #[must_use]
+    pub fn rewrites(&self) -> bool {
+        self.replace_where.is_some()
+            || matches!(
+                self.operation,
+                Some(Operation::Delete | Operation::Optimize)
+            )
+    }
+
+    /// Returns true if a worker of release 0.4.0 cannot run the step.
+    pub(crate) fn needs_upkeep(step: &StepSpec) -> bool {
+        let later = [
+            REPLACE_WHERE,
+            RELOAD,
+            ADD_COLUMNS,
+            OVERWRITE_SCHEMA,
+            YES,
+            OPERATION,
+        ];
+        step.program == PROGRAM
+            && step.has_stages()
+            && later.iter().any(|name| step.parameters.contains_key(*name))
     }
 
     /// Returns true if only the new files of the input with this name are read.

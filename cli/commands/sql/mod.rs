@@ -1,7 +1,9 @@
 //! `vivat sql`: runs each query of a text as a job, and shows or writes its result.
 
 mod prompt;
+mod table_flags;
 mod tables;
+mod versions;
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
@@ -9,10 +11,7 @@ use std::path::Path;
 use clap::ValueEnum;
 use rustix::fs::FileType;
 use vivat_shared::details::TerminalResult;
-use vivat_shared::query::{
-    APPEND, DELTA, EXPLAIN_INTO, ONLY_NEW, PARTITION_BY, PARTITIONS, PARTS, PARTS_FORMAT, QUERY,
-    SINGLE_WRITER, TABLES,
-};
+use vivat_shared::query::{EXPLAIN_INTO, PARTITIONS, PARTS, PARTS_FORMAT, QUERY, TABLES};
 use vivat_shared::stage::PART_SUFFIX;
 use vivat_table::{Action, Catalog, CopyTarget, ENTRY, Query, SqlError};
 use vivat_view::failure::Failure;
@@ -111,6 +110,16 @@ impl Session<'_> {
                 Action::Copy(query, target) => {
                     self.answer(query, &with_target(self.args, target)?).await?
                 }
+                Action::Rewrite(mut query, operation, table) => {
+                    let args = table_flags::for_operation(self.args, operation, &table)?;
+                    // A job needs an input, and the workers must reach this one anyway.
+                    if query.inputs.is_empty() {
+                        query.inputs.push(table);
+                    }
+                    self.answer(query, &args).await?;
+                }
+                Action::Vacuum(vacuum) => self.vacuum(vacuum).await?,
+                Action::History(history) => self.history(history).await?,
                 Action::List(tables) => tables::print(self.app, &tables)?,
                 Action::Done => {}
             }
@@ -130,7 +139,7 @@ impl Session<'_> {
         let nothing = query.inputs.is_empty().then(Piped::empty).transpose()?;
         let paths = nothing.iter().map(|it| it.path().to_string_lossy());
         query.inputs.extend(paths.map(String::from));
-        if writes_table(args) {
+        if table_flags::writes_table(args) {
             return self.write_table(query, args).await;
         }
         let is_kept = args.job.output.is_some() || args.detach;
@@ -189,7 +198,7 @@ impl Session<'_> {
                 value: place.path,
             });
         } else if args.job.output.is_none() {
-            let flags = "--partition-by, --parts-format delta, --append and --only-new";
+            let flags = "--partition-by, --parts-format delta and its flags, like --append,";
             return Err(
                 Failure::usage(format!("{flags} need a place for the table"))
                     .hint("add --output FOLDER, or --output s3://BUCKET/PREFIX"),
@@ -223,16 +232,7 @@ impl Session<'_> {
         let partitions = partitions.then(|| (PARTITIONS, job.reducers.count().to_string()));
         let parts = args.parts.map(|count| (PARTS, count.to_string()));
         let params = params.into_iter().chain(suffix).chain(partitions);
-        let columns = Some(args.partition_by.join(",")).filter(|columns| !columns.is_empty());
-        let params = params
-            .chain(parts)
-            .chain(columns.map(|columns| (PARTITION_BY, columns)))
-            .chain(args.append.then(|| (APPEND, true.to_string())))
-            .chain(
-                args.single_writer
-                    .then(|| (SINGLE_WRITER, true.to_string())),
-            )
-            .chain(args.only_new.clone().map(|name| (ONLY_NEW, name)));
+        let params = params.chain(parts).chain(table_flags::parameters(args));
         job.params.extend(params.map(|(key, value)| Param {
             key: key.to_owned(),
             value,
@@ -245,15 +245,6 @@ impl Session<'_> {
         };
         Draft::new(what, &job, self.given, &paths::current_dir()?)
     }
-}
-
-/// Returns true if the flags ask for partitions or a Delta table.
-fn writes_table(args: &SqlArgs) -> bool {
-    args.parts_format.as_deref() == Some(DELTA)
-        || !args.partition_by.is_empty()
-        || args.append
-        || args.single_writer
-        || args.only_new.is_some()
 }
 
 /// Returns the flags that say what `copy` says.

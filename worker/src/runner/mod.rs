@@ -24,6 +24,7 @@ mod panics;
 mod plan;
 mod plan_progress;
 mod programs;
+mod rewritten;
 mod rounds;
 mod side;
 mod stages;

@@ -12,17 +12,17 @@ use vivat_engine::{
     StageSetting, StageTask, StagedProgram, Target, WholeFile,
 };
 use vivat_failpoint::point;
+use vivat_files::output::delta::Load;
 use vivat_shared::attempt::counters::{MAP_CPU_US, MAP_INPUT_BYTES};
 use vivat_shared::attempt::{Outcome, PlanFindings};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::compat;
 use vivat_shared::details::{Details, DiscardedPlan, StageReads, SurveyOutline};
 use vivat_shared::stage::{PlanBasis, PlanIdentity, PlanWork, ReplanReason, StageWork, StagedPlan};
 use vivat_shared::table_output::TableOutput;
-use vivat_shared::task_settings::is_map_only;
+use vivat_shared::{compat, task_settings::is_map_only};
 use vivat_store::Spills;
 
-use super::inputs::{LeftOut, all_files};
+use super::inputs::{LeftOut, Listed, all_files};
 use super::output::unless_stopped;
 use super::programs::BuiltProgram;
 use super::times::Times;
@@ -44,22 +44,12 @@ impl Runner {
         let (times, program) = (Times::start(self.dir.threads()), self.program(grant)?);
         // An input may be the table itself, and must not be older than what the job replaces.
         let mut load = self.inspect_table(grant)?;
-        let mut listed = match work.previous {
-            None => self.each_input(grant, step(grant)?, &work.datasets)?,
-            Some(written) => vec![self.earlier_output(grant, written)?],
-        };
-        LeftOut::sum(&listed).tell_hidden(grant);
-        let is_last = usize::from(grant.attempt.task.round.step) + 1 == grant.spec.steps.len();
-        let mut target = Target::default();
-        if let Some(load) = load.as_mut().filter(|_| is_last) {
-            self.keep_new_files(grant, load, &mut listed)?;
-            target = load.target();
-        }
+        let (listed, target) = self.list_tables(grant, work, load.as_mut())?;
         let files = all_files(grant, listed.iter().flat_map(|it| it.files.iter().cloned()));
         let of_job = work.previous.is_none().then_some(files.as_slice());
         let fingerprint = self.fingerprint(grant, &work.datasets, of_job);
         // A query that cannot be planned leaves nothing in a Delta table, so that is begun last.
-        let load = load.filter(|_| TableOutput::from_spec(&grant.spec).is_some());
+        let mut load = load.filter(|_| TableOutput::from_spec(&grant.spec).is_some());
         let prepared = load.is_none().then(|| self.prepare_output(grant));
         let mut prepared = prepared.transpose()?.unwrap_or_default();
         let mut inputs: Vec<_> = listed
@@ -83,6 +73,10 @@ impl Runner {
             may_survey: work.may_survey,
         });
         let report = report.map_err(|error| self.stage_fault(grant, error))?;
+        if let Some((load, source)) = load.as_mut().zip(report.source.as_ref()) {
+            let learned = load.files.learn(source);
+            learned.map_err(|error| fault_of(grant, error))?;
+        }
         match load {
             Some(load) if report.is_survey => load
                 .postpone()
@@ -111,6 +105,30 @@ impl Runner {
                 ..PlanFindings::default()
             },
         })))
+    }
+
+    /// Returns the files that a plan reads, and what it knows of the Delta table that it writes.
+    fn list_tables(
+        &self,
+        grant: &Arc<Grant>,
+        work: &PlanWork,
+        load: Option<&mut Load>,
+    ) -> Result<(Vec<Listed>, Target), Fault> {
+        let mut listed = match work.previous {
+            None if super::rewritten::reads_no_input(step(grant)?) => Vec::new(),
+            None => self.each_input(grant, step(grant)?, &work.datasets)?,
+            Some(written) => vec![self.earlier_output(grant, written)?],
+        };
+        LeftOut::sum(&listed).tell_hidden(grant);
+
+        let is_last = usize::from(grant.attempt.task.round.step) + 1 == grant.spec.steps.len();
+        let mut target = super::table_output::first_target(grant);
+        if let Some(load) = load.filter(|_| is_last) {
+            self.keep_new_files(grant, load, &mut listed)?;
+            target = load.target();
+            listed.extend(self.rewritten_table(grant, &target)?);
+        }
+        Ok((listed, target))
     }
 
     /// Returns the time and the cluster of the kept stages, or else as they are now.

@@ -18,11 +18,11 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::compat;
 use vivat_shared::details::{DiscardedPlan, FirstLoad, LoadFiles, LoadStart, WrittenFiles};
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind};
-use vivat_shared::job::{OutputLocation, is_url};
+use vivat_shared::job::is_url;
 use vivat_shared::limits::PLANS_DISCARDED_MAX;
 use vivat_shared::query::{ONLY_NEW, PARTS_FORMAT, PROGRAM};
 use vivat_shared::stage::ReplanReason;
-use vivat_shared::table_output::{TableOutput, explained_table};
+use vivat_shared::table_output::TableOutput;
 
 use super::inputs::Listed;
 use super::output::{owner, tell_undeleted, unless_stopped};
@@ -39,13 +39,8 @@ impl Runner {
         let Some(output) = TableOutput::from_step(last).filter(|output| output.is_delta) else {
             return Ok(None);
         };
-        let (path, display) = match (explained_table(last), &grant.spec.output) {
-            (Some(place), _) => (place, place),
-            (None, OutputLocation::Objects { url }) => (url.as_str(), url.as_str()),
-            (None, OutputLocation::Directory { path, display, .. }) => (&**path, &**display),
-            (None, OutputLocation::Dataset { .. }) => {
-                return Err(refused(PARTS_FORMAT, "a dataset cannot be a Delta table"));
-            }
+        let Some((path, display)) = super::rewritten::table_place(last, &grant.spec.output) else {
+            return Err(refused(PARTS_FORMAT, "a dataset cannot be a Delta table"));
         };
 
         let place = if is_url(path) {

@@ -13,6 +13,7 @@
 //! - `types/` unites the types of files, and converts values without changing them.
 //! - `plan/` has DataFusion plan a query, or what `group-by`, `join` and `sort` ask.
 //! - `lineage.rs` follows the columns of such a plan to their sources.
+//! - `removal/` finds the files that `delete`, `optimize` and `--replace-where` rewrite.
 //! - `stages/` cuts that plan, and carries batches from one stage to the next.
 //! - `task/` makes a step of it all, and runs its plan attempt and its tasks.
 //! - `stored.rs` encodes what these hand to one another.
@@ -23,6 +24,7 @@ mod errors;
 mod functions;
 mod lineage;
 mod plan;
+mod removal;
 mod sink;
 mod source;
 mod sql;
@@ -35,7 +37,10 @@ mod types;
 
 pub use sink::convert::{convert, convert_parquet};
 pub use sql::rewrite::function_names;
-pub use sql::{Action, Catalog, CopyTarget, Query, SqlError, Statement, is_complete, statements};
+pub use sql::{
+    Action, Catalog, CopyTarget, History, Query, SqlError, Statement, Vacuum, is_complete,
+    statements,
+};
 pub use task::local::{ColumnName, column_names, convert_json};
 pub use task::process::{QUERY_PROCESS_ARGUMENT, isolate_queries, serve_queries};
 pub use task::program::{ENTRY, install};

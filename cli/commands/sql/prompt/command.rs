@@ -10,6 +10,7 @@ pub const HELP: &str = r"A statement ends with `;`. A file, folder or URL in quo
 
   select * from 'sales.csv' limit 5;
   summarize 'sales.csv';
+  delete from 'lake/sales' where customer = 7;
   create view sales as select * from 'sales/*.parquet';
   copy (select * from sales where price > 100) to 'large.csv';
 

@@ -19,7 +19,7 @@ use crate::sink::{Layout, TableLayout};
 pub(crate) struct Logical {
     pub(crate) plan: LogicalPlan,
     pub(crate) layout: Layout,
-    pub(super) state: SessionState,
+    pub(crate) state: SessionState,
 }
 
 impl Logical {
@@ -71,7 +71,7 @@ impl Logical {
 
 /// The table that a query writes.
 pub(crate) struct WrittenTable {
-    output: TableOutput,
+    pub(crate) output: TableOutput,
     /// Its `parts-format`.
     format: String,
 }

@@ -252,7 +252,8 @@ impl Tuning {
         table_bytes.div_ceil(self.splits(table_bytes)).max(1)
     }
 
-    fn splits(&self, bytes: u64) -> u64 {
+    /// Returns how many tasks these bytes are worth, however small the query is.
+    pub(crate) fn splits(&self, bytes: u64) -> u64 {
         let useful = bytes.div_ceil((self.split_bytes / SPLIT_FACTOR).max(1));
         let needed = bytes.div_ceil(self.split_bytes.saturating_mul(SPLIT_FACTOR).max(1));
         needed

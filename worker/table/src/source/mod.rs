@@ -12,6 +12,8 @@ mod guesses;
 mod inspect;
 mod json;
 mod lines;
+mod load;
+mod name_sets;
 pub(crate) mod names;
 mod notes;
 mod options;
@@ -19,6 +21,7 @@ mod own;
 mod parquet;
 mod pass;
 mod refusal;
+mod remembered;
 mod scan;
 mod selection;
 mod settings;
@@ -39,20 +42,21 @@ use datafusion::datasource::physical_plan::FileSource;
 use datafusion::datasource::table_schema::TableSchema;
 use serde::{Deserialize, Serialize};
 use vivat_engine::typed::{StoredBytes, TypedFile};
-use vivat_engine::{EngineError, InputOpener, ResultKind, WholeFile};
+use vivat_engine::{EngineError, InputOpener, ResultKind, Target, WholeFile};
 use vivat_shared::attempt::{Counters, InputFile, counters};
 use vivat_shared::compat::Figures;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::reading::TableFormat;
 
 use self::sizes::Sizes;
-use crate::delta::read::DeltaFacts;
+use crate::delta::read::{DeltaFacts, LoggedFile};
 
 pub(crate) use self::declared::{DeclaredColumn, advice, misfit};
 pub(crate) use self::delta::Versions;
 pub(crate) use self::findings::Findings;
 pub(crate) use self::folders::Extra;
 pub(crate) use self::inspect::InspectedInput;
+pub(crate) use self::load::{ChangedColumn, RENAME};
 pub(crate) use self::notes::Notes;
 pub(crate) use self::options::ColumnOptions;
 pub(crate) use self::own::OwnTable;
@@ -89,6 +93,9 @@ pub(crate) struct PlannedTable {
     /// 0.4.0, so the plan of a query stores this beside the table.
     #[serde(skip)]
     pub(crate) may_guess: bool,
+    /// The folders of earlier loads. A plan has them from its target.
+    #[serde(skip)]
+    earlier_folders: folders::FolderValues,
 }
 
 /// Release 0.3.0 has a boolean in this place. So it decodes the first two kinds, and fails at a
@@ -99,12 +106,14 @@ enum TableKind {
     /// Only that release writes it, and it means the same.
     FilesOfSpark,
     Delta(Box<DeltaFacts>),
+    /// The history of a Delta table, as an encoded batch. It has no files.
+    History(Vec<u8>),
 }
 
 impl PlannedTable {
     pub(crate) fn delta(&self) -> Option<&DeltaFacts> {
         match &self.kind {
-            TableKind::Files | TableKind::FilesOfSpark => None,
+            TableKind::Files | TableKind::FilesOfSpark | TableKind::History(_) => None,
             TableKind::Delta(facts) => Some(facts),
         }
     }
@@ -127,6 +136,25 @@ impl PlannedTable {
         }
     }
 
+    /// Goes on after earlier loads: without their records, and with the types of their folders.
+    pub(crate) fn resumed(mut self, target: &Target) -> Self {
+        if let Some(source) = &target.source
+            && source.name.to_lowercase() == self.name.to_lowercase()
+        {
+            let earlier = source
+                .columns
+                .as_deref()
+                .and_then(remembered::Remembered::decode);
+            self.earlier_folders = earlier.unwrap_or_default().folders;
+            for planned in &mut self.files {
+                // A split begins after the first line end in it.
+                let offset = source.resumed.get(&planned.file.path);
+                planned.start = offset.map_or(0, |offset| offset.saturating_sub(1));
+            }
+        }
+        self
+    }
+
     /// Returns true if some column has a [`TextTag`].
     pub(crate) fn has_tags(&self) -> bool {
         let is_text = !self.format.is_some_and(TableFormat::is_typed);
@@ -143,6 +171,29 @@ impl PlannedTable {
     }
 }
 
+/// The version of a Delta table from which a job removes files.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct RewrittenTable {
+    pub(crate) planned: PlannedTable,
+    pub(crate) version: u64,
+    pub(crate) logged: Vec<LoggedFile>,
+    /// The memory of a slot, which bounds the size of new files.
+    pub(crate) slot_bytes: u64,
+}
+
+impl RewrittenTable {
+    /// Returns `None` unless it is a Delta table.
+    pub(crate) fn new(planned: PlannedTable, slot_bytes: u64) -> Option<Self> {
+        let facts = planned.delta()?;
+        Some(Self {
+            version: facts.version,
+            logged: facts.logged.clone(),
+            planned,
+            slot_bytes,
+        })
+    }
+}
+
 /// A file of a table.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct PlannedFile {
@@ -151,11 +202,16 @@ struct PlannedFile {
     is_part: bool,
     /// Where it may be split, in rising order.
     cuts: Vec<u64>,
+    /// Where its first split begins. A plan has that from its target.
+    #[serde(skip)]
+    start: u64,
 }
 
 impl PlannedFile {
     fn splits(&self) -> impl Iterator<Item = Range<u64>> {
         splits(&self.cuts, self.file.bytes)
+            .filter(|range| self.start == 0 || self.start < range.end)
+            .map(|range| range.start.max(self.start)..range.end)
     }
 
     fn result(&self) -> Option<ResultKind> {

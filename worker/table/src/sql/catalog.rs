@@ -3,11 +3,13 @@
 
 use datafusion::sql::sqlparser::tokenizer::Location;
 use vivat_engine::folders::table_pattern;
+use vivat_shared::table_output::Operation;
 
 use super::copy::CopyTarget;
 use super::error::{SqlError, unknown};
 use super::parse::{IfExists, Kind, Statement};
 use super::tables::TableName;
+use super::upkeep::{History, Upkeep, Vacuum};
 
 /// The tables and views of a prompt or a file.
 #[derive(Debug, Clone, Default)]
@@ -26,6 +28,12 @@ pub enum Action {
     Run(Query),
     /// Run this job, and write its result there.
     Copy(Query, CopyTarget),
+    /// Run this job, with the Delta table at this place as its output.
+    Rewrite(Query, Operation, String),
+    /// Delete what a Delta table no longer needs.
+    Vacuum(Vacuum),
+    /// Print the versions of a Delta table.
+    History(History),
     /// Print these names, each with its input or the word `view`.
     List(Vec<(String, String)>),
     /// Nothing.
@@ -84,6 +92,12 @@ impl Catalog {
         match &statement.kind {
             Kind::Query => return self.query(&statement).map(Action::Run),
             Kind::Copy(target) => return Ok(Action::Copy(self.query(&statement)?, target.clone())),
+            Kind::Upkeep(upkeep, table) => {
+                let place = self
+                    .place(table)
+                    .map_err(|error| error.at(text, table.place))?;
+                return self.upkeep(&statement, *upkeep, place);
+            }
             Kind::ShowTables => {
                 let views = self
                     .views
@@ -115,6 +129,49 @@ impl Catalog {
             }
         }
         Ok(Action::Done)
+    }
+
+    /// Returns the place of the table that a statement works on.
+    fn place(&self, table: &TableName) -> Result<String, SqlError> {
+        let name = &table.name;
+        if table.is_input() {
+            return Ok(name.clone());
+        }
+        if self.view(name).is_some() {
+            return Err(SqlError::new(&format!(
+                "`{name}` is a view: name its Delta table"
+            )));
+        }
+        match (&self.folder, self.table(name)) {
+            // An earlier query may have noted the pattern, which also matches single files.
+            (Some(folder), known)
+                if known.is_none_or(|(name, input)| *input == table_pattern(folder, name)) =>
+            {
+                Ok(format!("{}/{name}", folder.trim_end_matches('/')))
+            }
+            (_, Some((_, input))) => Ok(input.clone()),
+            (_, None) => Err(SqlError::new(&self.missing(name))),
+        }
+    }
+
+    fn upkeep(
+        &self,
+        statement: &Statement,
+        upkeep: Upkeep,
+        table: String,
+    ) -> Result<Action, SqlError> {
+        Ok(match upkeep {
+            Upkeep::Rewrite(operation) => Action::Rewrite(self.query(statement)?, operation, table),
+            Upkeep::Vacuum {
+                retain_hours,
+                is_dry_run,
+            } => Action::Vacuum(Vacuum {
+                table,
+                retain_hours,
+                is_dry_run,
+            }),
+            Upkeep::History { limit } => Action::History(History { table, limit }),
+        })
     }
 
     fn query(&self, statement: &Statement) -> Result<Query, SqlError> {

@@ -11,9 +11,12 @@ mod readers;
 pub(crate) mod rewrite;
 mod tables;
 mod tokens;
+mod upkeep;
 
 pub use catalog::{Action, Catalog, Query};
 pub use copy::CopyTarget;
 pub use error::SqlError;
-pub(crate) use parse::{Parsed, check, deep_thread, script};
+pub(crate) use parse::{Parsed, check, check_condition, condition, deep_thread, script};
 pub use parse::{Statement, is_complete, statements};
+pub use upkeep::{History, Vacuum};
+pub(crate) use upkeep::{TARGET, condition_text};

@@ -8,12 +8,14 @@ use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
+use vivat_shared::table_output::Operation;
 use vivat_shared::threads;
 
 use super::copy::{self, CopyTarget, Source};
 use super::error::Refusal;
 use super::tables::{self, TableName};
 use super::tokens::{adapt, as_query, begin_with, closing_parenthesis, foreign_syntax};
+use super::upkeep::{self, Translated, Upkeep};
 use super::{SqlError, rewrite};
 
 /// Only the pages that are used take memory.
@@ -51,6 +53,8 @@ pub(super) enum Kind {
         must_exist: bool,
     },
     ShowTables,
+    /// It works on this Delta table. The tables of the statement are those of its subqueries.
+    Upkeep(Upkeep, Box<TableName>),
 }
 
 /// What `create view` does if its name is taken.
@@ -71,7 +75,19 @@ impl Statement {
     /// Returns true if it has a result.
     #[must_use]
     pub fn has_result(&self) -> bool {
-        matches!(self.kind, Kind::Query | Kind::Copy(_) | Kind::ShowTables)
+        matches!(
+            self.kind,
+            Kind::Query | Kind::Copy(_) | Kind::ShowTables | Kind::Upkeep(..)
+        )
+    }
+
+    /// Returns `None` unless it is `delete` or `optimize`.
+    pub(crate) fn operation(&self) -> Option<Operation> {
+        if let Kind::Upkeep(Upkeep::Rewrite(operation), _) = self.kind {
+            Some(operation)
+        } else {
+            None
+        }
     }
 }
 
@@ -128,23 +144,48 @@ pub fn is_complete(text: &str) -> bool {
         .is_none_or(|last| last.token == Token::SemiColon)
 }
 
-/// Checks the text of a job. Returns true if it explains a query.
-pub(crate) fn check(text: &str) -> Result<bool, SqlError> {
+/// Checks the text of a job. Returns its last statement.
+pub(crate) fn check(text: &str) -> Result<Statement, SqlError> {
     on_deep_thread(|| {
         Ok(script(text)?
-            .last()
-            .is_some_and(|last| last.statement.explains()))
+            .pop()
+            .expect("a script ends with a query")
+            .statement)
     })
+}
+
+/// Checks the text of `--replace-where`.
+pub(crate) fn check_condition(text: &str) -> Result<(), SqlError> {
+    on_deep_thread(|| condition(text).map(drop))
+}
+
+/// Parses the text of `--replace-where` as a query of the rows that it matches.
+pub(crate) fn condition(text: &str) -> Result<Parsed, SqlError> {
+    let (tokens, lines) = (tokens(text)?, Vec::from_iter(text.split_inclusive('\n')));
+    let no_condition = || SqlError::new("it takes one condition, like \"day = '2026-01-31'\"");
+    let first = tokens.first().ok_or_else(no_condition)?;
+    let parsed = parse_one(
+        text,
+        &lines,
+        &upkeep::matching_rows(first.span, None, &tokens),
+    )?;
+    upkeep::condition_text(&parsed.typed).ok_or_else(no_condition)?;
+
+    if parsed.statement.tables.len() > 1 {
+        return Err(SqlError::new(
+            "it cannot read a table: write the values into the condition",
+        ));
+    }
+    Ok(parsed)
 }
 
 /// Parses the text of a job: views, and then one query.
 pub(crate) fn script(text: &str) -> Result<Vec<Parsed>, SqlError> {
     let parsed = parse(text)?;
     let is_view = |parsed: &Parsed| matches!(parsed.statement.kind, Kind::CreateView { .. });
+    let is_job = |last: &Statement| last.kind == Kind::Query || last.operation().is_some();
     match parsed.split_last() {
-        Some((last, views)) if last.statement.kind == Kind::Query && views.iter().all(is_view) => {
-            Ok(parsed)
-        }
+        Some((last, views)) if is_job(&last.statement) && views.iter().all(is_view) => Ok(parsed),
         Some(_) | None => Err(SqlError::new("a job runs one query, after its views")),
     }
 }
@@ -164,13 +205,34 @@ fn parse(text: &str) -> Result<Vec<Parsed>, SqlError> {
         .split(|next| next.token == Token::SemiColon)
         .filter(|tokens| !tokens.is_empty())
         .map(|tokens| {
-            if begin_with(tokens, "copy") {
+            let refused = |refusal: Refusal| refusal.at(tokens[0].span.start).in_text(text);
+            if let Some(translated) = upkeep::translate(tokens).map_err(refused)? {
+                parse_upkeep(text, &lines, translated)
+            } else if begin_with(tokens, "copy") {
                 parse_copy(text, &lines, tokens)
             } else {
                 parse_one(text, &lines, tokens)
             }
         })
         .collect()
+}
+
+fn parse_upkeep(all: &str, lines: &[&str], translated: Translated) -> Result<Parsed, SqlError> {
+    let Translated {
+        upkeep,
+        table,
+        query,
+    } = translated;
+    let mut parsed = parse_one(all, lines, &query)?;
+    let statement = &mut parsed.statement;
+    if upkeep::condition_text(&parsed.typed).is_none() {
+        return Err(upkeep.usage().at(statement.start).in_text(all));
+    }
+    statement
+        .tables
+        .retain(|table| table.name != upkeep::TARGET);
+    statement.kind = Kind::Upkeep(upkeep, Box::new(table));
+    Ok(parsed)
 }
 
 fn parse_copy(all: &str, lines: &[&str], tokens: &[TokenWithSpan]) -> Result<Parsed, SqlError> {

@@ -34,7 +34,12 @@ impl Stages {
             .map(|table| Some((table.name.as_str(), hash(&(table, table.samples()))?)))
             .collect::<Option<BTreeMap<_, _>>>()?;
         let hashes = InputHashes {
-            common: hash(&(PLANNER, plan_inputs.now_ns, &plan_inputs.target.definition))?,
+            common: hash(&(
+                PLANNER,
+                plan_inputs.now_ns,
+                &plan_inputs.target.definition,
+                &plan_inputs.target.source,
+            ))?,
             whole_plan: hash(&(&tables, plan_inputs.tuning.shape()))?,
             tables,
         };
@@ -61,6 +66,10 @@ impl Stages {
                 .map(|input| keys[input.stage as usize])
                 .collect();
             keys.push(hash(&(hashes.common, text, place, read))?);
+        }
+        if let Some(rewritten) = &plan_inputs.rewritten {
+            let last = keys.last_mut()?;
+            *last = hash(&(*last, rewritten))?;
         }
         Some(keys)
     }

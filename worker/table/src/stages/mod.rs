@@ -43,6 +43,7 @@ use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
 use crate::plan::tuning::Tuning;
 use crate::plan::usage::is_look;
+use crate::removal::Removal;
 use crate::sink::{Layout, TableLayout};
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -143,7 +144,7 @@ pub(crate) enum Answer {
     Lines(String),
     /// The lines in the rows of the only stage, for `explain analyze`.
     Analysis,
-    /// None, because a load has found no new files.
+    /// None, because a load has found no new files, or the job only removes files.
     Nothing,
 }
 
@@ -156,6 +157,10 @@ pub(crate) struct Stages {
     pub(crate) answer: Answer,
     /// The table that takes the rows, if they do not become parts.
     pub(crate) table: Option<TableLayout>,
+    /// What the tasks of the last stage remove from that table.
+    pub(crate) removal: Option<Removal>,
+    /// The size of the query's tables.
+    input_bytes: u64,
     /// The types of some table come from a sample.
     pub(crate) has_samples: bool,
     /// The query calls a function like `random`.
@@ -173,20 +178,33 @@ impl Stages {
         if files.is_some_and(|files| files.new == 0) {
             return Ok(Self::idle(script, plan_inputs));
         }
-        let mut stages = match Self::divided(script, plan_inputs, parts).await? {
-            Some(stages) => stages,
-            None => Self::undivided(script, plan_inputs)
+        let mut stages = if script.operation().is_some() {
+            Self::idle(script, plan_inputs)
+        } else if let Some(stages) = Self::divided(script, plan_inputs, parts).await? {
+            stages
+        } else {
+            Self::undivided(script, plan_inputs)
                 .await?
-                .with_slices(parts),
+                .with_slices(parts)
         };
+        stages.removal = Removal::plan(script, plan_inputs, stages.table.as_ref()).await?;
+
         if let Answer::Lines(_) = stages.answer {
-            stages.answer = Answer::Lines(new_files(plan_inputs) + &stages.explained());
+            let mut text = new_files(plan_inputs);
+            text.extend(
+                stages
+                    .removal
+                    .take()
+                    .map(|removal| removal.outline() + "\n"),
+            );
+            text.extend(script.operation().is_none().then(|| stages.explained()));
+            stages.answer = Answer::Lines(text);
             stages.stages = vec![Stage::undivided(stages.whole.clone())];
         }
         Ok(stages)
     }
 
-    /// Returns the plan of a load without new files.
+    /// Returns the plan of a job that has no new rows.
     fn idle(script: &Script, plan_inputs: &PlanInputs) -> Self {
         let whole = leaf::no_rows(Arc::new(Schema::empty()));
         Self {
@@ -199,6 +217,8 @@ impl Stages {
                 Answer::Nothing
             },
             table: None,
+            removal: None,
+            input_bytes: 0,
             has_samples: false,
             is_volatile: false,
         }
@@ -274,6 +294,8 @@ impl Stages {
             whole,
             tuning: plan_inputs.tuning,
             answer,
+            removal: None,
+            input_bytes: plan_inputs.tables.iter().map(|table| table.bytes()).sum(),
             has_samples: plan_inputs.tables.iter().any(|table| !table.is_complete),
             is_volatile: has_expression(&logical.plan, Expr::is_volatile_node)?,
         })
@@ -299,10 +321,19 @@ impl Stages {
 
     /// Returns what masters must know.
     pub(crate) fn specs(&self) -> Vec<StageSpec> {
-        self.stages
+        let mut specs: Vec<_> = self
+            .stages
             .iter()
             .map(|stage| stage.spec(&self.stages, self.tuning))
-            .collect()
+            .collect();
+        // Each share of a removal needs its task, so masters must not merge them.
+        if let Some(tasks @ 2..) = self.removal.as_ref().map(Removal::tasks)
+            && let Some(last) = specs.last_mut()
+        {
+            last.tasks_max = last.tasks(self.input_bytes).max(tasks);
+            last.merging = None;
+        }
+        specs
     }
 
     /// Tells whether two workers have made the same plan.
@@ -353,7 +384,7 @@ impl Stage {
         Self::new(Node::leaf(&plan, Role::Undivided))
     }
 
-    fn tasks_max(&self, tuning: Tuning) -> u32 {
+    pub(crate) fn tasks_max(&self, tuning: Tuning) -> u32 {
         let partitions = u32::try_from(self.root.partitions()).unwrap_or(u32::MAX);
         if self.root.probing().is_some() {
             tuning.probing_tasks(partitions)

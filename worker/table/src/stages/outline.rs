@@ -57,12 +57,16 @@ impl Stages {
     pub(crate) fn operators(&self) -> Vec<String> {
         let last_line = match (&self.answer, &self.table) {
             (Answer::Lines(_), _) => return vec!["explain".to_owned()],
+            (Answer::Nothing, _) if let Some(removal) = &self.removal => {
+                return vec![removal.outline()];
+            }
             (Answer::Nothing, _) => return vec!["nothing to load".to_owned()],
             (Answer::Rows(_) | Answer::Analysis, Some(_)) => "write the table's files",
             (Answer::Rows(_) | Answer::Analysis, None) => "write the result",
         };
         let mut stages: Vec<Vec<String>> = self.stages.iter().map(lines).collect();
         if let Some(last) = stages.last_mut() {
+            last.extend(self.removal.iter().map(|removal| removal.outline()));
             last.push(last_line.to_owned());
         }
 

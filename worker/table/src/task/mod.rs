@@ -2,11 +2,13 @@
 
 mod batches;
 mod doubts;
+mod load;
 pub(crate) mod local;
 mod monitor;
 mod planning;
 pub(crate) mod process;
 pub(crate) mod program;
+mod rewrite;
 mod runtime;
 pub(crate) mod sample;
 mod survey;
@@ -25,6 +27,7 @@ use vivat_shared::details::Observations;
 use vivat_shared::stage::ReplanReason;
 
 use self::monitor::{Activity, Consumer, Monitor};
+use self::rewrite::Rewriter;
 use crate::plan::question::take_remarks;
 use crate::plan::session;
 use crate::plan::tuning::MemoryStrategy;
@@ -134,9 +137,20 @@ impl Task<'_> {
         let (stage, is_last) = self.stages.get(given.stage).ok_or_else(unknown)?;
         match &self.stages.answer {
             Answer::Lines(text) => return self.write_lines(text.lines()),
-            Answer::Nothing => return Ok(0),
+            Answer::Nothing => return self.rewrite(&access, monitor).await,
             Answer::Rows(_) | Answer::Analysis => {}
         }
+        let tasks = given.tasks.min(stage.tasks_max(self.stages.tuning));
+        if let Some(table) = self.stages.table.as_ref().filter(|_| is_last) {
+            self.rewrite(&access, monitor).await?;
+            // The old files may need more tasks than the query.
+            if given.task >= tasks {
+                let mut sink =
+                    TableSink::new(table, given.setting.memory_bytes, self.out.buffered())?;
+                return sink.end_files().map(|()| 0);
+            }
+        }
+
         let context = self.context()?;
         let written = &given.written;
         let local = Local {
@@ -146,7 +160,7 @@ impl Task<'_> {
             context: context.clone(),
             memory_bytes: given.setting.memory_bytes,
             task: given.task,
-            tasks: given.tasks,
+            tasks,
             written,
             watch: &|operator| monitor.watch(operator),
         };
@@ -183,6 +197,27 @@ impl Task<'_> {
         sink.finish().map(|_| rows)
     }
 
+    /// Does the task's share of the job's removal. Returns how many old rows it has written again.
+    async fn rewrite(&self, access: &Access, monitor: &Arc<Monitor>) -> Result<u64> {
+        if let Some(removal) = &self.stages.removal
+            && let Some(old) = &removal.old
+            && let Some(share) = old.shares.get(self.given.task as usize)
+        {
+            let rewriter = Rewriter {
+                condition: &removal.condition,
+                old,
+                access,
+                monitor,
+                context: self.context()?,
+                memory_bytes: self.given.setting.memory_bytes,
+                out: &self.out,
+                report: old.report.clone(),
+            };
+            return rewriter.run(share).await;
+        }
+        Ok(0)
+    }
+
     /// Writes the task's files. No partition of the table is in two of the plan's partitions.
     async fn write_table(
         &self,
@@ -194,7 +229,13 @@ impl Task<'_> {
         let (mut sink, mut rows) = (TableSink::new(table, memory_bytes, self.out.buffered())?, 0);
         for partition in 0..plan.output_partitioning().partition_count() {
             let batches = plan.execute(partition, context.clone())?;
-            rows += each_batch(batches, |batch| sink.write(&batch)).await?;
+            rows += each_batch(batches, |batch| match &self.stages.removal {
+                Some(removal) => {
+                    sink.write_checked(&batch, |rows| removal.condition.check_new_rows(rows))
+                }
+                None => sink.write(&batch),
+            })
+            .await?;
             sink.end_files()?;
         }
         Ok(rows)

@@ -1,11 +1,14 @@
 //! The plan attempt of a query, and the plan that it stores.
 
+use datafusion::arrow::datatypes::Schema;
 use serde::{Deserialize, Serialize};
 use vivat_engine::{EngineError, PlanReport, PlanTask, Target, WholeInput};
-use vivat_shared::details::{Observations, TerminalResult};
+use vivat_shared::attempt::counters::MAP_INPUT_BYTES;
+use vivat_shared::details::{Details, Observations, TerminalResult, WidenedColumn};
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::doubts::{Doubts, is_wrong_name};
+use super::load::{LoadPlan, unknown_column};
 use super::survey::{Surveyor, Unplanned};
 use crate::delta;
 use crate::lineage::passed_on;
@@ -13,9 +16,10 @@ use crate::plan::script::{PlanInputs, Script};
 use crate::plan::text_values::TextUses;
 use crate::plan::tuning::{PlanContext, Tuning};
 use crate::plan::usage::{UsedColumns, is_look};
+use crate::removal::answer_subqueries;
 use crate::sink::Unwritable;
-use crate::source::{InspectedInput, Selection, Versions};
-use crate::sql::SqlError;
+use crate::source::{Access, InspectedInput, RewrittenTable, Selection, Versions};
+use crate::sql::{SqlError, TARGET};
 use crate::stages::{Parts, Stages};
 use crate::stored;
 use crate::task::runtime::TaskRuntime;
@@ -54,6 +58,8 @@ impl StoredPlan {
 pub(crate) struct PlanRequest {
     /// The inputs, with their names as tables.
     pub(crate) tables: Vec<(String, WholeInput)>,
+    /// The log of the table from which the job removes files.
+    pub(crate) rewritten: Option<WholeInput>,
     pub(crate) partitions: Option<u32>,
     pub(crate) parts: Parts,
 }
@@ -90,6 +96,11 @@ pub(super) fn plan(
     if task.target.files.is_some_and(|files| files.new == 0) {
         tables.clear();
     }
+    if let Some(source) = &task.target.source {
+        tables
+            .iter_mut()
+            .try_for_each(|table| table.remember(source))?;
+    }
     surveyor.sample(&mut tables)?;
 
     let mut planner = Planner {
@@ -100,7 +111,14 @@ pub(super) fn plan(
         tuning,
         surveyor,
         tables,
+        rewritten: wanted
+            .rewritten
+            .map(|log| open_rewritten(script, log, task, runtime))
+            .transpose()?,
     };
+    // The plan runs the subqueries of a condition itself, so no task would check their types.
+    planner.doubts.doubts_all |= script.operation().is_some();
+    let absent_keys = planner.check_source()?;
     if task.target.definition.is_some() && planner.tables.iter().any(InspectedInput::is_text) {
         let guessed = planner.inputs()?;
         declare_types(script, &mut planner.tables, &guessed, runtime)?;
@@ -108,7 +126,33 @@ pub(super) fn plan(
     let (plan_inputs, stages) = planner.plan(wanted.parts)?;
     let mut report = planner.report(plan_inputs, &stages)?;
     report.details.extend(versions.chosen);
+    if let Some(load) = planner.load()? {
+        report.details.merge(&absent_keys);
+        report.details.extend(load.widened_columns()?);
+        report.source = Some(load.report()?);
+    }
     Ok((report, stages))
+}
+
+/// Reads the newest version, also in a later plan: no commit could build on an older one.
+fn open_rewritten(
+    script: &Script,
+    log: WholeInput,
+    task: &PlanTask<'_>,
+    runtime: &TaskRuntime<'_>,
+) -> Result<RewrittenTable, EngineError> {
+    let settings = script
+        .settings(TARGET)
+        .map_err(|problem| SqlError::new(&problem))?;
+    let inspection = runtime.inspection(task.threads);
+    let table = InspectedInput::new(
+        (TARGET.to_owned(), log),
+        settings,
+        &mut Versions::default(),
+        inspection,
+    )?;
+    RewrittenTable::new(table.planned()?, task.basis.slot_bytes)
+        .ok_or_else(|| SqlError::new("the output is no Delta table").into())
 }
 
 /// A plan attempt, once it has the samples of its tables.
@@ -120,6 +164,7 @@ struct Planner<'p> {
     surveyor: Surveyor<'p>,
     tables: Vec<InspectedInput>,
     doubts: Doubts,
+    rewritten: Option<RewrittenTable>,
 }
 
 impl Planner<'_> {
@@ -132,7 +177,11 @@ impl Planner<'_> {
             }
             self.cut()?;
 
-            let inputs = self.inputs()?;
+            let inputs = PlanInputs {
+                rewritten: self.rewritten.clone(),
+                subqueries: self.subqueries()?,
+                ..self.inputs()?
+            };
             match self
                 .runtime
                 .plan(Stages::plan(self.script, &inputs, parts))?
@@ -151,11 +200,94 @@ impl Planner<'_> {
                 }
                 Err(error) if self.doubts.doubts_all || self.is_certain() => {
                     let uses = self.script.text_values.uses();
-                    return Err(explained(self.runtime.error(&error), &uses).into());
+                    let error = explained(self.runtime.error(&error), &uses);
+                    return Err(self.with_widened_columns(error)?.into());
                 }
                 Err(_) => self.doubts.doubts_all = true,
             }
         }
+    }
+
+    /// See [`PlanInputs::subqueries`].
+    fn subqueries(&self) -> Result<Vec<Vec<u8>>, EngineError> {
+        if self.script.operation().is_none() {
+            return Ok(Vec::new());
+        }
+        let (task, runtime) = (self.task, self.runtime);
+        let inputs = plan_inputs(
+            &self.tables,
+            self.tuning.in_one_task(),
+            &task.target,
+            task.basis.now_ns,
+        )?;
+        let logical = runtime
+            .plan(self.script.logical(&inputs))?
+            .map_err(|error| runtime.error(&error))?;
+
+        let access = Access::from_files(self.tables.iter().flat_map(InspectedInput::files));
+        runtime
+            .wait(answer_subqueries(&logical, &access))?
+            .map_err(|error| {
+                access
+                    .notes
+                    .behind(&error)
+                    .unwrap_or_else(|| runtime.error(&error))
+            })
+    }
+
+    /// Returns `None` unless the query reads the source of a load.
+    fn load(&self) -> Result<Option<LoadPlan<'_>>, EngineError> {
+        let Some(source) = self.tables.iter().find(|table| table.is_source()) else {
+            return Ok(None);
+        };
+        Ok(Some(LoadPlan {
+            script: self.script,
+            runtime: self.runtime,
+            inspection: self.runtime.inspection(self.task.threads),
+            source,
+            inputs: self.inputs()?,
+        }))
+    }
+
+    /// Refuses foreign files of a load. Adds the optional keys that only the table knows, and
+    /// returns remarks on them.
+    fn check_source(&mut self) -> Result<Details, EngineError> {
+        let (target, mut absent) = (&self.task.target, Details::default());
+        let position = self.tables.iter().position(InspectedInput::is_source);
+        let Some((position, source)) = position.zip(target.source.as_ref()) else {
+            return Ok(absent);
+        };
+        let columns = target
+            .definition
+            .as_ref()
+            .map_or(Ok(Schema::empty()), delta::write::columns)
+            .map_err(|error| self.runtime.error(&error.into()))?;
+        self.tables[position].check_files(source, &columns)?;
+
+        // Each turn adds one of the table's columns.
+        while let Err(error) = self.runtime.plan(self.script.logical(&self.inputs()?))?
+            && let Some(name) = unknown_column(&error)
+            && self.tables[position].expect_key(name, &columns)?
+        {
+            if self.tables[position].is_complete() {
+                absent.add(&TableRemark::new(
+                    Topic::MissingColumn,
+                    name,
+                    [&self.tables[position].files()[0].file.display, ""],
+                ));
+            }
+        }
+        Ok(absent)
+    }
+
+    /// Adds to a query's mistake which files of a load have changed its types.
+    fn with_widened_columns(&self, mut error: EngineError) -> Result<EngineError, EngineError> {
+        if let (Some(load), EngineError::Parameter { detail, .. }) = (self.load()?, &mut error) {
+            for WidenedColumn { name, file, change } in load.widened_columns()? {
+                *detail = format!("{detail}\n{file} changes column `{name}` {change}");
+            }
+        }
+        Ok(error)
     }
 
     fn is_certain(&self) -> bool {
@@ -232,6 +364,11 @@ impl Planner<'_> {
         for table in &self.tables {
             observed.merge(&table.observations(self.doubts.is_look));
         }
+        if let Some(removal) = &stages.removal
+            && let Some(old) = &removal.old
+        {
+            observed.count(&[(MAP_INPUT_BYTES.to_owned(), old.read_bytes)].into());
+        }
         let details = &mut observed.details;
         details.extend(self.script.text_values.uses().remarks);
         if self
@@ -257,6 +394,7 @@ impl Planner<'_> {
             operators: stages.operators(),
             keys: stages.keys(&plan_inputs),
             is_survey: false,
+            source: None,
             plan: StoredPlan {
                 plan_inputs,
                 digest,
@@ -293,6 +431,10 @@ fn declare_types(
             Err(_) => columns
                 .fields()
                 .iter()
+                // A remembered notation must stay, or `1.200` could be parsed as 1.2.
+                .filter(|field| {
+                    !(table.is_source() && table.has_tags(&Selection::from_names([field.name()])))
+                })
                 .map(|field| (**field).clone())
                 .collect(),
         };
@@ -325,6 +467,8 @@ pub(super) fn plan_inputs(
         now_ns,
         tuning,
         target: target.clone(),
+        rewritten: None,
+        subqueries: Vec::new(),
         tables: tables
             .iter()
             .map(InspectedInput::planned)

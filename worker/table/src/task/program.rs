@@ -19,8 +19,9 @@ use vivat_programs::{
 use vivat_shared::attempt::{PartOutput, counters};
 use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::query::{
-    APPEND, EXPLAIN_INTO, INPUT, JOINED_PARTS, KEY_ORDER, ONLY_NEW, PARTITION_BY, PARTITIONS,
-    PARTS, PARTS_FORMAT, PARTS_FORMATS, PROGRAM, QUERY, SINGLE_WRITER, TABLES, TASKS_MAX,
+    ADD_COLUMNS, APPEND, DRY_RUN, EXPLAIN_INTO, INPUT, JOINED_PARTS, KEY_ORDER, ONLY_NEW,
+    OPERATION, OVERWRITE_SCHEMA, PARTITION_BY, PARTITIONS, PARTS, PARTS_FORMAT, PARTS_FORMATS,
+    PROGRAM, QUERY, RELOAD, REPLACE_WHERE, RETAIN_HOURS, SINGLE_WRITER, TABLES, TASKS_MAX, YES,
 };
 use vivat_shared::stage::{PART_SUFFIX, ReplanReason, is_suffix};
 use vivat_shared::table_output::TableOutput;
@@ -87,10 +88,38 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
             ONLY_NEW,
             "the name of a table: read only its files that no earlier load has read",
         ),
+        text(
+            REPLACE_WHERE,
+            "a condition: the query's rows replace those of the Delta table that match it",
+        ),
+        text(
+            RELOAD,
+            "inputs, one on each line: their loaded files count as new",
+        ),
+        flag(
+            ADD_COLUMNS,
+            "give the Delta table the query's further columns",
+        ),
+        flag(
+            OVERWRITE_SCHEMA,
+            "let an overwrite change the columns and partitions of the Delta table",
+        ),
+        flag(YES, "remove what the job would otherwise refuse to"),
+        text(
+            OPERATION,
+            "`vivat sql` sets it for a statement like `delete`, which changes the job's output",
+        ),
         flag(
             SINGLE_WRITER,
             "only one job writes the Delta table at a time",
         ),
+        integer(
+            RETAIN_HOURS,
+            -1..=i64::MAX,
+            "for a vacuum: the hours whose versions stay; -1 leaves it to the table",
+        )
+        .or("-1"),
+        flag(DRY_RUN, "for a vacuum: only tell what it would delete"),
         text(
             EXPLAIN_INTO,
             "for `explain`: the absolute path or URL to which the query would write its table",
@@ -206,7 +235,7 @@ fn from_text(parameters: &Parameters) -> Result<Sql, ParameterError> {
         detail,
     };
     let query = parameters.text(QUERY);
-    let explains = sql::check(query).map_err(|error| refused(QUERY, error.to_string()))?;
+    let statement = sql::check(query).map_err(|error| refused(QUERY, error.to_string()))?;
     let tables = Some(parameters.text(TABLES))
         .filter(|list| !list.is_empty())
         .map(serde_json::from_str)
@@ -214,12 +243,14 @@ fn from_text(parameters: &Parameters) -> Result<Sql, ParameterError> {
     let expected = |error| format!("it takes a list like [\"orders\", \"parts\"]: {error}");
     let tables = tables.map_err(|error| refused(TABLES, expected(error)))?;
     let table = TableOutput::from_parameters(&parameters.to_map());
+    check_removal(&statement, table.as_ref())
+        .map_err(|(parameter, detail)| refused(parameter, detail))?;
     if let Some(table) = &table {
         let names = tables.clone().unwrap_or_else(|| vec![INPUT.to_owned()]);
         table
             .check(&names)
             .map_err(|(parameter, detail)| refused(parameter, detail))?;
-        if explains == parameters.text(EXPLAIN_INTO).is_empty() {
+        if statement.explains() == parameters.text(EXPLAIN_INTO).is_empty() {
             let detail = "`explain` needs it instead of an output, and no other query takes it";
             return Err(refused(EXPLAIN_INTO, detail.to_owned()));
         }
@@ -255,6 +286,24 @@ fn from_text(parameters: &Parameters) -> Result<Sql, ParameterError> {
             .map_or(parameters.text(PARTS_FORMAT), |_| "csv")
             .to_owned(),
     })
+}
+
+/// Checks what a step says of the rows that it removes. Returns a parameter and its problem.
+fn check_removal(
+    statement: &sql::Statement,
+    table: Option<&TableOutput>,
+) -> Result<(), (&'static str, String)> {
+    let table = table.filter(|table| table.rewrites());
+    if statement.operation() != table.and_then(|table| table.operation) {
+        return Err((
+            QUERY,
+            "run `delete` and `optimize` with `vivat sql`".to_owned(),
+        ));
+    }
+    table
+        .and_then(|table| table.replace_where.as_deref())
+        .map_or(Ok(()), sql::check_condition)
+        .map_err(|error| (REPLACE_WHERE, error.to_string()))
 }
 
 pub(super) struct Sql {
@@ -360,7 +409,12 @@ impl Drop for Sql {
 
 impl StagedProgram for Sql {
     fn plan(&self, mut task: PlanTask<'_>) -> Result<PlanReport, EngineError> {
+        // The worker lists the log of the table that the job rewrites after the inputs.
+        let has_log = task.target.definition.is_some()
+            && TableOutput::from_parameters(task.setting.parameters)
+                .is_some_and(|table| table.rewrites());
         let wanted = PlanRequest {
+            rewritten: task.inputs.pop_if(|_| has_log),
             tables: self.named(std::mem::take(&mut task.inputs))?,
             partitions: self.partitions,
             parts: self.parts,
