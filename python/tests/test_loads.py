@@ -22,7 +22,7 @@ import vivat
 from vivat.command import binary
 
 Ended = subprocess.CompletedProcess[str]
-PAGE = (ROOT / "docs/delta.md").read_text()
+PAGE = (ROOT / "docs/delta-loads.md").read_text()
 
 
 @pytest.fixture(autouse=True)
@@ -48,7 +48,8 @@ def load(
     raw: str = "raw/*.csv", lake: str = "lake", how: str = "--append", query: str = "from raw"
 ) -> Ended:
     words = [f"--table=raw={raw}", "--only-new=raw", f"--output={lake}", "--parts-format=delta"]
-    return subprocess.run([binary(), "sql", query, *words, how], capture_output=True, text=True)
+    words += shlex.split(how)
+    return subprocess.run([binary(), "sql", query, *words], capture_output=True, text=True)
 
 
 def says(ended: Ended, code: int, text: str) -> None:
@@ -120,6 +121,9 @@ def test_file_that_has_moved_is_not_loaded_again() -> None:
     Path("raw").rename("moved")
     says(load("moved"), 1, "it has the time and the checksum of")
     assert loaded() == [1]
+    overwrite = load("moved", how="--overwrite")
+    assert overwrite.returncode == 0 and "gone" not in overwrite.stderr
+    assert loaded() == [1]
 
 
 def test_load_refuses_a_limit_or_a_place_in_a_table_and_warns_of_earlier_rows() -> None:
@@ -162,6 +166,101 @@ def test_changed_file_is_an_error_and_a_touched_one_is_not() -> None:
     says(load(), 0, "3 new files")
 
 
+def advised(ended: Ended) -> str:
+    """Returns the flags that an error puts in the place of `--append`."""
+    (flags,) = re.findall(r"`(--reload .*)` in the place of --append", ended.stderr)
+    return str(flags)
+
+
+def test_advised_reload_replaces_only_the_rows_of_the_corrected_file() -> None:
+    query, corrected = 'select n, filename as "From" from raw', Path("raw/it's [$2].csv")
+    arrive(1)
+    corrected.write_text("n\n2\n")
+    load(query=query)
+    Path("raw/1.csv").unlink()
+    corrected.write_text("n\n7\n8\n")
+    arrive(3)
+    absolute = f"{Path.cwd()}/raw/*.csv"
+    refused = load(absolute, query=query)
+    says(refused, 1, "removes only this file's old rows")
+    says(refused, 1, "loaded files that are gone from the input (1, like")
+    says(load(absolute, how=advised(refused), query=query), 0, "left 1 new file for the next")
+    says(load(query=query), 0, "1 new file, 1 loaded before")
+    assert loaded() == [1, 3, 7, 8]
+
+    says(load(how="--overwrite -q", query=query), 0, "rows of 1 loaded file gone")
+    assert loaded() == [3, 7, 8]
+
+
+def test_reload_commits_nothing_unless_its_files_are_there_and_whole() -> None:
+    file = Path("raw/a.jsonl")
+    file.write_text('{"n":1}\n')
+    load("raw")
+    file.write_text('{"n":2}\n{"n"')
+    refused = load("raw")
+    says(refused, 1, "removes all rows that match")
+    flags = advised(refused).replace("CONDITION", "'n < 9'")
+    says(load("raw", how=flags), 1, "raw/a.jsonl: it is cut off")
+    says(load("raw", how=flags.replace("a.jsonl", "b*")), 1, "matches no file")
+    file.write_text("")
+    says(load("raw", how=flags), 1, "raw/a.jsonl: it is empty")
+    assert loaded() == [1]
+    file.write_text('{"n":2}\n')
+    says(load("raw", how=flags), 0, "1 new file")
+    assert loaded() == [2]
+
+
+def test_json_lines_that_are_copied_bit_by_bit_are_loaded_once(store: DistantStore) -> None:
+    text = "".join(f'{{"n":{n},"s":"é"}}\r\n' for n in range(3_000)).encode()
+    # Within a letter, a line end and the record after it, after a line, and beyond the sample.
+    for end in (31, 35, 38, 39, 54, len(text) - 5_000, len(text)):
+        Path("raw/a.jsonl").write_bytes(text[:end])
+        says(load("raw", how="--append --split-size=64KiB"), 0, "1 new file")
+        assert loaded() == list(range(text[:end].count(b"}")))
+
+    store.put("raw/a.jsonl", text[:-5])
+    says(load("s3://b/raw/", how="--overwrite --split-size=64KiB"), 0, "1 new file")
+    store.put("raw/a.jsonl", text.replace(b":0,", b":9,"))
+    says(load("s3://b/raw/"), 1, "it has changed")
+    store.put("raw/a.jsonl", text)
+    says(load("s3://b/raw/"), 0, "1 new file")
+    assert loaded() == list(range(3_000))
+
+
+def test_ledger_keeps_the_types_of_each_source_and_its_advice_lets_a_load_go_on() -> None:
+    query = "select cast(p * 10 as bigint) as n from raw"
+    for name, price in [("de-1", "1.234,50"), ("us-1", "1.200"), ("de-2", "1.200")]:
+        Path(f"raw/{name}.csv").write_text(f"k;p\n{name};{price}\n")
+        says(load(f"raw/{name[:2]}-*", query=query), 0, "1 new file")
+    assert loaded() == [12, 12_000, 12_345]
+
+    Path("raw/us-2.csv").write_text("k;p\nus;0,5\n")
+    says(load("raw/us-*", query=query), 1, "raw/us-2.csv: it changes column `p`")
+    query, tables = query.replace("raw", "other"), {"other": "raw/us-*"}
+    with pytest.warns(match="read by value"):
+        vivat.write_sql(query, "lake", "delta", tables=tables, only_new="other", append=True)
+    assert loaded() == [5, 12, 12_000, 12_345]
+
+
+def test_folder_stays_text_in_an_hour_when_it_looks_like_a_number() -> None:
+    for shop in ("A7", "1e3"):
+        Path(f"raw/shop={shop}").mkdir()
+        Path(f"raw/shop={shop}/a.csv").write_text(f"k\n{shop}\n")
+        says(load("raw/*/*.csv", query="select shop, length(shop) n from raw"), 0, "1 new file")
+    assert loaded() == [2, 3]
+
+
+def test_without_remembered_types_the_table_tells_optional_keys_and_decimals() -> None:
+    vivat.write_sql("select 1 n, 0.5::decimal(18, 1) ms, 'a' coupon", "lake", "delta")
+    query = "select cast(ms / 1000 * 10 as bigint) n, ms, coupon from raw"
+    Path("raw/1.jsonl").write_text('{"ms":900}\n')
+    says(load("raw", query=query), 0, "`coupon` is null")
+    assert loaded() == [1, 9]
+    Path("raw/2.jsonl").write_text('{"ms":0.25}\n')
+    says(load("raw", how="--append -q", query=query), 2, "raw/2.jsonl changes column `ms`")
+    assert loaded() == [1, 9]
+
+
 def test_ledger_outlasts_checkpoints_its_own_compaction_and_a_vacuum() -> None:
     for number in range(35):
         arrive(number)
@@ -179,11 +278,14 @@ def test_ledger_outlasts_checkpoints_its_own_compaction_and_a_vacuum() -> None:
     says(load(), 0, "no new files, 35 loaded before")
     assert loaded() == list(range(35))
 
-    ledger = next(Path("lake/_vivat/loads").iterdir())
+    ledger = Path(f"lake/_vivat/loads/{table.transaction_version('vivat-loads')}.json")
     ledger.write_text(ledger.read_text().replace(".csv", ".tsv"))
     assert "is damaged" in load().stderr
     ledger.unlink()
     says(load(), 1, f"cannot write output lake: _vivat/loads/{ledger.name} is missing")
+    says(load(), 1, "--overwrite in the place of --append removes all rows")
+    says(load(how="--overwrite"), 0, "35 new files")
+    assert loaded() == list(range(35))
 
 
 def test_table_that_forgets_transactions_is_refused() -> None:

@@ -125,15 +125,24 @@ fn source_remarks(job: &JobView) -> Vec<Remark> {
     remarks
 }
 
-/// Warns that an overwrite has removed rows which no file has any more.
-pub fn gone_files(job: &JobView) -> Option<Remark> {
+/// Returns the remarks on a load's files that `--quiet` does not hide. If it has failed, they name
+/// the file of a value that does not fit.
+pub fn source_warnings(job: &JobView) -> Vec<Remark> {
+    if job.state == JobState::Succeeded {
+        Vec::from_iter(gone_files(job))
+    } else {
+        source_remarks(job)
+    }
+}
+
+fn gone_files(job: &JobView) -> Option<Remark> {
     let GoneFiles { count, first } = job.details.get()?;
     let files = counted(count, "loaded file");
     let text = format!(
         "the overwrite removes the rows of {files} gone from the input, like {first}; the \
          table's earlier versions have them until a vacuum"
     );
-    (job.state == JobState::Succeeded).then(|| Remark::new("gone-files", text))
+    Some(Remark::new("gone-files", text))
 }
 
 fn new_table_remarks(job: &JobView) -> Vec<Remark> {

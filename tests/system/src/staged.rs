@@ -42,6 +42,7 @@ impl StagedProgram for Words {
             operators: Vec::new(),
             keys: Vec::new(),
             is_survey: false,
+            source: None,
             plan: paths.join("\n").into_bytes(),
             counters: Counters::new(),
         })

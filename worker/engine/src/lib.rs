@@ -17,6 +17,7 @@ mod concatenate;
 mod control;
 pub mod cpu;
 pub mod delta_log;
+pub mod delta_upkeep;
 pub mod disk;
 mod error;
 mod executable;
@@ -57,8 +58,8 @@ pub use segment::{
     SegmentCompression, SegmentError, SegmentFile, SegmentReader, SegmentWriter, verify,
 };
 pub use staged::{
-    NewFiles, PlanReport, PlanTask, SURVEY_MARK, SpillSpace, StageEnd, StageSetting, StageTask,
-    StagedProgram, Target,
+    LoadSource, NewFiles, PlanReport, PlanTask, SURVEY_MARK, SourceReport, SpillSpace, StageEnd,
+    StageSetting, StageTask, StagedProgram, Target,
 };
 pub use task::{
     ClosePart, CloseReport, CloseTask, MapReport, MapTask, OpenPart, ReduceReport, ReduceTask,

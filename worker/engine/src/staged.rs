@@ -95,6 +95,32 @@ pub struct Target {
     pub definition: Option<TableDefinition>,
     /// With `--only-new`: how many files are new, and how many were loaded before.
     pub files: Option<NewFiles>,
+    /// With `--only-new`: what earlier loads know of that input.
+    pub source: Option<LoadSource>,
+}
+
+/// The input of which a load reads only the new files.
+#[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
+pub struct LoadSource {
+    /// Its name in the query, in any letter case.
+    pub name: String,
+    /// [`SourceReport::columns`] of the last load that has read it.
+    pub columns: Option<Vec<u8>>,
+    /// The paths of JSON lines that have grown, each with the offset of its first new record.
+    pub resumed: BTreeMap<String, u64>,
+}
+
+/// What a plan has learned about a [`LoadSource`].
+#[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
+pub struct SourceReport {
+    /// What the values of all its loads have been. Only the table engine decodes it.
+    pub columns: Vec<u8>,
+    /// A hash of the names, types and notations that follow from them.
+    pub types_hash: u64,
+    /// How many files end within a record. `None` if the plan has not read their ends.
+    pub cut_off_files: Option<u64>,
+    /// The column of the result that has the name of each row's file, as SQL spells it.
+    pub filename_column: Option<String>,
 }
 
 /// What `--only-new` has found.
@@ -124,6 +150,8 @@ pub struct PlanReport {
     pub counters: Counters,
     /// What else it has to tell.
     pub details: Details,
+    /// What the ledger of a load must keep.
+    pub source: Option<SourceReport>,
 }
 
 /// One task of a stage.

@@ -6,6 +6,7 @@
 
 pub mod datasets;
 pub mod output;
+mod pattern;
 pub mod remote;
 pub mod results;
 pub mod reuse;

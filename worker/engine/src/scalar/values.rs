@@ -181,6 +181,31 @@ impl Values {
         has_three_places && self.plain.with_decimal_comma().is_some()
     }
 
+    /// Returns the notation in which a query reads these texts, if there is one.
+    #[must_use]
+    pub fn notation(&self) -> Option<Notation> {
+        match self.text_column("") {
+            TextColumn::Readable { notation, .. } => Some(notation),
+            TextColumn::Ordinary | TextColumn::Undecided | TextColumn::Doubtful(_) => None,
+        }
+    }
+
+    /// Returns true if some of these texts have another value, or none, once they are a part of
+    /// `all`. So it is with `1.200` before `1.234,50`.
+    #[must_use]
+    pub fn changes_notation_in(&self, all: &Self) -> bool {
+        let others = self.others.as_deref();
+        match (self.notation(), all.notation()) {
+            (own, of_all) if own == of_all => false,
+            (_, None) => others.is_some_and(|others| others.readable.is_some()),
+            (_, Some(notation)) => {
+                let has_points = self.plain.with_decimal_comma() != Some(self.plain);
+                has_points && notation == Notation::DecimalComma
+                    || others.is_some_and(|others| others.ambiguous.is_some())
+            }
+        }
+    }
+
     /// Returns what the texts of the column with this name stand for.
     #[must_use]
     pub fn text_column(&self, name: &str) -> TextColumn {

@@ -8,15 +8,14 @@ use vivat_engine::LocalFiles;
 use vivat_engine::disk::is_of_the_machine;
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::job::{InputPattern, is_url};
 use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
 
 use crate::datasets::PlannedFile;
 
 use super::own_output::{OwnOutput, has_only_output};
-use super::pattern::Pattern;
 use super::walk::Walk;
+use crate::pattern::{Pattern, split_at_glob};
 
 /// Lists the files of the patterns like a plan, for a job without a cluster. They are in the order
 /// of the patterns, and those of one pattern are sorted by path.
@@ -306,18 +305,6 @@ impl<'p> Glob<'p> {
             shown
         }
     }
-}
-
-/// Returns the directory in which a pattern begins, or the path itself if it has no glob.
-pub fn above_glob(path: &str) -> &str {
-    split_at_glob(path).map_or(path, |(directory, _)| directory)
-}
-
-/// Splits before the component with the first glob character.
-fn split_at_glob(path: &str) -> Option<(&str, &str)> {
-    let glob = path.find(GLOB_CHARACTERS)?;
-    let start = path[..glob].rfind('/').map_or(0, |slash| slash + 1);
-    Some(path.split_at(start))
 }
 
 fn look_at(found: &MatchedPath) -> Result<FoundFile, FailureCause> {

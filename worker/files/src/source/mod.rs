@@ -13,7 +13,6 @@ pub mod history;
 mod list;
 mod own_output;
 mod parts;
-mod pattern;
 mod preview;
 mod remote;
 mod sample;
@@ -21,6 +20,7 @@ mod splits;
 mod urls;
 mod walk;
 
+pub use crate::pattern::{above_glob, alternatives};
 pub use alone::readable;
 pub use combining::{Combining, OBJECT_TASKS_PER_SLOT, Sharing};
 pub use describe::{
@@ -29,10 +29,9 @@ pub use describe::{
 };
 pub use hidden::hidden_names;
 pub use list::list_inputs;
-pub use list::{FoundFile, IfNone, above_glob, add_sample, for_each_file, leave_empty_tables};
+pub use list::{FoundFile, IfNone, add_sample, for_each_file, leave_empty_tables};
 pub use own_output::OwnOutput;
 pub use parts::{Parts, part_of};
-pub use pattern::alternatives;
 pub use preview::files_of;
 pub use preview::{Cutting, InputPreview, Preview, preview};
 pub use remote::{RemoteListing, RemoteOpener, list_remote};

@@ -16,9 +16,9 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::details::{Details, ReplacedInputs, SkippedOutput};
 use vivat_shared::job::{InputPattern, is_url};
 
-use super::pattern::alternatives;
 use crate::output::objects::Objects;
 use crate::output::{Layout, Manifest, Output, Owner};
+use crate::pattern::alternatives;
 use crate::remote::{Stores, Waiting};
 
 /// Either shows a Delta table. A first load that was killed leaves data files, but no log.

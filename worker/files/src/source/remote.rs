@@ -21,11 +21,11 @@ use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
 
 use super::hidden::is_hidden;
 use super::history::SeenLogs;
-use super::list::{IfNone, above_glob};
+use super::list::IfNone;
 use super::own_output::{OwnOutput, has_only_output};
-use super::pattern::Pattern;
 use crate::datasets::PlannedFile;
 use crate::output::objects;
+use crate::pattern::{Pattern, above_glob};
 use crate::remote::{
     Announced, Location, ObjectStat, ReadAhead, RemoteError, RemoteFile, RemoteObject, Scheme,
     Stores, Waiting, retry_for, shown,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use vivat_shared::limits::INPUT_FILES_MAX;
 
 use super::list::is_absent;
-use super::pattern::{Pattern, Reached};
+use crate::pattern::{Pattern, Reached};
 use crate::results::is_marker;
 
 /// A directory that cannot be read, with the error.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use datafusion::arrow::datatypes::Field;
 use serde::{Deserialize, Serialize};
-use vivat_engine::scalar::{Notation, TextColumn, Values};
+use vivat_engine::scalar::{ColumnType, Notation, TextColumn, Values};
 use vivat_engine::{EngineError, FileSplit, Rows};
 use vivat_mapreduce::CsvFields;
 use vivat_shared::details::Observations;
@@ -27,7 +27,7 @@ fn names_of(header: &[Vec<u8>]) -> Vec<String> {
 }
 
 /// The columns of some rows.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Header {
     columns: Vec<(String, Values)>,
     /// Positions in `columns`, by names in lower case.
@@ -99,6 +99,37 @@ impl Header {
         let added = known..self.columns.len();
         self.missing
             .extend(added.map(|position| (position, self.file.clone())));
+    }
+
+    /// Adds the records of earlier loads. Their files are not among those that lack a column.
+    pub(super) fn prepend(&mut self, earlier: Self) {
+        let later = std::mem::replace(self, earlier);
+        self.merge(later);
+        self.missing.retain(|_, file| !file.is_empty());
+    }
+
+    /// Returns what a later load needs. Examples of plain texts are left out: they may name people.
+    pub(super) fn remembered(&self) -> Self {
+        let mut kept = Self::default();
+        for (name, values) in &self.columns {
+            let is_plain_text = match values.text_column(name) {
+                TextColumn::Ordinary => values.stays_text(),
+                TextColumn::Doubtful(remark) => remark.topic() == Topic::Blanks,
+                TextColumn::Undecided | TextColumn::Readable { .. } => false,
+            };
+            let position = kept.position(name.clone());
+            kept.columns[position].1 = if is_plain_text {
+                Values::from_type(ColumnType::Text)
+            } else {
+                values.clone()
+            };
+        }
+        kept
+    }
+
+    pub(super) fn values(&self, name: &str) -> Option<&Values> {
+        let position = self.positions.get(&name.to_lowercase())?;
+        Some(&self.columns[*position].1)
     }
 
     /// Takes the values of the columns that were not `read` from a sample.

@@ -12,7 +12,7 @@ use datafusion::datasource::physical_plan::parquet::ParquetRowSelection;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::physical_optimizer::pruning::PruningPredicateBuilder;
-use vivat_engine::{EngineError, WholeFile};
+use vivat_engine::{EngineError, WholeFile, WholeInput};
 use vivat_shared::compat::TABLE_NAME_BYTES_MAX;
 use vivat_shared::details::{DeltaVersion, Details};
 use vivat_shared::threads;
@@ -133,6 +133,19 @@ pub(super) fn inspect(
         found.statistics.column_statistics = bounds.statistics(schema);
     }
     Ok((found, cuts))
+}
+
+/// Returns the columns of a table's history, and its newest `limit` rows in their stored form.
+pub(super) fn history(
+    input: &WholeInput,
+    limit: usize,
+    inspection: Inspection<'_>,
+) -> Result<(Inferred, Vec<u8>), EngineError> {
+    let rows = crate::delta::read::history(input, limit, inspection.cancel)?;
+    let found = stated(rows.schema().as_ref().clone(), rows.num_rows() as u64, &[]);
+    let encoded = crate::types::ipc::encode(&rows)
+        .map_err(|error| no_table(&input.display, error.to_string()))?;
+    Ok((found, encoded))
 }
 
 /// Returns for each file whether its bounds allow rows that pass a filter, or `None` if they say

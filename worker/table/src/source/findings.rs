@@ -10,8 +10,9 @@ use vivat_engine::EngineError;
 use vivat_shared::details::Observations;
 use vivat_shared::reading::TableFormat;
 
+use super::name_sets::{NameSets, Names};
 use super::parquet::{FarTimes, MergedStatistics};
-use super::{csv, json, no_table};
+use super::{Selection, csv, json, no_table};
 use crate::types::FileColumns;
 
 /// The fields for other formats than the table's stay empty.
@@ -28,6 +29,8 @@ pub(crate) struct Findings {
     pub(super) object: json::Object,
     pub(super) footers: Footers,
     pub(super) far_times: FarTimes,
+    /// Only a sample has them.
+    pub(super) name_sets: NameSets,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -73,7 +76,19 @@ impl Findings {
         self.object.merge(later.object);
         self.footers.merge(later.footers);
         self.far_times.merge(later.far_times);
+        self.name_sets.merge(later.name_sets);
         Ok(())
+    }
+
+    /// Returns the names of the columns, in all formats.
+    pub(super) fn names(&self) -> Names {
+        self.header
+            .columns(&Selection::All)
+            .map(|(name, _)| name)
+            .chain(self.object.keys())
+            .chain(self.footers.columns.names())
+            .map(|name| name.to_lowercase())
+            .collect()
     }
 }
 

@@ -15,6 +15,7 @@ use vivat_shared::reading::TableFormat;
 use vivat_shared::table_remark::TableRemark;
 
 use super::declared::{with_declared, with_declared_texts};
+use super::remembered::Remembered;
 use super::settings::Consumer;
 use super::tags::TextTag;
 use super::{
@@ -71,22 +72,24 @@ impl Inferred {
 /// An input, while it is looked at.
 pub(crate) struct InspectedInput {
     name: String,
-    format: Option<TableFormat>,
-    settings: Settings,
+    pub(super) format: Option<TableFormat>,
+    pub(super) settings: Settings,
     files: Vec<WholeFile>,
     /// Where each file may be split.
     cuts: Vec<Vec<u64>>,
     /// The headers that the splits of a text need. They are empty until it is cut.
     split_headers: Vec<Vec<u8>>,
-    findings: Findings,
+    pub(super) findings: Findings,
     /// The columns whose types come from all values. `None` if there is only a sample.
     certain: Option<Selection>,
-    found: Inferred,
+    pub(super) found: Inferred,
     /// The columns that have the types of the table into which they are written.
     declared: Vec<Field>,
     /// Those of them that are texts, but look like numbers.
     retyped: Vec<RetypedColumn>,
     kind: TableKind,
+    /// For the source of a load: what the earlier loads have found. `findings` includes it.
+    pub(super) earlier: Option<Remembered>,
 }
 
 impl InspectedInput {
@@ -97,6 +100,16 @@ impl InspectedInput {
         versions: &mut Versions,
         inspection: Inspection<'_>,
     ) -> Result<Self, EngineError> {
+        if let Some(limit) = settings.history {
+            let (found, rows) = super::delta::history(&input, limit, inspection)?;
+            return Ok(Self {
+                format: Some(TableFormat::Parquet),
+                certain: Some(Selection::All),
+                found,
+                kind: TableKind::History(rows),
+                ..Self::from_files(name, settings, Vec::new())
+            });
+        }
         if let Some(folder) = crate::delta::read::name_of(&input.files) {
             let table = versions.open((folder, &input.files), settings.version, inspection)?;
             let (found, cuts) = super::delta::inspect(folder, &table, inspection)?;
@@ -134,6 +147,7 @@ impl InspectedInput {
             declared: Vec::new(),
             retyped: Vec::new(),
             kind: TableKind::Files,
+            earlier: None,
             settings,
             files,
         }
@@ -188,7 +202,7 @@ impl InspectedInput {
         Ok(Some(self.pass(Depth::Values { format, columns }, pieces)))
     }
 
-    fn pass(&self, depth: Depth, pieces: Vec<Piece>) -> Pass {
+    pub(super) fn pass(&self, depth: Depth, pieces: Vec<Piece>) -> Pass {
         Pass {
             table: self.name.clone(),
             settings: self.settings.clone(),
@@ -216,6 +230,9 @@ impl InspectedInput {
         depth: Depth,
         mut findings: Findings,
     ) -> Result<(), EngineError> {
+        if let Some(earlier) = &self.earlier {
+            earlier.precede(&mut findings);
+        }
         match depth {
             Depth::Sample => {
                 self.format = findings.first_file.as_ref().and_then(|file| file.format);
@@ -239,13 +256,19 @@ impl InspectedInput {
             }
         }
 
-        match self.format {
-            Some(format) if format.is_typed() => self.found = self.stated_columns()?,
-            Some(_) => self.found = self.inferred_columns(),
-            None => {}
-        }
-        self.found.declare(&self.declared, self.format);
+        self.found = self.columns_from(&self.findings)?;
         Ok(())
+    }
+
+    /// Returns the columns that a query would see with these findings.
+    pub(super) fn columns_from(&self, findings: &Findings) -> Result<Inferred, EngineError> {
+        let mut found = match self.format {
+            Some(format) if format.is_typed() => self.stated_columns(findings)?,
+            Some(_) => self.inferred_columns(findings),
+            None => lines::found(&self.files),
+        };
+        found.declare(&self.declared, self.format);
+        Ok(found)
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -400,6 +423,7 @@ impl InspectedInput {
             is_complete: self.is_complete(),
             kind: self.kind.clone(),
             may_guess: false,
+            earlier_folders: Default::default(),
         })
     }
 
@@ -413,11 +437,11 @@ impl InspectedInput {
             file,
             is_part: whole.result == Some(ResultKind::Table),
             cuts: self.cuts[number].clone(),
+            start: 0,
         }
     }
 
-    fn stated_columns(&self) -> Result<Inferred, EngineError> {
-        let findings = &self.findings;
+    fn stated_columns(&self, findings: &Findings) -> Result<Inferred, EngineError> {
         let united = findings.far_times.apply(findings.footers.columns.unite()?);
         let mut found = stated(united, findings.rows, &self.files);
         if self.format == Some(TableFormat::Parquet) {
@@ -427,8 +451,8 @@ impl InspectedInput {
         Ok(found)
     }
 
-    fn inferred_columns(&self) -> Inferred {
-        let (findings, consumer) = (&self.findings, self.settings.consumer);
+    fn inferred_columns(&self, findings: &Findings) -> Inferred {
+        let consumer = self.settings.consumer;
         let mut fields = match consumer {
             _ if self.format == Some(TableFormat::JsonLines) => findings.object.fields(),
             Consumer::Sql => findings.header.tagged_fields(),

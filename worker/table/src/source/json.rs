@@ -28,7 +28,7 @@ use super::{HAS_JSON, Selection};
 const FIELDS_MAX: usize = 2_000;
 
 /// What the values of a field have been so far.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 enum Shape {
     #[default]
     Null,
@@ -39,7 +39,7 @@ enum Shape {
 }
 
 /// The fields of some objects.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Object {
     fields: Vec<(String, Shape)>,
     positions: HashMap<String, usize>,
@@ -81,6 +81,28 @@ impl Object {
     pub(super) fn merge(&mut self, later: Self) {
         for (key, shape) in later.fields {
             self.field(&key).merge(shape);
+        }
+    }
+
+    /// Adds a key that has had no value.
+    pub(super) fn add_key(&mut self, key: &str) {
+        self.field(key);
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &String> {
+        self.fields.iter().map(|(key, _)| key)
+    }
+
+    /// Returns true if a key has had a value that tells some of its type.
+    pub(super) fn has_values(&self, key: &str) -> bool {
+        match self
+            .positions
+            .get(key)
+            .map(|position| &self.fields[*position].1)
+        {
+            Some(Shape::Object(object)) => object.keys().any(|key| object.has_values(key)),
+            Some(shape) => !shape.is_undecided(),
+            None => false,
         }
     }
 

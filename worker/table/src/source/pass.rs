@@ -16,6 +16,7 @@ use vivat_shared::reading::TableFormat;
 use vivat_shared::threads;
 
 use super::findings::{FileFormat, Findings};
+use super::name_sets::NameSets;
 use super::{Selection, Settings, count_records, parquet};
 
 /// How many records of each file a sample has.
@@ -113,6 +114,8 @@ impl Pass {
             Depth::Sample => {
                 let (format, mut findings) = self.sample(piece, inspection)?;
                 let display = piece.whole.file.display.clone();
+                let names = format.map_or_else(|| ["line".to_owned()].into(), |_| findings.names());
+                findings.name_sets = NameSets::new(names, &display);
                 findings.first_file = Some(FileFormat { display, format });
                 Ok(findings)
             }

@@ -17,7 +17,7 @@ impl Selection {
         Self::Named(names.into_iter().map(|name| name.to_lowercase()).collect())
     }
 
-    pub(super) fn has(&self, name: &str) -> bool {
+    pub(crate) fn has(&self, name: &str) -> bool {
         match self {
             Self::All => true,
             Self::Named(names) => names.contains(&name.to_lowercase()),

@@ -56,6 +56,8 @@ pub(crate) struct Settings {
     pub(super) consumer: Consumer,
     /// The version of a Delta table that the query asks for.
     pub(super) version: Option<u64>,
+    /// The query asks for so many commits of a Delta table, instead of its rows.
+    pub(super) history: Option<usize>,
 }
 
 impl Settings {
@@ -78,6 +80,7 @@ impl Settings {
             reading,
             consumer: Consumer::Batches,
             version: None,
+            history: None,
         }
     }
 
@@ -107,7 +110,7 @@ impl Settings {
     pub(crate) fn with(&self, flags: &[(String, String)]) -> Result<Self, String> {
         let (mut format, mut parameters) = (self.format, BTreeMap::new());
         self.reading.add_to(&mut parameters);
-        let mut version = self.version;
+        let (mut version, mut history) = (self.version, self.history);
         for (name, value) in flags {
             match (name.as_str(), value.as_str()) {
                 ("format", "text") => format = Named::Lines,
@@ -120,6 +123,11 @@ impl Settings {
                 ("version", number) => {
                     let wrong = |_| format!("a version is a whole number, not `{number}`");
                     version = Some(number.parse().map_err(wrong)?);
+                }
+                ("history", "all") => history = Some(usize::MAX),
+                ("history", count) => {
+                    let wrong = |_| format!("a number of commits is whole, not `{count}`");
+                    history = Some(count.parse().map_err(wrong)?);
                 }
                 ("encoding", label) if !knows_encoding(label) => {
                     return Err(format!("there is no encoding `{label}`"));
@@ -144,6 +152,7 @@ impl Settings {
             format,
             reading,
             version,
+            history,
             ..self.clone()
         })
     }

@@ -2,6 +2,7 @@
 
 mod guesses;
 mod kept;
+mod loads;
 mod programs;
 mod queries;
 mod random;
@@ -26,8 +27,8 @@ use std::time::UNIX_EPOCH;
 use tempfile::TempDir;
 use vivat_engine::{
     CancelFlag, EngineError, Executable, FileRanges, InputError, InputOpener, InputReader,
-    LocalFiles, PlanReport, PlanTask, SegmentCompression, StageEnd, StageSetting, StageTask,
-    StagedProgram, WholeFile, WholeInput,
+    LocalFiles, PlanReport, PlanTask, SegmentCompression, SourceReport, StageEnd, StageSetting,
+    StageTask, StagedProgram, Target, WholeFile, WholeInput,
 };
 use vivat_programs::validate_parameters;
 use vivat_shared::attempt::counters::{REDUCE_INPUT_RECORDS, add_bounded};
@@ -105,6 +106,7 @@ struct Files {
     reasons: Vec<ReplanReason>,
     /// The details with which the job was submitted.
     details: Details,
+    target: Target,
     surveys_max: usize,
     after_survey: fn(&Self),
     meter: Meter,
@@ -128,6 +130,7 @@ struct Ran {
     stages: Vec<StageRun>,
     /// The rows of each part of the result.
     result_rows: Vec<u64>,
+    source: Option<SourceReport>,
     counters: Counters,
     details: Details,
 }
@@ -156,6 +159,7 @@ impl Files {
             runs_backwards: false,
             cancel: CancelFlag::default(),
             details: Details::default(),
+            target: Target::default(),
             surveys_max: usize::MAX,
             after_survey: |_| {},
             meter: Meter::default(),
@@ -253,7 +257,7 @@ impl Files {
                 may_survey: self.ran.borrow().surveys.len() < self.surveys_max,
                 threads: NonZeroUsize::new(2).unwrap(),
                 reasons: &self.ran.borrow().reasons,
-                target: Default::default(),
+                target: self.target.clone(),
                 details: &self.details,
             })?;
             self.ran.borrow_mut().plan_reads.push(self.meter.take());
@@ -303,6 +307,7 @@ impl Files {
         let (mut ran, mut last) = (self.ran.borrow_mut(), Vec::new());
         (ran.tasks, ran.counters) = (Vec::new(), plan.counters.clone());
         (ran.details, ran.stages) = (plan.details.clone(), Vec::new());
+        ran.source.clone_from(&plan.source);
         if !plan.is_survey {
             ran.keys.push(plan.keys.clone());
         }

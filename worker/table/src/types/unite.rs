@@ -21,7 +21,7 @@ use super::{item_of, path_to};
 use crate::errors::no_table;
 
 /// The columns of the files of a table.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct FileColumns {
     seen: HashSet<StoredFields>,
     /// Each different list of columns, with the first file that has it.
@@ -36,6 +36,12 @@ impl FileColumns {
             seen: HashSet::from([columns.clone()]),
             distinct: vec![(columns, file.to_owned())],
         }
+    }
+
+    /// Returns the names of the columns. They may repeat.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        let fields = self.distinct.iter().flat_map(|(columns, _)| &columns.0);
+        fields.map(|field| field.name())
     }
 
     /// Adds the columns of later files.

@@ -26,7 +26,8 @@ const SIZE_FACTOR: usize = 8;
 /// A ledger forgets the sources that were not read for the longest time.
 const SOURCES_MAX: usize = 256;
 /// What all advice says of `--overwrite`.
-pub(super) const OVERWRITE: &str = "--overwrite in the place of --append removes all rows, and loads only the files that are there now";
+pub(super) const OVERWRITE: &str = "--overwrite in the place of --append removes all rows, and \
+    loads only the files that are there now";
 
 /// An input as it was when it was loaded.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

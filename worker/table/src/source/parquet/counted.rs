@@ -22,6 +22,7 @@ impl CountedFile {
         let schema = Arc::new(SchemaDescriptor::new(Arc::new(root)));
         let group = RowGroupMetaData::builder(schema.clone())
             .set_num_rows(self.rows)
+            .set_ordinal(0)
             .build()?;
         let file = FileMetaData::new(1, self.rows, None, None, schema, None);
         Ok(Arc::new(ParquetMetaData::new(file, vec![group])))

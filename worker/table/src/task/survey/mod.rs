@@ -301,6 +301,7 @@ fn survey(shares: &[Share]) -> Result<PlanReport, EngineError> {
         operators: vec![lines.join("\n")],
         keys: vec![xxh3_64(&plan)],
         is_survey: true,
+        source: None,
         plan,
         counters: Default::default(),
         // It fixes no version of a Delta table: the load begins with a later plan, and must not

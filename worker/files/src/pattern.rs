@@ -6,6 +6,8 @@
 //!
 //! A path is matched name by name, so that folders which cannot contain a match are not read.
 
+use vivat_shared::files::GLOB_CHARACTERS;
+
 /// Limit of the patterns that braces may expand to: `{a,b}` twenty times would give a million.
 const ALTERNATIVES_MAX: usize = 10_000;
 
@@ -17,12 +19,12 @@ const OPTIONS: glob::MatchOptions = glob::MatchOptions {
 
 /// A pattern without braces.
 #[derive(Debug)]
-pub(super) struct Pattern {
+pub(crate) struct Pattern {
     parts: Vec<Component>,
     /// The last name begins with `_`, so marker files match too.
-    pub(super) has_markers: bool,
+    pub(crate) has_markers: bool,
     /// Globs match names that begin with a dot, too.
-    pub(super) has_dot_names: bool,
+    pub(crate) has_dot_names: bool,
 }
 
 #[derive(Debug)]
@@ -35,11 +37,11 @@ enum Component {
 
 /// The positions in a pattern that the next name may match. The position after the last part means
 /// that the path may end here.
-pub(super) type Reached = Vec<usize>;
+pub(crate) type Reached = Vec<usize>;
 
 impl Pattern {
     /// Returns the pattern for all files below a folder.
-    pub(super) fn all() -> Self {
+    pub(crate) fn all() -> Self {
         let any = glob::Pattern::new("*").expect("a star is a pattern");
         Self {
             parts: vec![Component::Folders, Component::Like(any)],
@@ -53,7 +55,7 @@ impl Pattern {
     /// # Errors
     ///
     /// Returns what is wrong with the pattern.
-    pub(super) fn parse(text: &str) -> Result<Vec<Self>, String> {
+    pub(crate) fn parse(text: &str) -> Result<Vec<Self>, String> {
         alternatives(text)?
             .iter()
             .map(|text| Self::parse_one(text))
@@ -61,7 +63,7 @@ impl Pattern {
     }
 
     /// Parses one of the [`alternatives`].
-    pub(super) fn parse_one(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse_one(text: &str) -> Result<Self, String> {
         let mut parts = Vec::new();
         for name in text.split('/').filter(|name| !name.is_empty()) {
             match name {
@@ -87,18 +89,18 @@ impl Pattern {
     }
 
     /// Returns the path if the pattern has no glob.
-    pub(super) fn literal(&self) -> Option<String> {
+    pub(crate) fn literal(&self) -> Option<String> {
         let names: Option<Vec<&str>> = self.parts.iter().map(Component::name).collect();
         names.map(|names| names.join("/"))
     }
 
     /// Returns the positions at the beginning of a path.
-    pub(super) fn begin(&self) -> Reached {
+    pub(crate) fn begin(&self) -> Reached {
         self.with_folders([0])
     }
 
     /// Returns the positions after one more name. Empty if the path does not match.
-    pub(super) fn step(&self, reached: &Reached, name: &str) -> Reached {
+    pub(crate) fn step(&self, reached: &Reached, name: &str) -> Reached {
         let options = glob::MatchOptions {
             require_literal_leading_dot: !self.has_dot_names,
             ..OPTIONS
@@ -126,29 +128,29 @@ impl Pattern {
     }
 
     /// Returns true if a path may end here.
-    pub(super) fn may_end(&self, reached: &Reached) -> bool {
+    pub(crate) fn may_end(&self, reached: &Reached) -> bool {
         reached.last() == Some(&self.parts.len())
     }
 
     /// Returns true if a longer path may match.
-    pub(super) fn goes_on(&self, reached: &Reached) -> bool {
+    pub(crate) fn goes_on(&self, reached: &Reached) -> bool {
         reached.iter().any(|at| *at < self.parts.len())
     }
 
     /// Returns true if any number of folders may follow.
-    pub(super) fn is_deep(&self, reached: &Reached) -> bool {
+    pub(crate) fn is_deep(&self, reached: &Reached) -> bool {
         let mut parts = reached.iter().filter_map(|at| self.parts.get(*at));
         parts.any(|part| matches!(part, Component::Folders))
     }
 
     /// Returns the names that may follow, or `None` if a glob may follow.
-    pub(super) fn names(&self, reached: &Reached) -> Option<Vec<&str>> {
+    pub(crate) fn names(&self, reached: &Reached) -> Option<Vec<&str>> {
         let parts = reached.iter().filter_map(|at| self.parts.get(*at));
         parts.map(Component::name).collect()
     }
 
     /// Returns true if the pattern matches the whole path.
-    pub(super) fn matches(&self, path: &str) -> bool {
+    pub(crate) fn matches(&self, path: &str) -> bool {
         let step = |reached: Reached, name| self.step(&reached, name);
         let reached = path.split('/').fold(self.begin(), step);
         self.may_end(&reached)
@@ -221,6 +223,18 @@ fn first_braces(text: &str) -> Option<(&str, Vec<&str>, &str)> {
         }
     }
     None
+}
+
+/// Returns the directory in which a pattern begins, or the path itself if it has no glob.
+pub fn above_glob(path: &str) -> &str {
+    split_at_glob(path).map_or(path, |(directory, _)| directory)
+}
+
+/// Splits before the component with the first glob character.
+pub(crate) fn split_at_glob(path: &str) -> Option<(&str, &str)> {
+    let glob = path.find(GLOB_CHARACTERS)?;
+    let start = path[..glob].rfind('/').map_or(0, |slash| slash + 1);
+    Some(path.split_at(start))
 }
 
 #[cfg(test)]

@@ -1,0 +1,93 @@
+//! What the loads of a source have found in its files. A ledger keeps it for the next load.
+//!
+//! Unlike a plan, these bytes outlive a release. A test pins them, so a change to the types in
+//! them needs a new [`FORMAT_VERSION`].
+
+use std::io;
+
+use serde::{Deserialize, Serialize};
+
+use super::folders::FolderValues;
+use super::{Findings, csv, json};
+use crate::types::FileColumns;
+
+const FORMAT_VERSION: u32 = 1;
+
+/// Each kind of format has its own columns, because a source may change its format.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Remembered {
+    pub(super) header: csv::Header,
+    pub(super) object: json::Object,
+    pub(super) stated: FileColumns,
+    pub(super) folders: FolderValues,
+}
+
+impl Remembered {
+    pub(super) fn new(findings: &Findings, folders: FolderValues) -> Self {
+        Self {
+            header: findings.header.remembered(),
+            object: findings.object.clone(),
+            stated: findings.footers.columns.clone(),
+            folders,
+        }
+    }
+
+    pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
+        let bytes = postcard::to_stdvec(&(FORMAT_VERSION, self)).map_err(io::Error::other)?;
+        zstd::bulk::compress(&bytes, 3)
+    }
+
+    /// Returns `None` for another format.
+    pub(super) fn decode(packed: &[u8]) -> Option<Self> {
+        let bytes = zstd::decode_all(packed).ok()?;
+        let (version, remembered): (u32, Self) = postcard::from_bytes(&bytes).ok()?;
+        (version == FORMAT_VERSION).then_some(remembered)
+    }
+
+    /// Makes findings what they would be if their pass had read the earlier files first.
+    pub(super) fn precede(&self, findings: &mut Findings) {
+        let Self {
+            header,
+            object,
+            mut stated,
+            ..
+        } = self.clone();
+        findings.header.prepend(header);
+        let later = std::mem::replace(&mut findings.object, object);
+        findings.object.merge(later);
+
+        // Stated types are no guesses. If they have changed, the casts to the table decide.
+        stated.merge(findings.footers.columns.clone());
+        if stated.unite().is_ok() {
+            findings.footers.columns = stated;
+        }
+    }
+
+    pub(super) fn findings(&self) -> Findings {
+        let mut findings = Findings::default();
+        self.precede(&mut findings);
+        findings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Of loads with `1.234,50` in CSV, nested JSON, and Parquet.
+    const FORMAT_1: &[u8] = include_bytes!("../tests/remembered-1.zst");
+
+    #[test]
+    fn first_format_still_decodes() {
+        let Remembered {
+            header,
+            object,
+            stated,
+            ..
+        } = Remembered::decode(FORMAT_1).unwrap();
+        let notation = header.values("p").unwrap().notation();
+        assert_eq!(notation, Some(vivat_engine::scalar::Notation::DecimalComma));
+        assert!(object.fields()[1].data_type().is_nested());
+        assert_eq!(Vec::from_iter(stated.names()), ["id", "q"]);
+    }
+}
