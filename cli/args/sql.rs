@@ -98,7 +98,7 @@ pub struct SqlArgs {
     /// With --overwrite: give the Delta table the query's columns, types and partitions
     #[arg(long, conflicts_with = "output_format")]
     pub overwrite_schema: bool,
-    /// Let --reload remove more rows than it adds, and `vacuum` go below the table's retention
+    /// Let --reload remove no row or more than it adds, and `vacuum` go below the retention
     #[arg(long)]
     pub yes: bool,
     /// Promise that only one job writes the Delta table at a time, where its place cannot ensure it

@@ -120,7 +120,8 @@ def test_new_column_comes_with_its_first_value() -> None:
     arrive(2, user={"id": 2, "age": 30}, late=None, **{"Order Date": "2026-01-31 12:00:00"})
     assert "--add-columns" in sql(f"{LOAD} --append", 2)
     said = sql(f"{LOAD} --append --add-columns")
-    assert "added the column `user.age`" in said and "`late` is added to the table only" in said
+    assert "added the column `user.age` as bigint" in said
+    assert "`late` is added to the table only" in said
     arrive(3, late=7)
     sql(f"{LOAD} --append --add-columns")
 
@@ -147,7 +148,8 @@ def test_ledger_that_may_not_fit_is_named_even_by_a_quiet_job() -> None:
         assert sql(f"{LOAD} --append -q") == ""
     DeltaTable("t").restore(0)
     assert "--reload FILE --replace-where CONDITION" in sql(f"{LOAD} --append -q")
-    sql(f"{LOAD} --reload raw/2.csv --replace-where n=2")
+    assert "remove no row" in sql(f"{LOAD} --reload raw/2.csv --replace-where n=2", 2)
+    sql(f"{LOAD} --reload raw/2.csv --replace-where n=2 --yes")
     assert "rows (2) than it adds (1)" in sql(f"{LOAD} --reload raw/2.csv --replace-where true", 2)
     assert column("n") == [1, 2]
 

@@ -39,6 +39,7 @@ fn column_remarks(details: &Details) -> Vec<Remark> {
     let added: Vec<AddedColumn> = details.all().collect();
     let mut remarks = Vec::new();
     for AddedColumn { name, data_type } in &added {
+        let data_type = sql_name(data_type);
         let text = format!("added the column `{name}` as {data_type}; it is null in earlier rows");
         remarks.push(Remark::new("added-column", text));
     }
@@ -56,6 +57,20 @@ fn column_remarks(details: &Details) -> Vec<Remark> {
         remarks.push(Remark::new("dropped-partitions", text));
     }
     remarks
+}
+
+/// Returns a type of Delta as a cast spells it.
+fn sql_name(data_type: &str) -> &str {
+    match data_type {
+        "string" => "text",
+        "byte" => "tinyint",
+        "short" => "smallint",
+        "long" => "bigint",
+        "float" => "real",
+        "timestamp" => "timestamptz",
+        "timestamp_ntz" => "timestamp",
+        same => same,
+    }
 }
 
 /// Warns that loads may double rows or miss some. It is printed also under `--quiet`.
@@ -77,7 +92,7 @@ pub fn stale_ledger(job: &JobView) -> Option<Remark> {
         ),
         StaleReason::Restored => format!(
             "version {version} is a RESTORE, and files whose rows it took back still count as \
-             loaded: load them with --reload FILE --replace-where CONDITION in the place of \
+             loaded: load them with --reload FILE --replace-where CONDITION --yes in the place of \
              --append, which removes the rows that match; or {repair}"
         ),
     };

@@ -146,7 +146,7 @@ impl DeltaTable {
             };
             self.check_is_allowed(log.as_ref(), staged)?;
             // Without values all types are guessed as text, and the table would keep them.
-            if version.is_none() && self.reads_only_new && staged.commit.files.is_empty() {
+            if version.is_none() && self.reads_only_new() && staged.commit.files.is_empty() {
                 return Ok(CommitEnd::Done(Details::default()));
             }
 
@@ -301,18 +301,25 @@ impl DeltaTable {
             .rewrite()
             .map_or(0, |rewrite| rewrite.deleted_rows);
         let added = staged.commit.new_rows;
-        if self.output.reload.is_empty() || self.output.is_confirmed || removed <= added {
+        if self.output.reload.is_empty() || self.output.is_confirmed {
             return Ok(());
         }
+        let doubt = if removed > added {
+            let (removed, added) = (thousands(removed), thousands(added));
+            format!("remove more rows ({removed}) than it adds ({added})")
+        } else if removed == 0 && added > 0 {
+            "remove no row and may double some".to_owned()
+        } else {
+            return Ok(());
+        };
+
         self.sweep(staged.own_files());
         Err(FailureCause::InvalidParameter {
             program: PROGRAM.to_owned(),
             parameter: RELOAD.to_owned(),
             detail: format!(
-                "it would remove more rows ({}) than it adds ({}), so nothing was committed: check \
-                 that --replace-where matches only rows of the reloaded files, then add --yes",
-                thousands(removed),
-                thousands(added)
+                "it would {doubt}, so nothing was committed: check that --replace-where matches \
+                 exactly the old rows of the reloaded files, then add --yes"
             ),
         })
     }
