@@ -192,6 +192,22 @@ def test_advised_reload_replaces_only_the_rows_of_the_corrected_file() -> None:
     assert loaded() == [3, 7, 8]
 
 
+def test_half_copied_csv_or_log_is_loaded_only_when_it_is_complete() -> None:
+    file, query = Path("raw/a.csv"), "select try_cast(n as bigint) n from raw where b is not null"
+    file.write_text('n,a,b\n1,"x,y",z\n2,x')
+    says(load(query=query), 1, "raw/a.csv: it seems to be half copied")
+    file.write_text('n,a,b\n1,"x,y",z\n2,x,z')
+    Path("raw/footer.csv").write_text("n,a,b\n3,x,z\nTotal")
+    Path("raw/lines.csv").write_text('n,a,b\n4,x,"y\n5"')
+    Path("raw/old.csv").write_text("n,b,a\n5,z")
+    os.utime("raw/old.csv", (0, 0))
+    says(load(query=query), 0, "4 new files")
+    assert loaded() == [1, 2, 3, 4, 5]
+
+    Path("a.log").write_bytes((ROOT / "data/input/access.log").read_bytes()[:330])
+    says(load("a.log", "requests"), 1, "a.log: it seems to be half copied")
+
+
 def test_reload_commits_nothing_unless_its_files_are_there_and_whole() -> None:
     file = Path("raw/a.jsonl")
     file.write_text('{"n":1}\n')
@@ -292,7 +308,7 @@ def test_table_that_forgets_transactions_is_refused() -> None:
     arrive(1)
     forgets = {"delta.setTransactionRetentionDuration": "interval 1 days"}
     write_deltalake("lake", pyarrow.table({"n": [0]}), configuration=forgets)
-    says(load(), 4, "setTransactionRetentionDuration")
+    says(load(), 4, "cannot change the table: lake; its delta.setTransactionRetentionDuration")
 
 
 def test_loads_at_once_create_the_table_and_read_each_file_once() -> None:

@@ -164,7 +164,7 @@ pub enum FailureCause {
         detail: String,
     },
     /// What is at the output's path stays.
-    #[error("output exists: {}", shown(&compat::conflict_text(.0)))]
+    #[error("{}: {}", .0.heading(), shown(&compat::conflict_text(.0)))]
     OutputConflict(OutputConflict),
 }
 
@@ -208,6 +208,15 @@ impl OutputConflict {
             output: output.to_owned(),
             kind: kind.into(),
             reason: reason.to_owned(),
+        }
+    }
+
+    fn heading(&self) -> &'static str {
+        match self.kind() {
+            ConflictKind::Exists | ConflictKind::Obstacle | ConflictKind::AllInputsFailed => {
+                "output exists"
+            }
+            ConflictKind::TableChanged | ConflictKind::Protected => "cannot change the table",
         }
     }
 

@@ -166,7 +166,11 @@ impl Failure {
         }
         let cause = job.cause_of(failure);
         let (code, exit) = cause_code(&cause);
-        let mut message = describe(job, failure);
+        let detailed = JobFailure {
+            cause: cause.clone(),
+            ..failure.clone()
+        };
+        let mut message = describe(job, &detailed);
         let tail = failure.output_tail.trim_end();
         if !tail.is_empty() {
             let _infallible = write!(message, "\nthe end of the attempt's output:\n{tail}");

@@ -5,6 +5,7 @@ use std::io::Read as _;
 
 use vivat_shared::cause::{FailureCause, JobFailure};
 use vivat_shared::commands::{COMMAND_PROGRAM, EACH_PROGRAM};
+use vivat_shared::query::{RELOAD, RETAIN_HOURS};
 use vivat_shared::view::{JobState, JobView};
 
 use crate::failure::{Failure, hint_of};
@@ -48,6 +49,11 @@ pub fn hint(job: &JobView, failure: &JobFailure) -> String {
     let path = match (&failure.cause, &failure.attempt) {
         (cause, _) if query::mistake(cause).is_some() => {
             return "correct the query, and run it again".to_owned();
+        }
+        (FailureCause::InvalidParameter { parameter, .. }, _)
+            if is_query && [RELOAD, RETAIN_HOURS].contains(&parameter.as_str()) =>
+        {
+            return "the table is as it was".to_owned();
         }
         (FailureCause::InvalidInput { .. }, _) if is_query => {
             return "`vivat describe FILE` shows how a file is read, and --format changes that"

@@ -6,7 +6,9 @@
 //! `apply` calls [`Details::merge`]. So the merging and its limits change only with a new level.
 
 mod commits;
+mod dialect;
 mod kinds;
+mod loads;
 mod sum;
 mod vacuum;
 
@@ -15,7 +17,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::commits::*;
+pub use self::dialect::*;
 pub use self::kinds::*;
+pub use self::loads::*;
 pub use self::vacuum::*;
 use crate::attempt::{Counters, counters};
 use crate::limits::{DETAIL_BYTES_MAX, DETAIL_KIND_BYTES_MAX, DETAIL_KINDS_MAX, NAME_BYTES_MAX};

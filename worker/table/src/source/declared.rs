@@ -252,6 +252,7 @@ pub(crate) fn advice(to: &DataType) -> String {
         "the table has {to} there; to convert it anyway, use cast or try_cast; to change the \
          table's type and keep all rows, run `vivat sql \"select * \
          replace (cast(COLUMN as TYPE) as COLUMN) from 'TABLE'\" --output TABLE --parts-format \
-         delta --overwrite --overwrite-schema` with its --partition-by"
+         delta --overwrite --overwrite-schema`, and add its --partition-by, or it loses its \
+         partitions"
     )
 }

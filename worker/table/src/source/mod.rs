@@ -9,6 +9,7 @@ mod delta;
 mod findings;
 mod folders;
 mod guesses;
+mod half_copied;
 mod inspect;
 mod json;
 mod lines;
@@ -26,6 +27,7 @@ mod scan;
 mod selection;
 mod settings;
 mod sizes;
+mod spellings;
 mod table;
 mod tags;
 mod text;
@@ -66,7 +68,7 @@ pub(crate) use self::scan::{Access, Scan};
 pub(crate) use self::selection::Selection;
 pub(crate) use self::settings::Settings;
 pub(crate) use self::table::Table;
-pub(crate) use self::tags::{Conversion, TextTag, has_tags};
+pub(crate) use self::tags::{Conversion, TextTag, has_no_values, has_tags, json_remark};
 pub(crate) use self::thread::on_thread;
 pub(crate) use crate::errors::no_table;
 
@@ -155,7 +157,7 @@ impl PlannedTable {
         self
     }
 
-    /// Returns true if some column has a [`TextTag`].
+    /// Returns true if some column has a [`TextTag`], a [`json_remark`], or no values.
     pub(crate) fn has_tags(&self) -> bool {
         let is_text = !self.format.is_some_and(TableFormat::is_typed);
         is_text

@@ -45,7 +45,7 @@ impl DeltaTable {
                 Err(error) => return Err(failed(io::Error::other(error.to_string()))),
                 Ok(chain) => {
                     let overwrites = self.if_exists == IfExists::Overwrite;
-                    if self.reads_only_new
+                    if self.reads_only_new()
                         && self.if_exists == IfExists::Append
                         && !chain.is_empty()
                     {
@@ -63,7 +63,7 @@ impl DeltaTable {
         let Some(last) = log.transaction(ledger::APPLICATION)? else {
             return Ok(Chain::default());
         };
-        if !self.reads_only_new {
+        if !self.reads_only_new() {
             return Ok(Chain::unread(last));
         }
         match Chain::read(self.store.as_ref(), last) {
@@ -140,7 +140,7 @@ impl Load {
         let files = if self.is_committed {
             Some(NewFiles::default())
         } else {
-            self.table.reads_only_new.then_some(self.files.counts)
+            self.table.reads_only_new().then_some(self.files.counts)
         };
         Target {
             files,
@@ -202,7 +202,7 @@ impl Load {
         // A table that only gets other types still has the rows of its files.
         let converts = self.table.output.overwrites_schema && self.table.reads_table;
         let forgets_files = overwrites && !converts && !self.files.chain.is_empty();
-        if !self.table.reads_only_new && !forgets_files {
+        if !self.table.reads_only_new() && !forgets_files {
             return None;
         }
         Some(Ledger {

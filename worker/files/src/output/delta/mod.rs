@@ -129,7 +129,6 @@ pub struct DeltaTable {
     if_exists: IfExists,
     /// The job's cluster ends with its command, so nobody can retry the job.
     pub is_embedded: bool,
-    reads_only_new: bool,
     output: TableOutput,
     /// The query reads the table, too.
     reads_table: bool,
@@ -171,7 +170,6 @@ impl DeltaTable {
             display,
             if_exists,
             is_embedded: false,
-            reads_only_new: output.only_new.is_some(),
             output: output.clone(),
             reads_table: false,
             outdated_round: None,
@@ -190,6 +188,10 @@ impl DeltaTable {
         // No two attempts may write the same name, whatever their clusters and jobs are called.
         let suffix = format!(".{:016x}.parquet", rand::random::<u64>());
         TableFiles::new(pending, self.owner, attempt.task.index, suffix)
+    }
+
+    fn reads_only_new(&self) -> bool {
+        self.output.only_new.is_some()
     }
 
     fn cause(&self, error: &io::Error) -> FailureCause {
@@ -219,7 +221,11 @@ impl DeltaTable {
 
     /// Returns the application whose transaction id counts the commits of this job.
     fn application(&self) -> String {
-        let suffix = if self.is_embedded { EMBEDDED_SUFFIX } else { "" };
+        let suffix = if self.is_embedded {
+            EMBEDDED_SUFFIX
+        } else {
+            ""
+        };
         format!("vivat-{}-{}{suffix}", self.owner.cluster, self.owner.job)
     }
 
@@ -234,7 +240,7 @@ impl DeltaTable {
                     self.output.rewrites().then_some(RewriteKind::Replace)
                 }
             },
-            keeps_transactions: self.reads_only_new,
+            keeps_transactions: self.reads_only_new(),
         }
     }
 

@@ -12,6 +12,7 @@
 use std::io;
 
 use vivat_shared::cause::FailureCause;
+use vivat_shared::delta::commit_name;
 use vivat_shared::shown::shown;
 
 use super::DeltaTable;
@@ -130,8 +131,12 @@ impl DeltaTable {
             return Ok(());
         };
         // A rival on this mount has just been faster, which the commit will notice.
-        let commit = format!("_delta_log/{version:020}.json");
-        if self.store.stat(&commit).map_err(failed)?.is_some() {
+        if self
+            .store
+            .stat(&commit_name(version))
+            .map_err(failed)?
+            .is_some()
+        {
             return Ok(());
         }
         Err(self.protected(&format!(
@@ -200,6 +205,7 @@ mod tests {
         assert_eq!(local.claim(None).unwrap().unguarded_name(), None);
         fs::write(folder.path().join(WRITER), "other:/mnt").unwrap();
         assert!(refusal(&mounted).contains("other:/mnt"));
+        assert!(refusal(&mounted).starts_with("cannot change the table"));
 
         for is_single_writer in [true, false] {
             mounted.output.is_single_writer = is_single_writer;

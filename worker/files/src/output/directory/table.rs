@@ -75,8 +75,15 @@ impl LocalTable {
     /// Creates a file that does not exist, and the folders above it.
     fn create_file(&self, name: &str) -> io::Result<File> {
         let path = self.path(name)?;
-        self.create_folder_of(&path)?;
-        File::create_new(&path).map_err(at(&path))
+        let create = || {
+            self.create_folder_of(&path)?;
+            File::create_new(&path).map_err(at(&path))
+        };
+        match create() {
+            // A vacuum has just removed the empty folder.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => create(),
+            created => created,
+        }
     }
 
     fn create_folder_of(&self, path: &Path) -> io::Result<()> {
