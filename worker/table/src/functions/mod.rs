@@ -1,11 +1,14 @@
 //! The functions that DataFusion lacks, and that no expression over its own can replace. They have
 //! DuckDB's meaning. `sql/rewrite/macros.rs` has all that an expression can.
 
+pub(crate) mod frequencies;
 pub(crate) mod intervals;
 mod json;
 pub(crate) mod patterns;
 mod regexp;
+pub(crate) mod replacements;
 pub(crate) mod strptime;
+pub(crate) mod whole;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
@@ -62,7 +65,10 @@ pub(crate) static KINDS: LazyLock<HashMap<String, FunctionKind>> = LazyLock::new
     for function in Defaults::default_window_functions() {
         add(function.name(), function.aliases(), FunctionKind::Window);
     }
-    for function in Defaults::default_aggregate_functions() {
+    for function in Defaults::default_aggregate_functions()
+        .into_iter()
+        .chain(frequencies::functions())
+    {
         add(function.name(), function.aliases(), FunctionKind::Aggregate);
     }
     kinds
@@ -94,6 +100,7 @@ pub(crate) fn own() -> impl Iterator<Item = Arc<ScalarUDF>> {
     json::functions()
         .into_iter()
         .chain(regexp::functions())
+        .chain([regexp::split_function()])
         .chain(strptime::functions())
         .chain([addend])
         .map(Arc::new)
@@ -103,6 +110,14 @@ pub(crate) fn own() -> impl Iterator<Item = Arc<ScalarUDF>> {
 fn texts_of(argument: &ColumnarValue, rows: usize) -> Result<LargeStringArray> {
     let texts: ArrayRef = cast(&argument.to_array(rows)?, &DataType::LargeUtf8)?;
     Ok(texts.as_string().clone())
+}
+
+/// Returns all arguments as texts. Constants alone have one row.
+fn all_texts(arguments: &[ColumnarValue]) -> Result<Vec<LargeStringArray>> {
+    ColumnarValue::values_to_arrays(arguments)?
+        .iter()
+        .map(|values| Ok(cast(values, &DataType::LargeUtf8)?.as_string().clone()))
+        .collect()
 }
 
 /// Keeps the last pattern or path that was parsed, because most calls have only one.

@@ -1,5 +1,5 @@
-//! `regexp_extract` and `regexp_extract_all`. DataFusion's `regexp_match` leaves out the groups
-//! that took no part in a match, so a group's number does not find it there.
+//! `regexp_extract`, `regexp_extract_all` and `regexp_split_to_array`. DataFusion's `regexp_match`
+//! leaves out the groups that took no part in a match, so a group's number does not find it there.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use datafusion::arrow::array::{ArrayRef, AsArray, ListBuilder, StringBuilder};
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{Result, ScalarValue, exec_datafusion_err, plan_err};
 use datafusion::logical_expr::{
-    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, create_udf,
 };
 use regex::Regex;
 
-use super::{LastParsed, texts_of};
+use super::{LastParsed, all_texts, texts_of};
 
 pub(super) fn functions() -> [ScalarUDF; 2] {
     [false, true].map(|finds_all| {
@@ -102,7 +102,54 @@ impl ScalarUDFImpl for RegexpExtract {
     }
 }
 
-fn compile(pattern: &str) -> Result<Regex> {
+pub(super) fn split_function() -> ScalarUDF {
+    create_udf(
+        "regexp_split_to_array",
+        vec![DataType::LargeUtf8; 2],
+        DataType::new_list(DataType::Utf8, true),
+        Volatility::Immutable,
+        Arc::new(split_all),
+    )
+}
+
+fn split_all(arguments: &[ColumnarValue]) -> Result<ColumnarValue> {
+    let texts = all_texts(arguments)?;
+    let mut compiled = LastParsed(None);
+    let mut lists = ListBuilder::new(StringBuilder::new());
+    for (text, pattern) in texts[0].iter().zip(&texts[1]) {
+        match (text, pattern) {
+            (None, _) | (Some(""), Some("")) => {}
+            (Some(text), None) => lists.values().append_value(text),
+            (Some(text), Some(pattern)) => {
+                split(text, compiled.get(pattern, compile)?, lists.values());
+            }
+        }
+        lists.append(text.is_some());
+    }
+    Ok(ColumnarValue::Array(Arc::new(lists.finish())))
+}
+
+/// Unlike `Regex::split`, an empty match at the start of a piece cuts off one character.
+fn split(text: &str, separator: &Regex, pieces: &mut StringBuilder) {
+    let mut start = 0;
+    while start < text.len()
+        && let Some(found) = separator.find_at(text, start)
+    {
+        let mut gap = found.range();
+        if gap.end == start {
+            let next = text.ceil_char_boundary(start + 1);
+            if next == text.len() {
+                break;
+            }
+            gap = next..next;
+        }
+        pieces.append_value(&text[start..gap.start]);
+        start = gap.end;
+    }
+    pieces.append_value(&text[start..]);
+}
+
+pub(super) fn compile(pattern: &str) -> Result<Regex> {
     Regex::new(pattern).map_err(|error| {
         let error = error.to_string();
         let cause = error.rsplit("error: ").next().unwrap_or_default();

@@ -7,16 +7,20 @@ use datafusion::common::config::ConfigNonZeroUsize;
 use datafusion::execution::{FunctionRegistry, SessionStateBuilder};
 use datafusion::prelude::{SessionConfig, SessionContext};
 
+use super::rules::correlated_in::CorrelatedIn;
 use super::rules::extremes::UnsortedExtremes;
-use super::rules::floats::FloatsWin;
+use super::rules::inherited_order::InheritOrder;
 use super::rules::integers::{CheckedArithmetic, CheckedSums};
-use super::rules::intervals::CompareLengths;
 use super::rules::joins;
 use super::rules::lateral::InlineLateral;
+use super::rules::logarithms::WholeLogarithms;
+use super::rules::lookups::AggregateLookups;
+use super::rules::moving_frames::MovingFrames;
 use super::rules::multisets::CountCopies;
 use super::rules::nan::OneNan;
 use super::rules::operands::OperandTypes;
-use super::rules::times::{MicrosecondsWin, ZonedTimestamps};
+use super::rules::shares::RaisedShares;
+use super::rules::times::ZonedTimestamps;
 use super::rules::zeros::OneZero;
 use super::tuning::{MemoryStrategy, Tuning};
 use crate::functions;
@@ -27,7 +31,7 @@ const TINY_BATCH_ROWS: usize = 16;
 /// A guess, for tables of which only the rows are estimated.
 const ROW_BYTES: usize = 64;
 
-pub(super) fn session(tuning: Tuning) -> Result<SessionContext> {
+pub(crate) fn session(tuning: Tuning) -> Result<SessionContext> {
     let state = SessionStateBuilder::new()
         .with_config(config(tuning)?)
         .with_expr_planners(vec![Arc::new(OperandTypes)])
@@ -35,19 +39,26 @@ pub(super) fn session(tuning: Tuning) -> Result<SessionContext> {
         .with_default_features()
         .with_physical_optimizer_rules(joins::rules(tuning))
         .with_analyzer_rule(Arc::new(InlineLateral))
+        .with_analyzer_rule(Arc::new(AggregateLookups))
         .with_analyzer_rule(Arc::new(CountCopies))
         .with_analyzer_rule(Arc::new(OneZero))
+        .with_analyzer_rule(Arc::new(InheritOrder))
+        .with_analyzer_rule(Arc::new(MovingFrames))
         .with_analyzer_rule(Arc::new(UnsortedExtremes))
         .with_analyzer_rule(Arc::new(CheckedSums));
     let mut session = SessionContext::new_with_state(state.build());
-    session.register_function_rewrite(Arc::new(FloatsWin))?;
-    session.register_function_rewrite(Arc::new(MicrosecondsWin))?;
     session.register_function_rewrite(Arc::new(CheckedArithmetic))?;
+    session.register_function_rewrite(Arc::new(WholeLogarithms))?;
+    session.register_function_rewrite(Arc::new(functions::replacements::PlainDollars))?;
     session.register_function_rewrite(Arc::new(OneNan))?;
-    session.register_function_rewrite(Arc::new(CompareLengths))?;
+    session.register_function_rewrite(Arc::new(RaisedShares))?;
     session.register_function_rewrite(Arc::new(OneZero))?;
+    session.register_function_rewrite(Arc::new(CorrelatedIn))?;
     for function in functions::own() {
         FunctionRegistry::register_udf(&mut session, function)?;
+    }
+    for function in functions::frequencies::functions() {
+        FunctionRegistry::register_udaf(&mut session, function)?;
     }
     Ok(session)
 }

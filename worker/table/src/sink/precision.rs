@@ -41,9 +41,11 @@ const KEEPING: &[&str] = &[
     "make_array",
     "max",
     "min",
+    "mode",
     "nth_value",
     "nullif",
     "nvl",
+    "quantile_disc",
     "to_local_time",
     "to_timestamp",
 ];

@@ -48,7 +48,12 @@ pub(super) const SYNTAX: &[(&str, &str, &str)] = &[
 /// Names of functions, and what works.
 const FUNCTIONS: &[(&str, &str)] = &[
     (
-        "age date_sub timestampdiff",
+        "age",
+        "write b - a; for whole years, \
+         (strftime(b, '%Y%m%d')::int - strftime(a, '%Y%m%d')::int) // 10000",
+    ),
+    (
+        "date_sub timestampdiff",
         "write b - a, or date_diff('day', a, b)",
     ),
     ("columns", "name the columns, or write * exclude (a, b)"),
@@ -60,13 +65,13 @@ const FUNCTIONS: &[(&str, &str)] = &[
     ),
     ("hash", "write md5(x)"),
     (
-        "histogram mode",
+        "histogram",
         "write `select x, count(*) n ... group by x order by n desc`",
     ),
     ("json_each json_keys json_value get_json_object", JSON),
     (
-        "percentile percentile_disc quantile quantile_disc",
-        "write quantile_cont(x, 0.9), which interpolates",
+        "percentile",
+        "write quantile_cont(x, 0.9), which interpolates, or quantile_disc",
     ),
     ("product", "write exp(sum(ln(x)))"),
     ("str_to_date parse_date", "write strptime(x, '%d.%m.%Y')"),

@@ -10,8 +10,8 @@ use regex::Regex;
 use super::SqlError;
 use super::error::unknown;
 
-const CORRELATED: &str = "this subquery's use of the outer row is not supported: compare with `=` \
-    in its `where`, or write a join or a window";
+const CORRELATED: &str = "this subquery's use of the outer row is not supported: use that only in \
+    its `where`, with `=`, or write a join, an `asof join` or a window";
 
 /// A pattern for a whole message, and what users get instead.
 #[rustfmt::skip]
@@ -24,9 +24,9 @@ const WORDINGS: &[(&str, &str)] = &[
         "brackets take a list: write substr(x, 1, 2)"),
     (r".*only support Literal types for field.*",
         "the offset and the default of a window function must be literals: use coalesce"),
+    (r".*Date part '((?i)century|decade)' not supported.*", "there is no such part: write $1(t)"),
     (r"^Invalid qualifier (.*)", "there is no table `$1`; unnest($1) gives the fields of a struct"),
-    (r".*Correlated scalar subquery must be aggregated.*",
-        "a subquery that uses the outer row must give one value: write (select any_value(x) ...)"),
+    (r".*Correlated scalar subquery (must be aggregated|can only be used).*", CORRELATED),
     (r".*logical expression (ScalarSubquery|InSubquery|Exists|OuterReference|SetComparison).*",
         CORRELATED),
     (r".*Unsupported logical plan: Subquery.*", CORRELATED),
@@ -36,6 +36,10 @@ const WORDINGS: &[(&str, &str)] = &[
         "`$1` must be in `group by`, or in an aggregate like any_value"),
     (r"(.*?)[ .:]*(The dates that can be represented|converted value exceeds the repr).*",
         "$1: nanoseconds hold the years 1678 to 2261, so cast to timestamp(6)"),
+    (r".*Conflicting ordering requirements in aggregate.*",
+        "all calls of string_agg need one order: write array_to_string(list(x order by y), ',')"),
+    (r".*DISTINCT ON expressions must match initial.*",
+        "`order by` must begin with the keys of `distinct on`: sort again in an outer query"),
     (r".*Cast error: Format error.*",
         "the pattern has a field that the value lacks, such as a zone"),
     (r"(.*?)\s*This issue was likely caused by a bug.*", "$1"),
@@ -64,6 +68,13 @@ impl SqlError {
                     span = span.or(field.spans().first());
                     let known = valid_fields.iter().map(|column| column.name.as_str());
                     unknown("column", &field.flat_name(), &field.name, known.collect())
+                }
+                SchemaError::AmbiguousReference { field } if field.relation.is_some() => {
+                    let name = &field.name;
+                    format!(
+                        "two columns are named `{name}`: rename one, or write \
+                         * replace (... as {name})"
+                    )
                 }
                 other => other.to_string(),
             },

@@ -172,6 +172,31 @@ fn answers_that_datafusion_gets_wrong_are_corrected() {
 }
 
 #[test]
+fn names_and_order_are_those_of_duckdb() {
+    check("order.slt");
+}
+
+#[test]
+fn subqueries_look_up_one_value() {
+    check("lookups.slt");
+}
+
+#[test]
+fn modes_and_quantiles_are_those_of_duckdb() {
+    check("quantiles.slt");
+}
+
+#[test]
+fn patterns_split_and_replace_as_in_duckdb() {
+    check("regexp.slt");
+}
+
+#[test]
+fn types_that_meet_lose_nothing() {
+    check("coercion.slt");
+}
+
+#[test]
 fn clauses_are_honoured() {
     check("clauses.slt");
 }

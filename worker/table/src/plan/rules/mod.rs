@@ -1,16 +1,21 @@
 //! Our rules for DataFusion's analyzer and optimizers.
 
+pub(crate) mod correlated_in;
 pub(crate) mod extremes;
-pub(crate) mod floats;
 pub(crate) mod grouping_sets;
+pub(crate) mod inherited_order;
 pub(crate) mod integers;
-pub(crate) mod intervals;
 pub(crate) mod join_keys;
 pub(crate) mod joins;
 pub(crate) mod lateral;
+pub(crate) mod logarithms;
+pub(crate) mod lookups;
+pub(crate) mod moving_frames;
 pub(crate) mod multisets;
 pub(crate) mod nan;
 pub(crate) mod operands;
+pub(crate) mod result_names;
+pub(crate) mod shares;
 pub(crate) mod sort_columns;
 pub(crate) mod times;
 pub(crate) mod zeros;

@@ -13,9 +13,8 @@ use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{Expr, ExprSchemable, lit};
 
 /// The functions that are not defined for all numbers.
-const PARTIAL: [&str; 13] = [
-    "acos", "acosh", "asin", "atanh", "cos", "ln", "log", "log10", "log2", "power", "sin", "sqrt",
-    "tan",
+const PARTIAL: [&str; 12] = [
+    "acos", "acosh", "asin", "atanh", "cos", "ln", "log10", "log2", "power", "sin", "sqrt", "tan",
 ];
 
 #[derive(Debug)]

@@ -17,11 +17,12 @@ use crate::source::TextTag;
 
 /// Aggregate and window functions that return one of their inputs, and those that take any text.
 /// All others need values.
-const CHOOSING: [&str; 6] = [
+const CHOOSING: [&str; 7] = [
     "first_value",
     "last_value",
     "nth_value",
     "any_value",
+    "mode",
     "lag",
     "lead",
 ];
@@ -79,8 +80,16 @@ impl Scope<'_> {
         match expression {
             Expr::Alias(alias) => self.rewrite(&mut alias.expr)?,
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
+                if op.is_numerical_operators() {
+                    self.empty_beside_number(left, right);
+                    self.empty_beside_number(right, left);
+                }
                 if let Some(usage) = Usage::from_operator(*op) {
                     self.compare(vec![left, right], usage);
+                } else if *op == Operator::Divide {
+                    self.note_ratio([left, right]);
+                } else if matches!(op, Operator::Plus | Operator::Minus) {
+                    self.note_units([&**left, &**right]);
                 }
             }
             Expr::Between(Between {
@@ -233,6 +242,15 @@ impl Scope<'_> {
             .filter_map(|operand| self.tag(operand))
             .collect();
         if tags.is_empty() {
+            self.note_units(operands.iter().map(|operand| &**operand));
+            for operand in &operands {
+                self.by_text(operand);
+            }
+            if usage == Usage::Order && !self.has_value(&operands) {
+                operands
+                    .iter()
+                    .for_each(|operand| self.note_ordered_strings(operand));
+            }
             return;
         }
         if self.has_value(&operands) {
@@ -313,6 +331,7 @@ impl Scope<'_> {
 
     /// Takes the values of tagged operands, and reads the literals beside them likewise.
     fn all_by_value(&mut self, operands: Vec<&mut Expr>) {
+        self.note_units(operands.iter().map(|operand| &**operand));
         let conversion = operands
             .iter()
             .find_map(|operand| self.tag(operand)?.conversion());
@@ -326,7 +345,10 @@ impl Scope<'_> {
 
     /// Handles the operand of a cast. Digits like `20240131` become a date only as a text.
     fn as_type(&mut self, operand: &mut Expr, target: &DataType) {
-        let conversion = self.tag(operand).and_then(|tag| tag.conversion());
+        let Some(tag) = self.tag(operand) else {
+            return;
+        };
+        let conversion = tag.conversion();
         if is_value(target) && conversion.is_none_or(|conversion| conversion.goes_with(target)) {
             self.by_value(operand);
         }

@@ -5,7 +5,7 @@ use datafusion::sql::sqlparser::ast::{
     FunctionArgumentList, FunctionArguments, Ident, WindowFrame, WindowSpec, WindowType,
 };
 
-use super::{Refusal, Result, build, macros, patterns, refuse_if};
+use super::{Refusal, Result, build, macros, patterns, quantiles, refuse_if};
 use crate::functions::{ADDEND, FunctionKind, KINDS};
 use crate::sql::{advice, error};
 
@@ -22,6 +22,9 @@ pub(super) fn call(call: &mut Function) -> Result<Option<Expr>> {
     }
 
     check_clauses(call, name, kind)?;
+    if let Some(rewritten) = quantiles::call(call, name)? {
+        return Ok(Some(rewritten));
+    }
     if let Some(rewritten) = patterns::call(call, name)? {
         return Ok(Some(rewritten));
     }
@@ -41,6 +44,15 @@ pub(super) fn call(call: &mut Function) -> Result<Option<Expr>> {
             &format!("{name}($1, '(?' || $4 || ')' || $2, $3)"),
             arguments,
         )));
+    }
+    if name.starts_with("regexp_split_to_")
+        && let Some(arguments @ [_, _, _]) = build::arguments(call).as_deref()
+        && let Expr::Function(flagged) = build::expr(
+            &format!("{name}($1, '(?' || $3 || ':' || $2 || ')')"),
+            arguments,
+        )
+    {
+        *call = flagged;
     }
     macros::expand(call, name)
 }
@@ -139,6 +151,15 @@ fn check_clauses(call: &mut Function, name: &str, kind: FunctionKind) -> Result 
             "`{name}` is not an aggregate, so it takes no `{clause}`"
         )));
     }
+
+    refuse_if(
+        *duplicate_treatment == Some(DuplicateTreatment::Distinct)
+            && args
+                .iter()
+                .all(|own| *own == FunctionArg::Unnamed(FunctionArgExpr::Wildcard)),
+        &format!("{name}(distinct *)"),
+        "write select count(*) from (select distinct * from t)",
+    )?;
 
     // DataFusion refuses the other inner clauses by name.
     if ["array_agg", "string_agg"].contains(&name) && !within_group.is_empty() {

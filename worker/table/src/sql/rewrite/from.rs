@@ -1,8 +1,8 @@
 //! The tables and joins of `from`.
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Join, JoinConstraint, JoinOperator, TableAlias, TableAliasColumnDef, TableFactor,
-    TableFunctionArgs, TableWithJoins,
+    Expr, FunctionArg, FunctionArgExpr, Join, JoinConstraint, JoinOperator, TableAlias,
+    TableAliasColumnDef, TableFactor, TableFunctionArgs, TableWithJoins,
 };
 
 use super::{Refusal, Result, build, refuse_if};
@@ -77,6 +77,58 @@ pub(super) fn alias(alias: &TableAlias) -> Result {
                 "write cast(name as type)",
             )
         })
+}
+
+/// Replaces `lateral unnest(list)` and `regexp_split_to_table(...)` with a plain `unnest`.
+pub(super) fn respell_unnest(factor: &mut TableFactor) {
+    let (TableFactor::Function {
+        name,
+        args,
+        with_ordinality,
+        alias,
+        lateral: _,
+    }
+    | TableFactor::Table {
+        name,
+        args: Some(TableFunctionArgs {
+            args,
+            settings: None,
+        }),
+        with_ordinality,
+        alias,
+        sample: None,
+        ..
+    }) = factor
+    else {
+        return;
+    };
+    let mut arguments = Vec::new();
+    for argument in args {
+        let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument else {
+            return;
+        };
+        arguments.push(value.clone());
+    }
+
+    match name.to_string().to_lowercase().as_str() {
+        "unnest" => {
+            *factor = TableFactor::UNNEST {
+                alias: alias.take(),
+                array_exprs: arguments,
+                with_offset: false,
+                with_offset_alias: None,
+                with_ordinality: *with_ordinality,
+            };
+        }
+        name @ "regexp_split_to_table" => {
+            let pieces = build::call("regexp_split_to_array", &arguments);
+            let alias = alias
+                .take()
+                .unwrap_or_else(|| build::alias(build::name(name)));
+            *factor = lateral_unnest(&pieces, Some(alias), *with_ordinality);
+        }
+        _ => {}
+    }
 }
 
 pub(super) fn factor(factor: &mut TableFactor) -> Result {
@@ -161,7 +213,7 @@ fn table_arguments(TableFunctionArgs { args: _, settings }: &TableFunctionArgs) 
     )
 }
 
-fn is_column(expr: &Expr) -> bool {
+pub(super) fn is_column(expr: &Expr) -> bool {
     matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
 }
 

@@ -29,7 +29,9 @@ const ALIASES: &[(&str, &str)] = &[
     ("lower", "lcase"),
     ("make_array", "list_value"),
     ("octet_length", "strlen"),
+    ("quantile_disc", "percentile_disc quantile"),
     ("regexp_like", "regexp_matches"),
+    ("regexp_split_to_array", "str_split_regex string_split_regex"),
     ("starts_with", "prefix"),
     ("string_agg", "group_concat listagg"),
     ("string_split", "split str_split"),
@@ -44,7 +46,7 @@ type Macro = (&'static str, &'static str, &'static str);
 
 #[rustfmt::skip]
 const SCALARS: &[Macro] = &[
-    ("century", "time", "(date_part('year', $1) + 99) / 100"),
+    ("century", "time", "(date_part('year', $1) + 99) // 100"),
     ("date", "time", "cast($1 as date)"),
     ("date_add", "time, interval", "$1 + $2"),
     // `date_diff` chooses the meaning by the unit.
@@ -53,7 +55,7 @@ const SCALARS: &[Macro] = &[
     ("dayname", "time", "to_char($1, '%A')"),
     ("dayofweek", "time", "cast(date_part('dow', $1) as bigint)"),
     ("dayofyear", "time", "cast(date_part('doy', $1) as bigint)"),
-    ("decade", "time", "date_part('year', $1) / 10"),
+    ("decade", "time", "date_part('year', $1) // 10"),
     ("epoch", "time", "date_part('epoch', $1)"),
     ("hour", "time", "cast(date_part('hour', $1) as bigint)"),
     ("if", "condition, a, b", "case when $1 then $2 else $3 end"),
@@ -70,6 +72,7 @@ const SCALARS: &[Macro] = &[
     ("monthname", "time", "to_char($1, '%B')"),
     ("quarter", "time", "cast(date_part('quarter', $1) as bigint)"),
     ("regexp_full_match", "text, pattern", "regexp_like($1, '^(?:' || $2 || ')$')"),
+    ("regexp_split_to_table", "text, pattern", "unnest(regexp_split_to_array($1, $2))"),
     ("second", "time", "cast(date_part('second', $1) as bigint)"),
     ("sign", "x", "cast(nanvl(signum($1), 0) as bigint)"),
     ("strftime", "time, '%Y-%m-%d'", "to_char($1, $2)"),
@@ -180,10 +183,10 @@ fn date_diff(unit: &Expr, times: [&Expr; 2]) -> Result<Expr> {
     let unit = unit.strip_suffix('s').unwrap_or(&unit);
     let micros = "cast(cast($1 as timestamp(6)) as bigint)";
     // Division rounds towards 0, so times before 1970 are first rounded down.
-    let whole = |size: u64| format!("({micros} - ({micros} % {size} + {size}) % {size}) / {size}");
+    let whole = |size: u64| format!("({micros} - ({micros} % {size} + {size}) % {size}) // {size}");
     let position = match unit {
-        "century" | "centurie" => "date_part('year', $1) / 100".to_owned(),
-        "decade" => "date_part('year', $1) / 10".to_owned(),
+        "century" | "centurie" => "date_part('year', $1) // 100".to_owned(),
+        "decade" => "date_part('year', $1) // 10".to_owned(),
         "year" => "cast(date_part('year', $1) as bigint)".to_owned(),
         "quarter" => "date_part('year', $1) * 4 + date_part('quarter', $1)".to_owned(),
         "month" => "date_part('year', $1) * 12 + date_part('month', $1)".to_owned(),
@@ -202,7 +205,7 @@ fn date_diff(unit: &Expr, times: [&Expr; 2]) -> Result<Expr> {
     };
     let [start, end] = times.map(|time| build::expr(&position, &[time]));
     let template = if unit == "week" {
-        "($2 - $1) / 7"
+        "($2 - $1) // 7"
     } else {
         "$2 - $1"
     };

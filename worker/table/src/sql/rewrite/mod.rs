@@ -15,9 +15,11 @@ mod naming;
 mod outer_names;
 mod patterns;
 mod precedence;
+mod quantiles;
 mod queries;
 pub(crate) mod scopes;
 mod select;
+mod shadowed;
 pub(super) mod statements;
 mod summarize;
 mod using;
@@ -88,6 +90,7 @@ impl VisitorMut for Pass<'_> {
     }
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Refusal> {
+        from::respell_unnest(factor);
         apply(factor, from::factor)
     }
 

@@ -4,7 +4,8 @@
 use std::collections::{HashMap, HashSet};
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, GroupByExpr, OrderBy, OrderByKind, Select, SelectItem, TableFactor,
+    BinaryOperator, Distinct, Expr, GroupByExpr, OrderBy, OrderByKind, Select, SelectItem,
+    TableFactor,
 };
 
 use super::{build, calls, macros};
@@ -13,11 +14,31 @@ use crate::source::names::unused;
 pub(super) fn disambiguate(select: &mut Select) {
     name_items(&mut select.projection);
     name_subquery(select);
-    if let Some(mut having) = select.having.take() {
-        inline_aggregates(&mut having, select);
-        select.having = Some(having);
-    }
     tell_aggregates_apart(select);
+}
+
+/// Makes `order by 1` of the key in `select distinct x + 1 ... order by x + 1`, for which
+/// DataFusion would miss `x`.
+pub(super) fn number_distinct_keys(select: &Select, order_by: &mut OrderBy) {
+    let (Some(Distinct::Distinct), OrderByKind::Expressions(keys)) =
+        (&select.distinct, &mut order_by.kind)
+    else {
+        return;
+    };
+    // Positions after a `*` are not known yet.
+    let items = select.projection.iter().map_while(|item| match item {
+        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
+        _ => None,
+    });
+    for key in keys {
+        if !matches!(
+            key.expr,
+            Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::Value(_)
+        ) && let Some(position) = items.clone().position(|item| *item == key.expr)
+        {
+            key.expr = build::number(position + 1);
+        }
+    }
 }
 
 /// Names the computed items that `order by 2` or `order by all` means, in a query with groups.
@@ -49,45 +70,6 @@ pub(super) fn name_sort_keys(select: &mut Select, order_by: &OrderBy) {
                 alias,
             };
         }
-    }
-}
-
-/// In `select sum(x) as x ... having x > 1`, the name means the sum unless `x` is grouped.
-fn inline_aggregates(condition: &mut Expr, select: &Select) {
-    match condition {
-        Expr::BinaryOp { left, right, .. } => {
-            inline_aggregates(left, select);
-            inline_aggregates(right, select);
-        }
-        Expr::Nested(expr) | Expr::Between { expr, .. } => inline_aggregates(expr, select),
-        Expr::Identifier(name) => {
-            let is_name = |expr: &Expr| match expr {
-                Expr::Identifier(other) => other.value.eq_ignore_ascii_case(&name.value),
-                _ => false,
-            };
-            let aggregate = select.projection.iter().find_map(|item| match item {
-                SelectItem::ExprWithAlias { expr, alias }
-                    if alias.value.eq_ignore_ascii_case(&name.value) =>
-                {
-                    Some(expr)
-                }
-                _ => None,
-            });
-            if let Some(aggregate) = aggregate
-                && build::has_expr(aggregate, calls::is_aggregate)
-                && build::has_expr(aggregate, is_name)
-                && !build::has_expr(aggregate, |part| {
-                    matches!(
-                        part,
-                        Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. }
-                    )
-                })
-                && !build::has_expr(&select.group_by, is_name)
-            {
-                *condition = aggregate.clone();
-            }
-        }
-        _ => {}
     }
 }
 
@@ -142,6 +124,7 @@ fn name_items(items: &mut [SelectItem]) {
             continue;
         };
         if !build::has_expr(expr, macros::is_call)
+            && !build::has_expr(expr, is_lookup)
             && taken.insert(derived_name(expr).to_lowercase())
         {
             continue;
@@ -152,6 +135,24 @@ fn name_items(items: &mut [SelectItem]) {
             alias,
         };
     }
+}
+
+/// Returns true for a subquery like `(select name from u where u.id = t.boss)`. DataFusion names it
+/// after its column, which the outer table or another lookup may have too.
+fn is_lookup(expr: &Expr) -> bool {
+    let has_column = |side: &Expr| build::has_expr(side, super::from::is_column);
+    let joins = |part: &Expr| {
+        matches!(part, Expr::BinaryOp { left, op: BinaryOperator::Eq, right }
+            if has_column(left) && has_column(right))
+    };
+    let Expr::Subquery(query) = expr else {
+        return false;
+    };
+    query.body.as_select().is_some_and(|select| {
+        matches!(select.projection[..], [SelectItem::UnnamedExpr(_)])
+            && !build::has_expr(&select.projection, calls::is_aggregate)
+            && build::has_expr(&select.selection, joins)
+    })
 }
 
 fn derived_name(expr: &Expr) -> String {
@@ -166,6 +167,8 @@ fn derived_name(expr: &Expr) -> String {
         | Expr::Nested(inner) = part
         {
             *part = Expr::clone(inner);
+        } else if is_lookup(part) {
+            *part = build::text("lookup");
         }
     });
     uncast.to_string()

@@ -1,0 +1,257 @@
+//! Gives an aggregate to a subquery that looks up a value for the outer row. DataFusion makes a
+//! join only of such subqueries.
+//!
+//! ```text
+//! (select x from u where k = t.k)                      =>   only_value((select list(x)[1:2] ...))
+//! (select x from u where k = t.k order by d limit 1)   =>   (select first(x order by d) ...)
+//! ```
+//!
+//! `only_value` runs after the join, so a key may have several rows if no outer row asks for it.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{AsArray, Int32Array};
+use datafusion::arrow::compute::take;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::util::display::array_value_to_string;
+use datafusion::common::alias::AliasGenerator;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{Result, exec_err};
+use datafusion::functions_aggregate::expr_fn::{array_agg, first_value};
+use datafusion::functions_nested::expr_fn::array_slice;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, FetchType, Limit, LogicalPlan, LogicalPlanBuilder, Operator, SkipType,
+    SortExpr, Subquery, Volatility, create_udf, ident, lit,
+};
+use datafusion::optimizer::AnalyzerRule;
+
+const FOUND: &str = "__found";
+
+#[derive(Debug)]
+pub(crate) struct AggregateLookups;
+
+impl AnalyzerRule for AggregateLookups {
+    fn name(&self) -> &str {
+        "aggregate_lookups"
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        let names = AliasGenerator::new();
+        let rewritten = plan.transform_up_with_subqueries(|plan| rewrite(plan, &names))?;
+        Ok(rewritten.data)
+    }
+}
+
+fn rewrite(plan: LogicalPlan, names: &AliasGenerator) -> Result<Transformed<LogicalPlan>> {
+    // DataFusion looks for subqueries only in projections and filters.
+    let needs_projection = match plan {
+        LogicalPlan::Projection(_) | LogicalPlan::Filter(_) => false,
+        LogicalPlan::Aggregate(_) | LogicalPlan::Sort(_) | LogicalPlan::Window(_) => true,
+        _ => return Ok(Transformed::no(plan)),
+    };
+    let preserver = NamePreserver::new(&plan);
+    let mut added = AddedColumns::new(names);
+    let rewritten = plan.map_expressions(|expr| {
+        if !expr.exists(|part| Ok(as_correlated(part).is_some()))? {
+            return Ok(Transformed::no(expr));
+        }
+        let name = preserver.save(&expr);
+        let replaced = expr.transform_up(|part| {
+            let Some(subquery) = as_correlated(&part) else {
+                return Ok(Transformed::no(part));
+            };
+            let mut value = look_up(subquery, names)?;
+            if needs_projection {
+                added.take(&mut value);
+            }
+            Ok(Transformed::yes(value))
+        })?;
+        Ok(replaced.update_data(|expr| name.restore(expr)))
+    })?;
+    rewritten.map_data(|plan| added.compute_below(plan))
+}
+
+fn as_correlated(expr: &Expr) -> Option<&Subquery> {
+    match expr {
+        Expr::ScalarSubquery(subquery) if !subquery.outer_ref_columns.is_empty() => Some(subquery),
+        _ => None,
+    }
+}
+
+/// Returns what replaces a subquery.
+fn look_up(subquery: &Subquery, names: &AliasGenerator) -> Result<Expr> {
+    let with_plan = |plan| Expr::ScalarSubquery(subquery.with_plan(Arc::new(plan)));
+    let plan = LogicalPlan::clone(&subquery.subquery);
+    let plan = plan.transform_up(|part| compute_keys(part, names))?.data;
+    if let LogicalPlan::Limit(limit) = &plan
+        && takes_first_row(limit)?
+    {
+        return first_row(&limit.input).map(with_plan);
+    }
+    if has_one_row(&plan) || is_aggregated(&plan) {
+        return Ok(with_plan(plan));
+    }
+
+    let data_type = plan.schema().field(0).data_type().clone();
+    let function = create_udf(
+        "only_value",
+        vec![DataType::new_list(data_type.clone(), true)],
+        data_type,
+        Volatility::Immutable,
+        Arc::new(only_value),
+    );
+    let first_two = array_slice(ident(FOUND), lit(1_i64), lit(2_i64), None);
+    let (rows, value, _) = without_sort(&plan);
+    let found = aggregate(rows, array_agg(value), first_two)?;
+    Ok(function.call(vec![with_plan(found)]))
+}
+
+fn takes_first_row(limit: &Limit) -> Result<bool> {
+    Ok(matches!(
+        (limit.get_skip_type()?, limit.get_fetch_type()?),
+        (SkipType::Literal(0), FetchType::Literal(Some(1)))
+    ))
+}
+
+fn has_one_row(plan: &LogicalPlan) -> bool {
+    plan.max_rows().is_some_and(|rows| rows <= 1)
+}
+
+fn is_aggregated(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) => {
+            plan.inputs().into_iter().all(is_aggregated)
+        }
+        LogicalPlan::Filter(having) => matches!(*having.input, LogicalPlan::Aggregate(_)),
+        LogicalPlan::Aggregate(groups) => !groups.aggr_expr.is_empty(),
+        _ => false,
+    }
+}
+
+fn first_column(plan: &LogicalPlan) -> Expr {
+    plan.schema().qualified_field(0).into()
+}
+
+fn first_row(plan: &LogicalPlan) -> Result<LogicalPlan> {
+    // An aggregate has a row without a match too, which a second aggregate would lose.
+    if has_one_row(plan) {
+        return Ok(plan.clone());
+    }
+    let (rows, value, order) = without_sort(plan);
+    aggregate(rows, first_value(value, order), ident(FOUND))
+}
+
+/// Returns the rows of a subquery, the value that it selects from them, and its sort keys.
+fn without_sort(plan: &LogicalPlan) -> (&LogicalPlan, Expr, Vec<SortExpr>) {
+    match plan {
+        LogicalPlan::Sort(sort) => (&*sort.input, first_column(plan), sort.expr.clone()),
+        LogicalPlan::Projection(selected) if let LogicalPlan::Sort(sort) = &*selected.input => {
+            let value = selected.expr[0].clone().unalias();
+            (&*sort.input, value, sort.expr.clone())
+        }
+        _ => (plan, first_column(plan), Vec::new()),
+    }
+}
+
+/// `result` finds the value of `call` in the column [`FOUND`].
+fn aggregate(rows: &LogicalPlan, call: Expr, result: Expr) -> Result<LogicalPlan> {
+    LogicalPlanBuilder::from(rows.clone())
+        .aggregate(Vec::<Expr>::new(), [call.alias(FOUND)])?
+        .project([result.alias("__value")])?
+        .build()
+}
+
+/// Makes a column of the left side of `lower(name) = outer.name`. DataFusion groups by columns, so
+/// it refuses such a key. With a cast as the key, it would repeat outer rows.
+fn compute_keys(plan: LogicalPlan, names: &AliasGenerator) -> Result<Transformed<LogicalPlan>> {
+    let mut filter = match plan {
+        LogicalPlan::Filter(filter) if filter.predicate.contains_outer() => filter,
+        other => return Ok(Transformed::no(other)),
+    };
+    let (mut correlated, own): (Vec<_>, Vec<_>) = split_conjunction_owned(filter.predicate.clone())
+        .into_iter()
+        .partition(Expr::contains_outer);
+    let mut added = AddedColumns::new(names);
+    for condition in &mut correlated {
+        if let Expr::BinaryExpr(equality) = condition
+            && equality.op == Operator::Eq
+        {
+            [&mut *equality.left, &mut *equality.right]
+                .into_iter()
+                .filter(|side| side.any_column_refs() && !side.contains_outer())
+                .filter(|side| side.try_as_col().is_none())
+                .for_each(|key| added.take(key));
+        }
+    }
+    if added.values.is_empty() || has_one_row(&filter.input) {
+        return Ok(Transformed::no(LogicalPlan::Filter(filter)));
+    }
+
+    // The other conditions come first, because they may guard a cast.
+    if let Some(own) = conjunction(own) {
+        let rows = LogicalPlanBuilder::from(filter.input).filter(own)?;
+        filter.input = Arc::new(rows.build()?);
+    }
+    filter.predicate = conjunction(correlated).unwrap_or_else(|| lit(true));
+    added
+        .compute_below(LogicalPlan::Filter(filter))
+        .map(Transformed::yes)
+}
+
+/// Expressions that move from an operator into a projection below it.
+struct AddedColumns<'n> {
+    names: &'n AliasGenerator,
+    values: Vec<Expr>,
+}
+
+impl<'n> AddedColumns<'n> {
+    fn new(names: &'n AliasGenerator) -> Self {
+        let values = Vec::new();
+        Self { names, values }
+    }
+
+    /// Leaves a column in the place of the expression.
+    fn take(&mut self, expr: &mut Expr) {
+        let name = self.names.next("__lookup");
+        let value = std::mem::replace(expr, ident(&name));
+        self.values.push(value.alias(name));
+    }
+
+    /// The result has the columns that `plan` had.
+    fn compute_below(self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        if self.values.is_empty() {
+            return Ok(plan);
+        }
+        let visible = plan.schema().columns().into_iter().map(Expr::Column);
+        let extended = plan.map_children(|input| {
+            let columns = input.schema().columns().into_iter().map(Expr::Column);
+            LogicalPlanBuilder::from(input)
+                .project(columns.chain(self.values.clone()))?
+                .build()
+                .map(Transformed::yes)
+        })?;
+        LogicalPlanBuilder::from(extended.data.recompute_schema()?)
+            .project(visible)?
+            .build()
+    }
+}
+
+fn only_value(arguments: &[ColumnarValue]) -> Result<ColumnarValue> {
+    let arrays = ColumnarValue::values_to_arrays(arguments)?;
+    let lists = arrays[0].as_list::<i32>();
+    let position = |row| match lists.value_length(row) {
+        _ if arrays[0].is_null(row) => Ok(None),
+        0 => Ok(None),
+        1 => Ok(Some(lists.value_offsets()[row])),
+        _ => exec_err!(
+            "a subquery must give one value, but found several rows, such as {:.100}: \
+             add `order by ... limit 1`, or an aggregate like max",
+            array_value_to_string(lists, row)?
+        ),
+    };
+    let positions: Int32Array = (0..arrays[0].len()).map(position).collect::<Result<_>>()?;
+    Ok(take(lists.values(), &positions, None)?.into())
+}
